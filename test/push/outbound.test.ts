@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { once } from "node:events";
 import * as http from "node:http";
 import * as https from "node:https";
-import type * as net from "node:net";
+import * as net from "node:net";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import type { TLSSocket } from "node:tls";
@@ -17,7 +17,7 @@ import { unless } from "../support/skip.ts";
 const source = "test/push/support/poster.ts";
 const folder = temporaryFolder();
 const servers: net.Server[] = [];
-const ports = { plain: 0, secure: 0, expired: 0, untrusted: 0, proxy: 0 };
+const ports = { plain: 0, secure: 0, expired: 0, untrusted: 0, proxy: 0, abrupt: 0, down: 0 };
 let authority: TestAuthority;
 let requests: { path: string; bytes: number; name: unknown; port: number | undefined }[] = [];
 
@@ -25,12 +25,15 @@ function respond(request: http.IncomingMessage, response: http.ServerResponse): 
   const { socket, url = "" } = request;
   const seen = { path: url, bytes: 0, name: (socket as TLSSocket).servername, port: socket.remotePort };
   requests.push(seen);
+  const early = /^\/early\/(\d+)/.exec(url)?.[1];
+  if (early !== undefined) return void response.writeHead(Number(early), { connection: "close" }).end();
   const endlessly = (write: () => void) => {
     const timer = setInterval(write, 1);
     socket.once("close", () => clearInterval(timer));
   };
   request.on("data", (data: Buffer) => {
     seen.bytes += data.length;
+    if (url.startsWith("/limited") && seen.bytes > 100_000) socket.destroy();
   });
   request.on("end", () => {
     if (url === "/redirect") response.writeHead(307, { location: "/elsewhere" }).end();
@@ -60,6 +63,11 @@ before(async () => {
   ports.expired = await listenSecurely(authority, "expired");
   ports.untrusted = await listenSecurely(await TestAuthority.create(path.join(folder, "unknown")), "valid");
   ports.proxy = await listen(http.createServer((_, response) => response.writeHead(502).end()));
+  const unavailable = (socket: net.Socket) => socket.end("HTTP/1.1 503 \r\n\r\n", () => socket.destroy());
+  ports.abrupt = await listen(
+    net.createServer((socket) => socket.on("error", () => {}).once("data", () => unavailable(socket))),
+  );
+  ports.down = await listen(net.createServer((socket) => socket.destroy()));
 });
 after(() => {
   for (const server of servers) server.close();
@@ -106,6 +114,21 @@ for (const { runtime, program } of programsOf(source)) {
       assert.match(String(untrusted), /^unreachable: .* not trusted .*NODE_EXTRA_CA_CERTS/);
       assert.match(String(plain), /^unreachable: .*TLS/);
       assert.deepEqual(requests, []);
+    });
+
+    test("gets the response of an endpoint that closes without reading the body", { timeout: 60_000 }, async () => {
+      const urls = ["medium", "large"].flatMap((size) => [
+        `http://hook.test:${ports.abrupt}/${size}`,
+        `http://hook.test:${ports.plain}/early/413/${size}`,
+        secure(`/early/429/${size}`),
+      ]);
+      assert.deepEqual(await post(urls), [503, 413, 429, 503, 413, 429]);
+    });
+
+    test("that breaks off counts only if the endpoint waits for requests", { timeout: 60_000 }, async () => {
+      const urls = [`http://hook.test:${ports.down}/large`, `http://hook.test:${ports.plain}/limited/large`];
+      const kinds = (await post(urls)).map((outcome) => String(outcome).split(":")[0]);
+      assert.deepEqual(kinds, ["unreachable", "unanswered"]);
     });
 
     test("follows no redirect, and outlasts endless responses and silence", async () => {

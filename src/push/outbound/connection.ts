@@ -13,18 +13,29 @@ export interface Request {
   readonly head: string;
   readonly body: Uint8Array;
   readonly deadlineMs: number;
+  /** How long to listen for a response or a close before the head is written, and again before the body. */
+  readonly listenMs?: number;
   /** Called before each write. */
   readonly onWrite: () => void;
 }
 
 export type Result =
   | { readonly kind: "response"; readonly head: ResponseHead }
-  /** `closed`: the server ended the connection without a byte of a response. */
-  | { readonly kind: "closed" | "failed"; readonly why: string };
+  /**
+   * `closed`: the server ended the connection without a byte of a response.
+   * `interrupted`: it did so before the request was written completely. A failed write makes the runtime drop a
+   * response that has already arrived.
+   */
+  | { readonly kind: "closed" | "interrupted" | "failed"; readonly why: string };
 
 type State =
   | { readonly kind: "idle"; readonly timer: Timer | undefined }
-  | { readonly kind: "waiting"; readonly reader: ResponseReader; readonly settle: (result: Result) => void }
+  | {
+      readonly kind: "waiting";
+      readonly reader: ResponseReader;
+      readonly settle: (result: Result) => void;
+      timer?: Timer;
+    }
   | { readonly kind: "discarding"; readonly reader: ResponseReader; readonly timer: Timer }
   | { readonly kind: "closed" };
 
@@ -50,7 +61,7 @@ export class Connection {
     this.#clock = clock;
     this.#onClosed = onClosed;
     socket.on("data", (data: Buffer) => this.#receive(data));
-    socket.on("error", (error) => this.#lost(`the connection failed before the response (${errorCodeOf(error)})`));
+    socket.on("error", (error) => this.#failed(error));
     for (const event of ["end", "close"]) {
       socket.on(event, () => this.#lost("the endpoint closed the connection without a response"));
     }
@@ -71,7 +82,13 @@ export class Connection {
       this.#enter({ kind: "waiting", reader: new ResponseReader(), settle });
       this.#isRequestWritten = false;
       this.#hasReceived = false;
-      this.#write(request, 0);
+      const head = Buffer.from(request.head, "latin1");
+      const { body, listenMs } = request;
+      if (listenMs === undefined) {
+        const first = Buffer.concat([head, body.subarray(0, writeMaxBytes)]);
+        return this.#write(request, first, writeMaxBytes);
+      }
+      this.#listen(listenMs, () => this.#write(request, head, 0));
     });
   }
 
@@ -84,20 +101,27 @@ export class Connection {
     if (state.kind === "waiting") state.settle(result);
   }
 
-  #write(request: Request, at: number): void {
-    const { head, body, deadlineMs } = request;
-    const end = at + writeMaxBytes;
-    const part = body.subarray(at, end);
-    const data = at === 0 ? Buffer.concat([Buffer.from(head, "latin1"), part]) : part;
+  #listen(ms: number, then: () => void): void {
+    if (this.#state.kind === "waiting") this.#state.timer = this.#clock.after(ms, then);
+  }
+
+  /** Writes `data`, then the body from `at` on. */
+  #write(request: Request, data: Uint8Array, at: number): void {
+    const { body, deadlineMs, listenMs = 0 } = request;
     // After a pause of the process, this code may run before the deadline's timer.
     if (this.#clock.monotonicMs() >= deadlineMs) {
       this.close({ kind: "failed", why: "the timeout passed before the request was sent" });
       return;
     }
     request.onWrite();
-    this.#isRequestWritten = end >= body.length;
-    if (this.#isRequestWritten) this.#socket.write(data);
-    else this.#socket.write(data, (error) => !error && this.#state.kind === "waiting" && this.#write(request, end));
+    this.#isRequestWritten = at >= body.length;
+    const next = () => this.#write(request, body.subarray(at, at + writeMaxBytes), at + writeMaxBytes);
+    this.#socket.write(data, (error) => {
+      if (error) this.#failed(error);
+      else if (at >= body.length) return;
+      else if (at === 0) this.#listen(listenMs, next);
+      else if (this.#state.kind === "waiting") next();
+    });
   }
 
   #receive(data: Buffer): void {
@@ -120,8 +144,16 @@ export class Connection {
       this.#enter({ kind: "discarding", reader, timer: this.#closeAfter(discardMaxMs) });
   }
 
+  #failed(error: Error): void {
+    const code = errorCodeOf(error);
+    // The last write may be the one that has failed.
+    if (code === "EPIPE" || (error as NodeJS.ErrnoException).syscall === "write") this.#isRequestWritten = false;
+    this.#lost(`the connection failed before the response (${code})`);
+  }
+
   #lost(why: string): void {
-    this.close({ kind: this.#hasReceived ? "failed" : "closed", why });
+    const silent = this.#isRequestWritten ? "closed" : "interrupted";
+    this.close({ kind: this.#hasReceived ? "failed" : silent, why });
   }
 
   #closeAfter(delayMs: number): Timer {

@@ -8,7 +8,7 @@ import { errorMessageOf } from "../../base/thrown.ts";
 import type { Clock } from "../../host/clock.ts";
 import { invalidField } from "../../model/errors.ts";
 import type { Outbound, Post, PostOutcome } from "../types.ts";
-import { Connection, type Result } from "./connection.ts";
+import { Connection, type Request, type Result } from "./connection.ts";
 import { type DestinationOptions, Destinations } from "./destinations.ts";
 import { dial } from "./dial.ts";
 import { RejectedError, readEndpoint, requestHead } from "./endpoint.ts";
@@ -16,10 +16,12 @@ import { Pool } from "./pool.ts";
 
 /** A name that takes longer to resolve passes `check`. */
 export const checkMaxMs = 3_000;
+/** Limit on each of the two pauses of a repeated request. Longer than a round trip to another continent. */
+const listenMaxMs = 500;
 
 /** A POST in progress. */
 interface Call {
-  /** Whether any part of the request was written. */
+  /** Whether any part of the request was written, apart from an attempt that was interrupted. */
   isSent: boolean;
   /** Ends the present step, and makes it throw or fail. */
   cancelStep: () => void;
@@ -82,28 +84,40 @@ export class GuardedOutbound implements Outbound {
       call.isSent = true;
     };
     const request = { head: requestHead(endpoint, headers, body.length), body, deadlineMs, onWrite };
-    const sendOn = async (connection: Connection): Promise<Result> => {
+    const sendOn = async (connection: Connection, pauses: Pick<Request, "listenMs"> = {}): Promise<Result> => {
       call.step = "without a response";
       call.cancelStep = () => connection.close();
       if (!this.#calls.has(call)) connection.close();
-      const result = await connection.send(request);
+      const result = await connection.send({ ...request, ...pauses });
       this.#pool.add(origin, connection);
       return result;
     };
 
     const addresses = await this.#destinations.addressesOf(endpoint);
     if (!this.#calls.has(call)) return;
-    const reused = this.#pool.take(origin, addresses);
-    let result = reused && (await sendOn(reused));
-    // A server may close an idle connection while a request is on its way.
-    if (result === undefined || result.kind === "closed") {
-      if (!this.#calls.has(call)) return;
+    const connect = async (): Promise<Connection> => {
       const dialling = new AbortController();
       call.step = "before a connection was made";
       call.cancelStep = () => dialling.abort();
       const dialled = await dial(endpoint, addresses, this.#clock, dialling.signal);
       const connection: Connection = new Connection(dialled, this.#clock, () => this.#pool.remove(origin, connection));
-      result = await sendOn(connection);
+      return connection;
+    };
+    const reused = this.#pool.take(origin, addresses);
+    let result = reused && (await sendOn(reused));
+    if (!this.#calls.has(call)) return;
+    const mayHaveArrived = call.isSent && result?.kind === "closed";
+    // A server may close an idle connection while a request is on its way.
+    if (result === undefined || result.kind === "closed" || result.kind === "interrupted") {
+      call.isSent = mayHaveArrived;
+      result = await sendOn(await connect());
+    }
+    // The endpoint may be down, may have responded early, or may reject this body. With pauses, the first shows before
+    // the head is written, and the second before the body. So only the third costs the records a delivery.
+    if (result.kind === "interrupted" && this.#calls.has(call)) {
+      call.isSent = mayHaveArrived;
+      const listenMs = Math.min(listenMaxMs, Math.max(deadlineMs - this.#clock.monotonicMs(), 0) / 4);
+      result = await sendOn(await connect(), { listenMs });
     }
     if (result.kind !== "response") return abort(call, result.why);
     const { status, retryAfter = "" } = result.head;

@@ -82,10 +82,18 @@ const unitMilliseconds: ReadonlyMap<string, number> = new Map([
   ["w", 7 * 86400e3],
 ]);
 
-/** Parses a duration such as `90s`, `10m`, `2h` or `7d` into milliseconds; undefined if the text is invalid. */
+/** Parses a duration such as `90s`, `1.5h`, `1h30m` or `0` into whole milliseconds; undefined if the text is invalid. */
 export function parseDurationMs(text: string): number | undefined {
-  const [, digits, unit = ""] = /^(\d+)\s*([a-z]+)$/i.exec(text) ?? [];
-  // Other programs read a capital M as months. Reading it as minutes could make a retention setting delete records.
-  const scale = unit === "M" ? undefined : unitMilliseconds.get(unit.toLowerCase());
-  return digits === undefined || scale === undefined ? undefined : Number(digits) * scale;
+  if (text === "0") return 0;
+  if (!/^\d+(\.\d+)?\s*[a-z]+( ?\d+(\.\d+)?\s*[a-z]+)*$/i.test(text)) return undefined;
+  let ms = 0;
+  let lastScale = Number.POSITIVE_INFINITY;
+  for (const [, whole, fraction = "", unit = ""] of text.matchAll(/(\d+)(?:\.(\d+))?\s*([a-z]+)/gi)) {
+    // Other programs read a capital M as months. Reading it as minutes could make a retention setting delete records.
+    const scale = unit === "M" ? undefined : unitMilliseconds.get(unit.toLowerCase());
+    if (scale === undefined || scale >= lastScale) return undefined;
+    ms += (Number(whole + fraction) * scale) / 10 ** fraction.length;
+    lastScale = scale;
+  }
+  return Number.isInteger(ms) ? ms : undefined;
 }

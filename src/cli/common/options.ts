@@ -125,8 +125,9 @@ export function parseSeconds(text: string): number {
 export function durationBetween(minMs: number, maxMs: number, range: string): (text: string) => number {
   return (text) => {
     const ms = parseDurationMs(text);
-    if (ms === undefined || ms < minMs || ms > maxMs) throw new InvalidArgumentError(`Give a time from ${range}.`);
-    return ms;
+    if (ms !== undefined && ms >= minMs && ms <= maxMs) return ms;
+    const form = ms === undefined ? " Each number needs a unit (w, d, h, m, s or ms), the largest first: 1m30s." : "";
+    throw new InvalidArgumentError(`Give a time from ${range}.${form}`);
   };
 }
 

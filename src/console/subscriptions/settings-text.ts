@@ -60,7 +60,7 @@ export function requestOf(texts: Texts, { dropsHeaders }: { readonly dropsHeader
     url: textOf("url"),
     from: /^(now)?$/.test(textOf("from")) ? undefined : parseTime(textOf("from")),
     order: { key: PushOrder.KEY, stream: PushOrder.STREAM }[textOf("order")] ?? PushOrder.UNSPECIFIED,
-    timeoutMs: numberOf("timeout", parseDurationMs, "a whole number with its unit, such as 30s"),
+    timeoutMs: numberOf("timeout", parseDurationMs, "a time with its unit, such as 30s"),
     batch: numberOf("batch"),
     concurrency: numberOf("concurrency"),
     deadLetterStream: texts.deadLetterStream?.trim(),

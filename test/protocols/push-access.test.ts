@@ -109,6 +109,20 @@ describe("a subscription", () => {
     }
   });
 
+  test("names the permission that a caller lacks", async () => {
+    await set(ana);
+    for (const [has = "", lacks] of [
+      ["configure", "read"],
+      ["read", "configure"],
+    ]) {
+      await allow(rule("cert:bob", [has]));
+      for (const [method, fields] of Object.entries(changes)) {
+        const { message } = await rpc(method, { name, ...fields }, bob);
+        assert.deepEqual([method, message.match(/"(read|configure)"/)?.[1]], [method, lacks]);
+      }
+    }
+  });
+
   test("can't be taken over by naming other streams", async () => {
     await set(ana);
     await allow(rule("cert:bob", ["read", "configure"], ["bob/*"]));
@@ -188,6 +202,10 @@ describe("the owner of a subscription", () => {
     assert.match((await set(holder)).message, /an access token can't own a subscription/);
     await set(ana);
     assert.match((await rpc("SetSubscription", { name, batch: 2 }, holder)).message, /an access token can't own/);
+    for (const secret of ["", `whsec_${randomBytes(32).toString("base64")}`]) {
+      const { status, message } = await rpc("RotateSecret", { name, secret }, holder);
+      assert.deepEqual([status, /an access token can't/.test(message)], [403, true]);
+    }
   });
 });
 

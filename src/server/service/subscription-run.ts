@@ -66,9 +66,9 @@ export async function runOnSubscription(
   const { name, streams = "" } = request;
   const what = `Cannot ${operation.verb} subscription ${JSON.stringify(name.slice(0, nameMaxLength))}`;
   const operations = [needs, ...(needs.also ?? [])].map((each) => each.operation);
-  const permit = (pattern: string) => {
+  const permit = (pattern: string, checked = operations) => {
     call.authorize();
-    for (const needed of operations) {
+    for (const needed of checked) {
       const denial = api.permissions.whyNot(call, needed, pattern);
       // The denial's own words would reveal the pattern.
       if (denial !== undefined) throw new TailraceError(denial.reason, { what, why: denial.why, todo: denial.todo });
@@ -78,7 +78,8 @@ export async function runOnSubscription(
   api.permissions.requireCurrent();
   // A caller without the permissions on any stream doesn't learn which subscriptions exist.
   const rights = api.permissions.rightsOf(call);
-  if (!operations.every((needed) => rights.has(needed))) permit("*");
+  const lacking = operations.filter((needed) => !rights.has(needed));
+  if (lacking.length > 0) permit("*", lacking);
   checkSubscriptionName(name);
   call.target = name;
   operation.check?.(request);

@@ -4,7 +4,7 @@
  */
 import { create } from "@bufbuild/protobuf";
 import { present } from "../../../base/assert.ts";
-import { invalidField } from "../../../model/errors.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { withSecret } from "../../../push/changes.ts";
 import { formatSecret, parseSecret } from "../../../push/secrets.ts";
 import { pausedByCaller } from "../../../push/status.ts";
@@ -211,6 +211,11 @@ async function rotateSecret(
   target: Target,
 ): Promise<RotateSecretResponse> {
   const what = `Cannot rotate the secret of subscription "${request.name}"`;
+  if (call.caller?.subject.creator !== undefined) {
+    const why =
+      "an access token can't choose or learn a secret, with which it could sign requests after it has expired";
+    throw new TailraceError("denied", { what, why, todo: "Use a certificate or a JWT" });
+  }
   const context = changeContext(api, what);
   const isGiven = request.secret !== "";
   const secret = isGiven ? parseSecret(request.secret) : context.freshSecret;

@@ -122,6 +122,7 @@ test("ls and show report a failure, resume retries it, and replay sends it again
 
   assert.equal((await push("pause", "failing")).stdout, "paused failing\n");
   assert.match((await push("ls")).stdout, /^failing is paused: It was paused on request/m);
+  assert.match((await push("set", "failing", receiver.url)).stderr, /still paused.*tailrace push resume failing/);
   receiver.answer = () => 200;
   assert.equal((await push("resume", "failing")).stdout, "resumed failing\n");
   await until(async () => (await shown("failing")).lag === 0);
@@ -144,6 +145,8 @@ test("a wrong command line is explained without quoting a secret", options, asyn
     [["set", "a", "orders", ""], /the pattern or the URL is empty/],
     [["set", "a", "--header", "Bearer hidden"], /--header is not a header/],
     [["set", "a", "--header-file", "Authorization: hidden"], /cannot read --header-file: there is no such file/],
+    [["set", "a", "--secret-file", "-", "--header-file", "-"], /only one of .* can read standard input/],
+    [["set", "a", "--timeout", "30"], /Give a time from 1s to 15m\. Each number needs a unit/],
     [["rotate", "a", "--secret", ""], /the secret is empty/],
     [["replay", "a", "--from", "17"], /--from 17 is not a time/],
     [["replay", "a"], /either --from TIME or --dead-letters/],

@@ -7,7 +7,7 @@ import { Code } from "@connectrpc/connect";
 import { present } from "../../base/assert.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { type NodeClient, RequestError } from "../../client/index.ts";
-import { PushOrder, type Subscription } from "../../wire/gen/tailrace/v1/push_pb.ts";
+import { PushOrder, type Subscription, SubscriptionState } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
@@ -44,6 +44,9 @@ const orders = { key: PushOrder.KEY, stream: PushOrder.STREAM };
 export async function setSubscription([name = "", ...words]: readonly string[], options: SetOptions): Promise<void> {
   const { from = "now", batch, concurrency, timeout, order, deadLetters, deliveries } = options;
   const target = targetOf(words);
+  if (options.secretFile === "-" && options.headerFile === "-") {
+    throw new CommandError("only one of --secret-file and --header-file can read standard input.", exitCodes.usage);
+  }
   const headers = headersOf(options);
   const request = {
     name,
@@ -69,6 +72,9 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
   if (!options.json) {
     const keep = secret === "" ? "" : " Keep its signing secret, which is shown only once.";
     notice(`${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${subscription.origin}.${keep}`);
+  }
+  if (subscription.state === SubscriptionState.PAUSED) {
+    notice(`${name} is still paused. Continue with: ${commandFor("resume", name)}`);
   }
   if (headersDropped) notice("the stored headers were dropped, because the URL has changed. Set them with --header.");
   if (!created && options.from !== undefined) {

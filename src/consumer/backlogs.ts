@@ -27,6 +27,8 @@ export interface RecordFacts {
   readonly bytes: readonly number[];
   /** In milliseconds since 1970, or 0 for a record without one. Undefined if an older node has read the records. */
   readonly dues?: readonly number[] | undefined;
+  /** Offsets that the group passes over. Their keys must be 0, so that no backlog has them. */
+  readonly excluded?: ReadonlySet<number>;
 }
 
 /** The record at `offset`, before its first delivery. Undefined if `facts` don't describe it. */

@@ -128,6 +128,7 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
   for (; ; nextOffset++) {
     const found = newRecord(facts, nextOffset, nowMs);
     if (found === undefined) break;
+    if (facts.excluded?.has(nextOffset)) continue;
     const { key } = found;
     const backlog = backlogs.get(key);
     const admission = delays?.admit(found, backlog?.offset);

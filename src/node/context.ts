@@ -48,7 +48,7 @@ export async function createContext(
   if (options.lostLogLines !== undefined) registerProcessMetrics(registry, options.lostLogLines);
   const tracer = await openTracer(options, logger);
   disposal.defer("traces", (limits) => tracer?.close(limits.exportMaxMs()));
-  const push = options.push && (await openPush(options.push));
+  const push = options.push && (await openPush(options.push, () => given.status.nodeId));
   disposal.defer("streams", () => push?.outbound.close());
   const createOnAppend = options.createOnAppend ?? true;
   const isStandalone = options.cluster === undefined;

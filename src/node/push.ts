@@ -40,12 +40,13 @@ const cannotRead = "Cannot read the push key file";
 const keyHint = 'Put one key on each line. "openssl rand -base64 32" prints a new key; all nodes need the same file';
 
 /** @throws {StartError} */
-export async function openPush({ keyFile, allow = [] }: PushOptions): Promise<NodePush> {
+export async function openPush({ keyFile, allow = [] }: PushOptions, nodeId = (): string => ""): Promise<NodePush> {
   const keys = await readKeyFile(keyFile);
   let listeners: Listeners | undefined;
   const outbound = new GuardedOutbound({
     clock: systemClock,
     allowed: allowedRanges(allow),
+    nodeId,
     resolve: resolveHostWithoutRuntime,
     nodes: () => nodePorts(present(listeners, "the ports open before the first push")),
   });

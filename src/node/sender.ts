@@ -25,6 +25,7 @@ export function startPush(
     local: streams,
     streams: routing?.routed ?? streams,
     clusterId: Buffer.from(streams.clusterId).toString("hex"),
+    nodeId: context.status.nodeId,
     access: context.push,
     watchEnds: watchEndsOf(context, guarded, storage),
     useFeature: (feature, action) => view.useFeature(feature, action, itself),

@@ -12,9 +12,9 @@ import { fromMicros } from "../wire/timestamp.ts";
 import type { Endpoint } from "./endpoint.ts";
 import type { Delivery, GroupWorker } from "./group-worker.ts";
 import { pushRequest } from "./request.ts";
-import { backoffMs, type Outage, outageAfter, type Verdict, verdictOf } from "./retries.ts";
+import { backoffMs, type Outage, outageAfter, requestLimitAfter, type Verdict, verdictOf } from "./retries.ts";
 import type { Subscription } from "./subscriptions.ts";
-import type { Outbound, PostOutcome, SenderContext } from "./types.ts";
+import type { Obstacle, Outbound, PostOutcome, SenderContext } from "./types.ts";
 
 /** A request ends this long before its lease, so that it can't overlap with the next delivery of its records. */
 const leaseGuardMs = 1_000;
@@ -39,14 +39,17 @@ export class Courier {
     deadLetters: 0,
   };
   outage: Outage | undefined;
+  /** Lowers the subscription's concurrency after timeouts. At least 1, and may have a fraction. */
+  requestLimit = Number.POSITIVE_INFINITY;
   /** The endpoint has answered 410, and the subscription is not paused yet. */
   isGone = false;
   lastError: PushFailure | undefined;
   lastSuccessMicros: number | undefined;
-  /** Why the last move to the dead-letter stream has failed. Undefined if it has succeeded. */
-  moveFailure: string | undefined;
+  /** Why the last move to the dead-letter stream has failed, and when the next one is due. */
+  moveFailure: Obstacle | undefined;
   readonly #context: SenderContext;
   #resets = 0;
+  #posts = 0;
 
   constructor(context: SenderContext) {
     this.#context = context;
@@ -56,6 +59,7 @@ export class Courier {
   reset(): void {
     this.#resets++;
     this.outage = undefined;
+    this.requestLimit = Number.POSITIVE_INFINITY;
     this.isGone = false;
     this.moveFailure = undefined;
   }
@@ -76,13 +80,17 @@ export class Courier {
     const { headers, body } = pushRequest({ subscription, stream, records, secrets, nowMicros: nowMicros() });
     for (const { name, value } of endpoint.headers) headers[name.toLowerCase()] = value;
     const resets = this.#resets;
+    const slowAtMs = (clock.monotonicMs() + deadlineMs) / 2;
+    this.#posts++;
     const outcome = await outbound.post({ url: endpoint.url, headers, body, deadlineMs });
+    const ended = { outcome, isSlow: clock.monotonicMs() > slowAtMs, inFlight: this.#posts-- };
 
     const verdict = verdictOf(outcome);
     this.counters.requests[verdict]++;
     // After a reset, the URL may have changed, or the endpoint may have been repaired.
     if (resets === this.#resets) {
       this.outage = outageAfter(this.outage, { outcome, isProbe }, clock.monotonicMs(), random());
+      this.requestLimit = requestLimitAfter(this.requestLimit, ended);
       this.isGone ||= verdict === "gone";
     }
     if (verdict === "delivered") {
@@ -111,7 +119,9 @@ export class Courier {
       }
       this.moveFailure = undefined;
     } catch (error) {
-      this.moveFailure = errorMessageOf(error);
+      const earlierMs = this.moveFailure?.retryAtMs ?? 0;
+      const retryAtMs = earlierMs > this.#context.clock.monotonicMs() ? earlierMs : delivery.leaseEndMs;
+      this.moveFailure = { reason: `Dead letters can't be moved. ${errorMessageOf(error)}`, retryAtMs };
     }
   }
 

@@ -5,6 +5,7 @@
  */
 import { timerMaxMs } from "../base/timer-limit.ts";
 import { groupOpenMax } from "../consumer/backlogs.ts";
+import type { ConsumerName } from "../consumer/consumer-log.ts";
 import type { Timer } from "../host/clock.ts";
 import { TailraceError } from "../model/errors.ts";
 import { Courier, type Route } from "./courier.ts";
@@ -32,8 +33,16 @@ export interface Pools {
   readonly rounds: Pool;
 }
 
+/** A group from before a replay. It stays stored until its successor is, because it says where that must begin. */
+export interface Superseded {
+  readonly name: ConsumerName;
+  readonly pendingOffset: number;
+}
+
 export class Dispatcher {
   readonly courier: Courier;
+  /** By stream id. */
+  readonly superseded = new Map<number, Superseded>();
   /** The unacknowledged records of deleted streams that the stored subscription does not count yet. */
   unstoredDeleted = 0;
   readonly #context: SenderContext;
@@ -153,8 +162,9 @@ export class Dispatcher {
   /** How many more requests may start now. */
   get #freeRequests(): number {
     if (!this.#maySend) return 0;
-    const { outage } = this.courier;
-    const free = Math.max(Math.min(this.#subscription.concurrency - this.#requests.used, this.#requests.room), 0);
+    const { outage, requestLimit } = this.courier;
+    const concurrency = Math.min(this.#subscription.concurrency, Math.floor(requestLimit));
+    const free = Math.max(Math.min(concurrency - this.#requests.used, this.#requests.room), 0);
     if (outage === undefined) return free;
     return this.#isProbing || this.#context.clock.monotonicMs() < outage.probeAtMs ? 0 : Math.min(free, 1);
   }
@@ -200,11 +210,26 @@ export class Dispatcher {
       if (denial !== undefined) throw new TailraceError("denied", denial);
     };
     hold(1);
-    const deliveries = await worker.round({ subscription, wantedRecords, maxBytes, isProbe, allow, authorize });
+    const superseded = this.superseded.get(worker.streamId);
+    const pendingOffset = superseded?.pendingOffset;
+    const deliveries = await worker.round({
+      subscription,
+      wantedRecords,
+      maxBytes,
+      isProbe,
+      pendingOffset,
+      allow,
+      authorize,
+    });
     hold(-1);
     this.#open -= held.open;
     if (this.#has(worker)) {
       this.#open += worker.progress?.open ?? 0;
+      if (superseded !== undefined && worker.progress !== undefined) {
+        const { groups, log, failed } = this.#context;
+        this.superseded.delete(worker.streamId);
+        groups.delete(log, superseded.name).catch(failed);
+      }
       for (const delivery of deliveries) void this.#deliver(worker, delivery, isProbe);
       this.#update(worker);
     }

@@ -47,3 +47,54 @@ test("a subscription is blocked at delayed_max, and continues when there is room
   await world.pass(5_000);
   assert.deepEqual([world.status("s").state, world.delivered], ["ACTIVE", ["1@5000", "3"]]);
 });
+
+for (const when of ["at once", "after a failover", "twice", "while it is paused"]) {
+  test(`a replay ${when} keeps the earlier records that are due since its time, and only those`, async () => {
+    const world = await World.start();
+    await world.set("s");
+    await world.append("orders/b", "done");
+    if (when === "while it is paused") await world.change("s", { pauseReason: "asked" });
+    await world.append("orders/a", "k:0@500", "k:1@15000", "k:2", "k:3@2000");
+    await world.pass(1_000);
+    const fromMicros = world.clock.nowMicros();
+    await world.pass(2_000);
+    world.delivered.length = 0;
+    if (when !== "at once")
+      await world.takeOver({ streams: { ...world.context.streams, find: () => new Promise(() => {}) } });
+    await world.change("s", { generation: 1, fromMicros });
+    if (when === "twice") await world.change("s", { generation: 2 });
+    if (when !== "at once") await world.takeOver();
+    await world.change("s", { pauseReason: "" });
+    assert.deepEqual([world.delivered, world.status("s").delayed], [["k:3@2000"], 1n]);
+    await world.pass(12_000);
+    const { lag, deleted } = world.status("s");
+    assert.deepEqual([world.delivered, lag, deleted], [["k:3@2000", "k:1@15000"], 0, 0n]);
+    assert.equal((await world.groups()).length, 2);
+    await world.change("s", undefined);
+    assert.deepEqual(await world.groups(), []);
+  });
+}
+
+test("a replay from now drops a backlog, but not the delayed records in it", async () => {
+  const world = await World.start();
+  await world.set("s");
+  await world.change("s", { pauseReason: "asked" });
+  await world.append("orders/a", "trimmed", ...Array.from({ length: 3_000 }, (_, at) => `k:${at}`), "k:late@5000");
+  await world.streams.get("orders/a").trim(1);
+  await world.pass(1_000);
+  await world.change("s", { generation: 1, fromMicros: world.clock.nowMicros() });
+  assert.equal(world.status("s").lag, 0);
+  await world.change("s", { pauseReason: "" });
+  await world.pass(4_000);
+  assert.deepEqual([world.delivered, world.status("s").deleted], [["k:late@5000"], 0n]);
+});
+
+test("a delayed record that is removed from its stream counts as deleted once it is due", async () => {
+  const world = await World.start();
+  await world.set("s");
+  await world.append("orders/a", "1@5000");
+  await world.streams.get("orders/a").trim(1);
+  await world.pass(6_000);
+  const { delayed, deleted } = world.status("s");
+  assert.deepEqual([world.delivered, delayed, deleted], [[], 0n, 1n]);
+});

@@ -12,7 +12,7 @@ import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
 import { Batches, busyUntilMs } from "./batches.ts";
 import type { Scheduled } from "./schedule.ts";
 import type { Subscription } from "./subscriptions.ts";
-import type { PushedStream, SenderContext } from "./types.ts";
+import type { Obstacle, PushedStream, SenderContext } from "./types.ts";
 
 /** A lease outlasts the timeout of its requests by this much, so that their outcomes can be stored. */
 const leaseMarginMs = 5_000;
@@ -54,6 +54,8 @@ export interface Round {
   /** Limit on the stored bytes that the round reads, and on those that it leases. */
   readonly maxBytes: number;
   readonly isProbe: boolean;
+  /** A new group begins no later than this. See `Progress.pendingOffset`. */
+  readonly pendingOffset: number | undefined;
   /** Called once the records are read, so that a slow stream holds up no other. */
   readonly allow: (newRecords: number) => Allowance;
   /** Precedes the read. @throws {TailraceError} The owner may not have the records delivered. */
@@ -71,9 +73,16 @@ export interface Progress
   extends Pick<StoredConsumerGroup, "nextOffset" | "delayed" | "isDelayedMaxReached" | "deleted"> {
   /** Where the group needs to read next. */
   readonly windowOffset: number;
+  /** No record below this offset is unacknowledged, or was set aside. A replay searches for due times from here on. */
+  readonly pendingOffset: number;
   readonly open: number;
   readonly skipped: number;
   readonly retrying: number;
+}
+
+export function pendingOffsetOf({ nextOffset, open, backlogs, pages }: StoredConsumerGroup): number {
+  const offsets = [...open, ...backlogs].map(({ offset }) => offset);
+  return Math.min(nextOffset, pages?.timedOffset ?? never, ...offsets);
 }
 
 export class GroupWorker implements Scheduled {
@@ -90,6 +99,8 @@ export class GroupWorker implements Scheduled {
   readonly #context: SenderContext;
   /** The records below this offset are to be delivered. */
   #endOffset = 0;
+  /** Below this offset, only records with a due time are delivered. 0 unless this worker has created the group. */
+  #fromOffset = 0;
   /** When the next open or delayed record can be leased. */
   #dueAtMs = never;
   /** With order by stream, only an outcome allows a lease before this time. */
@@ -140,17 +151,18 @@ export class GroupWorker implements Scheduled {
   }
 
   /** Why the stream can't be served, if that is worth reporting. */
-  get failure(): string | undefined {
-    const { error, count = 0 } = this.#setback ?? {};
+  get failure(): Obstacle | undefined {
+    const { error, count = 0, untilMs = never } = this.#setback ?? {};
     const isDenied = error instanceof TailraceError && error.reason === "denied";
-    return isDenied || (error !== undefined && count >= reportedFailures) ? errorMessageOf(error) : undefined;
+    const isReported = isDenied || (error !== undefined && count >= reportedFailures);
+    return isReported ? { reason: errorMessageOf(error), retryAtMs: untilMs } : undefined;
   }
 
   /** The unacknowledged records, without the delayed ones. */
   get lag(): number {
     if (this.progress === undefined) return 0;
     const { nextOffset, open, skipped } = this.progress;
-    return open + skipped + Math.max(this.#endOffset - Math.max(nextOffset, this.logStart), 0);
+    return open + skipped + Math.max(this.#endOffset - Math.max(nextOffset, this.logStart, this.#fromOffset), 0);
   }
 
   /** Notes that the stream has records below `endOffset`. */
@@ -255,7 +267,7 @@ export class GroupWorker implements Scheduled {
   }
 
   /** Finds the stream, and brings the group's settings up to date. */
-  async #open({ subscription, wantedRecords }: Round): Promise<PushedStream> {
+  async #open({ subscription, wantedRecords, pendingOffset }: Round): Promise<PushedStream> {
     const { streams, groups, log } = this.#context;
     const stream = await streams.find(this.name.stream, this.name.streamId);
     // Another node may have reported the end before this one has it.
@@ -265,8 +277,13 @@ export class GroupWorker implements Scheduled {
     if (this.#settings?.deadLetterStream === deadLetterStream && this.#settings.deliveriesMax === deliveriesMax) {
       return stream;
     }
-    const startOffset =
-      this.progress?.nextOffset ?? (await stream.resolve(this.isReplay ? { at: "earliest" } : { at: "time", micros }));
+    let startOffset = this.progress?.nextOffset;
+    if (startOffset === undefined) {
+      this.#fromOffset = await stream.resolve(this.isReplay ? { at: "earliest" } : { at: "time", micros });
+      const searchOffset =
+        pendingOffset === undefined ? never : Math.max(pendingOffset, await stream.resolve({ at: "earliest" }));
+      startOffset = Math.min(this.#fromOffset, searchOffset);
+    }
     if (this.#isStopped) return stream;
     const change = { startOffset, deadLetterStream, deliveriesMax };
     this.#learn(await groups.set(log, this.name, change, async () => startOffset));
@@ -281,9 +298,18 @@ export class GroupWorker implements Scheduled {
     this.logStart = Math.max(this.logStart, stream.logStart);
     const endOffset = wantedRecords === 0 ? 0 : this.#endOffset;
     const window = await readWindow(stream, this, { startOffset, endOffset, maxRecords, maxBytes });
-    if (!subscription.ordersStream) return window;
+    const { facts, records } = window;
+    const fromMicros = this.isReplay ? 0 : subscription.fromMicros;
+    const excluded = new Set<number>();
+    for (const [offset, { appendTimeMicros }] of records) {
+      const dueMicros = (facts.dues?.[offset - facts.startOffset] ?? 0) * 1000;
+      if (Math.max(appendTimeMicros, dueMicros) < fromMicros) excluded.add(offset);
+    }
     // A batch in stream order may have several records of one key.
-    return { ...window, facts: { ...window.facts, keys: window.facts.keys.map(() => 0n) } };
+    const keys = facts.keys.map((key, at) =>
+      subscription.ordersStream || excluded.has(facts.startOffset + at) ? 0n : key,
+    );
+    return { records, facts: { ...facts, keys, excluded } };
   }
 
   async #lease(
@@ -331,6 +357,7 @@ export class GroupWorker implements Scheduled {
     this.progress = {
       nextOffset,
       windowOffset: rescanOffset(group) ?? nextOffset,
+      pendingOffset: pendingOffsetOf(group),
       open: open.length,
       skipped: backlogs.reduce((sum, { count }) => sum + count, 0),
       retrying: open.filter(hasFailed).length,

@@ -59,6 +59,10 @@ export class Push {
     return present(this.#host, "push starts before the node serves requests").clusterId;
   }
 
+  get nodeId(): string {
+    return present(this.#host, "push starts before the node serves requests").nodeId;
+  }
+
   get owners(): Owners {
     return this.#options.owners;
   }

@@ -56,3 +56,24 @@ export function outageAfter(
   const failures = outage === undefined ? 1 : outage.failures + Number(isProbe);
   return { failures, probeAtMs: Math.max(outage?.probeAtMs ?? 0, nowMs + backoffMs(failures, outcome, jitter)) };
 }
+
+/** A slow response shows that the path is nearly full, so it raises the limit on requests by only this much. */
+const slowGrowth = 0.05;
+
+export interface EndedRequest {
+  readonly outcome: PostOutcome;
+  /** It has taken more than half of the timeout. */
+  readonly isSlow: boolean;
+  /** The requests in flight, with this one. */
+  readonly inFlight: number;
+}
+
+/**
+ * The limit on requests in flight after one has ended. Requests that share a slow link may all time out, although each
+ * would succeed alone. A request that times out alone says nothing about the link.
+ */
+export function requestLimitAfter(limit: number, { outcome, isSlow, inFlight }: EndedRequest): number {
+  if (outcome.kind === "response") return limit + (isSlow ? slowGrowth : 1);
+  const isTimeout = outcome.kind === "unanswered" && isSlow;
+  return isTimeout && inFlight > 1 ? Math.min(limit, inFlight / 2) : limit;
+}

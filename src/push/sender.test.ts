@@ -292,6 +292,7 @@ describe("a record that fails", () => {
     await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1 });
     await world.append("orders/a", "1");
     assert.match(world.status("s").reason, /^Dead letters can't be moved.*"dead"/);
+    assert.equal(Number(world.status("s").nextAttempt?.seconds), 40);
     await world.streams.getForAppend("dead");
     await world.pass(60_000);
     assert.deepEqual(
@@ -299,6 +300,36 @@ describe("a record that fails", () => {
       [["1"], 1, "ACTIVE"],
     );
   });
+});
+
+test("dead letters may pass through other subscriptions, but not in a cycle", async () => {
+  const world = await World.start();
+  await world.set("a", { streams: "a/*", deadLetterStream: "b/dead" });
+  await world.set("b", { streams: "b/*", deadLetterStream: "c/dead" });
+  await assert.rejects(world.set("c", { streams: "c/*", deadLetterStream: "a/dead" }), /back into "c\/\*"/);
+  await world.set("c", { streams: "c/*", deadLetterStream: "dead" });
+  await assert.rejects(world.set("b", { deadLetterStream: "a/dead" }), /back into "b\/\*"/);
+});
+
+test("behind a slow link, a subscription sends fewer requests at once, and more again when it is fast", async () => {
+  const world = await World.start();
+  await world.streams.getForAppend("dead");
+  // The requests in flight share a link that carries one of them in 800 ms.
+  world.reply = async () => {
+    await new Promise<void>((resolve) => world.clock.after(100, resolve));
+    const takesMs = world.inFlight * 800;
+    await new Promise<void>((resolve) => world.clock.after(Math.min(takesMs, 5_000) - 100, resolve));
+    return takesMs < 5_000 ? 200 : { kind: "unanswered", why: "the timeout passed" };
+  };
+  await world.set("s", { timeoutMs: 5_000, deadLetterStream: "dead", deliveriesMax: 3 });
+  await world.append("orders/a", ...range(16));
+  await world.pass(60_000);
+  assert.equal(world.delivered.length, 16);
+  world.mostInFlight = 0;
+  world.reply = () => new Promise((resolve) => world.clock.after(10, () => resolve(200)));
+  await world.append("orders/a", ...range(50));
+  await world.pass(1_000);
+  assert.equal(world.mostInFlight, 16);
 });
 
 describe("an outage", () => {
@@ -476,6 +507,7 @@ describe("the sender", () => {
     const { state, reason, lag } = world.status("s");
     assert.deepEqual([sent(world), state, lag], [["2"], "BLOCKED", 1]);
     assert.match(reason, /may not read orders\/a/);
+    assert.notEqual(world.status("s").nextAttempt, undefined);
     world.denied.pop();
     world.owners.changes++;
     world.sender.tick();
@@ -510,6 +542,7 @@ describe("the sender", () => {
     await world.takeOver({}, keysOf(2));
     await world.append("orders/a", "1");
     assert.deepEqual([sent(world), world.status("s").state], [[], "BLOCKED"]);
+    assert.match(world.status("s").reason, /^The sending node "n1" lacks the push key/);
     await world.takeOver({}, keysOf(2, 1));
     await world.takeOver({}, keysOf(2));
     await world.append("orders/a", "2");

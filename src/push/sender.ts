@@ -4,7 +4,6 @@
  * @module
  */
 import type { ConsumerName } from "../consumer/consumer-log.ts";
-import type { ConsumerGroup } from "../consumer/groups.ts";
 import type { Limits } from "../model/limits.ts";
 import { PatternSet } from "../model/stream-pattern.ts";
 import type { CatalogueEvent } from "../stream/catalogue.ts";
@@ -12,7 +11,7 @@ import type { Subscription as SubscriptionMessage } from "../wire/gen/tailrace/v
 import { resealed } from "./changes.ts";
 import type { Counters } from "./courier.ts";
 import { Dispatcher, type Pools } from "./dispatcher.ts";
-import { GroupWorker } from "./group-worker.ts";
+import { GroupWorker, pendingOffsetOf } from "./group-worker.ts";
 import { pausedByEndpoint, statusOf } from "./status.ts";
 import type { Subscription, SubscriptionChange, Subscriptions } from "./subscriptions.ts";
 import type { SenderContext, StreamEnd } from "./types.ts";
@@ -62,13 +61,13 @@ export class Sender {
     if (this.#isStopped) return;
     const byId = new Map<number, Dispatcher>();
     for (const subscription of subscriptions) byId.set(subscription.id, this.#add(subscription));
-    const unused: ConsumerGroup[] = [];
+    const unused: ConsumerName[] = [];
     for (const group of items) {
       const { streamId, stream, name } = group;
       const dispatcher = byId.get(Number.parseInt(name, 10));
-      if (dispatcher === undefined || !isUsed(group, dispatcher.subscription)) unused.push(group);
-      else
+      if (dispatcher !== undefined && isUsed(group, dispatcher.subscription)) {
         dispatcher.add(new GroupWorker(this.#context, { streamId, stream, name }, name.endsWith(replaySuffix), group));
+      } else unused.push(...retire(dispatcher, { streamId, name }, pendingOffsetOf(group)));
     }
     void this.#deleteGroups(unused);
     this.#stopCatalogue = streams.onChange((events) => this.#onCatalogue(events));
@@ -108,7 +107,9 @@ export class Sender {
     if (known !== undefined && (changed === undefined || hasOtherGroups(known.subscription, changed))) {
       const unused = [...known.workers.values()].filter((worker) => !changed || !isUsed(worker.name, changed));
       for (const worker of unused) known.remove(worker);
-      void this.#deleteGroups(unused.map((worker) => worker.name));
+      const names = unused.flatMap(({ name, progress }) => retire(changed && known, name, progress?.pendingOffset));
+      if (changed === undefined) for (const { name } of known.superseded.values()) names.push(name);
+      void this.#deleteGroups(names);
     }
     if (changed === undefined) {
       known?.stop();
@@ -223,7 +224,8 @@ export class Sender {
   /** Returns false if the stream has nothing for the subscription. Such a stream costs no memory and no group. */
   #extend(dispatcher: Dispatcher, { streamId, name: stream, endOffset, appendTimeMicros }: StreamEnd): boolean {
     const { subscription } = dispatcher;
-    const isOld = appendTimeMicros < subscription.fromMicros && !dispatcher.workers.has(streamId);
+    const hasPending = (dispatcher.superseded.get(streamId)?.pendingOffset ?? endOffset) < endOffset;
+    const isOld = appendTimeMicros < subscription.fromMicros && !hasPending && !dispatcher.workers.has(streamId);
     if (isOld || this.#context.streams.isDeleted(streamId)) return false;
     dispatcher.extend(this.#workerOf(dispatcher, { streamId, stream, name: groupNameOf(subscription) }), endOffset);
     return true;
@@ -242,6 +244,7 @@ export class Sender {
     for (const { kind, stream } of events) {
       if (kind !== "deleted") continue;
       for (const dispatcher of this.#dispatchers.values()) {
+        dispatcher.superseded.delete(stream.id);
         const worker = dispatcher.workers.get(stream.id);
         if (worker === undefined) continue;
         dispatcher.unstoredDeleted += worker.lag + (worker.progress?.delayed ?? 0) + (worker.progress?.deleted ?? 0);
@@ -269,6 +272,19 @@ function groupNameOf({ id, generation }: Subscription): string {
 function isUsed({ streamId, name }: ConsumerName, subscription: Subscription): boolean {
   const { id, replayed } = subscription;
   return name === groupNameOf(subscription) || (name === id + replaySuffix && streamId === replayed?.streamId);
+}
+
+/** Keeps a void group for its successor, if that needs it. Returns the groups to delete. */
+function retire(
+  dispatcher: Dispatcher | undefined,
+  name: ConsumerName,
+  pendingOffset: number | undefined,
+): ConsumerName[] {
+  if (dispatcher === undefined || pendingOffset === undefined || name.name.endsWith(replaySuffix)) return [name];
+  const other = dispatcher.superseded.get(name.streamId);
+  if (other !== undefined && other.pendingOffset <= pendingOffset) return [name];
+  dispatcher.superseded.set(name.streamId, { name, pendingOffset });
+  return other === undefined ? [] : [other.name];
 }
 
 function hasOtherGroups(before: Subscription, after: Subscription): boolean {

@@ -14,7 +14,7 @@ import { fromMicros } from "../wire/timestamp.ts";
 import { keyLostHint } from "./changes.ts";
 import type { Dispatcher } from "./dispatcher.ts";
 import { denialOf } from "./owners.ts";
-import type { SenderContext } from "./types.ts";
+import type { Obstacle, SenderContext } from "./types.ts";
 
 export const pausedByCaller = "It was paused on request";
 export const pausedByEndpoint = "The endpoint answered 410 Gone. Resume the subscription once the URL works again";
@@ -27,13 +27,9 @@ export function statusOf(dispatcher: Dispatcher, context: SenderContext): Subscr
   const { subscription, courier } = dispatcher;
   const { fromMicros: from, previousSecretUntilMicros: rotatingUntil } = subscription;
   const totals = totalsOf(dispatcher);
-  const { state, reason = "" } = stateOf(dispatcher, totals, context);
+  const { state, reason = "", retryAtMs } = stateOf(dispatcher, totals, context);
   const nowMicros = context.nowMicros();
-  const attemptAtMs = {
-    [SubscriptionState.BACKING_OFF]: courier.outage?.probeAtMs,
-    [SubscriptionState.RETRYING]: totals.retryAtMs,
-  }[state as number];
-  const waitMs = Math.max((attemptAtMs ?? Number.POSITIVE_INFINITY) - context.clock.monotonicMs(), 0);
+  const waitMs = Math.max((retryAtMs ?? Number.POSITIVE_INFINITY) - context.clock.monotonicMs(), 0);
   return create(SubscriptionSchema, {
     name: subscription.name,
     streams: subscription.streams,
@@ -69,7 +65,7 @@ interface Totals {
   deleted: number;
   retryAtMs: number;
   /** Why one of the streams can't be served. */
-  failure: string | undefined;
+  failure: Obstacle | undefined;
 }
 
 function totalsOf({ workers }: Dispatcher): Totals {
@@ -82,7 +78,7 @@ function totalsOf({ workers }: Dispatcher): Totals {
     totals.retrying += progress?.retrying ?? 0;
     totals.deleted += progress?.deleted ?? 0;
     totals.retryAtMs = Math.min(totals.retryAtMs, worker.retryAtMs);
-    totals.failure ??= worker.failure ?? (progress?.isDelayedMaxReached ? delayedMaxReached : undefined);
+    totals.failure ??= worker.failure ?? (progress?.isDelayedMaxReached ? { reason: delayedMaxReached } : undefined);
   }
   return totals;
 }
@@ -91,24 +87,28 @@ function stateOf(
   dispatcher: Dispatcher,
   totals: Totals,
   context: SenderContext,
-): { readonly state: SubscriptionState; readonly reason?: string } {
+): { readonly state: SubscriptionState } & Partial<Obstacle> {
   const { subscription, courier } = dispatcher;
   const paused = (reason: string) => ({ state: SubscriptionState.PAUSED, reason });
   if (subscription.pauseReason !== "") return paused(subscription.pauseReason);
   if (subscription.clusterId !== context.clusterId) return paused(pausedByRestore);
   if (courier.isGone) return paused(pausedByEndpoint);
-  const reason = whyBlocked(dispatcher, totals, context);
-  if (reason !== undefined) return { state: SubscriptionState.BLOCKED, reason };
-  if (courier.outage !== undefined && totals.lag > 0) return { state: SubscriptionState.BACKING_OFF };
-  return { state: totals.retrying > 0 ? SubscriptionState.RETRYING : SubscriptionState.ACTIVE };
+  const obstacle = whyBlocked(dispatcher, totals, context);
+  if (obstacle !== undefined) return { state: SubscriptionState.BLOCKED, ...obstacle };
+  if (courier.outage !== undefined && totals.lag > 0) {
+    return { state: SubscriptionState.BACKING_OFF, retryAtMs: courier.outage.probeAtMs };
+  }
+  if (totals.retrying > 0) return { state: SubscriptionState.RETRYING, retryAtMs: totals.retryAtMs };
+  return { state: SubscriptionState.ACTIVE };
 }
 
-function whyBlocked(dispatcher: Dispatcher, totals: Totals, { access, owners }: SenderContext): string | undefined {
+function whyBlocked(dispatcher: Dispatcher, totals: Totals, context: SenderContext): Obstacle | undefined {
   const { subscription, courier } = dispatcher;
-  if (access === undefined) return "The sending node has no push key. Start all nodes with --push-key";
-  if (!dispatcher.hasKey) return `The sending node lacks the push key that has sealed its secrets. ${keyLostHint}`;
+  const { access, owners, nodeId } = context;
+  const sender = `The sending node "${nodeId}"`;
+  if (access === undefined) return { reason: `${sender} has no push key. Start all nodes with --push-key` };
+  if (!dispatcher.hasKey) return { reason: `${sender} lacks the push key that has sealed its secrets. ${keyLostHint}` };
   const denial = denialOf(owners, subscription, subscription.streams);
-  if (denial !== undefined) return `${denial.what}: ${denial.why}. ${denial.todo}`;
-  const isStuck = courier.moveFailure !== undefined && totals.lag > 0;
-  return totals.failure ?? (isStuck ? `Dead letters can't be moved. ${courier.moveFailure}` : undefined);
+  if (denial !== undefined) return { reason: `${denial.what}: ${denial.why}. ${denial.todo}` };
+  return totals.failure ?? (totals.lag > 0 ? courier.moveFailure : undefined);
 }

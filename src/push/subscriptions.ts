@@ -97,4 +97,15 @@ function checkDeadLetters({ streams, deadLetterStream: name }: Subscription, oth
     const why = `another subscription sends its dead letters to "${name}", and a replay would mix them up`;
     throw invalidField(field, why, "Use one stream for each subscription");
   }
+  // The loop also visits the streams that it adds.
+  const reached = new Set([name]);
+  for (const stream of reached) {
+    if (coversStream(streams, stream)) {
+      const why = `other subscriptions move the dead letters of "${name}" back into "${streams}", so a record could fail in a loop`;
+      throw invalidField(field, why, "Use a stream that no subscription delivers");
+    }
+    for (const other of others) {
+      if (other.deadLetterStream !== "" && coversStream(other.streams, stream)) reached.add(other.deadLetterStream);
+    }
+  }
 }

@@ -51,6 +51,13 @@ export interface PushKeys {
   isCurrent(sealed: Uint8Array): boolean;
 }
 
+/** Why a subscription is blocked. */
+export interface Obstacle {
+  readonly reason: string;
+  /** On the monotonic clock. Absent if the sender waits for an event instead. */
+  readonly retryAtMs?: number;
+}
+
 export type { StreamEnd };
 
 /**
@@ -66,6 +73,7 @@ export interface SenderContext {
   /** False once the node is stopping, or its term has ended. Another node may then have changed the subscriptions. */
   readonly maySend: () => boolean;
   readonly clusterId: string;
+  readonly nodeId: string;
   /** The groups of subscriptions. */
   readonly groups: ConsumerGroups;
   /** All streams of the cluster, used under the node's own identity. */

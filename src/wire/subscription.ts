@@ -14,7 +14,7 @@ export interface StoredSubscription {
   readonly clusterId: string;
   /** A pattern of stream names. */
   readonly streams: string;
-  /** Records that were appended before this time are not delivered. */
+  /** Records that were appended and due before this time are not delivered. */
   readonly fromMicros: number;
   readonly owner: TokenCreator;
   /** The URL, the headers and the signing secrets. */

@@ -180,6 +180,8 @@ test("a node of an earlier release, without a key or with another key fails SetS
   await assert.rejects(set(), /these nodes can't: b \(version /);
   await restartWith([]);
   await assert.rejects(set(), /these nodes lack it: b \(no key\)/);
+  const atB = call(cluster.url("b"), ({ push }) => push.setSubscription({ ...subscription, url }));
+  await assert.rejects(atB, /node "b" has no push key/);
   await restartWith(argsWithNewKey());
   await assert.rejects(set(), /these nodes lack it: b \(another key\)/);
   await restartWith(args);

@@ -72,7 +72,7 @@ export function addPush(program: Command): void {
     "replay",
     "send records again",
     `Sends records again, with new webhook ids. With --from, the subscription forgets its progress and continues at that
-    time, so it skips older records that it hasn't delivered yet.`,
+    time, so it skips older records that it hasn't delivered yet, unless they are due at or after that time.`,
     "tailrace push replay billing --from 2026-05-01T12:00:00Z",
     "tailrace push replay billing --dead-letters",
   )

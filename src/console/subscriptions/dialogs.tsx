@@ -116,7 +116,7 @@ export function ReplayDialog({ subscription, onClose }: ChangeProps): VNode {
           <Field label="From" hint={`Give ${timeHint}.`} required value={time} onChange={setTime} />
           <p>
             The subscription loses its position, and sends all records from this time on with new webhook ids. Earlier
-            records are skipped, even if they were never delivered.
+            records are skipped, even if they were never delivered, unless they are due at or after this time.
           </p>
         </>
       ) : (

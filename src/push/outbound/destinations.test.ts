@@ -10,6 +10,7 @@ function setUp(names: Record<string, readonly string[] | "silent">, allowed: rea
   const clock = new ManualClock();
   const asked: string[] = [];
   const destinations = new Destinations({
+    nodeId: () => "n1",
     clock,
     allowed: allowed.map(readIpRange),
     nodes: () => ({ hosts: ["10.0.0.1", "n2.test", "stopped.test"], ports: [8400, 8401] }),
@@ -71,7 +72,7 @@ test("the ports of nodes are rejected, and other ports of their machines are not
 });
 
 test("without an allowed range, plain HTTP is rejected before the name exists", async () => {
-  await assert.rejects(setUp({}).lookUp("http://later.test"), /--push-allow, which plain HTTP requires/);
+  await assert.rejects(setUp({}).lookUp("http://later.test"), /--push-allow of node "n1", which plain HTTP requires/);
 });
 
 test("a name is looked up once for many requests, and checked again when it changes", async () => {

@@ -15,6 +15,8 @@ export interface DestinationOptions {
   /** Returns the IP addresses of a name, within a time limit of its own. The message of its error is shown to users. */
   readonly resolve: (name: string) => Promise<readonly string[]>;
   readonly nodes: () => NodePorts;
+  /** This node, for errors: each node has its own `allowed`. */
+  readonly nodeId: () => string;
 }
 
 /** Each of these ports counts as a node's on each of these hosts, and on loopback: a node may listen on a wildcard. */
@@ -64,18 +66,19 @@ export class Destinations {
   }
 
   async #lookUp(endpoint: Endpoint): Promise<readonly string[]> {
-    const { allowed } = this.#options;
+    const { allowed, nodeId } = this.#options;
     const { host, port, isTls } = endpoint;
     // No address can pass, so the name need not exist yet.
     if (!isTls && allowed.length === 0 && !isLocalhost(host) && readIpAddress(host) === undefined) {
-      throw rejection("withoutTls", endpoint, host);
+      throw rejection("withoutTls", endpoint, host, nodeId());
     }
     const [addresses, nodes] = await Promise.all([this.#resolve(host), this.#nodesOn(port)]);
     const judged = addresses.map((address) => ({ address, verdict: judge(address, { allowed, nodes, isTls }) }));
     const passed = judged.filter(({ verdict }) => verdict === "passed").map(({ address }) => address);
     // No name server chooses the addresses of localhost, so the operator may allow just one of them.
     if (isLocalhost(host) && passed.length > 0) return passed;
-    for (const { address, verdict } of judged) if (verdict !== "passed") throw rejection(verdict, endpoint, address);
+    for (const { address, verdict } of judged)
+      if (verdict !== "passed") throw rejection(verdict, endpoint, address, nodeId());
     return passed;
   }
 
@@ -107,19 +110,25 @@ function judge(address: string, rules: GuardRules): Verdict {
   return bytes === undefined ? "notUnicast" : judgeAddress(bytes, rules);
 }
 
-function rejection(verdict: Exclude<Verdict, "passed">, { host, port }: Endpoint, address: string): RejectedError {
+function rejection(
+  verdict: Exclude<Verdict, "passed">,
+  { host, port }: Endpoint,
+  address: string,
+  nodeId: string,
+): RejectedError {
+  const allowed = `the --push-allow of node "${nodeId}"`;
   const subject = host === address ? host : `the address ${address} of ${host}`;
   const never = (what: string) =>
     new RejectedError(`${subject} is ${what}, which not even --push-allow permits`, "Use another URL");
   switch (verdict) {
     case "private":
       return new RejectedError(
-        `${subject} is not public, and is not in the node's --push-allow`,
+        `${subject} is not public, and is not in ${allowed}`,
         'Use a public address, or have the operator add this one to --push-allow. On your own machine, run "tailrace dev --push"',
       );
     case "withoutTls":
       return new RejectedError(
-        `${subject} is not in the node's --push-allow, which plain HTTP requires`,
+        `${subject} is not in ${allowed}, which plain HTTP requires`,
         "Use https://, or have the operator add the address to --push-allow",
       );
     case "linkLocal":

@@ -57,6 +57,7 @@ function client(options: Partial<DestinationOptions> = {}) {
     allowed: [readIpRange("127.0.0.0/8")],
     resolve: async () => ["127.0.0.1"],
     nodes: () => ({ hosts: [], ports: [] }),
+    nodeId: () => "n1",
     ...options,
   });
   opened.push(() => outbound.close());
@@ -94,7 +95,7 @@ test("the client connects to the address that it checked, without a second looku
   const { post, clock } = client({ allowed: [readIpRange("127.0.0.1")], resolve: async () => answers.shift() ?? [] });
   assert.deepEqual([await post(url), answers.length], [acknowledged, 1]);
   await clock.pass(10_000);
-  const why = "the address 127.0.0.2 of hook.test is not public, and is not in the node's --push-allow";
+  const why = 'the address 127.0.0.2 of hook.test is not public, and is not in the --push-allow of node "n1"';
   assert.deepEqual([await post(url), seen.requests], [{ kind: "unreachable", why }, 1]);
 });
 

@@ -103,6 +103,7 @@ export class World {
       owners,
       maySend: () => true,
       clusterId: "one",
+      nodeId: "n1",
       groups: new ConsumerGroups(consumers, clock, "push"),
       streams: {
         find: (name, id) => {

@@ -8,6 +8,7 @@ const outbound = new GuardedOutbound({
   allowed: [readIpRange("127.0.0.1")],
   resolve: async () => ["127.0.0.1"],
   nodes: () => ({ hosts: [], ports: [] }),
+  nodeId: () => "n1",
 });
 const outcomes: (number | string)[] = [];
 for (const url of process.argv.slice(2)) {

@@ -171,5 +171,9 @@ function accessOf(api: ApiContext, what: string): NonNullable<PushHost["access"]
   const { access } = api.push;
   if (access !== undefined) return access;
   const todo = "Start all nodes with the same --push-key FILE. On your own machine, run: tailrace dev --push";
-  throw new TailraceError("cluster_refused", { what, why: "push is off, because a node has no push key", todo });
+  throw new TailraceError("cluster_refused", {
+    what,
+    why: `push is off, because node "${api.push.nodeId}" has no push key`,
+    todo,
+  });
 }

@@ -707,6 +707,7 @@ export type ReplaySubscriptionRequest = Message<"tailrace.v1.ReplaySubscriptionR
 
   /**
    * Forget all progress, and deliver the records that were appended from this time on, with new webhook ids.
+   * Earlier records that wait for a due time at or after this time are kept.
    *
    * @generated from field: google.protobuf.Timestamp from = 2;
    */
@@ -955,6 +956,7 @@ export const PushService: GenService<{
   },
   /**
    * Replaces the signing secret. For a day, requests also carry a signature by the previous secret.
+   * An access token can't call it.
    *
    * @generated from rpc tailrace.v1.PushService.RotateSecret
    */

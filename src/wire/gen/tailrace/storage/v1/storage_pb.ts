@@ -1713,7 +1713,7 @@ export type Subscription = Message<"tailrace.storage.v1.Subscription"> & {
   streams: string;
 
   /**
-   * A stream's group begins at the first record that was appended at or after this time, in microseconds since 1970.
+   * Records that were appended and due before this time are not delivered. In microseconds since 1970.
    *
    * @generated from field: uint64 from_us = 5;
    */

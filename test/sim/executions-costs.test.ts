@@ -18,7 +18,9 @@ import {
   kibibyte,
   labels,
   large,
+  type Machine,
   mebibyte,
+  nothingSurvives,
   type OpenProcess,
   segmentPath,
   syncedFrame,
@@ -102,6 +104,59 @@ describe("journal reclamation", () => {
       await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
       await machine.pass(100);
       assert.equal(hold.held.length, 2);
+    },
+    { settings },
+  );
+});
+
+describe("a large snapshot", () => {
+  const settings = { journalFileBytes: 256 * kibibyte, journalUnitBytes: 4 * kibibyte };
+
+  async function openWithLargeSnapshot(machine: Machine): Promise<OpenProcess> {
+    const opened = await machine.open();
+    const groups = Array.from({ length: 100 }, (_, i) => i + 1);
+    await Promise.all(groups.map((group) => append(machine.logOf(opened.folder, group), "only")));
+    return opened;
+  }
+
+  execution(
+    "gets its space in a new file while appends continue",
+    async (machine) => {
+      const { folder, disk } = await openWithLargeSnapshot(machine);
+      const hold = disk.hold(calls("sync", journal(1)));
+      const log = machine.logOf(folder, 1);
+      let framesMeanwhile = 0;
+      watch(fillRing(log, () => hold.held.length === 0 || ++framesMeanwhile < 5));
+      await machine.until("frames are written while the file is allocated", () => framesMeanwhile === 5);
+    },
+    { settings },
+  );
+
+  execution(
+    "survives a power cut while its file is prepared",
+    async (machine) => {
+      const first = await openWithLargeSnapshot(machine);
+      const hold = first.disk.hold(calls("sync", journal(1)));
+      let framesMeanwhile = 0;
+      await fillRing(machine.logOf(first.folder, 1), () => hold.held.length === 0 || ++framesMeanwhile < 5);
+      machine.powerCut(nothingSurvives);
+      const { folder, disk } = await machine.open();
+      await fillRing(machine.logOf(folder, 1), () => !disk.calls.some(calls("write", journal(2))));
+      assert.deepEqual(await labels(machine.logOf(folder, 100)), ["only"]);
+    },
+    { settings },
+  );
+
+  execution(
+    "is written to the file that was prepared before a clean stop",
+    async (machine) => {
+      const first = await openWithLargeSnapshot(machine);
+      await fillRing(machine.logOf(first.folder, 1), () => !first.disk.calls.some(calls("write", journal(1))));
+      await first.folder.close();
+      const { folder, disk } = await machine.open();
+      assert.equal(folder.report.isIndexed, true);
+      await fillRing(machine.logOf(folder, 1), () => !disk.calls.some(calls("write", journal(2))));
+      assert.deepEqual(await labels(machine.logOf(folder, 100)), ["only"]);
     },
     { settings },
   );

@@ -72,6 +72,9 @@ export interface JournalContext extends RingContext {
   readonly failed: (error: Error) => void;
 }
 
+/** A snapshot of more than this many `journalUnitBytes` takes several syncs to allocate. */
+const largeSnapshotUnits = 4;
+
 /** Writes frames to the ring. */
 export class Journal {
   readonly #context: JournalContext;
@@ -92,6 +95,8 @@ export class Journal {
   #running: Promise<void> | undefined;
   #positionsDue = false;
   #positionsTimer = false;
+  /** The file during which the next one was prepared, or found not to need it. */
+  #preparedDuring: RingFile | undefined;
   #stopped = false;
   #failure: Error | undefined;
   frames = 0;
@@ -238,6 +243,8 @@ export class Journal {
     if (!isClean) return undefined;
     if (this.#snapshotFrameBytes() > this.#ring.frameCapacity(this.#reclaimReserveBytes)) await this.#nextFile();
     const ring = this.#ring;
+    // The journal's index covers the sizes of all files, so they must not change after it is written.
+    await ring.closePrepared();
     const [frame, position, freed] = [this.#snapshot(FrameKind.clean), ring.head, this.#freed];
     await ring.append(frame, 0);
     ring.release(freed);
@@ -344,7 +351,20 @@ export class Journal {
     for (const contributor of contributors) contributor.written();
     this.#positionsWritten();
     this.#positionsDue = false;
+    this.#prepareNextFile();
     host.frameWritten();
+  }
+
+  /** Allocates the space for a large snapshot in a new file early, because appends wait while files are switched. */
+  #prepareNextFile(): void {
+    const ring = this.#ring;
+    const { settings, failed } = this.#context;
+    if (ring.head < 0.75 * settings.journalFileBytes || this.#preparedDuring === ring.current) return;
+    this.#preparedDuring = ring.current;
+    if (!ring.needsNewFile) return;
+    const bytes = this.#snapshotFrameBytes();
+    if (bytes <= largeSnapshotUnits * settings.journalUnitBytes) return;
+    ring.prepareFile(bytes + settings.reservedBytes).catch((error: unknown) => failed(asError(error)));
   }
 
   #positionsWritten(): void {

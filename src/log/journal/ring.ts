@@ -71,6 +71,8 @@ export class Ring {
   readonly #live: RingFile[];
   #current: RingFile;
   #head: number;
+  /** The next file, if it is created ahead of its use. It is not among `#files` yet. */
+  #prepared: Promise<RingFile | undefined> | undefined;
 
   constructor(context: RingContext, found: RingState) {
     this.#context = context;
@@ -218,8 +220,40 @@ export class Ring {
    * @param beyondMax Number of files allowed beyond the limit.
    */
   async makeFile(filledBytes: number, beyondMax: number): Promise<RingFile | undefined> {
-    const { folder, disk, settings, syncs } = this.#context;
-    if (this.#files.length >= settings.journalFiles + beyondMax) return undefined;
+    if (this.#files.length >= this.#context.settings.journalFiles + beyondMax) return undefined;
+    const prepared = this.#prepared;
+    this.#prepared = undefined;
+    const made = (await prepared) ?? (await this.#createFile(filledBytes));
+    if (made) this.#files.push(made);
+    return made;
+  }
+
+  /** Whether the next file must be created first. */
+  get needsNewFile(): boolean {
+    return this.#files.length < this.#context.settings.journalFiles && this.freeFile === undefined;
+  }
+
+  /** Creates the file for the next `makeFile` in the background, while frames are written to the current one. */
+  async prepareFile(filledBytes: number): Promise<void> {
+    this.#prepared ??= this.#createFile(filledBytes);
+    await this.#prepared;
+  }
+
+  /** Waits until no file is being prepared, and closes a prepared one. The next start finds it as a free file. */
+  async closePrepared(): Promise<void> {
+    const prepared = this.#prepared;
+    this.#prepared = undefined;
+    // `prepareFile` reports the error.
+    await (await prepared?.catch(() => {}))?.file.close();
+  }
+
+  async close(): Promise<void> {
+    await this.closePrepared();
+    for (const { file } of this.#files) await file.close();
+  }
+
+  async #createFile(filledBytes: number): Promise<RingFile | undefined> {
+    const { folder, disk, syncs } = this.#context;
     const slot = this.#freeSlot();
     const opened = await disk.open(`${folder}/${slot}`, { create: true }).catch(ignoreNoSpace);
     if (!opened) return undefined;
@@ -233,12 +267,7 @@ export class Ring {
       await opened.close();
       return ignoreNoSpace(error);
     }
-    this.#files.push(made);
     return made;
-  }
-
-  async close(): Promise<void> {
-    for (const { file } of this.#files) await file.close();
   }
 
   #freeSlot(): number {

@@ -7,6 +7,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { present } from "../../src/base/assert.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { connect } from "../../src/client/index.ts";
+import { whenAnswered } from "../../src/client/retry.ts";
 import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { framed } from "../cluster/grpc-method.ts";
 import type { BenchNode } from "../cluster/node.ts";
@@ -94,7 +95,8 @@ export async function fill(
   onProgress: (created: number, perS: number) => void,
 ): Promise<void> {
   const missing = new Set([...busyNames, ...Array.from({ length: idle }, (_, number) => idleName(number))]);
-  await withClient(present(nodes[0], "there is a node").url, async ({ streams }) => {
+  const { url } = present(nodes[0], "there is a node");
+  await withClient(url, async ({ streams }) => {
     for await (const { changes, caughtUp } of streams.watch({})) {
       for (const { name } of changes) missing.delete(name);
       if (caughtUp) break;
@@ -106,7 +108,12 @@ export async function fill(
   await withSender(nodes, async (sender) => {
     const work = async () => {
       for (const name of names) {
-        await sender.insist(appendOf(name, { records: recordsPerIdleStream }));
+        const append = appendOf(name, { records: recordsPerIdleStream });
+        await sender.send(append).catch(async () => {
+          // Unlike the sender, the client can tell a limit from a passing failure, and reports it.
+          await withClient(url, ({ streams }) => whenAnswered(() => streams.createStream({ name })));
+          await sender.insist(append);
+        });
         if (++created % progressEveryStreams !== 0) continue;
         onProgress(created, (1000 * (created - reported.created)) / (performance.now() - reported.atMs));
         reported = { created, atMs: performance.now() };

@@ -63,8 +63,10 @@ export interface PrefixOptions extends PrefixReadOptions {
   readonly signal: AbortSignal;
   /** Selects among the streams that have the prefix. Default: all. */
   readonly includes?: (stream: string) => boolean;
-  /** Overrides `from` with any position but `earliest`. A tail must resolve it, so `tailsMax` must be infinite. */
+  /** Overrides `from` with any position but `earliest`. */
   readonly start?: StartPosition | undefined;
+  /** Lowers `tailsMax` for good, once there are more than `streams`: each tailed stream costs the node heartbeats. */
+  readonly crowded?: { readonly streams: number; readonly tailsMax: number; onReached(): void };
   /** Fail if the first listing reaches no node. By default it is retried for about a minute. */
   readonly failsFast?: boolean;
   readonly events?: PrefixEvents;
@@ -185,6 +187,7 @@ export class PrefixFollower {
         return;
       }
     }
+    this.#limitTails();
     const earliestMs = Date.now() + restMs;
     const endMs = Date.now() + Math.max(roundMs, restMs);
     while (tails.isLimited) {
@@ -196,6 +199,21 @@ export class PrefixFollower {
     tails.assign([...this.#positions.values()]);
     const due = pause(endMs - Date.now(), either(signal, this.#outdated.signal));
     yield* tails.partsUntil(due.then(() => pause(earliestMs - Date.now(), signal)));
+  }
+
+  #limitTails(): void {
+    const { crowded } = this.#options;
+    if (crowded !== undefined && this.#positions.size > crowded.streams && this.#tails.tailsMax > crowded.tailsMax) {
+      this.#tails.tailsMax = crowded.tailsMax;
+      crowded.onReached();
+    }
+    if (!this.#tails.isLimited) return;
+    // A polled stream is read only once it has new records. Its start would then resolve to an offset after them.
+    for (const position of this.#positions.values()) {
+      const isAtEnd = position.start?.case === "latest" || position.next >= position.end;
+      if (position.start === undefined || position.isChosen || !isAtEnd) continue;
+      Object.assign(position, { next: position.end, start: undefined });
+    }
   }
 
   /** Never rejects: if a problem persists, the next listing reports it. */

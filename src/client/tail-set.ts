@@ -77,8 +77,7 @@ const defaultTailMaxStreams = 100;
 const turnMaxRecords = 10_000;
 
 export class TailSet {
-  /** Whether there may be more streams than the tails can hold. The caller must poll the other streams. */
-  readonly isLimited: boolean;
+  tailsMax: number;
   tailMaxStreams: number = defaultTailMaxStreams;
   readonly #client: TailraceClient;
   readonly #options: TailSetOptions;
@@ -92,7 +91,12 @@ export class TailSet {
   constructor(client: TailraceClient, options: TailSetOptions) {
     this.#client = client;
     this.#options = options;
-    this.isLimited = Number.isFinite(options.tailsMax);
+    this.tailsMax = options.tailsMax;
+  }
+
+  /** Whether there may be more streams than the tails can hold. The caller must poll the other streams. */
+  get isLimited(): boolean {
+    return Number.isFinite(this.tailsMax);
   }
 
   /** The positions that are in an open tail. */
@@ -107,7 +111,7 @@ export class TailSet {
     const chosen = positions
       .filter(({ isListed, isChosen, hasEnded }) => (isListed || isChosen) && !hasEnded)
       .sort((a, b) => b.activeAtMs - a.activeAtMs)
-      .slice(0, this.#options.tailsMax * size);
+      .slice(0, this.tailsMax * size);
     for (const position of positions) position.isChosen = false;
     for (const position of chosen) position.isChosen = true;
     for (const tail of this.#tails) {
@@ -254,9 +258,11 @@ export class TailSet {
   }
 
   #open(positions: readonly StreamPosition[], signal: AbortSignal, isToEnd: boolean): AsyncIterable<TailResponse> {
-    const streams = positions.map(({ stream, streamId, next, start = atOffset(next), end, previousDigest }) => {
-      const endOffset = isToEnd ? fromPosition(Math.min(Math.max(end, next), next + turnMaxRecords)) : undefined;
-      return { stream, streamId, start: create(PositionSchema, { at: start }), endOffset, previousDigest };
+    const streams = positions.map(({ stream, streamId, next, start, end, previousDigest }) => {
+      const turnEnd = start === undefined ? Math.min(Math.max(end, next), next + turnMaxRecords) : end;
+      const endOffset = isToEnd ? fromPosition(turnEnd) : undefined;
+      const at = start ?? atOffset(next);
+      return { stream, streamId, start: create(PositionSchema, { at }), endOffset, previousDigest };
     });
     return this.#client.log.tail({ streams, form: Form.PAYLOAD, passive: true }, { signal });
   }

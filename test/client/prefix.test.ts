@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, RequestError, type Tailrace, text } from "../../src/client/index.ts";
+import { PrefixFollower } from "../../src/client/prefix-follower.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { ServerProcess } from "../support/node-process.ts";
@@ -144,6 +145,41 @@ test("tailsMax sets the number of open tails, and each record comes once", { tim
     await until(async () => (await openTails()) === "0");
   }
   await assert.rejects(tailrace.follow("spread/", { tailsMax: 0 }).next(), /tailsMax is 0/);
+});
+
+test("a crowded follower opens fewer tails, and starts the polled streams at the right offsets", {
+  timeout,
+}, async () => {
+  const names = Array.from({ length: 120 }, (_, i) => `crowded/${i}`);
+  for (const value of "ab") await Promise.all(names.map((name) => append(name, value)));
+  await tailrace.services.streams.createStream({ name: "crowded/empty" });
+  const openTails = async () => /^tailrace_tails (\d+)/m.exec(await (await fetch(`${node.url}/metrics`)).text())?.[1];
+  for (const [start, first] of [
+    [{ case: "latest", value: true }, 2],
+    [{ case: "beforeEnd", value: 1n }, 3],
+  ] as const) {
+    const stop = new AbortController();
+    const crowded = { streams: 110, tailsMax: 1, onReached() {} };
+    const options = { prefix: "crowded/", start, tailsMax: Number.POSITIVE_INFINITY, crowded, signal: stop.signal };
+    const read = new Map<string, number[]>();
+    const ended = (async () => {
+      for await (const { stream, startOffset, nextOffset } of new PrefixFollower(tailrace.services, options).parts()) {
+        for (let offset = startOffset; offset < nextOffset; offset++)
+          read.set(stream, [...(read.get(stream) ?? []), offset]);
+      }
+    })();
+    await until(async () => (await openTails()) === "1");
+    const isLatest = start.case === "latest";
+    const all = isLatest ? [...names, "crowded/empty"] : names;
+    if (isLatest) for (const value of "cd") await Promise.all(all.map((name) => append(name, value)));
+    await until(() => names.every((name) => read.get(name)?.at(-1) === 3) && read.get("crowded/empty")?.at(-1) === 1);
+    assert.deepEqual(new Set(names.map((name) => read.get(name)?.[0])), new Set([first]));
+    assert.deepEqual(read.get("crowded/empty"), isLatest ? [0, 1] : [1]);
+    await until(async () => (await openTails()) === "1");
+    stop.abort();
+    await ended;
+    await until(async () => (await openTails()) === "0");
+  }
 });
 
 test("if unread records were deleted, the follower fails, or skips them as ifDeleted says", {

@@ -76,7 +76,10 @@ export function addTail(program: Command): void {
 
       Streams that are created later are printed from their first record. The records of each stream are printed in
       order, without gaps or duplicates, even if a node fails. There is no order between streams. Control
-      characters are escaped, as in \\x1b: use --json for the exact values.`,
+      characters are escaped, as in \\x1b: use --json for the exact values.
+
+      If more than 10,000 streams match, only the 1,000 most recently active ones are followed at once. The others
+      are polled, so their new records appear some seconds late.`,
     examples: [
       "tailrace tail 'orders/*'",
       "tailrace tail 'logs/*' audit --from latest",

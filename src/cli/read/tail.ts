@@ -3,6 +3,7 @@
  * @module
  */
 
+import { formatCount } from "../../base/units.ts";
 import { hasTooManyOpen } from "../../client/errors.ts";
 import { type NodeClient, recordsOf, type StartPosition } from "../../client/index.ts";
 import { type PrefixEvents, PrefixFollower } from "../../client/prefix-follower.ts";
@@ -31,6 +32,11 @@ interface TailCommandOptions extends ClientOptions {
   readonly from: string;
   readonly count?: number;
 }
+
+/** Beyond this many streams, only the most recently active ones have a tail. */
+const tailedStreamsMax = 10_000;
+const crowdedTailsMax = 10;
+const crowdedNotice = `more than ${formatCount(tailedStreamsMax)} streams match. Idle ones are polled, so their new records appear some seconds late.`;
 
 /** Runs until `--count` records are printed. SIGINT and SIGTERM end the process at once. */
 export async function tail(patterns: readonly string[], options: TailCommandOptions): Promise<void> {
@@ -67,7 +73,7 @@ export async function tail(patterns: readonly string[], options: TailCommandOpti
   }
 }
 
-/** A follower that gives every stream a tail, and reports problems on stderr. */
+/** A follower that gives every stream a tail unless there are too many, and reports problems on stderr. */
 function followerOf(
   client: NodeClient,
   patterns: readonly string[],
@@ -86,6 +92,7 @@ function followerOf(
     start: start.case === "earliest" ? undefined : start,
     ifDeleted: "earliest",
     tailsMax: Number.POSITIVE_INFINITY,
+    crowded: { streams: tailedStreamsMax, tailsMax: crowdedTailsMax, onReached: () => notice(crowdedNotice) },
     failsFast: true,
     events: noticesOf(unmatched),
     signal,

@@ -58,6 +58,10 @@ export function piecesOf({ logs }: Pick<Manifest, "logs">): Piece[] {
   return logs.flatMap(({ pieces }) => pieces);
 }
 
+export function bytesOf({ pieces }: CopiedLog): number {
+  return pieces.reduce((sum, { bytes }) => sum + bytes, 0);
+}
+
 /** Names of all backups, the oldest first. */
 export async function backupNames(store: Store): Promise<string[]> {
   const keys = await store.list(folder);

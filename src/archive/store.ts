@@ -33,6 +33,8 @@ export interface Listed {
 const singleFileCodes = ["EISDIR", "ENOTDIR", "ELOOP", "EACCES", "EPERM"];
 
 const writeTriesMax = 5;
+/** How many entries of a folder are examined concurrently. A store has a folder for each stream. */
+const entriesAtOnce = 64;
 
 /** Whether an object was left by an interrupted write. */
 export function isDraft(key: string): boolean {
@@ -99,15 +101,18 @@ export class Folder implements Store {
 
 /** Reads each folder by itself: a recursive `readdir` fails as a whole if another process removes one of them. */
 async function filesBelow(folder: string, prefix: string): Promise<Listed[]> {
-  const listed: Listed[][] = [];
-  for (const name of (await fs.readdir(folder).catch(ifMissing)) ?? []) {
+  const filesAt = async (name: string): Promise<Listed[]> => {
     const entry = await fs.stat(path.join(folder, name)).catch((error: unknown) => {
       // A loop of links leads to no file, like a dangling link.
       if (codeOf(error) !== "ELOOP") ifMissing(error);
     });
-    if (entry?.isFile()) listed.push([{ key: prefix + name, bytes: entry.size, modifiedMs: entry.mtimeMs }]);
-    if (entry?.isDirectory()) listed.push(await filesBelow(path.join(folder, name), `${prefix}${name}/`));
-  }
+    if (entry?.isDirectory()) return await filesBelow(path.join(folder, name), `${prefix}${name}/`);
+    return entry?.isFile() ? [{ key: prefix + name, bytes: entry.size, modifiedMs: entry.mtimeMs }] : [];
+  };
+  const names = (await fs.readdir(folder).catch(ifMissing)) ?? [];
+  const listed: Listed[][] = [];
+  for (let at = 0; at < names.length; at += entriesAtOnce)
+    listed.push(...(await Promise.all(names.slice(at, at + entriesAtOnce).map(filesAt))));
   return listed.flat();
 }
 

@@ -135,13 +135,13 @@ export class Replica implements ReplicaMachine {
   }
 
   /** The commit index, with the digest of the log up to there. */
-  async commitPosition(): Promise<{ readonly index: number; readonly digest: Uint8Array }> {
+  async commitPosition(): Promise<{ readonly index: number; readonly offset: number; readonly digest: Uint8Array }> {
     for (;;) {
-      const { index } = this.commit;
+      const { index, offset } = this.commit;
       const { durableEnd } = this.#log;
-      if (durableEnd.index === index) return { index, digest: durableEnd.digest };
+      if (durableEnd.index === index) return { index, offset, digest: durableEnd.digest };
       const digest = await this.#log.digestAt(index - 1);
-      if (digest) return { index, digest };
+      if (digest) return { index, offset, digest };
       // The log was replaced meanwhile, or its base has moved.
       assert(index !== this.commit.index, `batch ${index - 1} is missing`);
     }

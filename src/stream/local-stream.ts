@@ -31,7 +31,7 @@ import type {
 } from "./types.ts";
 
 /** Position of a log that doesn't exist yet. */
-const emptyPosition = { index: 0, digest: new Uint8Array(32) };
+const emptyPosition = { index: 0, offset: 0, digest: new Uint8Array(32) };
 
 const nothingHeld = () => {};
 
@@ -216,12 +216,16 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   async extent(): Promise<LogExtent> {
-    await this.confirm();
+    await this.log.ready();
     const { replica } = this.log;
     // Read the log's base (its first stored batch) before its end, so that the returned range includes the trim batch
     // that set this base.
     const baseIndex = replica?.base.index ?? 0;
-    return { baseIndex, ...((await replica?.commitPosition()) ?? emptyPosition) };
+    return {
+      baseIndex,
+      storedBytes: replica?.storedBytes ?? 0,
+      ...((await replica?.commitPosition()) ?? emptyPosition),
+    };
   }
 
   async readLog({ startIndex, endIndex, maxBytes }: BatchRange): Promise<readonly StoredBatch[]> {

@@ -207,7 +207,7 @@ export interface Stream {
   atLeader<T>(request: LocalRequest<T>): Promise<T>;
   atHolder<T>(request: LocalRequest<T>): Promise<T>;
   describe(): Promise<StreamDescription>;
-  /** The range of the stored log, including everything that any node acknowledged before the call. */
+  /** The range of the stored log, as far as this node knows it to be committed. Call `confirm` first to get all. */
   extent(): Promise<LogExtent>;
   /**
    * Reads committed batches of all kinds, even below the log start. Throws `below_log_start` if the first one is no
@@ -228,6 +228,9 @@ export interface LogExtent {
   readonly index: number;
   /** Digest of the log below `index`. */
   readonly digest: Uint8Array;
+  /** Offset after the last committed record. */
+  readonly offset: number;
+  readonly storedBytes: number;
 }
 
 export interface BatchRange {

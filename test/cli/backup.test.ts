@@ -20,6 +20,22 @@ import { until } from "../support/until.ts";
 
 const { newPath, start, restored, running } = backupScene();
 
+test("a stream that hasn't changed since the last backup costs one request", async () => {
+  const node = await start();
+  const client = connect(node.url);
+  for (const name of ["a", "b", "c"]) await client.stream(name, { codec: text }).append(name);
+  const requests = async () => {
+    const metrics = await (await fetch(`${node.url}/metrics`)).text();
+    return Number(/ReadLog".*code="ok"} (\d+)/.exec(metrics)?.[1]);
+  };
+  const location = newPath();
+  const first = await backUp(node, location);
+  const before = await requests();
+  assert.deepEqual((await backUp(node, location)).streams, first.streams);
+  // One is for `_meta`.
+  assert.equal((await requests()) - before, 4);
+});
+
 test("a restored node has the records, ids, settings, fences, producers, cursors and groups of the backup, and nothing later", async () => {
   const node = await start();
   const client = connect(node.url);

@@ -35,7 +35,7 @@ import { openBar } from "../common/progress.ts";
 import { columns } from "../common/table.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { noBackup } from "./choice.ts";
-import { concurrently } from "./concurrently.ts";
+import { concurrently, forEachLog } from "./concurrently.ts";
 import { LogCopier, type LogRange, NoLeaderError } from "./log-copier.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { recordStart, recordSuccess } from "./metrics-file.ts";
@@ -53,7 +53,6 @@ interface BackupOptions extends ClientOptions, Partial<Selection> {
 type Copied = Omit<Manifest, "name">;
 
 const rangesAtOnce = 32;
-const copiesAtOnce = 4;
 /** Maximum number of passes over the logs. A further pass is needed if a piece is removed or found damaged meanwhile. */
 const passesMax = 5;
 
@@ -160,7 +159,12 @@ async function copyLogs(
   const names = all.map(({ creation }) => creation.name);
   checkMatches(selection, names, "the cluster");
   const streams = all.filter(({ creation: { name } }) => name !== consumersName && isChosen(selection, name));
-  const copies = await concurrently(await rangesOf(copier, streams), copiesAtOnce, (range) => copier.copy(range));
+  const ranges = await rangesOf(copier, streams);
+  const copies = await forEachLog(
+    ranges,
+    (range) => range?.bytes ?? 0,
+    (range) => copier.copy(range),
+  );
   return {
     clusterId: hex(present(seen.clusterId, "the catalogue has no cluster id")),
     logs: [meta, consumers, ...copies].filter((log) => log !== undefined),

@@ -3,14 +3,14 @@
  * @module
  */
 
-import { countOf } from "../../archive/manifest.ts";
+import { bytesOf, countOf } from "../../archive/manifest.ts";
 import type { Verified } from "../../archive/pieces.ts";
 import { counted, formatBytes } from "../../base/units.ts";
 import { CommandError } from "../common/exit.ts";
 import { printResult } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
 import { type ChoiceOptions, chooseBackup } from "./choice.ts";
-import { concurrently } from "./concurrently.ts";
+import { forEachLog } from "./concurrently.ts";
 import { damageJson, damageLines, reportFiles, salvageHint } from "./damage-report.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
@@ -21,13 +21,11 @@ export interface CheckOptions extends ChoiceOptions {
   readonly json?: boolean;
 }
 
-export const logsAtOnce = 4;
-
 export async function checkBackup(place: string, options: CheckOptions): Promise<void> {
   const store = openStore(place);
   const manifest = await chooseBackup(store, options);
   const { result: surveys, bytes } = await withProgress((count) =>
-    concurrently(manifest.logs, logsAtOnce, (log) => surveyLog(store, log, count)),
+    forEachLog(manifest.logs, bytesOf, (log) => surveyLog(store, log, count)),
   );
   const damaged = surveys.filter(({ damage }) => damage.length > 0);
   const facts = { ...jsonOf(manifest), checkedBytes: bytes, damaged: damageJson(damaged, options.part) };

@@ -10,7 +10,7 @@ import type { CopiedLog } from "../../archive/manifest.ts";
 import { keyOf, type Piece, pieceBetween, pieceBytes, type Verified, verified } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import { joinBytes, sameBytes } from "../../base/bytes.ts";
-import { hex } from "../../base/units.ts";
+import { formatCount, hex } from "../../base/units.ts";
 import { type NodeClient, toRequestError } from "../../client/index.ts";
 import { backoffMs, defaultTriesMax, pause, whenAdmitted, whenAnswered } from "../../client/retry.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -18,7 +18,7 @@ import { readBatch } from "../../log/format/batch-reader.ts";
 import { positionAfter } from "../../log/format/stored-batch.ts";
 import type { LogPosition } from "../../log/state/types.ts";
 import { BatchKind } from "../../model/batch.ts";
-import { fromPosition, toPosition } from "../../wire/position.ts";
+import { fromPosition, optionalPosition, toPosition } from "../../wire/position.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { consumersName, metaName } from "./selection.ts";
 
@@ -29,6 +29,10 @@ export interface LogRange {
   readonly baseIndex: number;
   readonly endIndex: number;
   readonly digest: Uint8Array;
+  /** Undefined if the node is of an earlier version. */
+  readonly nextOffset: number | undefined;
+  /** Approximate. Infinite if the node is of an earlier version. */
+  readonly bytes: number;
 }
 
 /** Maximum number of times that a copy restarts because the oldest segments were trimmed before they were copied. */
@@ -36,6 +40,8 @@ const overtakenMax = 10;
 const answerMaxMs = 60_000;
 /** Timeout of a request that is not retried. */
 const probeMaxMs = 5_000;
+/** Maximum number of streams that an error names. */
+const namesShownMax = 100;
 
 /** No leader of a stream has answered. */
 export class NoLeaderError extends CommandError {
@@ -90,7 +96,16 @@ export class LogCopier {
       toPosition(response.baseIndex, "base_index"),
       toPosition(response.endIndex, "end_index"),
     ];
-    return { id: toPosition(response.streamId, "stream_id"), name, baseIndex, endIndex, digest: response.digest };
+    return {
+      id: toPosition(response.streamId, "stream_id"),
+      name,
+      baseIndex,
+      endIndex,
+      // A copy, or each range would keep the buffer of its response.
+      digest: Uint8Array.from(response.digest),
+      nextOffset: optionalPosition(response.nextOffset, "next_offset"),
+      bytes: Number(response.storedBytes ?? Number.POSITIVE_INFINITY),
+    };
   }
 
   /**
@@ -118,6 +133,11 @@ export class LogCopier {
   }
 
   async #copy(range: LogRange): Promise<CopiedLog> {
+    const { id, name, nextOffset } = range;
+    const stored = this.#chain(range, undefined);
+    // Most logs haven't changed since the last backup, and need no further request.
+    if (nextOffset !== undefined && stored.at(-1)?.endDigest === hex(range.digest))
+      return { id, name, nextOffset, pieces: stored };
     const pieces: Piece[] = [];
     let position: LogPosition | undefined;
     while ((position?.index ?? range.baseIndex) < range.endIndex) {
@@ -127,7 +147,7 @@ export class LogCopier {
     }
     if (position !== undefined && !sameBytes(position.digest, range.digest))
       throw changed(range, "its last digest has changed");
-    return { id: range.id, name: range.name, nextOffset: position?.offset ?? 0, pieces };
+    return { id, name, nextOffset: position?.offset ?? 0, pieces };
   }
 
   /**
@@ -273,11 +293,14 @@ function unlessDeleted(error: unknown): undefined {
 }
 
 function quoted(names: readonly string[]): string {
-  return names.map((name) => `"${name}"`).join(", ");
+  const shown = names.slice(0, namesShownMax).map((name) => `"${name}"`);
+  const more = names.length - shown.length;
+  return `${shown.join(", ")}${more === 0 ? "" : ` and ${formatCount(more)} more`}`;
 }
 
 function excludeHint(names: readonly string[]): string {
-  return `To back up the rest now, add --exclude ${names.join()}`;
+  const excluded = names.length > namesShownMax ? "with their prefixes" : names.join();
+  return `To back up the rest now, add --exclude ${excluded}`;
 }
 
 function tooOld(rejection: string): CommandError {

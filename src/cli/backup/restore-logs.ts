@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { CopiedLog, Manifest } from "../../archive/manifest.ts";
+import { bytesOf, type CopiedLog, type Manifest } from "../../archive/manifest.ts";
 import { pieceBetween, type Verified } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
@@ -22,8 +22,7 @@ import { SplitCreation, splitCreation } from "../../wire/split-creation.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { readCatalogue } from "./catalogue.ts";
-import { logsAtOnce } from "./check.ts";
-import { concurrently } from "./concurrently.ts";
+import { forEachLog } from "./concurrently.ts";
 import { damageLines, reportFiles } from "./damage-report.ts";
 import { type Expiring, ExpirySeen } from "./expiry.ts";
 import { type NewBatch, writeLog } from "./log-writer.ts";
@@ -104,7 +103,7 @@ export async function restoreLogs(
 
   const context = { ...source, disk, folder, seen, count };
   const others = logs.filter(({ name }) => name !== consumersName);
-  const results = await concurrently(others, logsAtOnce, (log) => restoreLog(context, log, new Map()));
+  const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()));
   // `_consumers` comes last, because its cursors depend on where the other streams end.
   const ends = new Map(results.filter(({ damaged }) => damaged).map(({ log }) => [log.id, log.nextOffset]));
   for (const log of logs) if (log.name === consumersName) results.push(await restoreLog(context, log, ends));

@@ -7,7 +7,7 @@
  * @module
  */
 import * as path from "node:path";
-import { countOf } from "../../archive/manifest.ts";
+import { countOf, streamsOf } from "../../archive/manifest.ts";
 import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
@@ -22,6 +22,7 @@ import { restoreDraftName as draftName } from "../../log/format/format.ts";
 import { exchange, writeDraft } from "../../log/recovery/new-journal.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import { NoSpaceError } from "../../model/disk-errors.ts";
+import { defaultLimits } from "../../model/limits.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
@@ -80,6 +81,9 @@ export async function restore(place: string, dataFolder: string, options: Restor
   });
   for (const warning of expiryWarnings(expiring)) notice(warning);
   if (damaged.length > 0) notice(`${salvageHint}.`);
+  const streams = streamsOf(restored).length;
+  if (streams > defaultLimits.streamsMax)
+    notice(`The backup has ${countOf(restored)}. Start every node with --streams-max ${streams} or more.`);
   const start = policy
     ? "The backup has an access policy: start a node on the folder with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
     : "Start a node on the folder";

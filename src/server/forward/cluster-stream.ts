@@ -223,7 +223,18 @@ export class ClusterStream implements ServedStream {
     return this.#requester.routing === "forwarded" ? () => {} : this.#local.hold();
   }
 
-  atLeader<T>({ verb, here, there, repeats, isRead = false, isChange = !isRead }: LeaderRequest<T>): Promise<T> {
+  atLeader<T>(request: LeaderRequest<T>): Promise<T> {
+    const { withoutLeader } = request;
+    if (withoutLeader === undefined || this.#route.isKnown || this.#replica?.isCorrupt !== false)
+      return this.#atLeader(request);
+    // Any failure of this copy is left to the leader, which reports it if it is the stream's.
+    const tried = withoutLeader(this.#local).catch((error) =>
+      error instanceof TailraceError ? undefined : Promise.reject(error),
+    );
+    return tried.then((answer) => answer ?? this.#atLeader(request));
+  }
+
+  #atLeader<T>({ verb, here, there, repeats, isRead = false, isChange = !isRead }: LeaderRequest<T>): Promise<T> {
     const rejection = isChange ? rejectionOfChange(this.#context, this.#label(verb)) : undefined;
     if (rejection) return Promise.reject(rejection);
     return this.#route.lead({

@@ -98,6 +98,11 @@ export class LeaderRoute {
     return this.#leadership.kind === "here";
   }
 
+  /** Whether this node's replica knows a leader. */
+  get isKnown(): boolean {
+    return this.#known() !== undefined;
+  }
+
   /** The leader, if it is known to be another node. Undefined for requests that must not be forwarded. */
   get elsewhere(): string | undefined {
     if ((this.#requester.routing ?? "pass_on") !== "pass_on") return undefined;

@@ -37,6 +37,11 @@ export interface LeaderRequest<T> extends StreamRequest<T> {
   readonly isRead?: boolean;
   /** Whether it changes stored data. By default, all requests do except those with `isRead`. */
   readonly isChange?: boolean;
+  /**
+   * Tried on this node's copy while no leader is known, so that a dormant group needn't elect one. Resolves with
+   * undefined if the request needs the leader.
+   */
+  readonly withoutLeader?: (stream: Stream) => Promise<T | undefined>;
 }
 
 /** A unary RPC to another node. */

@@ -32,29 +32,41 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   const endIndex = toPosition(request.endIndex, "end_index");
   if (startIndex > endIndex)
     throw invalidField("end_index", "it is below start_index", "Use start_index or a higher index");
-  const here = async (stream: Stream) => {
-    // rule backup-renews-nothing: this is no `use`, or a nightly backup would keep every stream for ever
-    const id = fromPosition(stream.id);
-    if (endIndex === 0) {
-      const { baseIndex, index, digest } = await stream.extent();
-      return create(ReadLogResponseSchema, {
-        streamId: id,
-        baseIndex: fromPosition(baseIndex),
-        endIndex: fromPosition(index),
-        digest,
-      });
-    }
+  const extentOf = async (stream: Stream) => {
+    const { baseIndex, index, digest, offset, storedBytes } = await stream.extent();
+    return create(ReadLogResponseSchema, {
+      streamId: fromPosition(stream.id),
+      baseIndex: fromPosition(baseIndex),
+      endIndex: fromPosition(index),
+      digest,
+      nextOffset: fromPosition(offset),
+      storedBytes: fromPosition(storedBytes),
+    });
+  };
+  const batchesOf = async (stream: Stream) => {
     const batches = await stream.readLog({ startIndex, endIndex, maxBytes: responseMaxBytes });
     return create(ReadLogResponseSchema, {
-      streamId: id,
+      streamId: fromPosition(stream.id),
       batches: joinBytes(batches.flatMap(({ header, payload }) => [header, payload])),
     });
+  };
+  const here = async (stream: Stream) => {
+    // rule backup-renews-nothing: this is no `use`, or a nightly backup would keep every stream for ever
+    if (endIndex > 0) return await batchesOf(stream);
+    await stream.confirm();
+    return await extentOf(stream);
+  };
+  // Committed batches are the same on every replica, and a closed stream gets no more records.
+  const withoutLeader = async (stream: Stream) => {
+    const { index } = await stream.extent();
+    if (endIndex > 0) return endIndex <= index ? await batchesOf(stream) : undefined;
+    return stream.closed ? await extentOf(stream) : undefined;
   };
   const there = forwarded(StreamService.method.readLog, request);
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
     if (endIndex > 0) await reserveMemory(api, call, responseMaxBytes);
     const response = await call.race(
-      stream.atLeader({ verb: "read the log of stream", here, there, repeats: true, isRead: true }),
+      stream.atLeader({ verb: "read the log of stream", here, there, withoutLeader, repeats: true, isRead: true }),
     );
     call.authorize();
     return response;

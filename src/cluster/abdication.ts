@@ -3,14 +3,12 @@
  * @module
  */
 import { sleep, waitAtMost } from "../base/sleep.ts";
-import type { ClusterReplicas } from "../replica/cluster-replicas.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
 import { LeadershipDrain, type LeadershipDrainOptions, transfersAtOnce } from "./leadership-drain.ts";
 
 export interface AbdicationOptions extends Omit<LeadershipDrainOptions, "led"> {
   readonly driver: RaftDriver;
-  readonly logs: ClusterReplicas;
 }
 
 /** Pause between two rounds of transfers. */
@@ -42,12 +40,13 @@ export class Abdication {
     }
   }
 
-  /** The groups that this node leads and that have another voter. */
+  /** The groups that this node leads and that have another voter. Idle ones go to sleep instead of getting a new leader. */
   #led(): ReplicaGroup[] {
-    const { driver, logs } = this.#options;
-    return [...logs.replicas()].flatMap(({ group }) => {
-      const g = driver.core.group(group);
-      return g?.role.kind === "leader" && g.log.voters.length > 1 ? (driver.group(group) ?? []) : [];
+    const { driver, clock } = this.#options;
+    return [...driver.core.groups()].flatMap((g) => {
+      const replica = driver.group(g.group);
+      if (!replica || g.role.kind !== "leader" || g.log.voters.length === 1) return [];
+      return driver.core.isIdle(g, clock.monotonicMs(), 0) && replica.sleep() ? [] : replica;
     });
   }
 }

@@ -11,6 +11,7 @@ import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Placement, StoredStream } from "../wire/catalogue.ts";
 import { type AdminContext, rejected, startedMaxMs } from "./admin-context.ts";
 import { leaderOf } from "./group-status.ts";
+import { isResting } from "./stand-ins.ts";
 
 const what = "Cannot change the leader";
 
@@ -119,7 +120,7 @@ async function applyPlacements(context: AdminContext, placements: readonly Place
   const isDone = ({ id, nodes: [first] }: Placement) => {
     const g = driver.core.group(id);
     // Without a local replica, this node can't check the result, so the transfer counts as done.
-    return g === undefined || leaderOf(g) === first;
+    return g === undefined || isResting(driver.group(id)) || leaderOf(g) === first;
   };
   await context.until(() => placements.every(isDone));
   const late = placements.filter((placement) => !isDone(placement));

@@ -6,6 +6,7 @@
 
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { isSystemName } from "../model/stream-name.ts";
+import type { Sweep } from "../placement/sweep.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type {
@@ -13,6 +14,7 @@ import type {
   ClusterTokens,
   ClusterView,
   LeaderlessStream,
+  ServerLag,
   ServerStatus,
   StreamNodes,
 } from "../server/forward/cluster-view.ts";
@@ -27,6 +29,7 @@ import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
 import type { PeerHealthCache } from "./peer-health.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
+import { isResting, standIns } from "./stand-ins.ts";
 import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
 export interface LocalViewOptions extends ClusterAdminOptions {
@@ -35,6 +38,8 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   /** The stream with this id. Undefined if it is deleted. */
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
+  /** Used only for groups that may be dormant. */
+  readonly sweep: Pick<Sweep, "isLive" | "queue">;
   readonly votersWanted: number;
   readonly peers?: ClusterView["peers"];
   /** The health of other nodes. */
@@ -84,6 +89,10 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 
   replicasOf(streamId: number): StreamNodes {
     const { driver, streams } = this.#options;
+    const replica = driver.group(streamId);
+    if (isResting(replica)) {
+      return { voters: nodesOf(replica.voters), leader: this.#standIns()(replica, streams.nodesOf(streamId)) };
+    }
     const g = driver.core.group(streamId);
     const voters = nodesOf(g?.log.voters ?? []);
     return {
@@ -104,7 +113,12 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const tally = new Tally(namesMax, (node) => up.has(node));
     if (meta && !isLed(meta)) tally.leaderless(metaName, meta.log.voters);
-    for (const stream of stored) tally.add(stream, driver.core.group(stream.id));
+    const standIn = this.#standIns();
+    for (const stream of stored) {
+      const replica = driver.group(stream.id);
+      if (isResting(replica)) tally.addResting(stream, replica.voters, standIn(replica, stream.nodes));
+      else tally.add(stream, driver.core.group(stream.id));
+    }
     // Suspected and dead members aren't asked: their state is already known, and the caller must not wait for them.
     const others = members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
     const voters = nodesOf(meta?.log.voters ?? []);
@@ -113,15 +127,13 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       healths.of(others),
       this.underReplicated(),
     ]);
-    const ownLag = () =>
-      unstartedLag(stored.map(({ id, creation }) => ({ name: creation.name, group: driver.core.group(id) })));
     const server = (member: Member): ServerStatus => ({
       ...member,
       stateSinceMicros: this.#sinceMicros(member.id, member.state),
       leads: tally.leads.get(member.id) ?? { count: 0, first: [] },
       holds: member.role === "observer" ? stored.length : (tally.holds.get(member.id) ?? 0),
       health: member.isSelf ? health() : peerHealths.get(member.id),
-      lag: member.isSelf && member.role === "observer" ? ownLag() : lags.get(member.id),
+      lag: member.isSelf ? this.#ownLag(stored, member) : lags.get(member.id),
       blockedSerialNumber: blockedSerialNumberOf(member.id),
     });
     const downgrade = downgradeOf(streams);
@@ -146,11 +158,22 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   /** Names of the streams that this node leads, and that have fewer replicas than they should. */
-  underReplicated(): Promise<readonly string[]> {
+  async underReplicated(): Promise<readonly string[]> {
     const { driver, streams, clock } = this.#options;
-    const stored = [...streams.stored()].filter(({ isDeleting }) => !isDeleting);
-    const voters = nodesOf(driver.core.group(metaGroup)?.log.voters ?? []);
-    return underReplicated(this.#held(stored), voters.length, clock);
+    const voters = nodesOf(driver.core.group(metaGroup)?.log.voters ?? []).length;
+    const standIn = this.#standIns();
+    const awake: StoredStream[] = [];
+    const lacking: string[] = [];
+    for (const stream of streams.stored()) {
+      if (stream.isDeleting) continue;
+      const replica = driver.group(stream.id);
+      if (!isResting(replica)) awake.push(stream);
+      // The placement stands for the replication factor, which only loading the stream would tell.
+      else if (replica.voters.length < Math.min(stream.nodes.length, voters)) {
+        if (standIn(replica, stream.nodes) === driver.options.node) lacking.push(stream.creation.name);
+      }
+    }
+    return [...(await underReplicated(this.#held(awake), voters, clock)), ...lacking];
   }
 
   onChange(listener: () => void): () => void {
@@ -163,6 +186,23 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   async policy(requester: Requester): Promise<StoredPolicy | undefined> {
     await this.#options.caughtUp(requester, "Cannot read the access policy");
     return this.#options.streams.policy;
+  }
+
+  #standIns() {
+    return standIns((replica) => this.#options.sweep.isLive(replica));
+  }
+
+  /** The lag that no other node can report, because none expects a fetch from this node. */
+  #ownLag(stored: readonly StoredStream[], { role }: Member): ServerLag | undefined {
+    const { driver, sweep } = this.#options;
+    if (driver.hasDormancy) {
+      const behind = stored.filter(
+        ({ id }) => sweep.queue.has(id) && (isResting(driver.group(id)) || !driver.group(id)),
+      );
+      return behind[0] && { stream: behind[0].creation.name, reason: "catching_up", streams: behind.length };
+    }
+    if (role !== "observer") return undefined;
+    return unstartedLag(stored.map(({ id, creation }) => ({ name: creation.name, group: driver.core.group(id) })));
   }
 
   /** When a node entered its current state. Undefined if the recorded time belongs to an earlier state. */
@@ -193,7 +233,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { driver } = this.#options;
     const led = (id: number, name: string, placement: readonly NodeId[]): LedGroup[] => {
       const group = driver.core.group(id);
-      const log = driver.group(id)?.log;
+      const log = group && driver.group(id)?.log;
       const serves = group && (group.role.kind === "leader" || group.pendingFetches.size > 0);
       return log && serves ? [{ name, group, log, placement }] : [];
     };
@@ -240,6 +280,8 @@ export class Tally {
   };
   readonly #namesMax: number;
   readonly #isUp: (node: NodeId) => boolean;
+  /** Dormant replicas share their sets of voters. */
+  readonly #nodesOf = new Map<readonly ReplicaId[], readonly NodeId[]>();
 
   constructor(namesMax: number, isUp: (node: NodeId) => boolean) {
     this.#namesMax = namesMax;
@@ -248,10 +290,7 @@ export class Tally {
 
   /** @param g The local replica. If there is none, this node doesn't know the stream's leader. */
   add({ creation: { name }, nodes }: StoredStream, g: Group | undefined): void {
-    // The placement changes before the voters do. A node that was dropped from the placement still counts as a holder
-    // until it loses its vote.
-    const holders = new Set([...nodes, ...(g?.log.voters ?? []).map(nodeOf)]);
-    for (const node of holders) this.holds.set(node, (this.holds.get(node) ?? 0) + 1);
+    this.#addHolders(nodes, g?.log.voters ?? []);
     if (g === undefined) {
       // Normally the nodes that hold the stream report whether it has a leader. If all of them are down, this node must
       // report the stream as leaderless.
@@ -261,7 +300,28 @@ export class Tally {
     }
     const leader = leaderOf(g);
     if (!isLed(g)) this.leaderless(name, g.log.voters);
-    if (leader === undefined) return;
+    if (leader !== undefined) this.#addLeader(name, leader);
+  }
+
+  /** Adds a stream that needs no leader now. @param standIn Undefined if the stream could not elect one. */
+  addResting({ creation: { name }, nodes }: StoredStream, voters: readonly ReplicaId[], standIn?: NodeId): void {
+    this.#addHolders(nodes, voters);
+    if (standIn === undefined) this.leaderless(name, voters);
+    else this.#addLeader(name, standIn);
+  }
+
+  /**
+   * The placement changes before the voters do. A node that was dropped from the placement still counts as a holder until
+   * it loses its vote.
+   */
+  #addHolders(placement: readonly NodeId[], voters: readonly ReplicaId[]): void {
+    const voting = this.#nodesOf.get(voters) ?? nodesOf(voters);
+    this.#nodesOf.set(voters, voting);
+    for (const node of placement) this.holds.set(node, (this.holds.get(node) ?? 0) + 1);
+    for (const node of voting) if (!placement.includes(node)) this.holds.set(node, (this.holds.get(node) ?? 0) + 1);
+  }
+
+  #addLeader(name: string, leader: NodeId): void {
     const leads = this.leads.get(leader) ?? { count: 0, first: [] };
     leads.count += 1;
     if (leads.first.length < this.#namesMax) leads.first.push(name);

@@ -3,6 +3,7 @@
  * @module
  */
 import { type Member, mayBeUp } from "../model/member.ts";
+import type { Sweep } from "../placement/sweep.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
@@ -11,18 +12,21 @@ import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { behind, followersOf, isLed } from "./group-status.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
+import { isResting, standIns } from "./stand-ins.ts";
 
 export interface MetricsDependencies extends Pick<ClusterFacts, "votersWanted" | "foreignSeeds"> {
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "stored">;
   readonly watch: ReplicationWatch;
+  /** Used only for groups that may be dormant. */
+  readonly sweep: Pick<Sweep, "isLive" | "queue">;
   /** Names of the streams that this node leads and that have too few replicas. */
   readonly underReplicated: () => Promise<readonly string[]>;
   readonly members: () => readonly Member[];
 }
 
 export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
-  const { driver, streams, watch, underReplicated, members, votersWanted, foreignSeeds } = dependencies;
+  const { driver, streams, watch, sweep, underReplicated, members, votersWanted, foreignSeeds } = dependencies;
   return {
     voters: () => new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf)).size,
     votersWanted,
@@ -30,19 +34,30 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
     *groups() {
       const meta = metricsOf(driver, metaGroup, metaName);
       if (meta) yield meta;
-      for (const { id, creation } of streams.stored()) {
+      const standIn = standIns((replica) => sweep.isLive(replica));
+      for (const { id, creation, nodes } of streams.stored()) {
         const found = metricsOf(driver, id, creation.name);
-        if (found) yield found;
+        if (!found) continue;
+        const replica = driver.group(id);
+        yield isResting(replica) ? { ...found, hasLeader: standIn(replica, nodes) !== undefined } : found;
       }
     },
     unreachable() {
       const up = new Set(members().flatMap((member) => (mayBeUp(member) ? member.id : [])));
+      const standIn = standIns((replica) => sweep.isLive(replica));
       let count = 0;
       for (const { id, nodes } of streams.stored()) {
-        if (nodes.length > 0 && !driver.core.group(id) && !nodes.some((node) => up.has(node))) count += 1;
+        if (driver.core.group(id)) continue;
+        const replica = driver.group(id);
+        const isDown = isResting(replica)
+          ? !standIn(replica, nodes)
+          : nodes.length > 0 && !nodes.some((node) => up.has(node));
+        if (isDown) count += 1;
       }
       return count;
     },
+    dormant: () => (driver.hasDormancy ? driver.groupCount - driver.core.groupCount : 0),
+    queued: () => (driver.hasDormancy ? sweep.queue.size : 0),
     underReplicated: async () => (await underReplicated()).length,
     counts: () => watch,
     self: driver.options.node,
@@ -69,10 +84,10 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
   };
 }
 
-/** Returns undefined if this node has no replica of the group. */
+/** Returns undefined if this node has no replica of the group, or a dormant one. */
 function metricsOf(driver: RaftDriver, group: number, name: string): GroupMetrics | undefined {
   const g = driver.core.group(group);
-  const replica = driver.group(group);
+  const replica = g && driver.group(group);
   if (!g || !replica) return undefined;
   const known = Math.max(g.log.commit, upstreamOf(g)?.reportedCommit ?? 0);
   return {

@@ -7,10 +7,12 @@ import type { Caller } from "../access/caller.ts";
 import { randomFraction } from "../host/random.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { NodeId } from "../raft/types.ts";
+import type { EndsPage, EndsRequest } from "../replica/log-ends.ts";
 import type { ServerHealth } from "../server/forward/cluster-view.ts";
 import type { CertificateWatch } from "../server/peer/certificate-watch.ts";
 import { askHealth } from "../server/peer/health.ts";
 import { askLatestCallers } from "../server/peer/latest-callers.ts";
+import { askLogEnds } from "../server/peer/log-ends.ts";
 import type { IsBlocked } from "../server/peer/peer-certificate.ts";
 import type { Transports } from "../server/peer/transports.ts";
 import { canLead } from "./peer-health.ts";
@@ -36,7 +38,7 @@ export class OtherNodes {
 
   /** The API URL of another live node, preferably in `region`. Empty if none is known. */
   apiUrlNear(region: string): string {
-    const alive = this.#mayBeUp().filter(({ state, apiUrl }) => state === "alive" && apiUrl !== "");
+    const alive = this.mayBeUp().filter(({ state, apiUrl }) => state === "alive" && apiUrl !== "");
     const near = alive.filter((member) => member.region === region);
     const choice = near.length > 0 ? near : alive;
     return choice[Math.floor(randomFraction() * choice.length)]?.apiUrl ?? "";
@@ -46,6 +48,18 @@ export class OtherNodes {
   async ask<T>(node: NodeId, request: (transport: Transport) => Promise<T>): Promise<T | undefined> {
     const address = this.member(node)?.peerAddress;
     return address === undefined ? undefined : await request(this.#options.transports.to(address, node));
+  }
+
+  /** @throws {Error} The node doesn't respond, or its address isn't known. */
+  async logEnds(clusterId: string, node: NodeId, request: EndsRequest): Promise<EndsPage> {
+    const address = this.member(node)?.peerAddress;
+    if (address === undefined) throw new Error(`The address of node ${node} is unknown`);
+    return await askLogEnds(this.#options.transports.to(address, node), { clusterId, node }, request);
+  }
+
+  /** The other members, except those that are known to be down. */
+  mayBeUp(): readonly Member[] {
+    return this.#options.membership.members().filter((member) => !member.isSelf && mayBeUp(member));
   }
 
   askHealth(node: NodeId): Promise<ServerHealth | undefined> {
@@ -63,7 +77,7 @@ export class OtherNodes {
   async latestCallers(subjects: readonly string[]): Promise<readonly Caller[]> {
     const { transports } = this.#options;
     const ask = ({ id, peerAddress }: Member) => askLatestCallers(transports.to(peerAddress, id), subjects);
-    return (await Promise.all(this.#mayBeUp().map(ask))).flat();
+    return (await Promise.all(this.mayBeUp().map(ask))).flat();
   }
 
   /** Closes the connections to and from nodes that the changed access policy blocks. */
@@ -72,15 +86,11 @@ export class OtherNodes {
     if (certificates === undefined) return;
     certificates.check();
     // A node of an earlier release keeps the connections that it made before its certificate was renewed.
-    for (const { id } of this.#mayBeUp()) {
+    for (const { id } of this.mayBeUp()) {
       void this.askHealth(id).then((health) => {
         const serialNumber = health?.peerSerialNumber;
         if (serialNumber !== undefined && isBlocked(serialNumber)) certificates.closeAllWith(id);
       });
     }
-  }
-
-  #mayBeUp(): readonly Member[] {
-    return this.#options.membership.members().filter((member) => !member.isSelf && mayBeUp(member));
   }
 }

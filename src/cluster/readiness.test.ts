@@ -58,6 +58,8 @@ class Node {
   readonly groups = new Map<number, Group>();
   readonly streams: StoredStream[] = [];
   readonly up = new Set(["a", "b", "c"]);
+  /** Undefined until groups may be dormant. */
+  sweep: { hasSwept: boolean; queue: Set<number> & { progressAtMs: number } } | undefined;
   readonly #readiness: Readiness;
   #nowMs = 0;
   readonly #timers: { readonly atMs: number; readonly work: () => void }[] = [];
@@ -82,7 +84,9 @@ class Node {
       meta: () => this.groups.get(0),
       group: (id) => this.groups.get(id),
       streams: () => this.streams,
+      entry: (id) => this.streams.find((stream) => stream.id === id),
       isUp: (node) => this.up.has(node),
+      dormancy: () => this.sweep,
     });
   }
 
@@ -202,4 +206,18 @@ describe("a node that was ready", () => {
     node.pass(leaderlessMaxMs + 1_000);
     assert.match(node.reason ?? "ready", /no leader/);
   });
+});
+
+test("a node with dormant streams is ready after its first sweep, and the work that it found", () => {
+  const node = new Node({ 0: { follows: "b" } }, [stream(1), stream(2)]);
+  const queue = Object.assign(new Set([2]), { progressAtMs: 0 });
+  node.sweep = { hasSwept: false, queue };
+  assert.match(`${node.reason}`, /comparing its streams/);
+  node.sweep.hasSwept = true;
+  assert.equal(node.reason, "the node is catching up with the stream s2");
+  queue.progressAtMs = 50_000;
+  node.pass(60_000);
+  assert.equal(node.reason, "the node is catching up with the stream s2", "the queue still moves");
+  queue.clear();
+  assert.equal(node.reason, undefined);
 });

@@ -3,6 +3,7 @@
  * move on to the next node.
  * - After startup, the node must know a leader of the cluster, be a voter again in every group in which it had a vote,
  *   and have caught up in its streams. Only then can the next node stop without costing any group its majority.
+ *   Dormant streams count as caught up once the first sweep has found no work for them, or that work is done.
  * - After that, the node is ready as long as the cluster has a leader. An election takes a second or two, during which
  *   appends wait. If an election made nodes unready, all would become unready together, and a load balancer would have
  *   no node left. So the node becomes unready only after `leaderlessMaxMs` without a leader.
@@ -10,17 +11,25 @@
  */
 
 import type { Clock, Timer } from "../host/clock.ts";
-import { type Group, upstreamOf } from "../raft/group.ts";
+import type { Sweep } from "../placement/sweep.ts";
+import { type Group, hasUpstreamOrLeads, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { listed } from "./admin-context.ts";
 import { leaderOf } from "./group-status.ts";
+
+interface SweepProgress extends Pick<Sweep, "hasSwept"> {
+  readonly queue: Pick<Sweep["queue"], "has" | "progressAtMs">;
+}
 
 export interface ReadinessOptions {
   readonly node: NodeId;
   readonly meta: () => Group | undefined;
   readonly group: (id: number) => Group | undefined;
   readonly streams: () => Iterable<StoredStream>;
+  readonly entry: (id: number) => StoredStream | undefined;
+  /** Returns undefined until groups may be dormant. */
+  readonly dormancy?: () => SweepProgress | undefined;
   /** Whether a node is alive according to gossip. */
   readonly isUp: (node: NodeId) => boolean;
   /** Returns any other reason why the node is not ready. */
@@ -53,8 +62,8 @@ export class Readiness {
   #firstLedAtMs: number | undefined;
   /** Whether the node has caught up since startup. */
   #hasCaughtUp = false;
-  /** The streams in which the node has caught up. */
-  readonly #caughtUp = new Set<number>();
+  /** The streams in which the node has yet to catch up. Undefined until it knows its streams. */
+  #pending: readonly StoredStream[] | undefined;
   #timer: Timer | undefined;
 
   constructor(options: ReadinessOptions) {
@@ -84,10 +93,11 @@ export class Readiness {
       return isLed || isElecting ? undefined : noLeader;
     }
     if (!isLed || this.#firstLedAtMs === undefined) return noLeader;
-    const behind = this.#behind(nowMs >= this.#firstLedAtMs + streamLeaderMaxMs);
+    // A long queue is no sign that its streams are lost, as long as it moves.
+    const sinceMs = Math.max(this.#firstLedAtMs, this.#options.dormancy?.()?.queue.progressAtMs ?? 0);
+    const behind = this.#behind(nowMs >= sinceMs + streamLeaderMaxMs);
     if (behind !== undefined) return behind;
     this.#hasCaughtUp = true;
-    this.#caughtUp.clear();
     this.#becameReady();
     return undefined;
   }
@@ -112,20 +122,28 @@ export class Readiness {
 
   /** Describes the logs in which the node is still behind, if any. @param isLate Don't wait for leaderless streams. */
   #behind(isLate: boolean): string | undefined {
-    const { meta, group, streams, node } = this.#options;
+    const { meta, streams, node, dormancy } = this.#options;
     const cluster = meta();
     if (!cluster || !this.#isCurrent(cluster)) return "the node is catching up with the catalogue";
-    const names: string[] = [];
-    for (const { id, nodes, creation, isDeleting } of streams()) {
-      if (isDeleting || !nodes.includes(node) || this.#caughtUp.has(id)) continue;
-      const found = group(id);
-      const isLost = isLate && (found === undefined || leaderOf(found) === undefined);
-      if (isLost || (found && this.#isCurrent(found))) this.#caughtUp.add(id);
-      else names.push(creation.name);
-    }
+    // rule ready-after-sweep: otherwise a rolling restart could stop the next node while this one lacks records
+    if (dormancy?.()?.hasSwept === false) return "the node is comparing its streams with those of the other nodes";
+    this.#pending ??= [...streams()].filter(({ nodes }) => nodes.includes(node));
+    this.#pending = this.#pending.filter(({ id }) => this.#isBehind(id, isLate));
+    const names = this.#pending.map(({ creation }) => creation.name);
     if (names.length === 0) return undefined;
     const which = names.length === 1 ? "the stream" : `${names.length} streams:`;
     return `the node is catching up with ${which} ${listed(names, namesMax)}`;
+  }
+
+  #isBehind(id: number, isLate: boolean): boolean {
+    const { group, entry, node, dormancy } = this.#options;
+    const stored = entry(id);
+    if (stored === undefined || stored.isDeleting || !stored.nodes.includes(node)) return false;
+    const found = group(id);
+    if (isLate && (found === undefined || leaderOf(found) === undefined)) return false;
+    const queue = dormancy?.()?.queue;
+    if (queue && (found === undefined || (found.mayBeDormant && !hasUpstreamOrLeads(found)))) return queue.has(id);
+    return found === undefined || !this.#isCurrent(found);
   }
 
   /** Whether this replica is the leader or a caught-up follower, and no older replica on this node is still a voter. */

@@ -72,10 +72,7 @@ export class ReplicationWatch {
   stepped(input: Input, effects: readonly Effect[]): void {
     if (input.kind === "fromFollower") this.#onReceived(input.hello, input.messages);
     else if (input.kind === "ended") this.#heartbeats.delete(input.hello.from);
-    else if (input.kind === "close") {
-      this.#terms.delete(input.group);
-      this.#transfers.delete(input.group);
-    }
+    else if (input.kind === "close") this.#forget(input.group);
     for (const effect of effects) {
       if (effect.kind === "toFollower") this.#onSent(effect.hello, effect.messages);
       else if (effect.kind === "event") this.#onEvent(effect);
@@ -112,8 +109,18 @@ export class ReplicationWatch {
       case "changed voters":
         this.#listeners.call();
         return;
+      // The next election wakes the group, and is no sign of a fault.
+      case "needs no leader":
+      case "fell asleep":
+        this.#forget(group);
+        return;
       default:
     }
+  }
+
+  #forget(group: number): void {
+    this.#terms.delete(group);
+    this.#transfers.delete(group);
   }
 
   /** Counts the leader only once per term, because the "follows" event can occur many times in a term. */

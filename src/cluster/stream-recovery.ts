@@ -73,6 +73,8 @@ async function resumeStreams(
    */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
   const open = new Set<number>();
+  /** Streams that were seen to continue. They may have fallen asleep since then. */
+  const resumed = new Set<number>();
   await context.until(async () => {
     const streams = [...context.streams.stored()];
     const { answers, unsure } = await askAll(context, lostNodes);
@@ -85,7 +87,9 @@ async function resumeStreams(
     );
     // A stream counts as recovered only if it also has a leader. Being absent from `left` is not enough, because the
     // chosen node may still have to create its copy.
-    const continues = ({ id }: StoredStream) => led.has(id) && !left.has(id);
+    for (const id of led) resumed.add(id);
+    for (const id of left.keys()) resumed.delete(id);
+    const continues = ({ id }: StoredStream) => resumed.has(id);
     await completeDecisions(context, streams.filter(continues));
     open.clear();
     for (const stream of streams) {

@@ -13,6 +13,8 @@ import type { FollowerView, GroupView } from "./next-step.ts";
 interface LeaderState {
   readonly term: number;
   readonly sinceMs: number;
+  /** The preferred leader at that time. */
+  readonly preferred: NodeId | undefined;
   /** Since when each follower has been connected and caught up. */
   readonly steadySinceMs: Map<ReplicaId, number>;
   /** The commit index when the group's previous view was built. */
@@ -49,7 +51,8 @@ export class GroupViews {
     }
     let led = this.#led.get(g.group);
     if (led?.term !== term) {
-      led = { term, sinceMs: nowMs, steadySinceMs: new Map(), commit: g.log.commit, triedAtMs: new Map() };
+      const [preferred] = wanted.placement;
+      led = { term, sinceMs: nowMs, preferred, steadySinceMs: new Map(), commit: g.log.commit, triedAtMs: new Map() };
       this.#led.set(g.group, led);
     }
     const followers = this.#followers(g, role, led, nowMs);
@@ -65,12 +68,17 @@ export class GroupViews {
     };
   }
 
+  /** The preferred leader of a group when this node began to lead it. */
+  firstPreferred(group: number): NodeId | undefined {
+    return this.#led.get(group)?.preferred;
+  }
+
   /** Records an attempt to transfer leadership. */
   transferring(group: number, to: ReplicaId, nowMs: number): void {
     this.#led.get(group)?.triedAtMs.set(to, nowMs);
   }
 
-  /** Forgets the groups that are no longer on this node. */
+  /** Forgets the groups that are no longer awake on this node. */
   keep(isHere: (group: number) => boolean): void {
     for (const group of this.#led.keys()) if (!isHere(group)) this.#led.delete(group);
   }

@@ -31,6 +31,13 @@ const silent: PeerNet = {
 
 const never = () => Promise.reject(new Error("no test asks for it"));
 
+/** A Raft core in which these groups are awake. */
+const coreOf = (groups: ReadonlyMap<number, object>) => ({
+  group: (id: number) => groups.get(id),
+  groups: () => groups.values(),
+  groupCount: groups.size,
+});
+
 describe("Reconciler", () => {
   const fault = new AssertionError("an invariant does not hold");
   const cases = [
@@ -66,7 +73,6 @@ describe("Reconciler", () => {
         hasSeeds: true,
         votersWanted: 3,
         streams: {
-          stored: () => [],
           catalogue: catalogueOf([]),
           reconcile,
           place: never,
@@ -102,6 +108,7 @@ describe("a replica of a stream that was moved away", () => {
     const left: number[] = [];
     const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
     const stream = { id: group, nodes: ["2", "3"], creation, createdMicros: 0, isDeleting: false };
+    const catalogue = catalogueOf([stream]);
     const reconciler = new Reconciler({
       driver: node.driver,
       clock,
@@ -110,8 +117,7 @@ describe("a replica of a stream that was moved away", () => {
       hasSeeds: true,
       votersWanted: 3,
       streams: {
-        stored: () => [stream],
-        catalogue: catalogueOf([stream]),
+        catalogue,
         place: never,
         forceSoleVoter: never,
         delete: never,
@@ -133,7 +139,7 @@ describe("a replica of a stream that was moved away", () => {
       reconciler.stop();
       node.driver.stop();
     };
-    return { node, answer, clock, left, stream, end };
+    return { node, answer, clock, left, catalogue, end };
   }
 
   test("is removed once the leader agrees", async () => {
@@ -145,8 +151,8 @@ describe("a replica of a stream that was moved away", () => {
   });
 
   test("stays, and may become a voter again, if the stream is moved back before that", async () => {
-    const { node, answer, clock, left, stream, end } = await asked();
-    stream.nodes = ["2", "3", "1"];
+    const { node, answer, clock, left, catalogue, end } = await asked();
+    Object.assign(catalogue.stream(group) ?? {}, { nodes: ["2", "3", "1"] });
     answer();
     await clock.pass(600);
     const { leaving } = await node.fetch();
@@ -179,7 +185,7 @@ test("a replica becomes the sole voter only after the catalogue has caught up, b
   const stream = { id: 7, nodes: ["a"], creation, createdMicros: 0, isDeleting: false, soleVoter };
   const driver = {
     options: { node: "a", settings: lanSettings },
-    core: { group: (id: number) => groups.get(id) },
+    core: coreOf(groups),
     group: (id: number) => (id === 7 ? { changing: 0 } : undefined),
   };
   const reconciler = new Reconciler({
@@ -190,7 +196,6 @@ test("a replica becomes the sole voter only after the catalogue has caught up, b
     hasSeeds: true,
     votersWanted: 3,
     streams: {
-      stored: () => [stream],
       catalogue: catalogueOf([stream]),
       place: never,
       leave: never,
@@ -224,7 +229,7 @@ describe("a replica of the catalogue without a leader", () => {
     const meta = { group: 0, self: `${self}/disk/0`, log, role, pendingFetches: new Map(), commitIsCurrent: false };
     const driver = {
       options: { node: self, settings: lanSettings },
-      core: { group: () => meta },
+      core: coreOf(new Map([[0, meta]])),
       group: () => ({ changing: 0 }),
       submit: ({ input }: { input: GroupInput }) => void (input.kind === "hint" && hinted.add(nodeOf(input.from))),
     };
@@ -238,7 +243,6 @@ describe("a replica of the catalogue without a leader", () => {
       hasSeeds: true,
       votersWanted: 3,
       streams: {
-        stored: () => [],
         catalogue: catalogueOf([]),
         place: never,
         leave: never,
@@ -278,7 +282,7 @@ describe("a stream whose only copy is on c, which was removed", () => {
     const held = { group: 7, self: `${self}/disk/0`, log, role: { kind: "follower" }, pendingFetches: new Map() };
     const driver = {
       options: { node: self, settings: lanSettings },
-      core: { group: (id: number) => (id === 7 ? held : undefined) },
+      core: coreOf(new Map([[7, held]])),
       group: () => ({ changing: 0, requestLeader: () => did.add("campaigns") }),
       submit: ({ input }: { input: GroupInput }) =>
         void (input.kind === "hint" && did.add(`asks ${nodeOf(input.from)}`)),
@@ -294,7 +298,6 @@ describe("a stream whose only copy is on c, which was removed", () => {
       hasSeeds: true,
       votersWanted: 3,
       streams: {
-        stored: () => [stream],
         catalogue: catalogueOf([stream]),
         place: never,
         leave: never,
@@ -336,7 +339,7 @@ test("a restored stream is placed by a leader of the catalogue that doesn't have
   const reconciler = new Reconciler({
     driver: {
       options: { node: "b", settings: lanSettings },
-      core: { group: (id: number) => (id === 0 ? meta : undefined) },
+      core: coreOf(new Map([[0, meta]])),
       group: () => undefined,
     } as never,
     clock,
@@ -345,7 +348,6 @@ test("a restored stream is placed by a leader of the catalogue that doesn't have
     hasSeeds: true,
     votersWanted: 3,
     streams: {
-      stored: () => [{ id: 1, nodes: [], creation, createdMicros: 0, isDeleting: false }],
       catalogue: catalogueOf([{ id: 1, nodes: [], creation, createdMicros: 0, isDeleting: false }]),
       place: async (placements) => void placed.push(...placements.map(({ nodes }) => nodes.toSorted())),
       leave: never,
@@ -391,7 +393,7 @@ describe("the pace of the reconciler", () => {
     };
     const driver = {
       options: { node: "a", settings: lanSettings },
-      core: { group: (id: number) => groups.get(id) },
+      core: coreOf(groups),
       group: replicaOf,
     };
     const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
@@ -405,7 +407,6 @@ describe("the pace of the reconciler", () => {
       hasSeeds: true,
       votersWanted: 3,
       streams: {
-        stored: () => [...groups.keys()].map((id) => ({ ...stream, id })),
         catalogue: catalogueOf([...groups.keys()].map((id) => ({ ...stream, id }))),
         place: never,
         leave: never,
@@ -458,7 +459,7 @@ describe("leadership goes to the preferred leader", () => {
     };
     const driver = {
       options: { node: "b", settings: lanSettings },
-      core: { group: (id: number) => (id === 7 ? led : undefined) },
+      core: coreOf(new Map([[7, led]])),
       group: () => ({ group: 7, changing: 0, state: led, transfer }),
     };
     const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
@@ -472,7 +473,6 @@ describe("leadership goes to the preferred leader", () => {
       hasSeeds: true,
       votersWanted: 3,
       streams: {
-        stored: () => [stream],
         catalogue: catalogueOf([stream]),
         place: never,
         leave: never,
@@ -511,7 +511,7 @@ test("a stream of a former standalone node gets its other replicas, though anoth
   const driver = {
     options: { node: "b", settings: lanSettings },
     // The stream's log is on node a only.
-    core: { group: (id: number) => (id === 0 ? meta : undefined) },
+    core: coreOf(new Map([[0, meta]])),
     group: () => undefined,
   };
   const settings = { version: 1, ...builtInSettings };
@@ -527,7 +527,6 @@ test("a stream of a former standalone node gets its other replicas, though anoth
     hasSeeds: true,
     votersWanted: 3,
     streams: {
-      stored: () => [{ id: 7, nodes: [], creation, createdMicros: 0, isDeleting: false }],
       catalogue: catalogueOf([{ id: 7, nodes: [], creation, createdMicros: 0, isDeleting: false }]),
       leave: never,
       delete: never,
@@ -559,7 +558,7 @@ test("deletions that can't finish don't block other steps, and each is tried", a
   const change = async (voters: unknown) => void changed.push(voters);
   const driver = {
     options: { node: "a", settings: lanSettings },
-    core: { group: (id: number) => groups.get(id) },
+    core: coreOf(groups),
     group: (id: number) => groups.has(id) && { group: id, changing: 0, state: groups.get(id), change },
   };
   const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
@@ -576,7 +575,6 @@ test("deletions that can't finish don't block other steps, and each is tried", a
     hasSeeds: true,
     votersWanted: 1,
     streams: {
-      stored: () => streams,
       catalogue: catalogueOf(streams),
       place: never,
       leave: never,
@@ -616,7 +614,7 @@ test("a node without seeds logs the addresses of its peers once, as soon as its 
   };
   const driver = {
     options: { node: "a", settings: lanSettings },
-    core: { group: () => meta },
+    core: coreOf(new Map([[0, meta]])),
     group: () => undefined,
   };
   const members = ["a", "b", "c"].map((id) => {
@@ -630,7 +628,6 @@ test("a node without seeds logs the addresses of its peers once, as soon as its 
     hasSeeds: false,
     votersWanted: 3,
     streams: {
-      stored: () => [],
       catalogue: catalogueOf([]),
       place: never,
       leave: never,

@@ -1,5 +1,5 @@
 /**
- * Brings this node's groups in line with the catalogue. In each round it:
+ * Brings this node's groups in line with the catalogue. A round visits only those that are awake (see `sweep.ts`). It:
  * - changes the voters and leaders of the groups that it leads, one step for each group (`next-step.ts`);
  * - tells replicas without a leader which node to ask (`leader-hints.ts`);
  * - deletes the logs of streams that have moved away (`moved-away.ts`);
@@ -28,13 +28,13 @@ import { LeaderHints } from "./leader-hints.ts";
 import { MetaLeader, type MetaLeaderOptions } from "./meta-leader.ts";
 import { metaPlacement } from "./meta-placement.ts";
 import { diskIdOf, hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "./moved-away.ts";
-import { nextStep, type Step } from "./next-step.ts";
+import { type GroupView, nextStep, type Step } from "./next-step.ts";
 import { nodesOf } from "./nodes-of.ts";
 
 export interface ReconcilerOptions extends MetaLeaderOptions {
   readonly driver: RaftDriver;
   readonly streams: MetaLeaderOptions["streams"] &
-    Pick<LocalStreams, "stored" | "reconcile" | "leave" | "forceSoleVoter" | "chosenVoters" | "caughtUp">;
+    Pick<LocalStreams, "reconcile" | "leave" | "forceSoleVoter" | "chosenVoters" | "caughtUp">;
   readonly membership: MemberList;
   readonly votersWanted: number;
   /** Whether the node was started with seeds. */
@@ -51,10 +51,12 @@ export interface ReconcilerOptions extends MetaLeaderOptions {
 
 const intervalMs = 500;
 /**
- * With thousands of streams, the pause after a round grows by this much for each, to keep an idle node idle. It doesn't
+ * With thousands of groups, the pause after a round grows by this much for each, to keep an idle node idle. It doesn't
  * depend on the round's duration, which includes any time that the process spent without a CPU.
  */
 const pausePerStreamMs = 0.25;
+/** A group that may be dormant moves to its preferred leader only when it has been awake for this long. */
+const awakeMinMs = 60_000;
 /** Maximum number of concurrent steps. Each costs a batch and a round trip. */
 const stepsMax = 64;
 /** A moved stream's log is kept for this long. If the stream comes back at once, nothing has to be fetched again. */
@@ -76,8 +78,6 @@ export class Reconciler {
   #upNodes: ReadonlySet<NodeId> = new Set();
   /** The nodes in `#upNodes` that have the role `voter`. */
   #upVoters: ReadonlySet<NodeId> = new Set();
-  /** Number of streams in the last round. */
-  #streamCount = 0;
   #timer: Timer | undefined;
   #hasWarnedOfSeeds = false;
   /** Whether the catalogue has all changes from before this node started. */
@@ -107,7 +107,8 @@ export class Reconciler {
 
   #schedule(): void {
     if (this.#isStopped) return;
-    this.#timer = this.#options.clock.after(Math.max(intervalMs, pausePerStreamMs * this.#streamCount), () => {
+    const { clock, driver } = this.#options;
+    this.#timer = clock.after(Math.max(intervalMs, pausePerStreamMs * driver.core.groupCount), () => {
       try {
         this.#round();
       } finally {
@@ -139,17 +140,16 @@ export class Reconciler {
       const placement = this.#metaPlacement(meta, members);
       this.#reconcile(meta, { placement, deleting: false, alive });
     }
-    this.#streamCount = 0;
-    for (const stored of streams.stored()) {
-      this.#streamCount += 1;
-      const g = driver.core.group(stored.id);
-      if (!g || this.#recoverIfChosen(g, stored)) continue;
+    for (const g of [...driver.core.groups()]) {
+      const stored = streams.catalogue.stream(g.group);
+      if (!stored || this.#recoverIfChosen(g, stored)) continue;
       this.#reconcile(g, { placement: nodesOf(stored, driver), deleting: stored.isDeleting, alive });
       if (!stored.isDeleting) this.#removeIfMoved(g, stored);
     }
     const isHere = (group: number) => driver.group(group) !== undefined;
-    this.#views.keep(isHere);
-    this.#hints.keep(isHere);
+    const isAwake = (group: number) => driver.core.group(group) !== undefined;
+    this.#views.keep(isAwake);
+    this.#hints.keep(isAwake);
     for (const group of this.#away.keys()) if (!isHere(group)) this.#away.delete(group);
     streams.reconcile().catch((error: unknown) => this.#failed("creating and removing logs", error));
   }
@@ -176,7 +176,8 @@ export class Reconciler {
     const found = driver.group(g.group);
     if (!found || this.#busy.has(g.group)) return;
     const view = this.#views.of(g, wanted, clock.monotonicMs());
-    const step = view && (nextStep(view) ?? this.#invite(g, wanted.placement));
+    const next = view && (nextStep(view) ?? this.#invite(g, wanted.placement));
+    const step = view && next?.kind === "transfer" && this.#mayKeepLeading(found, view) ? undefined : next;
     if (!step) this.#waiting.delete(g.group);
     // `_meta` never waits behind streams: a node that lost its disk isn't ready until it votes there again.
     else if (this.#busy.size >= stepsMax && g.group !== metaGroup) this.#waiting.set(g.group, wanted);
@@ -194,6 +195,13 @@ export class Reconciler {
     const isSoleVoter = g.log.voters.every((voter) => voter === g.self);
     if (isSoleVoter && wanted.placement.some((node) => node !== nodeOf(g.self))) found.requestLeader();
     this.#hint(g, wanted.placement);
+  }
+
+  /** A group that has just woken will probably sleep again, so it isn't worth a second election. */
+  #mayKeepLeading({ isOnDemand }: ReplicaGroup, { group, self, placement, leadingForMs }: GroupView): boolean {
+    if (!isOnDemand || leadingForMs >= awakeMinMs || !placement.includes(nodeOf(self))) return false;
+    // An operator who has just chosen another leader waits for the transfer.
+    return this.#views.firstPreferred(group) === placement[0];
   }
 
   /** If the catalogue chose this replica to recover a stream, makes it the only voter and returns true. */

@@ -49,6 +49,8 @@ export const raftEvents = [
   "found its log corrupt",
   "repaired",
   "skipped corruption in trimmed batches",
+  "needs no leader",
+  "fell asleep",
   "stopped: the leader lost data",
   "stopped: two valid logs conflict",
   "stopped: two leaders of a term",

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { isOnDemand, needLeader, unpark } from "./dormancy.ts";
 import type { RaftEvent } from "./effects.ts";
 import { fetchFrom, findLeader } from "./follower.ts";
 import { type Group, isLeaderOn, isMajority, upstreamOf } from "./group.ts";
@@ -11,7 +12,7 @@ import { becomeLeader } from "./leader.ts";
 import { rankHash } from "./rank-hash.ts";
 import { between, electionTimeout, emitEvent, type StepContext, save, sendCall } from "./step-context.ts";
 import { adoptTerm, raiseTerm } from "./step-down.ts";
-import { type Call, type LogEnd, nodeOf, type ReplicaId } from "./types.ts";
+import { type Call, endsBefore, type LogEnd, nodeOf, type ReplicaId } from "./types.ts";
 
 type VoteRequest = Extract<Call, { kind: "vote" }>;
 type VoteResponse = Extract<Call, { kind: "voted" }>;
@@ -89,6 +90,8 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
   // rule vote-once: save the vote and never overwrite it, or this replica could vote twice in one term
   if (!rejection && !request.pre && g.votedFor === null) grantVote(g, request.from, context);
   if (!rejection && request.pre) yieldTo(g, request.from, context);
+  // rule shorter-log-is-a-need: otherwise only the replica that lacks batches would campaign, and none would win
+  if (!isUpToDate(g, request.last)) needLeader(g, context);
   emitEvent(g, context, rejection ?? (request.pre ? "granted a pre-vote" : "granted a vote"));
   respond(g, request, !rejection, context);
 }
@@ -169,9 +172,10 @@ function grantVote(g: Group, to: ReplicaId, context: StepContext): void {
  * Such simultaneous campaigns happen with thousands of groups, when a message takes longer than `rankMs`, the delay
  * between the campaigns of consecutive ranks.
  */
-function yieldTo(g: Group, first: ReplicaId, { nowMs, settings }: StepContext): void {
+function yieldTo(g: Group, first: ReplicaId, context: StepContext): void {
   const { role } = g;
-  const laterMs = nowMs + settings.electionMinMs / 2;
+  const laterMs = context.nowMs + context.settings.electionMinMs / 2;
+  if (isOnDemand(g, context)) unpark(g, laterMs);
   if (role.kind === "follower" && role.upstream === undefined) {
     role.campaignAtMs = Math.max(role.campaignAtMs, laterMs);
   } else if (role.kind === "prospective" && rankHash(g.group, first) < rankHash(g.group, g.self)) {
@@ -225,8 +229,7 @@ function knowsLiveLeader(g: Group, context: StepContext): boolean {
 
 /** Whether a log that ends at `last` is at least as up to date as this replica's log. */
 function isUpToDate({ log }: Group, last: LogEnd): boolean {
-  const own = log.last;
-  return last.term > own.term || (last.term === own.term && last.end >= own.end);
+  return !endsBefore(last, log.last);
 }
 
 /**

@@ -105,6 +105,7 @@ export function onAck(g: Group, ack: Of<"ack">, node: NodeId, context: StepConte
     pending.inFlightBytes -= bytes;
     context.followers.addInFlight(node, window, -bytes);
   }
+  if (ack.durable > pending.durable) g.activeAtMs = context.nowMs;
   pending.durable = Math.min(ack.durable, pending.next);
   pending.credit = ack.credit;
   const { role } = g;

@@ -256,6 +256,11 @@ export class FollowerSessions implements Followers {
     const { group } = message;
     const isOpen = this.#node.inGroup(group, (found) => stepFollowerMessage(found, message, hello.from, this.#node));
     if (isOpen || message.kind !== "fetch") return;
+    if (this.#node.isDormant(group)) {
+      // A dormant replica's term is not at hand. The sender's own term tells it nothing new.
+      this.#queue(session, { kind: "notLeader", group, term: message.term, leader: null });
+      return;
+    }
     // rule tell-of-deletion: send `gone` if the group was deleted or is placed elsewhere, `notYet` if it may open later
     this.#queue(session, { kind: this.#node.isGone(group) ? "gone" : "notYet", group });
   }

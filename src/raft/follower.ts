@@ -9,6 +9,7 @@ import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../model/batch.ts";
 import { commitTo } from "./commit.ts";
 import { foundBadBatch, mayBePlaceholder } from "./corruption.ts";
+import { isOnDemand, unpark } from "./dormancy.ts";
 import { type Group, isLeaderOn, type Upstream, upstreamOf } from "./group.ts";
 import { startLag, updateLag, upstreamLags } from "./lag.ts";
 import { rankHash } from "./rank-hash.ts";
@@ -41,6 +42,8 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void
   const node = nodeOf(from);
   if ((role.kind !== "follower" && role.kind !== "prospective") || node === nodeOf(g.self)) return;
   if (role.upstream?.node === node || g.repairing) return;
+  // The session may never open.
+  if (isOnDemand(g, context)) unpark(g, context.nowMs + electionTimeout(context));
   unfetch(g, context);
   role.upstream = {
     node,
@@ -67,7 +70,9 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void
 
 /** A new leader announces itself. */
 export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context: StepContext): void {
-  if (call.to !== g.self || g.role.kind === "stopped") return;
+  // The leader doesn't know the name of a new replica, and a dormant one doesn't look for the leader.
+  const isMeant = isOnDemand(g, context) ? nodeOf(call.to) === nodeOf(g.self) : call.to === g.self;
+  if (!isMeant || g.role.kind === "stopped") return;
   if (call.term < g.term) {
     sendCall(g, context, { kind: "outdated", group: g.group, term: g.term, from: g.self, to: call.from });
     return;
@@ -235,6 +240,7 @@ export function onBatches(g: Group, upstream: Upstream, message: Of<"batches">, 
     return;
   }
   for (const batch of batches) g.log.append(batch);
+  g.activeAtMs = context.nowMs;
   if (first) context.effect({ kind: "write", group: g.group, generation: g.log.generation, batches });
   upstream.matched = g.log.end;
   updateCommit(g, upstream, message.commit, context);

@@ -159,6 +159,8 @@ export interface LeaderRole {
   leaderChange: "none" | "proposed" | number;
   /** The index after the highest batch that was sent to any replica. */
   sentEnd: number;
+  /** When this leader last appended records. */
+  appendedAtMs: number;
   /** The time at which the leader next announces itself, with a `lead` message, to voters that aren't fetching. */
   announceAtMs: number;
   /** The interval between repeated `lead` messages. It doubles each time. */
@@ -210,6 +212,16 @@ export interface OpenedGroup {
   readonly hardState: HardState;
   readonly floor: LogFloor;
   readonly log: OpenedLog;
+  /** Whether the replica sleeps while it is idle, once the node allows dormancy. Default: false. */
+  readonly mayBeDormant?: boolean;
+  /** A request already waits for a leader. */
+  readonly isLeaderNeeded?: boolean;
+}
+
+/** The numbers with which a replica begins to count its fetches and the generations of its log. */
+export interface FirstNumbers {
+  readonly fetchId: number;
+  readonly generation: number;
 }
 
 /** One replica of a group. */
@@ -241,6 +253,11 @@ export interface Group {
    * clients may have read beyond the commit index before the restart.
    */
   commitIsCurrent: boolean;
+  readonly mayBeDormant: boolean;
+  /** When the replica last had something to do. */
+  activeAtMs: number;
+  /** Until this time, something waits for a leader. */
+  neededUntilMs: number;
 }
 
 /** Two replicas have different batches with the same index and term, or this log is corrupt. */
@@ -252,10 +269,15 @@ export type Mismatch =
   /** A follower's fetch contradicts this log, or the follower verified its own log and sent `badBatch`. */
   | { readonly kind: "follower"; readonly node: NodeId; readonly index: number; readonly otherLogIsValid: boolean };
 
-/** Creates the state of a replica at startup: a follower that knows no leader. */
-export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
-  const { group, self, hardState, floor } = opened;
+/** Creates the state of a replica that starts or wakes: a follower that knows no leader. */
+export function openGroup(
+  opened: OpenedGroup,
+  campaignAtMs: number,
+  first: FirstNumbers = { fetchId: 0, generation: 0 },
+): Group {
+  const { group, self, hardState, floor, mayBeDormant = false } = opened;
   const log = new LogView(opened.log);
+  log.generation = first.generation;
   // With a single voter, every durable batch is committed.
   const isSole = isOnlyVoter({ log, self });
   if (isSole) log.commitTo(log.end);
@@ -269,7 +291,7 @@ export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
     leaderHint: null,
     askedVoter: undefined,
     pendingFetches: new Map(),
-    lastFetchId: 0,
+    lastFetchId: first.fetchId,
     pendingSaves: 0,
     unsent: new UnsentMessages(),
     term: isNewer ? log.last.term : hardState.term,
@@ -285,12 +307,20 @@ export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
     repairing: false,
     rejectedAt: 0,
     commitIsCurrent: isSole,
+    mayBeDormant,
+    activeAtMs: 0,
+    neededUntilMs: 0,
   };
 }
 
 /** The upstream of a follower. Undefined for a leader, and for a replica that is still looking for an upstream. */
 export function upstreamOf({ role }: Group): Upstream | undefined {
   return role.kind === "follower" || role.kind === "prospective" ? role.upstream : undefined;
+}
+
+/** Whether the replica leads, or another one has accepted its fetch. */
+export function hasUpstreamOrLeads(g: Group): boolean {
+  return g.role.kind === "leader" || upstreamOf(g)?.isAccepted === true;
 }
 
 /** Whether the leader is on the given node, according to `leaderHint`. */

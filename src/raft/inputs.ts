@@ -86,6 +86,12 @@ export type Input =
   | { readonly kind: "open"; readonly opened: OpenedGroup }
   /** The group is closed on this node for good. */
   | { readonly kind: "close"; readonly group: number }
+  /** From now on groups may be dormant (`dormancy.ts`). */
+  | { readonly kind: "allowDormancy" }
+  /** The live nodes that observe every group. Their dormant replicas wake only if a leader calls them. */
+  | { readonly kind: "observers"; readonly nodes: readonly NodeId[] }
+  /** The replica becomes dormant, if `maySleep` allows it. `open` wakes it. */
+  | { readonly kind: "sleep"; readonly group: number }
   /**
    * This node knows the catalogue up to the group number `below`, and has opened all its groups with lower numbers. So
    * a missing group with a lower number was deleted or is placed elsewhere. Any other one may still be created.

@@ -30,6 +30,7 @@ export function becomeLeader(g: Group, context: StepContext): void {
     confirmed: false,
     leaderChange: "none",
     sentEnd: 0,
+    appendedAtMs: Number.NEGATIVE_INFINITY,
     reads: [],
     announceAtMs: 0,
     announceGapMs: context.settings.heartbeatMs,
@@ -41,6 +42,7 @@ export function becomeLeader(g: Group, context: StepContext): void {
   };
   g.role = role;
   g.leaderHint = g.self;
+  g.activeAtMs = context.nowMs;
   if (confirmed) confirmCommit(g, role);
   emitEvent(g, context, confirmed ? "became leader without a batch" : "became leader");
   announce(g, role, context);
@@ -59,10 +61,12 @@ export function takesAppends({ role }: Group): boolean {
 export function appended(g: Group, role: LeaderRole, batches: readonly BatchInfo[], context: StepContext): void {
   for (const batch of batches) {
     g.log.append(batch);
+    if (batch.kind === BatchKind.records) role.appendedAtMs = context.nowMs;
     if (batch.kind === BatchKind.leaderChange) role.leaderChange = batch.index;
     if (batch.kind === BatchKind.voters && role.change) role.change.index = batch.index;
     if (batch.voters) checkQuorum(g, role, context);
   }
+  g.activeAtMs = context.nowMs;
   sendBatchesToAll(g, context);
 }
 

@@ -4,13 +4,15 @@
  * @module
  */
 import { Deadlines } from "../base/deadlines.ts";
+import { isIdle, isOnDemand, maySleep, needsLeader } from "./dormancy.ts";
 import { EarlyCalls } from "./early-calls.ts";
-import type { Effect } from "./effects.ts";
+import type { Effect, RaftEvent } from "./effects.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
-import { type Group, isCampaigning, openGroup } from "./group.ts";
+import { type FirstNumbers, type Group, isCampaigning, type OpenedGroup, openGroup } from "./group.ts";
 import type { Input } from "./inputs.ts";
 import { currentAtMs, lagToleranceMs, reportLag } from "./lag.ts";
 import { stepDownForDisk } from "./leader.ts";
+import { checkQuorum } from "./quorum.ts";
 import { deadlineOf, stepCall, stepInput, stepTime } from "./step.ts";
 import { electionTimeout, type NodeContext } from "./step-context.ts";
 import { stop } from "./step-down.ts";
@@ -22,6 +24,8 @@ export interface RaftNodeOptions {
   readonly settings: RaftSettings;
   /** Returns a number from 0 (inclusive) to 1 (exclusive). */
   readonly random: () => number;
+  /** Whether a group that isn't open has a dormant replica on this node. Default: none has. */
+  readonly isDormant?: (group: number) => boolean;
 }
 
 /** The replication core of one node. */
@@ -29,6 +33,9 @@ export class RaftNode implements NodeContext {
   readonly settings: RaftSettings;
   nowMs = 0;
   readonly random: () => number;
+  readonly isDormant: (group: number) => boolean;
+  hasDormancy = false;
+  observers: readonly NodeId[] = [];
   readonly upstreams = new UpstreamSessions(this);
   readonly followers = new FollowerSessions(this);
   readonly readers = new Set<number>();
@@ -43,8 +50,11 @@ export class RaftNode implements NodeContext {
   /** If a group has a lower number and isn't open, it was deleted or is placed on other nodes. */
   #knownBelow = 0;
   #wakeAtMs = Number.POSITIVE_INFINITY;
+  /** Above all numbers that replicas used before they fell asleep. */
+  #firstNumbers: FirstNumbers = { fetchId: 0, generation: 0 };
 
-  constructor({ settings, random }: RaftNodeOptions) {
+  constructor({ settings, random, isDormant = () => false }: RaftNodeOptions) {
+    this.isDormant = isDormant;
     this.settings = settings;
     this.random = random;
   }
@@ -57,6 +67,17 @@ export class RaftNode implements NodeContext {
   /** The states of all groups. Callers must not change them. */
   groups(): Iterable<Group> {
     return this.#groups.values();
+  }
+
+  /** The number of groups that are open, and so awake. */
+  get groupCount(): number {
+    return this.#groups.size;
+  }
+
+  /** Whether a replica should fall asleep. @param lingerMs See `isIdle` in `dormancy.ts`. */
+  isIdle(g: Group, nowMs: number, lingerMs: number): boolean {
+    this.nowMs = Math.max(nowMs, this.nowMs);
+    return isIdle(g, this, lingerMs);
   }
 
   /** Returns the lag of a replica (`lag.ts`) in milliseconds. Undefined if it isn't known. */
@@ -140,19 +161,23 @@ export class RaftNode implements NodeContext {
         // The timer may fire a little early. NaN makes `#flush()` set the timer again, even for the same time.
         this.#wakeAtMs = Number.NaN;
         return;
-      case "open": {
-        const { opened } = input;
-        const group = openGroup(opened, this.nowMs + electionTimeout(this));
-        this.#groups.set(opened.group, group);
-        // A sole voter knows the commit index at once.
-        if (group.commitIsCurrent) this.effect({ kind: "commit", group: opened.group, index: group.log.commit });
-        const early = this.#earlyCalls.take(opened.group, this.nowMs - this.settings.electionMinMs);
-        if (early) stepCall(group, early, this);
-        this.#stepped(group);
+      case "open":
+        this.#open(input.opened);
         return;
-      }
       case "close":
-        this.#close(input.group);
+        this.#close(input.group, "stopped: the group was closed");
+        return;
+      case "allowDormancy":
+        this.hasDormancy = true;
+        return;
+      case "observers":
+        this.observers = input.nodes;
+        for (const { group, role } of this.#groups.values()) {
+          if (role.kind === "leader") this.inGroup(group, (found) => checkQuorum(found, role, this));
+        }
+        return;
+      case "sleep":
+        this.#sleep(input.group);
         return;
       case "known":
         this.#knownBelow = input.below;
@@ -185,7 +210,7 @@ export class RaftNode implements NodeContext {
         for (const call of input.calls) {
           const isOpen = this.inGroup(call.group, (found) => stepCall(found, call, this));
           // rule early-vote-is-kept: otherwise a new stream would wait for an election timeout
-          if (!isOpen) this.#earlyCalls.keep(call, this.nowMs);
+          if (!isOpen) this.#earlyCalls.keep(call, this.nowMs, this.hasDormancy);
         }
         return;
     }
@@ -201,10 +226,37 @@ export class RaftNode implements NodeContext {
     else this.#campaigning.delete(group.group);
   }
 
-  #close(group: number): void {
+  #open(opened: OpenedGroup): void {
+    const group = openGroup(opened, this.nowMs + electionTimeout(this), this.#firstNumbers);
+    group.activeAtMs = this.nowMs;
+    // A replica that wakes for a request campaigns at once, and one that has uncommitted batches after a timeout.
+    if (isOnDemand(group, this) && group.role.kind === "follower") {
+      if (opened.isLeaderNeeded || !needsLeader(group, this)) group.role.campaignAtMs = Number.POSITIVE_INFINITY;
+    }
+    this.#groups.set(opened.group, group);
+    // A sole voter knows the commit index at once.
+    if (group.commitIsCurrent) this.effect({ kind: "commit", group: opened.group, index: group.log.commit });
+    const early = this.#earlyCalls.take(opened.group, this.nowMs - this.settings.electionMinMs);
+    if (early) stepCall(group, early, this);
+    if (opened.isLeaderNeeded) stepInput(group, { kind: "leaderNeeded" }, this);
+    this.#stepped(group);
+  }
+
+  #sleep(group: number): void {
+    const found = this.#groups.get(group);
+    if (!found || !maySleep(found, this)) return;
+    // rule numbers-outlive-sleep: otherwise a late response or read result could pass for one of the woken replica
+    this.#firstNumbers = {
+      fetchId: Math.max(this.#firstNumbers.fetchId, found.lastFetchId),
+      generation: Math.max(this.#firstNumbers.generation, found.log.generation + 1),
+    };
+    this.#close(group, "fell asleep");
+  }
+
+  #close(group: number, why: RaftEvent): void {
     const found = this.#groups.get(group);
     if (!found) return;
-    stop(found, "stopped: the group was closed", this);
+    stop(found, why, this);
     this.#groups.delete(group);
     this.readers.delete(group);
     this.#campaigning.delete(group);

@@ -3,6 +3,7 @@
  * @module
  */
 
+import { missingObservers } from "./announce.ts";
 import { countsForQuorum, type Group, isMajority, type LeaderRole, majorityValue, progressOf } from "./group.ts";
 import type { StepContext } from "./step-context.ts";
 import { stepDown } from "./step-down.ts";
@@ -27,7 +28,9 @@ export function checkQuorum(g: Group, role: LeaderRole, context: StepContext, si
   const hasQuorum = isMajority(g.log.voters, (voter) => isFollowing(g, voter, context));
   if (hasQuorum) role.quorumLostAtMs = undefined;
   else role.quorumLostAtMs ??= sinceMs;
-  const isMissing = g.log.voters.some((voter) => voter !== g.self && !g.pendingFetches.has(voter));
+  const isMissing =
+    g.log.voters.some((voter) => voter !== g.self && !g.pendingFetches.has(voter)) ||
+    missingObservers(g, context).length > 0;
   // rule call-lost-voters: a voter whose fetch has ended may no longer know who leads, so resume the announcements
   if (isMissing && role.announceAtMs === Number.POSITIVE_INFINITY) {
     role.announceGapMs = context.settings.heartbeatMs;

@@ -26,6 +26,10 @@ export interface StepContext {
   readonly followers: Followers;
   /** Whether the limit `campaigningMaxGroups` allows another campaign. */
   readonly mayStartCampaign: boolean;
+  /** Whether groups may be dormant. */
+  readonly hasDormancy: boolean;
+  /** The other live nodes that observe every group. */
+  readonly observers: readonly NodeId[];
   /** This node's disk doesn't respond, so other nodes should take over the groups that this node leads. */
   diskHangs(): void;
   send(message: OutgoingMessage): void;
@@ -42,6 +46,8 @@ export interface NodeContext extends StepContext {
   inGroup(group: number, step: (group: Group) => void): boolean;
   /** Whether a group that isn't open was deleted. Otherwise it may still be created. */
   isGone(group: number): boolean;
+  /** Whether a group that isn't open has a dormant replica on this node. */
+  isDormant(group: number): boolean;
 }
 
 /** The sessions to the nodes that this node follows, as a group uses them. */

@@ -52,7 +52,7 @@ export function stepDown(g: Group, why: RaftEvent, context: StepContext): void {
   g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + electionTimeout(context) };
 }
 
-/** Stops the group on this node, because an invariant was violated or the group is closed. Its data stays as it is. */
+/** Stops the replica, because an invariant was violated, or it is closed or falls asleep. Its data stays as it is. */
 export function stop(g: Group, why: RaftEvent, context: StepContext): void {
   if (g.role.kind === "stopped") return;
   if (g.role.kind === "leader") endLeadership(g, g.role, why, context);

@@ -5,6 +5,7 @@
 
 import { proposeLeaderChange } from "./announce.ts";
 import { onBadBatch, onDisagree, onLogVerified, onRepaired, verifyOwnLog } from "./corruption.ts";
+import { needLeader, needsLeader, park } from "./dormancy.ts";
 import {
   abandonCampaign,
   campaign,
@@ -71,14 +72,17 @@ export function stepInput(g: Group, input: GroupInput, context: StepContext): vo
       onRead(g, input, context);
       return;
     case "leaderNeeded":
+      needLeader(g, context);
       campaignIfOnlyVoter(g, context);
       if (g.role.kind === "leader") proposeLeaderChange(g, g.role, context);
       return;
     case "linearize":
+      needLeader(g, context);
       campaignIfOnlyVoter(g, context);
       onLinearize(g, input.read, context);
       return;
     case "change":
+      needLeader(g, context);
       campaignIfOnlyVoter(g, context);
       onChange(g, input.voters, input.force, context);
       return;
@@ -181,6 +185,7 @@ export function stepLeaderMessage(
 
 /** Handles a call: a message, such as a vote request, that is sent outside replication sessions. */
 export function stepCall(g: Group, call: Call, context: StepContext): void {
+  g.activeAtMs = context.nowMs;
   switch (call.kind) {
     case "vote":
       campaignIfOnlyVoter(g, context);
@@ -211,6 +216,7 @@ export function stepTime(g: Group, context: StepContext): void {
     case "follower":
       if (nowMs < role.campaignAtMs) return;
       if (awaitsFarNode(g, context)) role.campaignAtMs = nowMs + electionTimeout(context);
+      else if (!needsLeader(g, context)) park(g, context);
       else if (mayCampaign(g)) tryCampaign(g, context);
       else findLeader(g, context);
       return;
@@ -218,7 +224,8 @@ export function stepTime(g: Group, context: StepContext): void {
     case "candidate":
       if (role.kind === "prospective" && nowMs >= role.countsUntilMs) role.countsUntilMs = Number.POSITIVE_INFINITY;
       if (nowMs < role.retryAtMs) return;
-      if (mayCampaign(g)) tryCampaign(g, context);
+      if (!needsLeader(g, context)) park(g, context);
+      else if (mayCampaign(g)) tryCampaign(g, context);
       else abandonCampaign(g, context);
       return;
     case "leader":

@@ -19,6 +19,11 @@ export function replicaId(node: NodeId, disk: string, generation: number): Repli
   return `${node}/${disk}/${generation}`;
 }
 
+/** Stands for whichever replica of a group is on a node. */
+export function anyReplicaOn(node: NodeId): ReplicaId {
+  return replicaId(node, "0".repeat(32), 0);
+}
+
 /** Returns the node that hosts a replica. */
 export function nodeOf(replica: ReplicaId): NodeId {
   return replica.slice(0, replica.lastIndexOf("/", replica.lastIndexOf("/") - 1));
@@ -56,6 +61,11 @@ export interface Batch extends BatchInfo {
 export interface LogEnd {
   readonly term: number;
   readonly end: number;
+}
+
+/** Whether a log that ends at `a` is less up to date than one that ends at `b`. */
+export function endsBefore(a: LogEnd, b: LogEnd): boolean {
+  return a.term < b.term || (a.term === b.term && a.end < b.end);
 }
 
 /** The group of a message, and the sender's term. */
@@ -142,7 +152,10 @@ export type Call =
       /** The leader that the voter knows, as a hint for the candidate. */
       readonly leader: ReplicaId | null;
     })
-  /** The sender leads this term, and the receiver should fetch from it. */
+  /**
+   * The sender leads this term, and the receiver should fetch from it. In a group that may be dormant, the call is meant
+   * for whichever replica is on the node of `to`.
+   */
   | (CallHeader & { readonly kind: "lead" })
   /** The leader transfers leadership: the receiver should campaign at once. */
   | (CallHeader & { readonly kind: "stepUp" })
@@ -186,6 +199,12 @@ export interface RaftSettings {
    * these batches in memory, so their number must stay bounded while the followers' disks hang.
    */
   readonly uncommittedMaxBatches: number;
+  /** A replica that may be dormant sleeps after this long without anything to do. */
+  readonly quietMs: number;
+  /** After an append of records, a leader stays awake for this long, because a wake costs as much as many appends. */
+  readonly lingerMs: number;
+  /** While more groups than this are awake on a node, its leaders don't linger. */
+  readonly lingeringMaxGroups: number;
 }
 
 /** The settings of every node. Timeouts are those for near nodes: far ones get slack (`model/round-trip.ts`). */
@@ -204,4 +223,7 @@ export const lanSettings: RaftSettings = {
   campaigningMaxGroups: 256,
   readsMax: 1000,
   uncommittedMaxBatches: 10_000,
+  quietMs: 10_000,
+  lingerMs: 300_000,
+  lingeringMaxGroups: 10_000,
 };

@@ -179,7 +179,9 @@ describe("ClusterReplicas", () => {
       let losses = 0;
       assert.ok(logs.open(stream, { ...idleMachine, logClosed: () => (losses += 1) }));
       await until(() => driver.core.group(group) !== undefined);
-      driver.group(group)?.repairFailed({ offset: 0, why: "what follows does not fit", isElsewhere });
+      const found = driver.group(group);
+      assert.ok(found);
+      driver.repairFailed(found, { offset: 0, why: "what follows does not fit", isElsewhere });
       await logs.prepare([stream]);
       assert.deepEqual([losses, driver.options.folder.log(group)?.generation], [generation, generation]);
       assert.equal(logs.replica(group) === undefined, generation > 0);

@@ -1,25 +1,26 @@
 /**
  * The replicas of a cluster node. The catalogue determines which groups the node hosts. A group joins replication as
- * soon as its log is durable and the Raft core has loaded its state.
+ * soon as its log is durable and the Raft core has loaded its state. With dormancy, only new streams and system streams
+ * are loaded at once.
  * See also: one replica (`replica.ts`), terms and votes (`raft-driver.ts`), standalone nodes (`standalone.ts`).
  * @module
  */
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { Semaphore } from "../base/semaphore.ts";
 import type { DataFolder, GroupLog, NewGroup } from "../log/state/types.ts";
-import { NoSpaceError } from "../model/disk-errors.ts";
+import { isSystemName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
 import { createdStateBytes, decodeCheckpoint, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";
 import { creationOf, firstVotersOf } from "./checkpoints.ts";
-import { hexOf, replicaOf } from "./core-batch.ts";
+import { replicaOf } from "./core-batch.ts";
+import { type IsLive, nextLeaderOf } from "./next-leader.ts";
 import type { RaftDriver } from "./raft-driver.ts";
 import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
 import { isCorruption } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
-import type { NewLog, NewStream, Replicas } from "./replicas.ts";
+import type { NewLog, NewStream, OpenedStream, Replicas } from "./replicas.ts";
 import { becomeSoleVoter } from "./sole-voter.ts";
 import type { FailedRepair, GroupMachine, GroupState } from "./types.ts";
 
@@ -33,6 +34,8 @@ export interface ClusterReplicasOptions {
   readonly place: (settings: VersionedSettings, pending: readonly NewStream[]) => readonly NodeId[];
   /** Closes a log to appends, whichever node leads it. @param replica The local replica, if any. */
   readonly endLog: (group: number, replica: Replica | undefined) => Promise<void>;
+  /** Default: every replica is. */
+  readonly isLive?: IsLive;
   /** Whether all nodes keep a vote request that arrives before they have created its group. */
   readonly keepEarlyVotes?: () => boolean;
   /** Called when a corrupt log has been replaced by an empty one. */
@@ -43,10 +46,6 @@ export interface ClusterReplicasOptions {
   readonly left: (stream: StoredStream) => void;
 }
 
-/** Maximum number of groups that are opened concurrently. */
-const openingMax = 8;
-/** Delay before retrying to open a group after running out of file handles. */
-const openRetryMs = 100;
 /** Delay between the creation of a group and the campaign of its first voter, if other nodes may drop early votes. */
 const firstElectionMs = 25;
 /** The group of `_meta`, whose voters are the voters of the cluster. */
@@ -63,17 +62,28 @@ export class ClusterReplicas implements Replicas {
   readonly #busy = new Map<number, Promise<void>>();
   /** Groups whose logs can't be repaired in place and must be rebuilt. */
   readonly #beyondRepair = new Set<number>();
-  readonly #slots = new Semaphore(openingMax);
+  /** The name of most local replicas. They share the string. */
+  readonly #firstSelf: ReplicaId;
   #known = 0;
   /** The end of the catalogue when this node had caught up with it. Undefined until then. */
   #caughtUpAt: number | undefined;
 
   constructor(options: ClusterReplicasOptions) {
+    const { driver } = options;
     this.#options = options;
+    this.#firstSelf = replicaId(driver.options.node, driver.options.disk, 0);
+    driver.wakeFailed = (group, error) => this.#openFailed(group, error);
+    driver.repairFailed = (group, failed) => this.#repairFailed(group, failed);
   }
 
-  get isCatalogueCurrent(): boolean {
-    return this.#isCatalogueKnown();
+  allowDormancy(): void {
+    this.#options.driver.allowDormancy();
+  }
+
+  isLeftToOthers({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
+    const { driver, isLive = () => true } = this.#options;
+    const group = driver.group(id);
+    return group?.isDormant === true && nextLeaderOf(group.voters, nodes, isLive) !== driver.options.node;
   }
 
   groups(): Iterable<number> {
@@ -108,25 +118,35 @@ export class ClusterReplicas implements Replicas {
     return this.#options.folder.log(group) !== undefined;
   }
 
-  open(stream: Pick<StoredStream, "id" | "nodes">, machine: GroupMachine): Replica | undefined {
+  open(stream: OpenedStream, machine: GroupMachine): Replica | undefined {
     const log = this.#options.folder.log(stream.id);
     if (log === undefined || this.#busy.has(stream.id) || this.#isPlaceholder(stream)) return undefined;
     if (this.#needsRebuild(stream)) {
       this.#opening.add(stream.id);
       return undefined;
     }
-    const { group, replica } = this.#add(log, machine, { isComplete: false });
-    this.#start(group, Promise.resolve()).catch((error: unknown) => {
-      // At a start, `stream` may be an early entry of the catalogue, from before the stream got its other replicas. So
-      // also close a log that names other voters: `prepare` then decides by the current entry.
-      const hasOtherVoters = stream.id !== metaGroup && decodeVoters(log.note).length > 1;
-      const mayBeRebuilt = hasOtherVoters || this.#needsRebuild(stream);
-      if (isCorruption(error) && this.#replicas.get(stream.id) === replica && mayBeRebuilt) {
-        this.#awaitRebuild(replica);
-        machine.logClosed?.();
-      } else this.#options.driver.reportIfBug(error);
-    });
+    const { group, replica } = this.#add(log, machine, stream.creation, { isComplete: false });
+    if (!group.isDormant) {
+      this.#start(group).catch((error: unknown) => this.#openFailed(group, error, this.#needsRebuild(stream)));
+    } else if (this.#opening.delete(stream.id)) this.#reportKnown();
     return replica;
+  }
+
+  /** @param needsRebuild Whether the stream's entry in the catalogue allows a rebuild. */
+  #openFailed(group: ReplicaGroup, error: unknown, needsRebuild = false): void {
+    // At a start, the entry may be an early one, from before the stream got its other replicas. So also close a log
+    // that names other voters: `prepare` then decides by the current entry.
+    const hasOtherVoters = group.group !== metaGroup && decodeVoters(group.log.note).length > 1;
+    if (isCorruption(error) && group.isOpen && (hasOtherVoters || needsRebuild)) this.#awaitRebuild(group.group);
+    else this.#options.driver.reportIfBug(error);
+  }
+
+  #repairFailed({ group, log }: ReplicaGroup, failed: FailedRepair): void {
+    this.#options.repairFailed(group, failed);
+    // The log of the catalogue is rebuilt only when the node starts.
+    if (!failed.isElsewhere || group === metaGroup || this.#isSoleVoter(log)) return;
+    this.#beyondRepair.add(group);
+    this.#awaitRebuild(group);
   }
 
   describeNew(state: GroupState, startOffset: number, pending: readonly NewStream[] = []): NewStream {
@@ -145,7 +165,7 @@ export class ClusterReplicas implements Replicas {
     // An outdated catalogue may list a stream whose log this node has already removed. A new log would have the old
     // replica's id, but not the batch that closed the stream.
     // rule create-after-catch-up: otherwise a deleted stream could accept appends again
-    if (!this.#isCatalogueKnown()) return false;
+    if (!this.isCatalogueCurrent) return false;
     // A first voter is needed even if the placement doesn't name it: a standalone node created the stream, or the stream
     // was placed elsewhere before this node had its log. Only its voters can move it there.
     // rule first-voter-creates-log: otherwise such a stream would never have a leader
@@ -160,8 +180,9 @@ export class ClusterReplicas implements Replicas {
     const isNew = this.#caughtUpAt !== undefined && log.group >= this.#caughtUpAt;
     const isComplete = isNew && created.generation === 0 && this.#isFirstVoter(log.creation);
     const state = decodeCheckpoint(createdStateBytes(log.creation));
-    const { group, replica } = this.#add(created, machine, { created: state, isComplete });
-    const opened = this.#start(group, made);
+    const { group, replica } = this.#add(created, machine, log.creation, { created: state, isComplete });
+    // Only a new stream is about to be written.
+    const opened = this.#start(group, made, { staysDormant: group.isDormant && !isComplete });
     opened.then(
       () => this.#campaignIfFirst(group),
       () => {
@@ -227,22 +248,20 @@ export class ClusterReplicas implements Replicas {
 
   known(belowIndex: number): void {
     this.#known = Math.max(this.#known, belowIndex);
-    this.#isCatalogueKnown();
+    void this.isCatalogueCurrent;
     this.#reportKnown();
   }
 
-  #add(log: GroupLog, machine: GroupMachine, options: Pick<ReplicaOptions, "created" | "isComplete">) {
-    const group = this.#options.driver.add(log, this.#self(log));
+  #add(
+    log: GroupLog,
+    machine: GroupMachine,
+    creation: StoredCreation | undefined,
+    options: Pick<ReplicaOptions, "created" | "isComplete">,
+  ) {
+    const mayBeDormant = creation !== undefined && !isSystemName(creation.name);
+    const group = this.#options.driver.add(log, this.#self(log), { mayBeDormant });
     const replica = new Replica({ consensus: group, machine, shared: this.#options.shared, ...options });
     this.#replicas.set(log.group, replica);
-    group.repairFailed = (failed) => {
-      this.#options.repairFailed(log.group, failed);
-      // The catalogue's state machine has no `logClosed`: its log is rebuilt only when the node starts.
-      if (!failed.isElsewhere || machine.logClosed === undefined || this.#isSoleVoter(log)) return;
-      this.#beyondRepair.add(log.group);
-      this.#awaitRebuild(replica);
-      machine.logClosed();
-    };
     return { group, replica };
   }
 
@@ -282,11 +301,11 @@ export class ClusterReplicas implements Replicas {
   #isPlaceholder({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
     if (id === metaGroup || log === undefined || log.generation === 0 || log.durableEnd.index > 1) return false;
-    return !this.#isCatalogueKnown() || (nodes.length > 0 && !this.#isPlacedHere(nodes));
+    return !this.isCatalogueCurrent || (nodes.length > 0 && !this.#isPlacedHere(nodes));
   }
 
   /** Whether this node has caught up with the catalogue since it started. Until then, placements may be outdated. */
-  #isCatalogueKnown(): boolean {
+  get isCatalogueCurrent(): boolean {
     if (this.#caughtUpAt !== undefined) return true;
     const { driver, folder, isObserver } = this.#options;
     const meta = driver.core.group(metaGroup);
@@ -300,17 +319,17 @@ export class ClusterReplicas implements Replicas {
   }
 
   #self({ generation }: GroupLog): ReplicaId {
-    const { driver, folder } = this.#options;
-    return replicaId(driver.options.node, hexOf(folder.diskId), generation);
+    const { node, disk } = this.#options.driver.options;
+    return generation === 0 ? this.#firstSelf : replicaId(node, disk, generation);
   }
 
   /** Opens the group once its log is durable. */
-  async #start(replica: ReplicaGroup, made: Promise<void>): Promise<void> {
+  async #start(replica: ReplicaGroup, made?: Promise<void>, { staysDormant = false } = {}): Promise<void> {
     const { group } = replica;
+    const { driver } = this.#options;
     this.#opening.add(group);
     try {
-      await made;
-      await this.#openWithRetry(replica);
+      await driver.open(replica, { made, staysDormant });
     } finally {
       this.#opening.delete(group);
       this.#reportKnown();
@@ -321,27 +340,13 @@ export class ClusterReplicas implements Replicas {
    * Closes a group until its log is rebuilt. A log that can't be opened takes no part in replication, so the other
    * voters can't repair it.
    */
-  #awaitRebuild({ group }: Replica): void {
+  #awaitRebuild(group: number): void {
+    const replica = this.#replicas.get(group);
     this.#replicas.delete(group);
     this.#options.driver.closeGroup(group, "the log is corrupt on this node");
     this.#opening.add(group);
     this.#reportKnown();
-  }
-
-  /** Opens the group, retrying while the process is out of file handles. */
-  async #openWithRetry(replica: ReplicaGroup): Promise<void> {
-    const { driver } = this.#options;
-    for (;;) {
-      await this.#slots.acquire();
-      try {
-        return await driver.open(replica);
-      } catch (error) {
-        if (!(error instanceof NoSpaceError) || !replica.isOpen) throw error;
-      } finally {
-        this.#slots.release();
-      }
-      await driver.sleep(openRetryMs);
-    }
+    replica?.logClosed();
   }
 
   async #remove(group: number): Promise<void> {

@@ -9,8 +9,9 @@ import { BatchKind } from "../model/batch.ts";
 import type { OpenedGroup } from "../raft/group.ts";
 import type { TermStart, VoterSet } from "../raft/log-view.ts";
 import type { ReplicaId } from "../raft/types.ts";
+import { decodeVoters } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
-import { beforeOf, hexOf, votersIn } from "./core-batch.ts";
+import { beforeOf, hexOf, nameOf, votersIn } from "./core-batch.ts";
 
 export interface LoadedGroup {
   readonly opened: OpenedGroup;
@@ -18,8 +19,11 @@ export interface LoadedGroup {
   readonly trims: readonly { readonly index: number; readonly baseIndex: number }[];
 }
 
-/** Reads a group's stored state. Everything in its log must be durable. */
-export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedGroup> {
+/**
+ * Reads a group's stored state. Everything in its log must be durable.
+ * @param commit A commit index above the log's base.
+ */
+export async function loadGroup(log: GroupLog, self: ReplicaId, commit: number): Promise<LoadedGroup> {
   const { group, base, durableEnd, vote, floor } = log;
   const [first] = await log.read({ from: { index: base.index }, belowIndex: base.index + 1, maxBytes: 1 });
   const checkpoint = present(first, `group ${group} has no batch at its base`);
@@ -30,11 +34,10 @@ export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedG
     const { index, term } = control;
     if (term > (terms.at(-1)?.term ?? -1)) terms.push({ term, index });
     const voters = votersIn(control);
-    if (voters) sets.push({ index, voters: voters.map((voter) => (isUnnamed(voter, self) ? self : voter)) });
+    if (voters) sets.push({ index, voters: withOwnName(voters, self) });
     if (control.kind === BatchKind.trim)
       trims.push({ index, baseIndex: controlKinds.trim.decode(control.payload).baseIndex });
   }
-  const commit = Math.max(log.commit.index, base.index + 1);
   const digests: Uint8Array[] = [];
   for await (const header of log.headers(commit - 1)) digests.push(header.digest.slice());
   const inForce = sets.findLastIndex(({ index }) => index < commit);
@@ -55,12 +58,14 @@ export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedG
   return { opened, trims };
 }
 
-/**
- * Whether `voter` is this replica's name without the node id. A standalone node writes such names, which identify the
- * voter by its disk id only.
- */
-function isUnnamed(voter: ReplicaId, self: ReplicaId): boolean {
-  return voter.startsWith("/") && self.endsWith(voter);
+/** The latest set of voters, from a log's `note`. Reads no batch. */
+export function storedVoters(note: Uint8Array, self: ReplicaId): readonly ReplicaId[] {
+  return withOwnName(decodeVoters(note).map(nameOf), self);
+}
+
+/** A standalone node writes its replica's name without the node id, and so identifies the voter by its disk id only. */
+function withOwnName(voters: readonly ReplicaId[], self: ReplicaId): ReplicaId[] {
+  return voters.map((voter) => (voter.startsWith("/") && self.endsWith(voter) ? self : voter));
 }
 
 /** The journal stores only the disk id and generation of the replica voted for. The voter sets supply its node id. */

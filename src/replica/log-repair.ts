@@ -67,7 +67,7 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
       if (isHopeless ? reported !== "hopeless" : retryMs === retryMaxMs && reported === undefined) {
         reported = isHopeless ? "hopeless" : "late";
         const offset = await offsetOf(log, bad).catch(() => log.base.offset);
-        replica.repairFailed({ offset, why, isElsewhere: isHopeless });
+        replica.driver.repairFailed(replica, { offset, why, isElsewhere: isHopeless });
       }
       isElsewhere = isMajority(await countComplete(replica, mismatched));
       mismatched.clear();

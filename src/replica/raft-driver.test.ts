@@ -328,7 +328,7 @@ describe("RaftDriver", () => {
         return { batches: new Uint8Array(isEmpty ? 0 : 300), baseIndex: 0 };
       };
       const failures: FailedRepair[] = [];
-      node.replica.repairFailed = (failed) => failures.push(failed);
+      node.replica.driver.repairFailed = (_, failed) => failures.push(failed);
       node.replica.logFailed(new TailraceError("damaged", { what: "Cannot read", why: "it is damaged", todo: "Wait" }));
       await until(() => {
         node.clock.passes();

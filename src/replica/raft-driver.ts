@@ -5,30 +5,57 @@
  * @module
  */
 
+import { setNewest } from "../base/bounded-map.ts";
 import { joinBytes } from "../base/bytes.ts";
+import { none, pushed } from "../base/lists.ts";
+import { Semaphore } from "../base/semaphore.ts";
 import type { Timer } from "../host/clock.ts";
 import type { GroupLog } from "../log/state/types.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
+import { wakes } from "../raft/early-calls.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
 import { RaftNode } from "../raft/node.ts";
 import type { BatchInfo, Call, FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
-import { loadGroup } from "./load-group.ts";
+import { loadGroup, storedVoters } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { StoredRange } from "./peer-net.ts";
 import { type GroupDriver, ReplicaGroup } from "./replica-group.ts";
+import { SleepRounds } from "./sleep-rounds.ts";
 
 type GroupEffect = Exclude<
   Effect,
   { kind: "openSession" | "closeSession" | "endSession" | "toLeader" | "toFollower" | "call" | "wake" | "event" }
 >;
 
+interface OpenOptions {
+  readonly made?: Promise<void> | undefined;
+  readonly staysDormant?: boolean;
+}
+
+/** Maximum number of groups that are loaded concurrently. */
+const openingMax = 8;
+/** Delay before retrying to load a group after running out of file handles. */
+const openRetryMs = 100;
+/** Maximum number of distinct sets of voters that dormant replicas share. Most clusters have a few. */
+const sharedVotersMax = 4096;
+
 export class RaftDriver implements GroupDriver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;
+  /** Tells this process from the node's earlier ones, even if its data folder was restored from an older copy. */
+  readonly startedMicros: number;
+  /** Called if a dormant replica can't be loaded. It stays dormant, unless the callback closes it. */
+  wakeFailed: (replica: ReplicaGroup, error: unknown) => void = (_, error) => this.reportIfBug(error);
+  /** Called when the other voters couldn't repair a log. The repair is retried unless the callback closes the group. */
+  repairFailed: GroupDriver["repairFailed"] = () => {};
   readonly #groups = new Map<number, ReplicaGroup>();
+  readonly #opening = new Semaphore(openingMax);
+  readonly #sharedVoters = new Map<string, readonly ReplicaId[]>();
+  #sleepRounds: SleepRounds | undefined;
+  #changes = 0;
   #inputs: Input[] = [];
   #isRunning = false;
   #isScheduled = false;
@@ -37,23 +64,91 @@ export class RaftDriver implements GroupDriver {
 
   constructor(options: RaftDriverOptions) {
     this.options = options;
-    this.core = new RaftNode({ settings: options.settings, random: options.random });
+    this.startedMicros = options.clock.nowMicros();
+    const isDormant = (group: number) => this.#groups.get(group)?.isDormant === true;
+    this.core = new RaftNode({ settings: options.settings, random: options.random, isDormant });
   }
 
-  /** Adds a group with a local log. It takes part in replication once `open` has run. */
-  add(log: GroupLog, self: ReplicaId): ReplicaGroup {
-    const replica = new ReplicaGroup(this, log, self);
+  /** From now on idle replicas sleep, and new ones begin dormant. */
+  allowDormancy(): void {
+    if (this.#sleepRounds || this.#isStopped) return;
+    this.#sleepRounds = new SleepRounds(this);
+    this.submit({ kind: "allowDormancy" });
+  }
+
+  get hasDormancy(): boolean {
+    return this.#sleepRounds !== undefined;
+  }
+
+  /** Adds a group with a local log. It takes part in replication once `open` has run, or something has woken it. */
+  add(log: GroupLog, self: ReplicaId, { mayBeDormant = false } = {}): ReplicaGroup {
+    const replica = new ReplicaGroup(this, log, self, mayBeDormant);
     this.#groups.set(log.group, replica);
+    // Without the recorded commit index, every replica would need an election after a start.
+    if (replica.isOnDemand) log.setCommit(log.knownCommit);
     return replica;
   }
 
-  /** Opens a group. Everything in its log must be durable. */
-  async open(replica: ReplicaGroup): Promise<void> {
-    const { opened, trims } = await loadGroup(replica.log, replica.self);
-    if (!replica.isOpen) return;
-    for (const { index, baseIndex } of trims) replica.addTrim(index, baseIndex);
-    this.submit({ kind: "open", opened });
-    replica.opened();
+  /**
+   * Loads a group into the core, retrying while the process is out of file handles.
+   * @param options.made Resolves when the log has been created. Otherwise everything in the log must be durable.
+   * @param options.staysDormant Loads the group only if something wakes it during the creation.
+   */
+  async open(replica: ReplicaGroup, { made, staysDormant = false }: OpenOptions = {}): Promise<void> {
+    replica.isOpening = true;
+    replica.isWanted = !staysDormant;
+    try {
+      if (made) await made;
+      if (!replica.isWanted) return;
+      while (!(await this.#load(replica))) await this.sleep(openRetryMs);
+    } finally {
+      replica.isOpening = false;
+    }
+  }
+
+  /** Returns false if the process is out of file handles. */
+  async #load(replica: ReplicaGroup): Promise<boolean> {
+    await this.#opening.acquire();
+    try {
+      const loaded = await loadGroup(replica.log, replica.self, replica.storedCommit);
+      if (replica.isOpen) replica.opened(loaded);
+      return true;
+    } catch (error) {
+      if (!(error instanceof NoSpaceError) || !replica.isOpen) throw error;
+      return false;
+    } finally {
+      this.#opening.release();
+    }
+  }
+
+  wake(replica: ReplicaGroup): void {
+    replica.isWanted = true;
+    if (!replica.isDormant || replica.isOpening || !replica.isOpen) return;
+    this.open(replica).catch((error: unknown) => {
+      replica.notifyRole();
+      this.wakeFailed(replica, error);
+    });
+  }
+
+  /** Whether the core has seen all inputs, and their effects have run. */
+  get isAtRest(): boolean {
+    return !this.#isRunning && this.#inputs.length === 0;
+  }
+
+  /** A number above those of all earlier calls. */
+  nextChange(): number {
+    this.#changes += 1;
+    return this.#changes;
+  }
+
+  /** The voters according to a log. Equal sets are the same array, so they cost no memory for each replica. */
+  votersOf({ note }: GroupLog, self: ReplicaId): readonly ReplicaId[] {
+    const key = self + String.fromCharCode(...note);
+    const shared = this.#sharedVoters.get(key);
+    if (shared) return shared;
+    const voters = storedVoters(note, self);
+    setNewest(this.#sharedVoters, key, voters, sharedVotersMax);
+    return voters;
   }
 
   /** Closes a group. @param why The error message for requests that are still waiting. */
@@ -69,6 +164,15 @@ export class RaftDriver implements GroupDriver {
     return this.#groups.get(group);
   }
 
+  /** All replicas, awake or not. */
+  groups(): Iterable<ReplicaGroup> {
+    return this.#groups.values();
+  }
+
+  get groupCount(): number {
+    return this.#groups.size;
+  }
+
   get isStopped(): boolean {
     return this.#isStopped;
   }
@@ -77,6 +181,7 @@ export class RaftDriver implements GroupDriver {
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
+    this.#sleepRounds?.stop();
     for (const replica of this.#groups.values()) replica.end("the node stopped");
   }
 
@@ -99,6 +204,7 @@ export class RaftDriver implements GroupDriver {
   }
 
   fromFollower(hello: Hello, messages: readonly FollowerMessage[]): void {
+    // rule fetch-wakes-nothing: otherwise an observer that looks for a leader would keep waking the voters
     this.submit({ kind: "fromFollower", hello, messages });
   }
 
@@ -114,6 +220,8 @@ export class RaftDriver implements GroupDriver {
 
   called(from: NodeId, calls: readonly Call[]): void {
     this.submit({ kind: "called", from, calls });
+    // The core keeps these calls until the replicas are loaded.
+    for (const call of calls) if (wakes(call)) this.#groups.get(call.group)?.wake();
   }
 
   /** Reads committed batches from index `from` on, for another replica that is repairing its log. */
@@ -186,7 +294,9 @@ export class RaftDriver implements GroupDriver {
     if (replica.changing > 0) return;
     replica.reportDurable();
     replica.answerCommitted();
-    for (const { node, number, message } of replica.held.splice(0)) this.#batches(node, number, message);
+    const { held } = replica;
+    replica.held = none;
+    for (const { node, number, message } of held) this.#batches(node, number, message);
   }
 
   #run(): void {
@@ -280,11 +390,11 @@ export class RaftDriver implements GroupDriver {
     const replica = this.#groups.get(message.group);
     if (replica && replica.changing > 0) {
       // Hold only the responses to the newest fetch: the core would drop the others anyway.
-      if (replica.held[0]?.message.id !== message.id) replica.held.length = 0;
-      replica.held.push({ node, number, message });
+      const earlier = replica.held[0]?.message.id === message.id ? replica.held : none;
+      replica.held = pushed(earlier, { node, number, message });
       return;
     }
-    const checked = replica ? receive(replica, message, this.options.hash) : message;
+    const checked = replica?.state ? receive(replica, message, this.options.hash) : message;
     this.submit({ kind: "fromLeader", node, number, messages: [checked] });
   }
 }

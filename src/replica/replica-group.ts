@@ -1,12 +1,14 @@
 /**
  * The consensus of one Raft group: connects the Raft core, the group's log and the pending requests. Only the leader
  * serves requests. Other replicas reject them, and name the leader if they know it.
+ * A dormant replica keeps its log and its readers, but has no state in the core. A request for a leader wakes it.
  * @module
  */
 
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { Listeners } from "../base/listeners.ts";
+import { none, orNone, pushed } from "../base/lists.ts";
 import { noteMaxBytes } from "../log/format/format.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
 import { RolledBackError } from "../log/write/rolled-back.ts";
@@ -18,12 +20,21 @@ import type { Group } from "../raft/group.ts";
 import type { GroupInput, Input } from "../raft/inputs.ts";
 import { takesAppends } from "../raft/leader.ts";
 import type { RaftNode } from "../raft/node.ts";
-import { type Batch, type BatchInfo, type LeaderMessage, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
+import {
+  type Batch,
+  type BatchInfo,
+  type LeaderMessage,
+  type LogEnd,
+  type NodeId,
+  nodeOf,
+  type ReplicaId,
+} from "../raft/types.ts";
 import { decodeVoters, encodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
+import type { LoadedGroup } from "./load-group.ts";
 import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
 import type { Consensus, FailedRepair, Leadership, ReplicaMachine } from "./types.ts";
 
@@ -50,7 +61,13 @@ export interface GroupDriver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;
   readonly isStopped: boolean;
+  readonly hasDormancy: boolean;
+  readonly isAtRest: boolean;
+  repairFailed(replica: ReplicaGroup, failed: FailedRepair): void;
   group(group: number): ReplicaGroup | undefined;
+  wake(replica: ReplicaGroup): void;
+  nextChange(): number;
+  votersOf(log: GroupLog, self: ReplicaId): readonly ReplicaId[];
   submit(input: Input): void;
   submitLater(group: number, input: GroupInput): void;
   appended(group: number, batch: BatchInfo): void;
@@ -68,44 +85,54 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Number of running truncations and replacements. Until they finish, log positions refer to the old log. */
   changing = 0;
   /** Batches that arrived during those truncations and replacements, in order. */
-  readonly held: HeldBatches[] = [];
+  held: readonly HeldBatches[] = none;
   /** The read for a follower that began in the current microtask, if any. */
   latestRead: { readonly key: string; readonly batches: Promise<readonly Batch[]> } | undefined;
-  /**
-   * Called when the other voters couldn't repair the log. The repair is retried unless the callback closes the group.
-   */
-  repairFailed: (failed: FailedRepair) => void = () => {};
+  /** The log is being created, or the driver is loading the group into the core. */
+  isOpening = false;
+  /** Whether the group is loaded once its log has been created. */
+  isWanted = false;
+  /** The driver's `nextChange` when this replica was added, or last fell asleep. A dormant log doesn't change. */
+  lastChange: number;
+  readonly #mayBeDormant: boolean;
   /** Undefined until `attach` is called. */
   #replica: ReplicaMachine | undefined;
   /** The newest voter set that this replica appended. The core may not know of it yet. */
   #appendedVoters: { readonly index: number; readonly voters: readonly ReplicaId[] } | undefined;
   /** The functions that unsubscribe from the log's events. */
-  readonly #subscriptions: readonly (() => void)[];
+  readonly #stopCorruption: () => void;
+  #subscriptions: readonly (() => void)[] = none;
   /** The pending trims, in log order. Once the trim at `index` commits, the log below `baseIndex` may be dropped. */
-  readonly #trims: { readonly index: number; readonly baseIndex: number }[] = [];
-  readonly #listeners = new Listeners();
+  #trims: LoadedGroup["trims"] = none;
+  /** Number of running truncations of the prefix. */
+  #trimming = 0;
+  #listeners: Listeners | undefined;
   #waiting: WaitingAppend[] = [];
   /** Lowest term among the waiting appends. */
   #lowestTerm = Number.POSITIVE_INFINITY;
-  readonly #reads = new Map<number, Pending<number>>();
+  #reads: Map<number, Pending<number>> | undefined;
   #lastRead = 0;
   /** A leader was requested before the group was open. */
   #isLeaderRequested = false;
+  /** Corruption was found while the group was not open. */
+  #isCorruptionFound = false;
+  /** The commit index was current when the replica fell asleep. */
+  #wasCurrent = false;
+  /** Caches `voters` while the group is not open. */
+  #storedVoters: readonly ReplicaId[] | undefined;
   #change: Pending<void> | undefined;
   #transfer: Pending<void> | undefined;
   /** Set when the group has ended: the reason for rejecting requests. */
   #ended: string | undefined;
 
-  constructor(driver: GroupDriver, log: GroupLog, self: ReplicaId) {
+  constructor(driver: GroupDriver, log: GroupLog, self: ReplicaId, mayBeDormant: boolean) {
     this.driver = driver;
     this.log = log;
     this.self = self;
+    this.#mayBeDormant = mayBeDormant;
+    this.lastChange = driver.nextChange();
     log.attach(this);
-    this.#subscriptions = [
-      log.onDurable(() => this.reportDurable()),
-      log.onCorruption(() => driver.submitLater(log.group, { kind: "corruptionFound" })),
-      log.onRolledBack(() => driver.submitLater(log.group, { kind: "rolledBack", end: log.end.index })),
-    ];
+    this.#stopCorruption = log.onCorruption(() => this.corruptionFound());
   }
 
   /** The group's state in the Raft core. Undefined while the group is not open. */
@@ -122,18 +149,56 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return this.log.group;
   }
 
+  get isOnDemand(): boolean {
+    return this.#mayBeDormant && this.driver.hasDormancy;
+  }
+
+  /** True until a replica that wakes has been loaded. */
+  get isDormant(): boolean {
+    return this.isOnDemand && this.state === undefined;
+  }
+
+  /** Whether the stream is known to be closed. */
+  get isClosed(): boolean {
+    return this.#replica?.isClosed === true;
+  }
+
+  /** The latest set of voters, committed or not. Wakes nothing. */
+  get voters(): readonly ReplicaId[] {
+    const { state } = this;
+    if (state) return state.log.voters;
+    this.#storedVoters ??= this.driver.votersOf(this.log, this.self);
+    return this.#storedVoters;
+  }
+
+  /** The end of the durable batches. Wakes nothing. */
+  get last(): LogEnd {
+    const { term, index } = this.log.durableEnd;
+    return { term, end: index };
+  }
+
+  /** Whether the log has durable batches that aren't known to be committed. Wakes nothing. */
+  get hasUncommitted(): boolean {
+    return this.storedCommit < this.log.durableEnd.index;
+  }
+
+  /** The commit index according to the log. The checkpoint at the base always counts as committed. */
+  get storedCommit(): number {
+    const { knownCommit, commit, base } = this.log;
+    return Math.max(this.isOnDemand ? knownCommit : commit.index, base.index + 1);
+  }
+
   get hasEnded(): boolean {
     return this.#ended !== undefined;
   }
 
   attach(replica: ReplicaMachine): void {
     this.#replica = replica;
-    this.onRole(() => replica.roleChanged());
   }
 
   get leadership(): Leadership {
     const { state, self } = this;
-    if (!state) return { kind: "unknown" };
+    if (!state) return { kind: this.isDormant && !this.voters.includes(self) ? "observing" : "unknown" };
     if (takesAppends(state)) return { kind: "here" };
     const { leaderHint } = state;
     if (leaderHint === null && !state.log.voters.includes(self)) return { kind: "observing" };
@@ -152,7 +217,9 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   get committedEnd(): number | undefined {
     const { state } = this;
-    return state?.commitIsCurrent ? state.log.commit : undefined;
+    if (state?.commitIsCurrent) return state.log.commit;
+    // rule current-through-sleep: otherwise a stream that could be read would need a majority again
+    return this.#wasCurrent ? this.storedCommit : undefined;
   }
 
   /** Nothing to do: the core appends the `leaderChange` batch when a leader is requested. */
@@ -165,13 +232,51 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return this.driver.core.lagMs(this.group, this.driver.options.clock.monotonicMs());
   }
 
-  /** Prepares for an append: a leader begins its term, and a sole voter campaigns. */
+  /** Prepares for an append: a leader begins its term, and a replica that has a leader only on demand campaigns. */
   requestLeader(): void {
     const { state } = this;
     // The common case: the term has already begun in the log, so the core needs no step.
     if (state?.role.kind === "leader" && this.log.end.term === state.term) return;
     if (state) this.submit({ kind: "leaderNeeded" });
-    else this.#isLeaderRequested = true;
+    else {
+      this.#isLeaderRequested = true;
+      this.wake();
+    }
+  }
+
+  /** Like `requestLeader`, but a leader doesn't begin its term, so a read writes no batch. */
+  seekLeader(): void {
+    if (this.isOnDemand && this.leadingTerm === undefined) this.requestLeader();
+  }
+
+  /** Loads a dormant replica into the core. */
+  wake(): void {
+    this.driver.wake(this);
+  }
+
+  /** Makes the replica dormant, unless something is under way that it must not forget. Returns whether it did. */
+  sleep(): boolean {
+    const { state, log, driver } = this;
+    if (!state || !driver.isAtRest) return false;
+    const hasRequests = this.#waiting.length > 0 || Boolean(this.#reads?.size || this.#change || this.#transfer);
+    // rule sleep-when-log-is-at-rest: otherwise a wake could load a log that is just being written, truncated or trimmed
+    const isChanging = this.changing > 0 || this.#trimming > 0 || log.end.index !== state.log.end;
+    if (hasRequests || isChanging) return false;
+    this.#wasCurrent ||= state.commitIsCurrent;
+    driver.submit({ kind: "sleep", group: this.group });
+    if (this.state) return false;
+    this.#unsubscribe();
+    this.#trims = none;
+    this.#reads = undefined;
+    this.#storedVoters = undefined;
+    this.lastChange = driver.nextChange();
+    log.saveCommit();
+    return true;
+  }
+
+  #unsubscribe(): void {
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
+    this.#subscriptions = none;
   }
 
   /** Steps the core with an input for this group. */
@@ -186,11 +291,20 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.driver.submitLater(log.group, { kind: "synced", generation: state.log.generation, end: log.durableEnd.index });
   }
 
-  /** Called when the group joins replication. */
-  opened(): void {
-    // Repeat a leader request that arrived before the group was open: without it, a sole voter doesn't campaign.
-    if (this.#isLeaderRequested) this.requestLeader();
+  /** Joins replication, and hands the core what arrived before. */
+  opened({ opened, trims }: LoadedGroup): void {
+    const { driver, log } = this;
+    const isLeaderNeeded = this.#isLeaderRequested;
     this.#isLeaderRequested = false;
+    this.#trims = trims;
+    if (this.isOnDemand) log.setCommit(opened.log.commit);
+    this.#subscriptions = [
+      log.onDurable(() => this.reportDurable()),
+      log.onRolledBack(() => driver.submitLater(log.group, { kind: "rolledBack", end: log.end.index })),
+    ];
+    driver.submit({ kind: "open", opened: { ...opened, mayBeDormant: this.#mayBeDormant, isLeaderNeeded } });
+    if (this.#isCorruptionFound) this.submit({ kind: "corruptionFound" });
+    this.#isCorruptionFound = false;
     this.applyTrims();
   }
 
@@ -247,8 +361,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   truncate(index: number): void {
-    const kept = this.#trims.findIndex((trim) => trim.index >= index);
-    if (kept >= 0) this.#trims.length = kept;
+    this.#trims = orNone(this.#trims.filter((trim) => trim.index < index));
     if (this.#appendedVoters && this.#appendedVoters.index >= index) this.#appendedVoters = undefined;
     this.#replica?.truncate(index);
   }
@@ -288,19 +401,28 @@ export class ReplicaGroup implements StateMachine, Consensus {
   async truncatePrefix(baseIndex: number): Promise<void> {
     const { log } = this;
     if (baseIndex <= log.base.index) return;
-    await log.truncatePrefix(baseIndex);
-    const { index } = log.base;
-    const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-    if (base?.index === index) this.submit({ kind: "baseMoved", index, before: beforeOf(base.payload) });
+    // A wake finds the trim in the log, and applies it.
+    if (this.isDormant) return this.wake();
+    this.#trimming += 1;
+    try {
+      await log.truncatePrefix(baseIndex);
+      const { index } = log.base;
+      const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
+      if (base?.index === index) this.submit({ kind: "baseMoved", index, before: beforeOf(base.payload) });
+    } finally {
+      this.#trimming -= 1;
+    }
   }
 
   /** Resolves with a read index, which is above every batch acknowledged before the call. @throws {NotLeaderError} */
   linearize(): Promise<number> {
+    if (this.isDormant) this.requestLeader();
     // The core doesn't answer for a group that it doesn't know.
     if (this.hasEnded || !this.state) return Promise.reject(this.notLeader());
     this.#lastRead += 1;
     const read = this.#lastRead;
     return new Promise((resolve, reject) => {
+      this.#reads ??= new Map();
       this.#reads.set(read, { resolve, reject });
       this.submit({ kind: "linearize", read });
     });
@@ -335,14 +457,22 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /** Called when an operation on the log failed. Starts a repair if the log is corrupt. */
   logFailed(error: unknown): void {
-    if (isCorruption(error)) this.driver.submitLater(this.group, { kind: "corruptionFound" });
+    if (isCorruption(error)) this.corruptionFound();
+  }
+
+  /** Makes the core verify the log. A dormant replica wakes for that. */
+  corruptionFound(): void {
+    if (this.isDormant) {
+      this.#isCorruptionFound = true;
+      this.wake();
+    } else this.driver.submitLater(this.group, { kind: "corruptionFound" });
   }
 
   // Effects of the core.
 
   answer(effect: Extract<Effect, { kind: "answerRead" | "rejectRead" }>): void {
-    const read = this.#reads.get(effect.read);
-    this.#reads.delete(effect.read);
+    const read = this.#reads?.get(effect.read);
+    this.#reads?.delete(effect.read);
     if (effect.kind === "answerRead") read?.resolve(effect.index);
     else read?.reject(this.state?.role.kind === "leader" ? new RejectedError(effect.why) : this.notLeader());
   }
@@ -365,17 +495,19 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /** Notifies the listeners that the role may have changed. */
   notifyRole(): void {
-    this.#listeners.call();
+    this.#replica?.roleChanged();
+    this.#listeners?.call();
   }
 
   /** Calls `listener` when the role may have changed or the group ends, until the returned function is called. */
   onRole(listener: () => void): () => void {
+    this.#listeners ??= new Listeners();
     return this.#listeners.add(listener);
   }
 
   /** The batch at `index` is a trim. When it is committed, the files below `baseIndex` can be dropped. */
   addTrim(index: number, baseIndex: number): void {
-    this.#trims.push({ index, baseIndex });
+    this.#trims = pushed(this.#trims, { index, baseIndex });
   }
 
   /** Truncates the prefix as far as committed trims allow. After a temporary failure, the next commit retries. */
@@ -390,14 +522,15 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /** Queues a committed trim again, because its files could not be dropped yet. */
   retryTrim(baseIndex: number): void {
-    this.#trims.unshift({ index: 0, baseIndex });
+    this.#trims = [{ index: 0, baseIndex }, ...this.#trims];
   }
 
   /** Removes the committed trims from the queue, and returns their highest base index, or 0 if there are none. */
   takeDueBase(): number {
+    if (this.#trims.length === 0) return 0;
     const commit = this.log.commit.index;
-    let due = 0;
-    while (this.#trims[0] && this.#trims[0].index < commit) due = Math.max(due, this.#trims.shift()?.baseIndex ?? 0);
+    const due = this.#trims.reduce((base, trim) => (trim.index < commit ? Math.max(base, trim.baseIndex) : base), 0);
+    this.#trims = orNone(this.#trims.filter(({ index }) => index >= commit));
     return due;
   }
 
@@ -434,13 +567,14 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Ends the group, and rejects all pending requests. */
   end(why: string): void {
     this.#ended = why;
-    for (const unsubscribe of this.#subscriptions) unsubscribe();
-    const unknown = new OutcomeUnknownError(why);
-    for (const { reject } of this.#waiting.splice(0)) reject(unknown);
-    for (const { reject } of this.#reads.values()) reject(this.notLeader());
-    this.#reads.clear();
-    this.#change?.reject(unknown);
-    this.#transfer?.reject(unknown);
+    this.#stopCorruption();
+    this.#unsubscribe();
+    // An error takes microseconds to create, and a stopping node may have 100,000 groups without requests.
+    for (const { reject } of this.#waiting.splice(0)) reject(new OutcomeUnknownError(why));
+    for (const { reject } of this.#reads?.values() ?? []) reject(this.notLeader());
+    this.#reads = undefined;
+    this.#change?.reject(new OutcomeUnknownError(why));
+    this.#transfer?.reject(new OutcomeUnknownError(why));
     this.notifyRole();
   }
 

@@ -116,14 +116,51 @@ export class Replica implements ReplicaMachine {
     return this.#leadershipListeners.add(listener);
   }
 
-  /** Requests a leader for a later append. An idle sole voter campaigns only when a leader is requested. */
+  /** Requests a leader for a later append. A sole voter or a dormant replica campaigns only on such a request. */
   requestLeader(): void {
     this.#consensus.requestLeader();
   }
 
+  /** Requests a leader for a later read, if the group has one only on demand. */
+  seekLeader(): void {
+    this.#consensus.seekLeader?.();
+  }
+
+  /** Like `seekLeader`. Resolves when a leader is known, or the replica has given up and is dormant again. */
+  async wake(): Promise<void> {
+    this.seekLeader();
+    if (this.leadership.kind !== "unknown") return;
+    await new Promise<void>((resolve) => {
+      const stop = this.onLeadership(() => {
+        if (this.leadership.kind === "unknown" && !this.isDormant && !this.#consensus.hasEnded) return;
+        stop();
+        resolve();
+      });
+    });
+  }
+
+  /** Whether the group has a leader only while one is needed. */
+  get isOnDemand(): boolean {
+    return this.#consensus.isOnDemand === true;
+  }
+
+  get isDormant(): boolean {
+    return this.#consensus.isDormant === true;
+  }
+
+  /** Whether the stream's close is committed. False until the state machine is loaded. */
+  get isClosed(): boolean {
+    return this.#machine.isClosed === true;
+  }
+
+  /** The log was closed because of corruption, and will be rebuilt. */
+  logClosed(): void {
+    this.#machine.logClosed?.();
+  }
+
   /** Time since this replica last had all batches that the leader reported as committed. Undefined without a leader. */
   get lagMs(): number | undefined {
-    return this.#consensus.lagMs;
+    return this.isDormant && this.isClosed ? 0 : this.#consensus.lagMs;
   }
 
   /**
@@ -161,6 +198,8 @@ export class Replica implements ReplicaMachine {
    */
   get isIncomplete(): boolean {
     if (this.#isComplete) return false;
+    // rule only-closed-is-current-at-start: this node may have reported a later end of an open stream before it started
+    if (this.isOnDemand && this.isClosed) return false;
     const { committedEnd } = this.#consensus;
     // `commit` may lag behind `committedEnd` while the log is looking up the offset at that index.
     this.#isComplete = committedEnd !== undefined && this.commit.index >= committedEnd;

@@ -13,6 +13,9 @@ export interface NewLog {
   readonly appendTimeMicros: number;
 }
 
+/** The catalogue's entry for a log to open. `_meta` itself has no creation. */
+export type OpenedStream = Pick<StoredStream, "id" | "nodes"> & Partial<Pick<StoredStream, "creation">>;
+
 /** The catalogue's entry for a new stream. */
 export interface NewStream {
   readonly creation: StoredCreation;
@@ -32,8 +35,12 @@ export interface Replicas {
   prepare(streams: Iterable<StoredStream>): Promise<void>;
   /** Whether a group has a log on this node, in any state. */
   isHere(group: number): boolean;
+  /** From now on the idle groups of a cluster are dormant, except those of system streams. */
+  allowDormancy?(): void;
+  /** Whether a dormant stream is left to another node, which would lead it, or can't get a leader at all. */
+  isLeftToOthers?(stream: Pick<StoredStream, "id" | "nodes">): boolean;
   /** Opens a group's local log. Undefined if the log can't be opened yet, for example until `prepare` rebuilds it. */
-  open(stream: Pick<StoredStream, "id" | "nodes">, machine: GroupMachine): Replica | undefined;
+  open(stream: OpenedStream, machine: GroupMachine): Replica | undefined;
   /**
    * Chooses the voters of a new stream.
    * @param pending Streams that are placed, but not in the catalogue yet. They count towards the load of their nodes.

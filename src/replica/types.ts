@@ -35,6 +35,8 @@ export interface GroupMachine {
   readonly settings: VersionedSettings;
   /** First readable offset. */
   readonly logStart: number;
+  /** Whether the stream's close is committed. False until the machine is loaded. */
+  readonly isClosed?: boolean;
   /** Restores the state of the checkpoint at `index`. `apply` follows for the batches after it. */
   restore(checkpoint: CheckpointState, index: number): void;
   /** This method and the next four are documented in `StateMachine` (`log/state/types.ts`). */
@@ -83,9 +85,14 @@ export interface Consensus {
   readonly hasEnded: boolean;
   /** Whether another node can repair a corrupt log. */
   readonly canRepair: boolean;
+  /** Whether the group has a leader only while one is needed (`raft/dormancy.ts`). */
+  readonly isOnDemand?: boolean;
+  readonly isDormant?: boolean;
+  /** Requests a leader for a later read, if the group has one only on demand. */
+  seekLeader?(): void;
   /** Registers the replica that receives the `ReplicaMachine` callbacks. */
   attach(replica: ReplicaMachine): void;
-  /** Requests a leader for a later append. An idle sole voter campaigns only when a leader is requested. */
+  /** Requests a leader for a later append. A sole voter or a dormant replica campaigns only on such a request. */
   requestLeader(): void;
   /**
    * Begins the term of a leader; resolves when the term's `leaderChange` batch is durable. Undefined if the term has
@@ -112,6 +119,7 @@ export interface Consensus {
 
 /** The callbacks that a replica gets from its `Consensus`, in log order. */
 export interface ReplicaMachine {
+  readonly isClosed: boolean;
   admit(proposal: Proposal, at: LogPosition): Error | undefined;
   apply(batch: BatchHeader, payload: Uint8Array): void;
   truncate(index: number): void;

@@ -114,7 +114,10 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   get isLedElsewhere(): boolean {
-    return this.log.replica?.leadership.kind === "elsewhere";
+    const { replica, stored, context } = this.log;
+    return replica?.isDormant
+      ? context.logs.isLeftToOthers?.(stored) === true
+      : replica?.leadership.kind === "elsewhere";
   }
 
   isRetentionDue(nowMicros: number | undefined): boolean {

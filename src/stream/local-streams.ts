@@ -188,6 +188,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       remove,
     });
     this.#byName.set(meta.state.name, metaStream(meta, this.#context));
+    this.#allowDormancy();
     for (const stored of meta.catalogue.streams()) this.#add(stored);
     this.#names = new SortedNames([...this.#byName.values()].flatMap(({ name, log }) => (log.isDraft ? [] : name)));
     meta.follow(this);
@@ -368,6 +369,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   changed(events: readonly CatalogueEvent[]): void {
+    this.#allowDormancy();
     const visible: CatalogueEvent[] = [];
     for (const event of events) {
       const wasDraft = this.#byName.get(event.stream.creation.name)?.log.isDraft;
@@ -539,6 +541,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     this.#expiry.stop();
     this.#renewals.stop();
     this.#meta.stop();
+  }
+
+  #allowDormancy(): void {
+    // rule dormancy-follows-the-gate: an older node would wait for a leader of every group, and keep campaigning
+    if (this.features.includes("many_streams")) this.#options.logs.allowDormancy?.();
   }
 
   #add(stored: StoredStream): LocalStream {

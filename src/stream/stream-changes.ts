@@ -127,6 +127,12 @@ export class StreamChanges {
     const log = this.#log;
     const { replica } = log;
     if (replica === undefined) return;
+    if (replica.isOnDemand && replica.leadership.kind !== "here") {
+      // rule retention-wakes-when-due: otherwise every check would wake every stream that has a limit
+      if ((await log.unlessDeleted(log.retention.kept(replica, nowMicros))).what === "all") return;
+      await replica.wake();
+      if (replica.leadingTerm === undefined) return;
+    }
     if (replica.leadership.kind !== "here") return replica.requestLeader();
     const kept = await log.unlessDeleted(log.retention.kept(replica, nowMicros));
     switch (kept.what) {

@@ -17,6 +17,7 @@ import { TailraceError } from "../../src/model/errors.ts";
 import type { Exposure } from "../../src/model/exposure.ts";
 import type { Member } from "../../src/model/member.ts";
 import { loadsOf } from "../../src/placement/place.ts";
+import { WakeQueue } from "../../src/placement/wake-queue.ts";
 import { nodeOf } from "../../src/raft/types.ts";
 import { replicaOf } from "../../src/replica/core-batch.ts";
 import { NotLeaderError } from "../../src/replica/replica-errors.ts";
@@ -165,7 +166,10 @@ class ViewedNode {
         return new Map(loadsOf(catalogue.stored()));
       },
     };
+    const queue = new WakeQueue({ driver, hasWork: () => false, canWake: () => false, wake: async () => {} });
+    const sweep = { isLive: () => true, queue };
     this.cluster = new LocalView({
+      sweep,
       driver,
       streams,
       nodes,
@@ -189,6 +193,7 @@ class ViewedNode {
     });
     const underReplicated = () => this.cluster.underReplicated();
     const facts = metricsSource({
+      sweep,
       votersWanted: 3,
       foreignSeeds: () => 0,
       driver,

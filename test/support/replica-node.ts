@@ -164,6 +164,8 @@ export class ReplicaNode {
       /** Path of its data folder. */
       path = temporaryFolder(),
       settings = lanSettings,
+      /** The replica begins dormant, and may sleep again. */
+      isDormant = false,
       /** If absent, a fault ends the process. */
       broken = undefined as RaftDriverOptions["broken"],
     } = {},
@@ -174,9 +176,11 @@ export class ReplicaNode {
     await makeLog(folder, voters ?? (isNamed ? [self, ...others] : others));
     const node = new ReplicaNode(folder, self, instead, { settings, broken });
     await before(node.log);
-    const replica = node.driver.add(present(node.driver.options.folder.log(group), "it was made"), self);
+    if (isDormant) node.driver.allowDormancy();
+    const log = present(node.driver.options.folder.log(group), "it was made");
+    const replica = node.driver.add(log, self, { mayBeDormant: isDormant });
     added(replica);
-    await node.driver.open(replica);
+    if (!isDormant) await node.driver.open(replica);
     return node;
   }
 

@@ -6,6 +6,7 @@
 
 import type { DataFolder } from "../../log/state/types.ts";
 import type { Membership } from "../../membership/membership.ts";
+import type { Sweep } from "../../placement/sweep.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import type { ClusterStreams } from "../../server/forward/cluster-streams.ts";
@@ -36,6 +37,7 @@ interface Replicating extends Joining {
 interface Routing extends Replicating {
   readonly streams: LocalStreams;
   readonly routed: ClusterStreams;
+  readonly sweep: Sweep;
 }
 
 interface Serving extends Routing {

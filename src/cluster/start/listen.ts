@@ -10,6 +10,7 @@ import { Http2Client } from "../../http/http2-client.ts";
 import { advertisedAddress } from "../../membership/advertised-address.ts";
 import { ThrottledLog } from "../../membership/throttled-log.ts";
 import { roundTripMaxMs } from "../../model/round-trip.ts";
+import { reportEnds } from "../../replica/log-ends.ts";
 import { CertificateWatch } from "../../server/peer/certificate-watch.ts";
 import { checkPeerServer, type ExpectedServer } from "../../server/peer/peer-certificate.ts";
 import { createPeerPort, type PeerPort, type PeerPortOptions } from "../../server/peer/peer-port.ts";
@@ -92,7 +93,10 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
 function servicesOf(
   current: CurrentStage,
   { health, pushKeys }: ClusterNodeOptions,
-): Pick<PeerPortOptions, "health" | "members" | "sessions" | "copies" | "systemStreams" | "tokens" | "ends"> {
+): Pick<
+  PeerPortOptions,
+  "health" | "members" | "sessions" | "copies" | "systemStreams" | "tokens" | "ends" | "logEnds"
+> {
   return {
     health: () =>
       current.identified && {
@@ -103,13 +107,15 @@ function servicesOf(
       },
     members: () => current.joining?.membership,
     sessions: () => current.replicating?.sessions,
-    copies(clusterId, nodes) {
+    copies(clusterId, nodes, page) {
       const { replicating, routing } = current;
       if (replicating?.clusterId !== clusterId) return undefined;
-      return localCopies(replicating.driver, routing?.streams.stored() ?? [], nodes);
+      return localCopies(replicating.driver, routing?.streams.stored() ?? [], nodes, page);
     },
     systemStreams: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing.streams : undefined),
     ends: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing : undefined),
+    logEnds: (clusterId, request) =>
+      current.routing?.clusterId === clusterId ? reportEnds(current.routing.driver, request) : undefined,
     tokens: (clusterId) => (current.serving?.clusterId === clusterId ? current.serving.tokens : undefined),
   };
 }

@@ -5,6 +5,7 @@
 import { sleep } from "../../base/sleep.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
+import { Sweep } from "../../placement/sweep.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
 import { ClusterStreams } from "../../server/forward/cluster-streams.ts";
 import { Forward } from "../../server/peer/forward.ts";
@@ -20,6 +21,7 @@ export interface Routing extends Replicating {
   readonly routed: ClusterStreams;
   readonly forward: Forward;
   readonly reconciler: Reconciler;
+  readonly sweep: Sweep;
   readonly readiness: Readiness;
 }
 
@@ -55,7 +57,8 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     isAlive: (peer) => membership.isAlive(peer),
     onMembers: (listener) => membership.onChange(listener),
   });
-  current.reach({ ...replicating, streams, routed });
+  const sweep = startSweep(replicating, streams, routed);
+  current.reach({ ...replicating, streams, routed, sweep });
   const reconciler = new Reconciler({
     driver,
     streams,
@@ -81,6 +84,8 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     clock: systemClock,
     group: (id) => driver.core.group(id),
     streams: () => streams.stored(),
+    entry: (id) => streams.catalogue.stream(id),
+    dormancy: () => (driver.hasDormancy ? sweep : undefined),
     isUp: (peer) => others.member(peer)?.state === "alive",
     obstacle: () => (isSoleVoter(replicating) ? seedsProblem(replicating) : undefined),
     // This is also how long an append waits for a new leader.
@@ -88,7 +93,32 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     catchUpMaxBatches: driver.options.settings.catchUpMaxBatches,
   });
   disposal.defer("streams", () => readiness.stop());
-  return { ...replicating, streams, routed, forward, reconciler, readiness };
+  return { ...replicating, streams, routed, forward, reconciler, sweep, readiness };
+}
+
+function startSweep(replicating: Replicating, streams: LocalStreams, routed: ClusterStreams): Sweep {
+  const { options, clusterId, driver, logs, others } = replicating;
+  const sweep = new Sweep({
+    driver,
+    isObserver: options.cluster.role === "observer",
+    streams: {
+      isCurrent: () => logs.isCatalogueCurrent,
+      all: () => streams.stored(),
+      entry: (id) => streams.catalogue.stream(id),
+      isDeleted: (id) => streams.isDeleted(id),
+    },
+    peers: () => others.mayBeUp().map(({ id, role }) => ({ id, isObserver: role === "observer" })),
+    askEnds: (node, request) => others.logEnds(clusterId, node, request),
+    wake: (group) => routed.wake(group, logs.replica(group)),
+  });
+  const stopChanges = streams.onChange((events) => {
+    for (const { kind, stream } of events) if (kind !== "deleted") sweep.changed(stream);
+  });
+  options.disposal.defer("streams", () => {
+    stopChanges();
+    sweep.stop();
+  });
+  return sweep;
 }
 
 /** The problem with the node's seeds, and a hint. Undefined if the seeds are fine. */
@@ -121,7 +151,7 @@ function isSoleVoter({ driver }: Replicating): boolean {
 /** The nodes that hold a group, in the order in which to ask them: live nodes first. */
 function holdersOf(group: number, streams: LocalStreams, { driver, membership }: Replicating): readonly NodeId[] {
   const named = streams.nodesOf(group);
-  const voters = (driver.core.group(group)?.log.voters ?? []).map(nodeOf);
+  const voters = (driver.group(group)?.voters ?? []).map(nodeOf);
   const members = membership.members();
   // A stream that a standalone node created stays on that node until it gets a placement. The catalogue doesn't say
   // which node that is, so all members are asked.

@@ -43,8 +43,8 @@ export interface ClusterNode {
 }
 
 export function serveCluster(routing: Routing): ClusterNode {
-  const { options, driver, logs, others, routed, forward, reconciler, readiness } = routing;
-  const abdication = new Abdication({ driver, logs, canLead: (node) => others.canLead(node), clock: systemClock });
+  const { options, driver, others, routed, forward, reconciler, readiness } = routing;
+  const abdication = new Abdication({ driver, canLead: (node) => others.canLead(node), clock: systemClock });
   return {
     view: openView(routing),
     ready: readiness.ready,
@@ -66,7 +66,7 @@ export function serveCluster(routing: Routing): ClusterNode {
 
 function openView(routing: Routing): ClusterView {
   const { options, current, port, clusterId, membership, others, driver, watch } = routing;
-  const { streams, routed, forward, reconciler } = routing;
+  const { streams, routed, forward, reconciler, sweep } = routing;
   const { cluster, health, registry, disposal } = options;
   const nodes = withDeparted(membership, streams, () => driver.core.group(metaGroup));
   const askHealthOf = (node: NodeId) => others.askHealth(node);
@@ -89,6 +89,7 @@ function openView(routing: Routing): ClusterView {
         : await others.ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
     votersWanted: cluster.votersWanted,
     watch,
+    sweep,
     healths: new PeerHealthCache(askHealthOf, systemClock),
     streamOf: (id) => streams.byId(id),
     askDiskOf: (node) => others.ask(node, (transport) => askDisk(transport, clusterId, node)),
@@ -100,6 +101,7 @@ function openView(routing: Routing): ClusterView {
     driver,
     streams,
     watch,
+    sweep,
     underReplicated: () => view.underReplicated(),
     members: nodes.members,
     votersWanted: cluster.votersWanted,

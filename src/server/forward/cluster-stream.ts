@@ -34,6 +34,7 @@ import { forwardedPipeline, localPipeline } from "./pipelines.ts";
 import { hasReason, noHolder, noIntactCopy, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
 import type { ForwardedRequest, LeaderRequest, ServedStream, StreamRequest } from "./served-stream.ts";
+import type { Events } from "./waits.ts";
 
 export interface ClusterStreamOptions {
   readonly context: RouteContext;
@@ -47,6 +48,8 @@ export interface ClusterStreamOptions {
 /** How long a forwarded read waits for the repair of the local copy, and how often it tries again. */
 const repairMaxWaitMs = 1_000;
 const repairPollMs = 50;
+/** How long a read waits for the election in a group that was dormant, before it tries other nodes. */
+const wakeMaxWaitMs = 2_000;
 
 export class ClusterStream implements ServedStream {
   readonly #context: RouteContext;
@@ -328,6 +331,8 @@ export class ClusterStream implements ServedStream {
    * another node meanwhile. A corrupt replica is used only if no other node can serve the request.
    */
   async #hereOrThere<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+    const local = this.#local.log.replica;
+    if (local?.isOnDemand && local.isIncomplete) await this.#wakeForRead(local);
     const replica = this.#replica;
     if (replica === undefined) return await this.#there(label, here, there);
     // Only the catalogue's replica can be incomplete here. It must catch up with the leader before it is read.
@@ -341,6 +346,31 @@ export class ClusterStream implements ServedStream {
       if (this.#local.log.replica === replica || this.deleted) throw this.#explain(label, error);
     }
     return await this.#there(label, here, there);
+  }
+
+  /**
+   * Gives a replica that has been dormant since the start a moment to become current. The other nodes could not serve
+   * the read either, if they have restarted too.
+   */
+  async #wakeForRead(replica: Replica): Promise<void> {
+    // Loading shows whether the stream is closed, and so needs no leader. Later steps report a failure.
+    await replica.ready()?.catch(() => {});
+    if (!replica.isIncomplete || this.#route.elsewhere !== undefined) return;
+    replica.seekLeader();
+    // Only a voter can get a leader by itself, and a client's own request asks the leader next.
+    const isAsking = this.#requester.routing !== "forwarded" && !this.#views.get(this.#local)?.isKnown;
+    if (isAsking || replica.leadership.kind === "observing") return;
+    const changes: Events = (listener) => {
+      const stops = [replica.onLeadership(listener), replica.onCommit(listener)];
+      return () => {
+        for (const stop of stops) stop();
+      };
+    };
+    await this.#context.waits.until(
+      () => !replica.isIncomplete,
+      changes,
+      withinDeadline(this.#requester, wakeMaxWaitMs),
+    );
   }
 
   /** Serves a request although the local copy is corrupt. */

@@ -244,6 +244,18 @@ export class ClusterStreams implements Streams<ServedStream> {
     });
   }
 
+  /** Resolves once a group has a leader, which has confirmed itself with a majority. Reads no stream. */
+  async wake(group: number, replica: Replica | undefined): Promise<void> {
+    const { clusterId } = this.#context.peers;
+    const gone = () => streamNotFound(`with id ${group}`);
+    await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<unknown>({
+      label: { what: `Cannot wake the stream with id ${group}`, stream: "", isRead: true },
+      here: () => replica?.confirm() ?? Promise.reject(new NotLeaderError(group, null)),
+      there: this.#rpc(PeerService.method.confirm, { clusterId, group: fromPosition(group) }),
+      repeats: true,
+    });
+  }
+
   async cursors(requester: Requester = itself): Promise<ClusterStream> {
     const there = this.#rpc(PeerService.method.createCursors, { clusterId: this.#context.peers.clusterId });
     await this.#createSystem(consumersName, { here: () => this.#local.cursors(), there });

@@ -131,11 +131,13 @@ export class LeaderRoute {
   async lead<T>(work: LeaderWork<T>): Promise<T> {
     switch (this.#requester.routing ?? "pass_on") {
       case "forwarded":
+        // The sender would otherwise try the next node, which would campaign too.
+        if (this.#group.replica?.isOnDemand) await this.#untilAwake(Math.min(this.#leaderWaitMs, askOthersAfterMs));
         return await this.#hereOnly(work);
       case "refuse":
         // Only a voting replica learns of a new leader. If this node has none, it redirects the client at once to a
         // node that has a replica.
-        if (this.#hasVotingReplica) await this.#untilKnown(this.#leaderWaitMs);
+        await this.#untilAwake(this.#leaderWaitMs);
         return await this.#hereOnly(work);
       case "pass_on":
         return await this.#anywhere(work);
@@ -354,6 +356,13 @@ export class LeaderRoute {
   /** Whether this node has a voting replica, which learns of each new leader. */
   get #hasVotingReplica(): boolean {
     return this.#group.replica !== undefined && this.#leadership.kind !== "observing";
+  }
+
+  /** Waits for a leader, if this node would learn of one. A dormant group elects one only on request. */
+  async #untilAwake(maxMs: number): Promise<void> {
+    if (this.#known() !== undefined || !this.#hasVotingReplica) return;
+    this.#group.replica?.seekLeader();
+    await this.#untilKnown(maxMs);
   }
 
   #untilKnown(maxMs: number): Promise<boolean> {

@@ -4,7 +4,7 @@
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
 import type { NodeId, ReplicaId } from "../../raft/types.ts";
-import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { type Copy, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { inCluster } from "./peer-call.ts";
 
@@ -28,7 +28,15 @@ export interface NodeCopies {
   readonly copies: readonly StreamCopy[];
 }
 
-/** Long enough for a node to scan thousands of streams. */
+/** Selects a part of a node's copies. */
+export interface CopiesPage {
+  readonly fromGroup: number;
+  readonly maxCount: number;
+}
+
+/** A page of this many copies has about 1 MB. */
+const copiesPerPageMax = 5_000;
+/** For each page. */
 const copiesTimeoutMs = 5_000;
 /** Short, because requests for the cluster's status wait for the response. */
 const diskTimeoutMs = 500;
@@ -38,11 +46,12 @@ const diskTimeoutMs = 500;
  *   if this node doesn't belong to the given cluster.
  */
 export function copiesService(
-  own: (clusterId: string, nodes: readonly NodeId[]) => NodeCopies | undefined,
+  own: (clusterId: string, nodes: readonly NodeId[], page: CopiesPage) => NodeCopies | undefined,
 ): Pick<ServiceImpl<typeof PeerService>, "listCopies"> {
   return {
-    listCopies: ({ clusterId, nodeIds }) => {
-      const found = inCluster(own(clusterId, nodeIds));
+    listCopies: ({ clusterId, nodeIds, fromGroup, maxCopies }) => {
+      const page = { fromGroup: toPosition(fromGroup, "from_group"), maxCount: maxCopies || Number.POSITIVE_INFINITY };
+      const found = inCluster(own(clusterId, nodeIds, page));
       const copies = found.copies.map(({ voters, group, term, endIndex, endOffset, ...copy }) => ({
         ...copy,
         voters: [...voters],
@@ -51,7 +60,8 @@ export function copiesService(
         endIndex: fromPosition(endIndex),
         endOffset: fromPosition(endOffset),
       }));
-      return { disk: found.disk, copies };
+      const last = copies[page.maxCount - 1];
+      return { disk: found.disk, copies, nextGroup: last ? last.group + 1n : 0n };
     },
   };
 }
@@ -67,25 +77,33 @@ export async function askCopies(
   nodes: readonly NodeId[],
   timeoutMs = copiesTimeoutMs,
 ): Promise<NodeCopies | undefined> {
+  const client = createClient(PeerService, transport);
+  const copies: StreamCopy[] = [];
   try {
-    const request = { clusterId, nodeIds: [...nodes] };
-    const { disk, copies } = await createClient(PeerService, transport).listCopies(request, { timeoutMs });
-    if (disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;
-    return {
-      disk,
-      copies: copies.map(({ group, replica, voters, term, endIndex, endOffset, isLed }) => ({
-        group: toPosition(group, "group"),
-        replica,
-        voters,
-        term: toPosition(term, "term"),
-        isLed,
-        endIndex: toPosition(endIndex, "end_index"),
-        endOffset: toPosition(endOffset, "end_offset"),
-      })),
-    };
+    for (let fromGroup = 0n, firstDisk: string | undefined; ; ) {
+      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies: copiesPerPageMax };
+      const { disk, copies: page, nextGroup } = await client.listCopies(request, { timeoutMs });
+      firstDisk ??= disk;
+      if (disk !== firstDisk || disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;
+      for (const copy of page) copies.push(copyIn(copy));
+      if (nextGroup <= fromGroup) return { disk, copies };
+      fromGroup = nextGroup;
+    }
   } catch {
     return undefined;
   }
+}
+
+function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed }: Copy): StreamCopy {
+  return {
+    group: toPosition(group, "group"),
+    replica,
+    voters,
+    term: toPosition(term, "term"),
+    isLed,
+    endIndex: toPosition(endIndex, "end_index"),
+    endOffset: toPosition(endOffset, "end_offset"),
+  };
 }
 
 /** Returns the ids of the node and its current disk as `NODE/DISK`, or undefined if the node doesn't respond. */

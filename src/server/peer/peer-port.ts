@@ -17,17 +17,19 @@ import { type Address, Port, type PortOptions, type PortSettings } from "../../h
 import type { ThrottledLog } from "../../membership/throttled-log.ts";
 import type { MemberService } from "../../membership/types.ts";
 import type { NodeId } from "../../raft/types.ts";
+import type { EndsPage, EndsRequest } from "../../replica/log-ends.ts";
 import type { EndsSource } from "../../stream/stream-ends.ts";
 import { ForkService, GossipService, LeaseService, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { BodyMemory } from "../protocol/body-memory.ts";
 import { errorMapper } from "../protocol/errors.ts";
 import { forwardedHeader } from "../protocol/forwarded-headers.ts";
 import { RequestBody } from "../protocol/request-body.ts";
-import { copiesService, type NodeCopies } from "./copies.ts";
+import { copiesService } from "./copies.ts";
 import { gossipService } from "./gossip-network.ts";
 import { healthService, type NodeHealth } from "./health.ts";
 import { latestCallersService } from "./latest-callers.ts";
 import { type SystemStreams, systemStreamsService, type TokenChanges, tokenChangesService } from "./leader-rpcs.ts";
+import { logEndsService } from "./log-ends.ts";
 import { memberService } from "./member-network.ts";
 import { type PeerCall, peerCallKey } from "./peer-call.ts";
 import { type IsBlocked, nodeIdOf, whyNoPeer } from "./peer-certificate.ts";
@@ -47,7 +49,7 @@ export interface PeerPortOptions {
    * This node's copies of the streams that have a voter on one of `nodes`. `undefined` unless this node belongs to the
    * given cluster.
    */
-  readonly copies: (clusterId: string, nodes: readonly string[]) => NodeCopies | undefined;
+  readonly copies: Parameters<typeof copiesService>[0];
   /** The system streams. If absent, other nodes can't create them or append audit entries. */
   readonly systemStreams?: (clusterId: string) => SystemStreams | undefined;
   /**
@@ -55,6 +57,8 @@ export interface PeerPortOptions {
    * cluster.
    */
   readonly tokens?: (clusterId: string) => TokenChanges | undefined;
+  /** Where this node's logs end. Undefined until the streams of the given cluster are open. */
+  readonly logEnds?: (clusterId: string, request: EndsRequest) => EndsPage | undefined;
   /** The logs whose ends other nodes may watch. Undefined until the streams of the given cluster are open. */
   readonly ends?: (clusterId: string) => EndsSource | undefined;
   /** For each of these subjects, returns the `Caller` for the latest-expiring token that this node has seen. */
@@ -206,7 +210,7 @@ const markRead: Interceptor = (next) => async (request) => {
 };
 
 function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
-  const { members, health, copies, ends = () => undefined, logger } = options;
+  const { members, health, copies, ends = () => undefined, logEnds = () => undefined, logger } = options;
   const { systemStreams = () => undefined, tokens = () => undefined, latestCallers = () => [] } = options;
   const router = createConnectRouter({
     acceptCompression: [],
@@ -225,6 +229,7 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     ...tokenChangesService(tokens, systemStreams, errorMapper(logger, messageMaxBytes)),
     ...latestCallersService(latestCallers),
     ...endsService(ends),
+    ...logEndsService(logEnds),
     call: (request, context) => ready().call(request, context),
     range: (request, context) => ready().range(request, context),
     confirm: (request, context) => ready().confirm(request, context),

@@ -52,7 +52,9 @@ export function verifyCorrupted({ corrupted }: World, nodes: readonly SimNode[])
 }
 
 function verify(node: SimNode, group: number): void {
-  if (node.group(group)) node.process?.driver.submit({ kind: "group", group, input: { kind: "corruptionFound" } });
+  const replica = node.process?.driver.group(group);
+  if (replica?.isDormant) replica.corruptionFound();
+  else replica?.submit({ kind: "corruptionFound" });
 }
 
 /** The sealed segments of a group's log that begin at or after `fromIndex`. */
@@ -79,5 +81,5 @@ function holdsAll({ invariants }: World, node: SimNode, group: number): boolean 
  * supply them for a repair.
  */
 function highestBase(nodes: readonly SimNode[], group: number): number {
-  return Math.max(...nodes.map((node) => node.group(group)?.log.base.index ?? 0));
+  return Math.max(...nodes.map((node) => node.process?.folder.log(group)?.base.index ?? 0));
 }

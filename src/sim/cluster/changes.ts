@@ -70,7 +70,10 @@ export class Changes {
       const state = leader?.group(group);
       if (!leader?.process || !state) continue;
       const { voters } = state.log;
-      const present = this.#nodes.flatMap((node) => node.group(group)?.self ?? []);
+      const present = this.#nodes.flatMap(({ process }) => {
+        const replica = process?.driver.group(group);
+        return replica?.state || replica?.isDormant ? replica.self : [];
+      });
       const outside = present.filter((replica) => !voters.includes(replica));
       const add = outside.length > 0 && random.chance(0.6);
       const others = voters.filter((voter) => voter !== state.self);
@@ -126,7 +129,10 @@ export class Changes {
   /** Tries once to close a group. Returns whether it is closed. */
   async #close(group: number): Promise<boolean> {
     const stream = this.leaderOf(group)?.process?.streams.get(group);
-    if (!stream) return false;
+    if (!stream) {
+      for (const { process } of this.#nodes) process?.run(() => process.driver.group(group)?.seekLeader());
+      return false;
+    }
     const late = new Promise<boolean>((resolve) => this.#world.timeline.after(closeTryMs, () => resolve(false)));
     // The node may no longer be the leader. In that case, the next attempt asks another node.
     const closed = stream.close().then(

@@ -66,6 +66,10 @@ export const mustHappen: readonly string[] = [
   "a later checkpoint was verified",
   "a bit was flipped",
   "a node stayed down at the end",
+  // Dormancy.
+  ...["follower", "prospective", "candidate", "leader"].map((role) => `forced to sleep: ${role}`),
+  "the queue woke a group",
+  "replicas converged without a client",
   // Members and groups.
   "a voter was added",
   "a voter was removed",

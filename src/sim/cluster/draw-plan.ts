@@ -60,6 +60,16 @@ export function planOf(seed: number, { nodes: requested, profile }: PlanOptions 
   return { ...steered, faults: faultsOf(random, steered.busyMs, steering?.faultGapMs ?? 400, weights) };
 }
 
+/** Lets the replicas of a plan sleep. A run takes a few virtual seconds, so they do so soon. */
+export function withDormancy(plan: ClusterPlan, random: SimRandom): ClusterPlan {
+  const { delayMaxMs, slowLink } = plan.network;
+  // An election must fit into the time for which a replica stays awake.
+  const quietMs = delayMaxMs > 40 || slowLink ? lanSettings.quietMs : random.pick([300, 1000, 3000]);
+  const raft = { ...plan.raft, quietMs, lingerMs: random.pick([0, 1000]) };
+  const forcedGapMs = random.pick([10, 100, 1000, Number.POSITIVE_INFINITY]);
+  return { ...plan, raft, dormancy: { forcedGapMs, sweepIntervalMs: random.pick([1000, 5000]) } };
+}
+
 /** Raft settings with limits so low that even the few groups of a run must wait for each other. */
 function crowded(creditBytes: number, campaigningMaxGroups: number): ClusterPlan["raft"] {
   return {

@@ -32,6 +32,23 @@ export class Faults {
   plan(faults: readonly Fault[]): void {
     const { timeline } = this.#world;
     for (const fault of faults) timeline.after(fault.atMs, () => this.#happen(fault));
+    const { dormancy } = this.#world.plan;
+    if (dormancy && Number.isFinite(dormancy.forcedGapMs)) {
+      this.#forceSleep(SimRandom.of(this.#world.seed, 14), dormancy.forcedGapMs);
+    }
+  }
+
+  /** Puts replicas to sleep in whatever role they have. Only the replica's own checks may prevent it. */
+  #forceSleep(random: SimRandom, gapMaxMs: number): void {
+    this.#after(random.fraction() * gapMaxMs, () => {
+      const { process } = this.#pick(random);
+      const replica = process?.driver.group(random.between(1, this.#world.groups.size));
+      process?.run(() => {
+        const role = replica?.state?.role.kind;
+        if (replica?.isOpen && replica.sleep()) count(this.#world, `forced to sleep: ${role}`);
+      });
+      this.#forceSleep(random, gapMaxMs);
+    });
   }
 
   /** Ends all faults, and starts no more. */

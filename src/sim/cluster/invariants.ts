@@ -88,6 +88,8 @@ export class Invariants {
    * `#watched`.
    */
   readonly #closed = new Map<string, readonly (string | undefined)[]>();
+  /** The stored state of replicas that a process has not opened yet. Keys as in `#watched`. */
+  readonly #unopened = new Map<string, { readonly digests: (string | undefined)[]; readonly kept: number }>();
   readonly #sessions = new Map<NodeId, SessionWatch>();
   /** Nodes whose disk was restored from an old copy. */
   readonly restored = new Set<NodeId>();
@@ -114,11 +116,25 @@ export class Invariants {
   }
 
   /**
-   * A process has opened a group.
+   * A process has found a group's log. It opens the group now, or when the replica wakes.
    * @param digests Digests of the log by index.
    * @param kept The durable commit index.
    */
-  opened(node: NodeId, g: Group, digests: (string | undefined)[], kept: number): void {
+  added(node: NodeId, replica: Pick<Group, "group" | "self">, digests: (string | undefined)[], kept: number): void {
+    this.#unopened.set(keyOf(node, replica), { digests, kept });
+  }
+
+  /** A replica that wakes is checked like one that starts. In addition, it must have forgotten nothing. */
+  #opened(node: NodeId, g: Group): void {
+    const key = keyOf(node, g);
+    const slept = this.#watched.get(key);
+    const { digests, kept } = this.#unopened.get(key) ?? { digests: slept?.digests ?? [], kept: slept?.commit ?? 0 };
+    this.#unopened.delete(key);
+    if (slept) {
+      const name = `${node}, group ${g.group}`;
+      must(g.term >= slept.term, `invariant 4: ${name} slept in term ${slept.term}, and wakes in term ${g.term}`);
+      must(g.log.end === digests.length, `${name} slept with ${digests.length} batches, and wakes with ${g.log.end}`);
+    }
     const { chain, promises, forgot } = this.#factsOf(g.group);
     const name = `${node}, group ${g.group}`;
     const { commit, base, durable } = g.log;
@@ -165,6 +181,8 @@ export class Invariants {
   stepped(node: NodeId, input: Input, effects: readonly Effect[], groupOf: GroupOf): void {
     this.#sessions.get(node)?.stepped(input, effects);
     const touched = new Set<number>();
+    const opened = input.kind === "open" ? groupOf(input.opened.group) : undefined;
+    if (opened) this.#opened(node, opened);
     if (input.kind === "group") {
       touched.add(input.group);
       this.#input(node, groupOf(input.group), input.input);
@@ -454,6 +472,6 @@ function checkPreVotes(node: NodeId, calls: readonly Call[], effects: readonly E
   }
 }
 
-function keyOf(node: NodeId, { group, self }: Group): string {
+function keyOf(node: NodeId, { group, self }: Pick<Group, "group" | "self">): string {
   return `${node}/${group}/${self}`;
 }

@@ -90,6 +90,15 @@ export class NodeGroups {
     return true;
   }
 
+  /** Rebuilds the log of a dormant replica that couldn't be loaded, because it is corrupt. */
+  async rebuild(process: Process, record: GroupRecord): Promise<void> {
+    process.driver.closeGroup(record.group, "its log is corrupt");
+    process.streams.delete(record.group);
+    if (record.isDeleted) return;
+    await this.#rebuild(process, this.#newGroup(record));
+    await this.#openLog(process, record.group);
+  }
+
   /** Cancels the removal of a group's log. */
   stay({ driver }: Process, group: number): void {
     driver.submit({ kind: "group", group, input: { kind: "stay" } });
@@ -115,17 +124,12 @@ export class NodeGroups {
     if (!log || !process.isAlive) return;
     const digests: (string | undefined)[] = [];
     for await (const header of log.headers(log.base.index)) digests[header.index] = hexOf(header.digest);
-    const kept = log.commit.index;
     this.#archiveBeforeDrop(process, log);
-    const replica = driver.add(log, replicaId(this.#node, process.diskId, log.generation));
-    await driver.open(replica);
-    const g = driver.core.group(group);
-    if (!g || driver.group(group) !== replica) return;
-    try {
-      this.#world.invariants.opened(this.#node, g, digests, kept);
-    } catch (error) {
-      this.#world.fail(error);
-    }
+    const self = replicaId(this.#node, process.diskId, log.generation);
+    this.#world.invariants.added(this.#node, { group, self }, digests, log.commit.index);
+    const replica = driver.add(log, self, { mayBeDormant: true });
+    if (!replica.isDormant) await driver.open(replica);
+    if (driver.group(group) !== replica || driver.isStopped) return;
     process.streams.set(group, new SimStream(this.#world, replica, process));
     this.#keepCommitted(process, log);
   }

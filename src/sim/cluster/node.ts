@@ -12,6 +12,7 @@ import type { NodeId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
 import { sharedLimits } from "../../replica/replica.ts";
+import { isCorruption } from "../../replica/replica-errors.ts";
 import { RetentionSchedule } from "../../stream/retention-schedule.ts";
 import { SimDisk } from "../disk.ts";
 import type { FolderNode } from "../folder-node.ts";
@@ -22,6 +23,7 @@ import { pausedDisk } from "./paused-disk.ts";
 import type { Process } from "./process.ts";
 import { ProcessClock } from "./process-clock.ts";
 import type { SimStream } from "./stream.ts";
+import { sweepOf } from "./sweep.ts";
 import { count, type GroupRecord, type World } from "./world.ts";
 
 /** The data folder on each node's disk. */
@@ -112,6 +114,7 @@ export class SimNode {
       this.#clock = undefined;
       this.#process = undefined;
       peer?.retention?.stop();
+      peer?.sweep?.stop();
       peer?.driver.stop();
       if (peer) this.#world.network.ended(peer);
     };
@@ -151,6 +154,7 @@ export class SimNode {
     this.#isStartRequested = false;
     this.#process = undefined;
     process.retention?.stop();
+    process.sweep?.stop();
     process.driver.stop();
     this.#world.network.ended(process);
     await process.folder.close().catch((error: unknown) => this.#world.trace?.(`${this.id} stops: ${error}`));
@@ -297,6 +301,12 @@ export class SimNode {
       },
       run: (work) => clock.run(work),
     };
+    if (plan.dormancy) driver.allowDormancy();
+    driver.wakeFailed = ({ group }, error) => {
+      const record = groups.get(group);
+      if (record && isCorruption(error)) this.#after(process, 0, () => this.#groups.rebuild(process, record));
+      else driver.reportIfBug(error);
+    };
     void folder.failed.then((error) => {
       if (isAlive()) this.#failed(error);
     });
@@ -314,6 +324,7 @@ export class SimNode {
     this.#process = process;
     network.peers.set(this.id, process);
     for (const record of groups.values()) if (record.isDeleted && !forgotten.includes(record)) this.learn(record);
+    if (plan.dormancy) process.sweep = sweepOf(this.#world, process, plan.dormancy);
     this.#hint(process, new LeaderHints(this.id));
     return process;
   }

@@ -50,6 +50,11 @@ export function othersHaveMajority(
   // Also return false if any replica holds an uncommitted change of voters. A lagging replica would need a majority of
   // the voters in that change, even if the change is never committed.
   if (nodes.some((other) => other.group(group)?.log.votersAreCommitted === false)) return false;
+  const isUnsure = ({ process }: SimNode) => {
+    const replica = process?.driver.group(group);
+    return replica?.isDormant === true && replica.voters.join() !== log.voters.join();
+  };
+  if (nodes.some(isUnsure)) return false;
   const whole = log.voters.filter((voter) => {
     const g = groupAt(nodes, nodeOf(voter), group);
     const isWhole = nodeOf(voter) !== node.id && g?.self === voter && corrupted.get(group) !== nodeOf(voter);

@@ -76,7 +76,16 @@ export interface ClusterPlan {
   readonly syncFails: number;
   /** Retention of the streams. If undefined, only clients trim the streams. */
   readonly retention?: RetentionPlan | undefined;
+  /** If undefined, no replica is ever dormant. */
+  readonly dormancy?: DormancyPlan | undefined;
   readonly faults: readonly Fault[];
+}
+
+/** Idle replicas sleep by themselves, as `raft` says. */
+export interface DormancyPlan {
+  /** Longest pause between two attempts to put any replica to sleep, idle or not. Infinity for none. */
+  readonly forcedGapMs: number;
+  readonly sweepIntervalMs: number;
 }
 
 /** Retention settings of all streams, and how often each node applies them. A limit of 0 means no limit. */

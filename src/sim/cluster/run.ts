@@ -20,7 +20,7 @@ import { verifyCorrupted } from "./bit-flips.ts";
 import { Changes } from "./changes.ts";
 import { checkCheckpoints } from "./checkpoints.ts";
 import { Histories, SimClient } from "./clients.ts";
-import { planOf } from "./draw-plan.ts";
+import { planOf, withDormancy } from "./draw-plan.ts";
 import { Faults } from "./faults.ts";
 import { Invariants } from "./invariants.ts";
 import { SimNetwork } from "./network.ts";
@@ -49,6 +49,8 @@ export interface Stage {
 export interface ClusterRunOptions extends SimulationOptions<RunScript, ClusterProfile> {
   /** Replaces the plan that the seed gives. */
   readonly plan?: ClusterPlan;
+  /** Whether replicas sleep in the plan that the seed gives. Default: the seed decides. */
+  readonly dormancy?: boolean;
   /**
    * Steers the cluster through an execution that is too rare in random runs. The run calls this function once the
    * groups exist, and waits for it.
@@ -66,7 +68,7 @@ export interface ClusterReport extends SimulationReport<RunScript> {
 
 /** Runs a seed. */
 export async function runCluster(seed: number, options: ClusterRunOptions = {}): Promise<ClusterReport> {
-  const whole = options.plan ?? planOf(seed, options);
+  const whole = options.plan ?? drawPlan(seed, options);
   const script = options.script ?? scriptOf(whole);
   const plan = scripted(whole, script);
   const timeline = new Timeline();
@@ -114,6 +116,15 @@ export async function runCluster(seed: number, options: ClusterRunOptions = {}):
   return { seed, script, failure, tally, fingerprint: () => cluster.fingerprint() };
 }
 
+/** The share of runs in which replicas sleep. */
+const dormancyShare = 2 / 3;
+
+function drawPlan(seed: number, options: ClusterRunOptions): ClusterPlan {
+  const plan = planOf(seed, options);
+  const random = SimRandom.of(seed, 12);
+  return (options.dormancy ?? random.chance(dormancyShare)) ? withDormancy(plan, random) : plan;
+}
+
 class Cluster {
   readonly #histories: Histories;
   readonly #world: World;
@@ -155,6 +166,12 @@ class Cluster {
     this.#world.trace?.("--- all faults end");
     faults.healAll();
     verifyCorrupted(this.#world, this.#nodes);
+    // Dormant replicas must converge without a client's help, too.
+    if (plan.dormancy && SimRandom.of(seed, 13).chance(0.5)) {
+      await Promise.all([...running, directed]);
+      for (const { group } of this.#world.groups.values()) await this.#converge(group);
+      count(this.#world, "replicas converged without a client");
+    }
     const stopped = await this.#stopSpareNode();
     await this.#checkProgress(clients.length);
     stopped?.start();
@@ -257,22 +274,7 @@ class Cluster {
    *   be repeated.
    */
   async #compare(group: number): Promise<boolean> {
-    const ends = () =>
-      this.#nodes.map((node) => {
-        const g = node.group(group);
-        if (!g || g.repairing || g.mismatch || g.role.kind === "stopped") return undefined;
-        const { end, durable, commit } = g.log;
-        return durable === end && commit === end ? end : undefined;
-      });
-    const agree = () => {
-      const [first, ...rest] = ends();
-      return first !== undefined && rest.every((end) => end === first);
-    };
-    await this.#until(
-      agree,
-      this.#world.plan.progressMs,
-      () => `invariant 12: replicas of group ${group} do not converge\n${this.#stateOf(group)}`,
-    );
+    await this.#converge(group);
     const logs = this.#nodes.flatMap((node) => openLog(node, group) ?? []);
     if (logs.length < this.#nodes.length) return false;
     const isOpen = (log: GroupLog) => this.#nodes.some((node) => openLog(node, group) === log);
@@ -292,6 +294,17 @@ class Cluster {
       }
     }
     return logs.every(isOpen);
+  }
+
+  /** Waits until all replicas of a group have committed their whole logs, which end at the same index. */
+  async #converge(group: number): Promise<void> {
+    const { groups, plan } = this.#world;
+    const agree = () => {
+      const [first, ...rest] = this.#nodes.map((node) => committedEndOf(node, group));
+      return groups.get(group)?.isDeleting || (first !== undefined && rest.every((end) => end === first));
+    };
+    const otherwise = () => `invariant 12: replicas of group ${group} do not converge\n${this.#stateOf(group)}`;
+    await this.#until(() => agree() === true, plan.progressMs, otherwise);
   }
 
   #checkHistory(): void {
@@ -316,6 +329,11 @@ class Cluster {
       .map((node) => {
         const { id } = node;
         const g = node.group(group);
+        const dormant = node.process?.driver.group(group);
+        if (!g && dormant?.isDormant) {
+          const { last, storedCommit, voters } = dormant;
+          return `${id} dormant last term ${last.term} end ${last.end} commit ${storedCommit} voters ${voters.map(nodeOf).join()}`;
+        }
         if (!g) return `${id} has no open replica`;
         const { end, durable, commit, base, voters } = g.log;
         return `${id} ${g.role.kind} term ${g.term} end ${end} durable ${durable} commit ${commit} base ${base.index} voters ${voters.map(nodeOf).join()}`;
@@ -331,6 +349,16 @@ class Cluster {
       await sleep(this.#world, 10);
     }
   }
+}
+
+/** The end of a replica's log, if all of it is committed and the replica is healthy. */
+function committedEndOf({ process }: SimNode, group: number): number | undefined {
+  const replica = process?.driver.group(group);
+  const g = replica?.state;
+  if (!g) return replica?.isDormant && !replica.isOpening && !replica.hasUncommitted ? replica.last.end : undefined;
+  if (g.repairing || g.mismatch || g.role.kind === "stopped") return undefined;
+  const { end, durable, commit } = g.log;
+  return durable === end && commit === end ? end : undefined;
 }
 
 /** The log of a group on a node. Undefined while its replica is not open. */

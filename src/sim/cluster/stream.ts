@@ -114,7 +114,8 @@ export class SimStream implements RetainedStream {
   ): Promise<ReadResponse> {
     const { linearizable, atLeast = 0 } = options;
     if (linearizable) await this.#replica.confirm();
-    else await this.#until(() => !this.#replica.isIncomplete && this.#replica.commit.offset >= atLeast);
+    else if (this.#replica.isIncomplete) this.#replica.seekLeader();
+    if (!linearizable) await this.#until(() => !this.#replica.isIncomplete && this.#replica.commit.offset >= atLeast);
     const before = this.#stream.highWatermark;
     this.#world.invariants.promisesOf(this.#group.group).shown(this.#group.self, before);
     if (from >= before) return { batches: [], highWatermark: before, isLimited: false };
@@ -129,6 +130,7 @@ export class SimStream implements RetainedStream {
 
   /** Trims all but the last 10 records. */
   async trim(): Promise<void> {
+    this.#group.seekLeader();
     if (this.#group.leadingTerm === undefined) throw this.#group.notLeader();
     try {
       await this.#stream.trim(Math.max(this.#replica.commit.offset - 10, this.#stream.logStart));

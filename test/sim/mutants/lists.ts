@@ -1,9 +1,10 @@
 import { catalogue } from "./catalogue.ts";
 import { cluster } from "./cluster.ts";
+import { dormancy } from "./dormancy.ts";
 import { gossip } from "./gossip.ts";
 import { lifecycle } from "./lifecycle.ts";
 import { log } from "./log.ts";
 import type { Mutants } from "./runner.ts";
 
 /** All mutants, by the part of the source that they break. */
-export const lists: Readonly<Record<string, Mutants>> = { log, cluster, catalogue, lifecycle, gossip };
+export const lists: Readonly<Record<string, Mutants>> = { log, cluster, dormancy, catalogue, lifecycle, gossip };

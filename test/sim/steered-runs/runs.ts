@@ -79,7 +79,7 @@ function steered(seed: number, options: Steering): ClusterPlan {
 }
 
 /** A plan without faults, other than those of the director. */
-function quiet(seed: number, options: Partial<Steering> = {}): ClusterPlan {
+export function quiet(seed: number, options: Partial<Steering> = {}): ClusterPlan {
   return steered(seed, { busyMs: 2500, faults: [], ...options });
 }
 

@@ -198,6 +198,12 @@ export class ScriptedGroup {
       get isIncomplete() {
         return isIncomplete();
       },
+      seekLeader: () => {},
+      isOnDemand: false,
+      isDormant: false,
+      isClosed: false,
+      logClosed: never,
+      wake: never,
       lagMs: 0,
       storedBytes: 0,
       isCorrupt: false,

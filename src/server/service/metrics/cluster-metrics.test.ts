@@ -38,6 +38,8 @@ function registered(groups: () => readonly GroupMetrics[], facts: Partial<Cluste
     groups,
     counts: () => nothing,
     unreachable: () => 0,
+    dormant: () => 0,
+    queued: () => 0,
     underReplicated: async () => 0,
     voters: () => 1,
     votersWanted: 3,
@@ -66,6 +68,8 @@ describe("metrics of a cluster", () => {
       'tailrace_groups{role="candidate"} 1',
       'tailrace_groups{role="stopped"} 0',
       "tailrace_groups_leaderless 2",
+      "tailrace_groups_dormant 0",
+      "tailrace_groups_queued 0",
     ]);
   });
 

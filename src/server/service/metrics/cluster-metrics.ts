@@ -42,10 +42,14 @@ export interface ClusterFacts {
   readonly self: string;
   /** The nodes of the cluster, including this one. Nodes that have left permanently are absent. */
   nodes(): ReadonlyMap<string, NodeState>;
-  /** All groups of this node, in order of id, so `_meta` is first. */
+  /** The groups that are awake on this node, in order of id, so `_meta` is first. */
   groups(): Iterable<GroupMetrics>;
-  /** The number of streams that have no replica on this node, and whose nodes are all down. */
+  /** The number of other streams that can't have a leader: dormant without a live majority, or with all nodes down. */
   unreachable(): number;
+  /** The number of dormant replicas. */
+  dormant(): number;
+  /** The number of groups that this node must wake, to catch up or to change their voters. */
+  queued(): number;
   /** Streams that this node leads, and that have fewer voters than they should. */
   underReplicated(): Promise<number>;
   /** The number of nodes that vote in `_meta`. */
@@ -102,6 +106,9 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
     return [...states].map(([node, state]) => [{ node: nodes.labelOf(node), state }, 1]);
   });
   registerGroups(registry, facts, nodes);
+  gauge("tailrace_groups_dormant", "Replicas on this node that are idle, and need no leader", () => facts.dormant());
+  const queuedHelp = "Idle groups in which this node has yet to catch up, or whose voters have yet to change";
+  gauge("tailrace_groups_queued", queuedHelp, () => facts.queued());
   const lackingHelp = "Streams led by this node with fewer replicas than their replication factor";
   gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [[{}, await facts.underReplicated()]]);
   gauge("tailrace_voters", "Voters of the cluster, whether they are up or not", () => facts.voters());
@@ -132,7 +139,7 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: BoundedN
   // below.
   const groups = new Gauge({
     name: "tailrace_groups",
-    help: "Raft groups with a replica on this node, by the replica's role",
+    help: "Raft groups with a replica on this node that is not dormant, by the replica's role",
     labelNames: ["role"],
     registers: [registry],
     collect: () => collectGroups(),

@@ -1,0 +1,72 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { group, oneBatch, ReplicaNode, second, third } from "../../test/support/replica-node.ts";
+import { type NodeId, replicaId } from "../raft/types.ts";
+import { reportEnds } from "../replica/log-ends.ts";
+import { Sweep } from "./sweep.ts";
+
+/** The sweep of node 1, which has a dormant replica of a stream that is placed on the nodes 1, 2 and 3. */
+async function sweepOf(options: Parameters<typeof ReplicaNode.make>[1] = {}) {
+  const node = await ReplicaNode.make(() => ({}), { ...options, isDormant: true });
+  const stream = { id: group, nodes: ["1", "2", "3"], isDeleting: false };
+  /** The live nodes, and where their logs end. */
+  const ends = new Map<NodeId, number>();
+  const woken: number[] = [];
+  const sweep = new Sweep({
+    driver: node.driver,
+    isObserver: false,
+    streams: { isCurrent: () => true, all: () => [stream], entry: () => stream, isDeleted: () => false },
+    peers: () => [...ends.keys()].map((id) => ({ id, isObserver: false })),
+    askEnds: async (id) => ({
+      disk: `${id}/${id.repeat(32)}`,
+      cursor: { startedMicros: 1, change: 1 },
+      ends: [{ group, term: 0, end: ends.get(id) ?? 0 }],
+      nextGroup: undefined,
+    }),
+    wake: (id) => new Promise(() => woken.push(id)),
+  });
+  const run = async () => {
+    for (let turns = 0; turns < 5; turns++) {
+      node.clock.passes();
+      await new Promise(setImmediate);
+    }
+  };
+  return { node, sweep, ends, woken, run };
+}
+
+test("only a node of the placement can show that a replica is behind", async () => {
+  const { sweep, ends, woken, run } = await sweepOf();
+  ends.set("2", 1).set("4", 9);
+  await run();
+  assert.deepEqual([sweep.hasSwept, sweep.queue.size, woken], [true, 0, []]);
+  ends.set("3", 9);
+  await run();
+  assert.deepEqual(woken, [group]);
+});
+
+test("a replica on a new disk is woken, although its log equals the others", async () => {
+  const { ends, woken, run } = await sweepOf({ voters: [replicaId("1", "11".repeat(16), 0), second, third] });
+  ends.set("2", 1).set("3", 1);
+  await run();
+  assert.deepEqual(woken, [group]);
+});
+
+test("a group is woken only while a majority of its voters is live", async () => {
+  const { sweep, ends, woken, run } = await sweepOf({ before: oneBatch });
+  await run();
+  assert.deepEqual([sweep.queue.size, woken], [1, []]);
+  ends.set("2", 1);
+  await run();
+  assert.deepEqual(woken, [group]);
+});
+
+test("a node reports a dormant log again only after it was awake", async () => {
+  const { driver, replica } = (await sweepOf()).node;
+  const { cursor: since, ends } = reportEnds(driver, { since: undefined, fromGroup: 0 });
+  assert.deepEqual(ends, [{ group, term: 0, end: 1 }]);
+  assert.deepEqual(reportEnds(driver, { since, fromGroup: 0 }).ends, []);
+  assert.deepEqual(reportEnds(driver, { since: { ...since, startedMicros: 7 }, fromGroup: 0 }).ends, ends);
+  await driver.open(replica);
+  assert.ok(replica.sleep());
+  assert.deepEqual(reportEnds(driver, { since, fromGroup: 0 }).ends, ends);
+});

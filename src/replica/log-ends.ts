@@ -1,0 +1,52 @@
+/**
+ * Reports where this node's logs end, so that other nodes can compare theirs (`placement/comparison.ts`).
+ * @module
+ */
+import type { LogEnd } from "../raft/types.ts";
+import type { RaftDriver } from "./raft-driver.ts";
+
+/** A moment in the life of a process. */
+export interface Cursor {
+  readonly startedMicros: number;
+  readonly change: number;
+}
+
+export interface GroupEnd extends LogEnd {
+  readonly group: number;
+}
+
+export interface EndsRequest {
+  /** If this is a cursor of the responding process, logs that haven't changed since then are left out. */
+  readonly since: Cursor | undefined;
+  readonly fromGroup: number;
+}
+
+export interface EndsPage {
+  /** The node and its disk, as `NODE/DISK`. */
+  readonly disk: string;
+  /** When the page was made. */
+  readonly cursor: Cursor;
+  readonly ends: readonly GroupEnd[];
+  /** Where the next page begins. Undefined on the last page. */
+  readonly nextGroup: number | undefined;
+}
+
+/** A page of this many logs has about 35 KB. */
+const endsPerPageMax = 5_000;
+
+/** Wakes nothing. */
+export function reportEnds(driver: RaftDriver, { since, fromGroup }: EndsRequest, maxCount = endsPerPageMax): EndsPage {
+  const { startedMicros, options } = driver;
+  const after = since?.startedMicros === startedMicros ? since.change : 0;
+  const changed = [];
+  for (const replica of driver.groups()) {
+    if (replica.group >= fromGroup && (replica.lastChange >= after || !replica.isDormant)) changed.push(replica);
+  }
+  changed.sort((a, b) => a.group - b.group);
+  return {
+    disk: `${options.node}/${options.disk}`,
+    cursor: { startedMicros, change: driver.nextChange() },
+    ends: changed.slice(0, maxCount).map(({ group, last }) => ({ group, ...last })),
+    nextGroup: changed[maxCount]?.group,
+  };
+}

@@ -1,0 +1,89 @@
+/** Dormant streams in clusters of real processes. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { type TestContext, test } from "node:test";
+import { systemClock } from "../../src/host/clock.ts";
+import { systemHash } from "../../src/host/hash.ts";
+import { nodeDisk } from "../../src/host/node-disk.ts";
+import { systemRandom } from "../../src/host/random.ts";
+import { openDataFolder } from "../../src/log/data-folder.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { DormantCluster, voters } from "./support/dormant-cluster.ts";
+import type { LoopbackNode } from "./support/loopback-cluster.ts";
+
+const folder = temporaryFolder();
+const options = { timeout: 300_000 };
+const names = Array.from({ length: 30 }, (_, i) => `s${i}`);
+
+/** A cluster whose streams have one record each, except for the stream "empty". */
+async function filled(t: TestContext, more: readonly LoopbackNode[] = []): Promise<DormantCluster> {
+  const cluster = await DormantCluster.start(fs.mkdtempSync(path.join(folder, "cluster-")), more);
+  t.after(() => cluster.nodes.close());
+  await Promise.all(names.map((name) => cluster.append("a", name, "first")));
+  await cluster.rpc("a", "StreamService/CreateStream", { name: "empty" });
+  return cluster;
+}
+
+/** The end offsets of the streams in the folder of a stopped node, in the order of their ids. */
+async function endsOn(cluster: DormantCluster, id: string): Promise<number[]> {
+  const host = { disk: nodeDisk(), clock: systemClock, hash: systemHash, random: systemRandom };
+  const data = await openDataFolder({ path: cluster.folderOf(id), ...host });
+  const groups = [...data.groups()].filter((group) => group > 0).sort((a, b) => a - b);
+  const ends = groups.map((group) => data.log(group)?.durableEnd.offset ?? -1);
+  await data.close();
+  return ends;
+}
+
+test("after a restart no stream elects a leader until it is used, through any node", options, async (t) => {
+  const cluster = await filled(t, [{ id: "o", region: "there", role: "observer" }]);
+  await cluster.rpc("a", "StreamService/CloseStream", { name: "s0" });
+  await cluster.restart([...voters, "o"]);
+  await cluster.restart([...voters, "o"]);
+  const elections = async () => {
+    const counts = await Promise.all(voters.map((id) => cluster.metric(id, "tailrace_elections_won_total")));
+    return counts.reduce((sum, count) => sum + count);
+  };
+  const before = await elections();
+  assert.ok(before <= 3, `${before} elections, although only _meta needs a leader`);
+
+  assert.deepEqual(await cluster.values("b", "s0"), ["first"]);
+  assert.equal(await elections(), before, "a closed stream is read without a leader");
+
+  for (const [at, id] of [...voters, "o"].entries()) {
+    await cluster.append(id, `s${at + 1}`, "second");
+    assert.deepEqual(await cluster.values(id, `s${at + 11}`), ["first"]);
+  }
+  const woken = (await elections()) - before;
+  assert.ok(woken >= 8 && woken <= 16, `${woken} elections for 8 streams`);
+});
+
+test("a node that was down, restored or wiped gets its dormant streams back before it is ready", options, async (t) => {
+  const cluster = await filled(t);
+  const expected = (end: number) => [...names.map(() => end), 0];
+  const appendToAll = (value: string) => Promise.all(names.map((name) => cluster.append("a", name, value)));
+  /** The others forget that c is behind. Then c starts, and is killed as soon as it is ready. */
+  const endsOfC = async () => {
+    await cluster.restart(["a", "b"]);
+    await cluster.start(["c"]);
+    await cluster.stop(["c"], "SIGKILL");
+    return await endsOn(cluster, "c");
+  };
+  await cluster.stop(["c"]);
+  const copy = `${cluster.folderOf("c")}-copy`;
+  fs.cpSync(cluster.folderOf("c"), copy, { recursive: true });
+  await appendToAll("second");
+  assert.deepEqual(await endsOfC(), expected(2), "down");
+
+  fs.rmSync(cluster.folderOf("c"), { recursive: true });
+  fs.renameSync(copy, cluster.folderOf("c"));
+  assert.deepEqual(await endsOfC(), expected(2), "restored");
+
+  fs.rmSync(cluster.folderOf("c"), { recursive: true });
+  assert.deepEqual(await endsOfC(), expected(2), "wiped");
+
+  // Only if its new replicas vote do b and c have a majority.
+  await cluster.start(["c"]);
+  await cluster.stop(["a"], "SIGKILL");
+  for (const name of [...names, "empty"]) await cluster.append("b", name, "third");
+});

@@ -1,0 +1,148 @@
+import type { Mutants } from "./runner.ts";
+
+const scenes = "test/sim/dormancy.test.ts";
+const replica = "src/replica/dormancy.test.ts";
+const sweep = "src/placement/sweep.test.ts";
+const streams = "src/stream/dormant-streams.test.ts";
+
+/** Mutants of dormant groups. Each breaks one rule. */
+export const dormancy: Mutants = {
+  simulator: "cluster",
+  calm: "src/raft/scripts.test.ts > only-voter",
+  mutants: [
+    {
+      broken: "groups are dormant before the gate is set",
+      rule: "dormancy-follows-the-gate",
+      instead: "this.#options.logs.allowDormancy?.();",
+      fails: `${streams} > streams are dormant only`,
+    },
+    {
+      broken: "retention wakes a stream that has nothing to remove",
+      rule: "retention-wakes-when-due",
+      instead: "",
+      fails: `${streams} > retention wakes`,
+    },
+
+    // Sleep.
+    {
+      broken: "a replica that wakes uses its fetch ids again",
+      rule: "numbers-outlive-sleep",
+      instead: "",
+      fails: `${replica} > a late response`,
+    },
+    {
+      broken: "a replica sleeps before its vote is saved",
+      rule: "sleep-when-saved",
+      instead: "",
+      fails: `${replica} > while its vote is being saved`,
+    },
+    {
+      broken: "a replica sleeps during a truncation",
+      rule: "sleep-when-log-is-at-rest",
+      instead: "const isChanging = false;",
+      fails: `${replica} > while its log is being truncated`,
+    },
+    {
+      broken: "a replica sleeps after it has stopped",
+      rule: "faulty-replica-stays-awake",
+      instead: "",
+      fails: `${replica} > after it has stopped`,
+    },
+    {
+      broken: "a leader sleeps while a follower has lost data",
+      rule: "forgetful-follower-keeps-leader-awake",
+      instead: "",
+      fails: `${replica} > while a follower lacks`,
+    },
+    {
+      broken: "a leader stays awake while a voter is down",
+      rule: "sleep-although-voter-is-down",
+      before: "if (g.pendingFetches.size < g.log.voters.length - 1) return true;",
+      fails: `${scenes} > a group sleeps although`,
+    },
+
+    // Wakes.
+    {
+      broken: "a fetch wakes a replica",
+      rule: "fetch-wakes-nothing",
+      before: 'for (const one of messages) if (one.kind === "fetch") this.#groups.get(one.group)?.wake();',
+      fails: `${replica} > a fetch wakes nothing`,
+    },
+    {
+      broken: "a replica with uncommitted batches needs no leader",
+      rule: "uncommitted-is-a-need",
+      instead: "",
+      fails: `${scenes} > followers commit`,
+    },
+    {
+      broken: "a replica that rejects a shorter log does not campaign",
+      rule: "shorter-log-is-a-need",
+      instead: "",
+      fails: `${scenes} > a replica that is behind gets a leader`,
+    },
+    {
+      broken: "a leader does not wake observers",
+      rule: "call-observers",
+      instead: "return [];",
+      fails: `${scenes} > a dormant observer`,
+    },
+
+    // Local reads.
+    {
+      broken: "an open stream is current after a start",
+      rule: "only-closed-is-current-at-start",
+      instead: "if (this.isOnDemand) return false;",
+      fails: `${replica} > after a start only a closed stream`,
+    },
+    {
+      broken: "a replica is no longer current once it sleeps",
+      rule: "current-through-sleep",
+      instead: "return undefined;",
+      fails: `${replica} > a current replica stays current`,
+    },
+
+    // The comparison and the queue.
+    {
+      broken: "nodes do not compare their logs",
+      rule: "compare-logs",
+      instead: "",
+      fails: `${scenes} > a node that was down catches up`,
+    },
+    {
+      broken: "a comparison wakes replicas that are not behind",
+      rule: "wake-only-if-behind",
+      instead: "theirs.end += 1;",
+      fails: `${scenes} > a short outage wakes`,
+    },
+    {
+      broken: "a dormant replica with uncommitted batches is not queued",
+      rule: "queue-uncommitted",
+      instead: "",
+      fails: `${scenes} > batches that no replica knows`,
+    },
+    {
+      broken: "a new replica of an empty stream is not queued",
+      rule: "queue-new-replica",
+      instead: "",
+      fails: `${sweep} > a replica on a new disk`,
+    },
+    {
+      broken: "the queue wakes groups without a majority",
+      rule: "skip-without-majority",
+      instead: "return true;",
+      fails: `${sweep} > a group is woken only`,
+    },
+    {
+      broken: "a replica compares itself with one that was removed",
+      rule: "ignore-removed-replicas",
+      instead: "return true;",
+      fails: `${sweep} > only a node of the placement`,
+    },
+    {
+      broken: "a node is ready before it has compared its logs",
+      rule: "ready-after-sweep",
+      instead: "",
+      fails: "src/cluster/readiness.test.ts > a node with dormant streams",
+    },
+  ],
+};

@@ -228,12 +228,14 @@ export class ClusterStream implements ServedStream {
 
   atLeader<T>(request: LeaderRequest<T>): Promise<T> {
     const { withoutLeader } = request;
-    if (withoutLeader === undefined || this.#route.isKnown || this.#replica?.isCorrupt !== false)
+    if (withoutLeader === undefined || this.#route.isKnown || this.#local.log.replica?.isCorrupt !== false)
       return this.#atLeader(request);
-    // Any failure of this copy is left to the leader, which reports it if it is the stream's.
-    const tried = withoutLeader(this.#local).catch((error) =>
-      error instanceof TailraceError ? undefined : Promise.reject(error),
-    );
+    const tried = this.#local
+      // After a start, a closed stream is current only once it is loaded.
+      .ready()
+      .then(() => this.#replica && withoutLeader(this.#local))
+      // Any failure of this copy is left to the leader, which reports it if it is the stream's.
+      .catch((error) => (error instanceof TailraceError || isCorruption(error) ? undefined : Promise.reject(error)));
     return tried.then((answer) => answer ?? this.#atLeader(request));
   }
 

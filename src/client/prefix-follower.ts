@@ -100,6 +100,8 @@ const calmListEveryMs = 30_000;
 const listPauseFactor = 5;
 /** Limit for that pause. The duration includes retries, and any time for which the process was suspended. */
 const listPauseMaxMs = 10_000;
+/** While streams have unread records, the limit grows with their number. Otherwise listings would take most of the time. */
+const catchUpMaxMsPerStream = 1;
 const pageSize = 1_000;
 /** Maximum number of starting positions that are committed concurrently. */
 const commitsMax = 100;
@@ -171,7 +173,7 @@ export class PrefixFollower {
   /** Lists the streams, polls those without a tail, then reads the tails until the next round is due. */
   async *#round(signal: AbortSignal): AsyncGenerator<PartOfStream, void> {
     const tails = this.#tails;
-    let restMs = 0;
+    let wantedRestMs = 0;
     this.#outdated = new AbortController();
     if (tails.isLimited || !this.#isWatching || Date.now() >= this.#calmUntilMs) {
       const beginMs = Date.now();
@@ -179,7 +181,7 @@ export class PrefixFollower {
       // A listing is slow while a node is down, so the open tails don't wait for it.
       yield* tails.partsUntil(listing);
       try {
-        restMs = Math.min(listPauseFactor * (await listing), listPauseMaxMs);
+        wantedRestMs = listPauseFactor * (await listing);
       } catch (error) {
         // `#list` has already retried for a minute. After the first listing, transient errors are retried forever.
         if (this.#isFirstList || !toRequestError(error, signal).isPassing) throw error;
@@ -188,13 +190,15 @@ export class PrefixFollower {
       }
     }
     this.#limitTails();
+    const restMs = Math.min(wantedRestMs, listPauseMaxMs);
     const earliestMs = Date.now() + restMs;
     const endMs = Date.now() + Math.max(roundMs, restMs);
+    const catchUpEndMs = Date.now() + Math.min(wantedRestMs, catchUpMaxMsPerStream * this.#positions.size);
     while (tails.isLimited) {
       const behind = this.#takeBehind();
       if (behind.length === 0) break;
       yield* tails.catchUp(behind);
-      if (Date.now() >= endMs) return;
+      if (Date.now() >= Math.max(endMs, catchUpEndMs)) return;
     }
     tails.assign([...this.#positions.values()]);
     const due = pause(endMs - Date.now(), either(signal, this.#outdated.signal));

@@ -6,11 +6,11 @@
 import { bytesOf, countOf } from "../../archive/manifest.ts";
 import type { Verified } from "../../archive/pieces.ts";
 import { counted, formatBytes } from "../../base/units.ts";
+import { forEachLog } from "../common/concurrently.ts";
 import { CommandError } from "../common/exit.ts";
 import { printResult } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
 import { type ChoiceOptions, chooseBackup } from "./choice.ts";
-import { forEachLog } from "./concurrently.ts";
 import { damageJson, damageLines, reportFiles, salvageHint } from "./damage-report.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";

@@ -20,8 +20,8 @@ import {
 } from "../../archive/manifest.ts";
 import { keyOf, pieceOf, piecesFolder } from "../../archive/pieces.ts";
 import { isDraft, type Listed, type Store } from "../../archive/store.ts";
+import { concurrently } from "../common/concurrently.ts";
 import { CommandError } from "../common/exit.ts";
-import { concurrently } from "./concurrently.ts";
 import { flagsOf } from "./selection.ts";
 
 const dayMs = 86_400_000;

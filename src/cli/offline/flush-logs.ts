@@ -21,7 +21,11 @@ import {
 import type { LogPosition } from "../../log/state/types.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
-import { dropsBytes, type RepairPlan } from "./repair-plan.ts";
+import { concurrently } from "../common/concurrently.ts";
+import { dropsBytes, type LogPlan, type RepairPlan } from "./repair-plan.ts";
+
+/** A small log spends its time waiting for syncs, which concurrent flushes share. */
+const logsAtOnce = 16;
 
 /**
  * Flushes each log to its segments, up to the last batch that the repair keeps. Returns the state of each log, for the
@@ -35,8 +39,8 @@ export async function flushLogs(
   const { path, journal } = plan.checked;
   const logNumber = (plan.catalogue?.old?.known.logNumber ?? 0) + 1;
   const logs = catalogue ? [await writeCatalogue(disk, path, { hash, checkpoint: catalogue, logNumber })] : [];
-  for (const kept of plan.logs) {
-    if (!kept.end) continue;
+  const flush = async (kept: LogPlan): Promise<SnapshotLog[]> => {
+    if (!kept.end) return [];
     const { known } = kept.log;
     const { group, logNumber, base } = known;
     const inSegments = kept.inSegments ?? nothingFlushed(base);
@@ -51,9 +55,9 @@ export async function flushLogs(
       vote: { term: Math.max(old?.vote.term ?? 0, flushed.end.term) },
       floor: old?.floor ?? noFloor,
     };
-    logs.push({ group, logNumber, state });
-  }
-  return logs;
+    return [{ group, logNumber, state }];
+  };
+  return logs.concat((await concurrently(plan.logs, logsAtOnce, flush)).flat());
 }
 
 /** Writes a rebuilt catalogue beside the old one, in a new folder that is named after `logNumber`. */

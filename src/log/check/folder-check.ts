@@ -231,11 +231,14 @@ async function leftovers(
 ): Promise<Finding[]> {
   const found = await foreignFiles(disk, path);
   const groups = new Set(logs.map((log) => String(log.known.group)));
-  for (const name of ((await disk.list(`${path}/groups`)) ?? []).sort()) {
+  const folders = new Set(((await disk.list(`${path}/groups`)) ?? []).sort());
+  for (const name of folders) {
     if (groups.has(name) || isVolumeEntry(name)) continue;
     const kind = /^\d+$/.test(name) ? "crash" : "note";
     found.push({ kind, file: `groups/${name}`, position: 0, what: "the journal has no such stream" });
   }
-  for (const log of logs) found.push(...(await leftoverFiles(disk, path, log, misplaced)));
+  // A small log may exist only in the journal.
+  const withFolder = logs.filter((log) => folders.has(String(log.known.group)));
+  for (const log of withFolder) found.push(...(await leftoverFiles(disk, path, log, misplaced)));
   return found;
 }

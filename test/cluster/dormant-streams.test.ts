@@ -8,7 +8,9 @@ import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openDataFolder } from "../../src/log/data-folder.ts";
+import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { until } from "../support/until.ts";
 import { DormantCluster, voters } from "./support/dormant-cluster.ts";
 import type { LoopbackNode } from "./support/loopback-cluster.ts";
 
@@ -35,6 +37,17 @@ async function endsOn(cluster: DormantCluster, id: string): Promise<number[]> {
   return ends;
 }
 
+/** Runs a command through node a until its output matches. */
+async function untilPrints(cluster: DormantCluster, args: readonly string[], expected: RegExp): Promise<void> {
+  let printed = "";
+  const matches = async () => {
+    const { stdout, stderr } = await runCli(cluster.nodes.url("a"), args);
+    printed = `${stdout}${stderr}`;
+    return expected.test(printed);
+  };
+  await until(matches, () => printed);
+}
+
 test("after a restart no stream elects a leader until it is used, through any node", options, async (t) => {
   const cluster = await filled(t, [{ id: "o", region: "there", role: "observer" }]);
   await cluster.rpc("a", "StreamService/CloseStream", { name: "s0" });
@@ -47,6 +60,12 @@ test("after a restart no stream elects a leader until it is used, through any no
   const before = await elections();
   assert.ok(before <= 3, `${before} elections, although only _meta needs a leader`);
 
+  await untilPrints(cluster, ["cluster", "status"], /nothing is wrong/);
+  assert.equal(await cluster.metric("a", "tailrace_groups_dormant"), names.length + 1);
+  assert.equal(await cluster.metric("a", "tailrace_groups_leaderless"), 0);
+  const { servers } = await cluster.rpc("a", "ClusterService/GetServers", {});
+  const leads = servers.map(({ leads = 0 }) => Number(leads));
+  assert.deepEqual(leads.toSorted(), [0, 10, 10, 11], "the next leaders stand in");
   assert.deepEqual(await cluster.values("b", "s0"), ["first"]);
   assert.equal(await elections(), before, "a closed stream is read without a leader");
 
@@ -87,3 +106,48 @@ test("a node that was down, restored or wiped gets its dormant streams back befo
   await cluster.stop(["a"], "SIGKILL");
   for (const name of [...names, "empty"]) await cluster.append("b", name, "third");
 });
+
+test(
+  "status counts dormant streams that are behind or lack a majority, and recover resumes them",
+  options,
+  async (t) => {
+    const observer = { id: "o", region: "there", role: "observer" } as const;
+    const cluster = await DormantCluster.start(fs.mkdtempSync(path.join(folder, "cluster-")), [observer]);
+    t.after(() => cluster.nodes.close());
+    const pairs = names.slice(0, 6);
+    let onC = 0;
+    for (const name of pairs) {
+      const settings = { replicationFactor: 2 };
+      const { stream } = await cluster.rpc("a", "StreamService/CreateStream", { name, settings });
+      if (stream.replicas.voters.includes("c")) onC += 1;
+    }
+    assert.equal(onC, 4);
+    await cluster.stop(["o"]);
+    for (const name of pairs) await cluster.append("a", name, "first");
+    await cluster.restart(voters);
+    await cluster.stop(["c"], "SIGKILL");
+    await cluster.start(["o"]);
+
+    await cluster.untilMetric("o", "tailrace_groups_leaderless", onC);
+    await cluster.untilMetric("o", "tailrace_groups_queued", onC);
+    await untilPrints(
+      cluster,
+      ["cluster", "status"],
+      /Node o is getting a copy of s\d, and is behind in 3 other streams/,
+    );
+    await untilPrints(cluster, ["cluster", "status"], /4 streams have no leader/);
+
+    const { code, stdout } = await runCli(cluster.nodes.url("a"), [
+      "cluster",
+      "recover",
+      "c",
+      "--accept-loss",
+      "--json",
+    ]);
+    assert.deepEqual([code, stdout.toString().trim().split("\n").length], [0, onC]);
+    await cluster.untilMetric("o", "tailrace_groups_queued", 0);
+    await cluster.stop(["o"]);
+    assert.deepEqual(await endsOn(cluster, "o"), [1, 1, 1, 1, 1, 1]);
+    for (const name of pairs) await cluster.append("b", name, "second", { expectedOffset: "1" });
+  },
+);

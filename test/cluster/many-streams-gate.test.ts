@@ -3,15 +3,19 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
+import { connectTo } from "../../src/cli/common/connection.ts";
+import { appendBatch } from "../../src/client/append.ts";
 import { fewStreamsMax } from "../../src/wire/features.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { createStreams, useManyStreams } from "../support/many-streams.ts";
-import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
-import { streamsOf } from "../support/streams.ts";
+import { payloadOf, streamsOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
+import { DormantCluster, voters } from "./support/dormant-cluster.ts";
 import { LoopbackCluster } from "./support/loopback-cluster.ts";
+import { SteadyWriter } from "./support/steady-writer.ts";
 
 const folder = temporaryFolder();
 const timeout = 180_000;
@@ -23,11 +27,15 @@ async function rpc(url: string, name: string, message: object) {
   return { status: response.status, ...JSON.parse(await response.text()) };
 }
 
-test("the release starts with 10,000 streams, but never after stream 10,001", { timeout, ...released }, async () => {
-  const [sources, data] = [path.join(folder, "released"), path.join(folder, "standalone")];
-  fs.mkdirSync(sources);
+/** The command that runs the release. */
+function releasedProgram(): string[] {
+  const sources = fs.mkdtempSync(path.join(folder, "released-"));
   unpackReleased(sources, secondReleasedCommit);
-  const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
+  return [process.execPath, path.join(sources, "src/cli/main.ts")];
+}
+
+test("the release starts with 10,000 streams, but never after stream 10,001", { timeout, ...released }, async () => {
+  const [program, data] = [releasedProgram(), path.join(folder, "standalone")];
   const opened = await openFolder(data, undefined, undefined, { journalFileBytes: 64 << 20 });
   const streams = await streamsOf(opened);
   await createStreams(streams, fewStreamsMax);
@@ -65,5 +73,53 @@ test("behind the gate, a stream gets the replicas of a new factor, whichever nod
     for (const name of ids) await until(async () => (await votersOf(name)).length === 3);
   } finally {
     await cluster.close();
+  }
+});
+
+test("a rolling upgrade from the release ends with dormant streams, and fails no append", {
+  timeout,
+  ...released,
+}, async (t) => {
+  const program = releasedProgram();
+  const root = fs.mkdtempSync(path.join(folder, "upgrade-"));
+  const nodes = await LoopbackCluster.start(
+    root,
+    voters.map((id) => ({ id, region: "one", program })),
+  );
+  t.after(() => nodes.close());
+  const cluster = new DormantCluster(root, nodes);
+  const idle = Array.from({ length: 12 }, (_, at) => `idle/${at}`);
+  for (const name of idle) await cluster.append("a", name, "old");
+  const writers = voters.map((id) => {
+    const { client, close } = connectTo(nodes.url(id));
+    const stream = `from/${id}`;
+    const append = (producer: { id: Buffer; sequence: number }) =>
+      appendBatch(client, { stream, payload: payloadOf(`${producer.sequence}`), producer });
+    return new SteadyWriter(stream, append, close);
+  });
+  const roll = async (afterEach: (id: string) => Promise<void>) => {
+    for (const id of voters) {
+      await cluster.stop([id]);
+      await nodes.start(id, { program: cliCommand, args: ["--streams-max", "20000"] });
+      await Promise.all(writers.map((writer) => writer.appendMore()));
+      await afterEach(id);
+    }
+  };
+  await roll(async (id) => assert.equal(await cluster.metric(id, "tailrace_groups_dormant"), 0));
+  await useManyStreams(voters.map((id) => nodes.url(id)));
+  await roll(async () => {});
+  for (const id of voters) await cluster.untilMetric(id, "tailrace_groups_dormant", idle.length);
+
+  for (const writer of writers) await writer.stop();
+  for (const { stream, acknowledged } of writers) {
+    const { highWatermark } = await cluster.rpc("b", "LogService/Read", {
+      stream,
+      consistency: "CONSISTENCY_LINEARIZABLE",
+    });
+    assert.equal(highWatermark, `${acknowledged}`);
+  }
+  for (const name of idle) {
+    assert.deepEqual(await cluster.values("c", name), ["old"]);
+    await cluster.append("b", name, "new", { expectedOffset: "1" });
   }
 });

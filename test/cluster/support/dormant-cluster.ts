@@ -12,7 +12,7 @@ export class DormantCluster {
   readonly nodes: LoopbackCluster;
   readonly #folder: string;
 
-  private constructor(folder: string, nodes: LoopbackCluster) {
+  constructor(folder: string, nodes: LoopbackCluster) {
     this.#folder = folder;
     this.nodes = nodes;
   }

@@ -39,7 +39,7 @@ export class Comparison {
       if (page === undefined) return false;
       first ??= page.cursor;
       this.#disks.set(node, page.disk);
-      for (const end of page.ends) this.#compare(end, node);
+      for (const end of page.ends) this.#compare(end, node, page.disk);
       fromGroup = page.nextGroup;
     }
     // A log on the first page may have changed before the last page was made.
@@ -80,9 +80,12 @@ export class Comparison {
     return current !== undefined && current !== diskOf(replica);
   }
 
-  #compare({ group, ...theirs }: GroupEnd, node: NodeId): void {
+  #compare({ group, ...theirs }: GroupEnd, node: NodeId, disk: string): void {
     const { driver, follows } = this.#options;
-    const furthest = this.#targets.get(group) ?? driver.group(group)?.last;
+    const replica = driver.group(group);
+    const own = replica?.last;
+    if (own?.term === theirs.term && own.end === theirs.end && follows(group, node)) replica?.sameEndOn(disk);
+    const furthest = this.#targets.get(group) ?? own;
     // rule wake-only-if-behind: otherwise a short outage would wake every group
     if (furthest !== undefined && !endsBefore(furthest, theirs)) return;
     if (follows(group, node)) this.#targets.set(group, theirs);

@@ -23,6 +23,7 @@ import type { RaftNode } from "../raft/node.ts";
 import {
   type Batch,
   type BatchInfo,
+  diskOf,
   type LeaderMessage,
   type LogEnd,
   type NodeId,
@@ -116,8 +117,10 @@ export class ReplicaGroup implements StateMachine, Consensus {
   #isLeaderRequested = false;
   /** Corruption was found while the group was not open. */
   #isCorruptionFound = false;
-  /** The commit index was current when the replica fell asleep. */
+  /** The commit index was current when the replica fell asleep, or `sameEndOn` has shown that it is. */
   #wasCurrent = false;
+  /** A bit for each of `voters` whose log has ended where this dormant one does. */
+  #sameEnds = 0;
   /** Caches `voters` while the group is not open. */
   #storedVoters: readonly ReplicaId[] | undefined;
   #change: Pending<void> | undefined;
@@ -249,6 +252,19 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (this.isOnDemand && this.leadingTerm === undefined) this.requestLeader();
   }
 
+  /**
+   * Notes that the log on another disk has ended where this one does, at some time since this process started. If that
+   * is so for all voters, this log has all that was committed before the start, and can be read without an election.
+   */
+  sameEndOn(disk: string): void {
+    // An empty log also equals that of a new replica, which says nothing about the voter that it replaces.
+    if (this.#wasCurrent || !this.isDormant || this.hasUncommitted || this.last.term === 0) return;
+    const { voters, self } = this;
+    for (const [at, voter] of voters.entries()) if (voter === self || diskOf(voter) === disk) this.#sameEnds |= 1 << at;
+    // rule all-voters-confirm-the-end: the voter that is missing may be the only one left with later batches
+    this.#wasCurrent = this.#sameEnds === 2 ** voters.length - 1;
+  }
+
   /** Loads a dormant replica into the core. */
   wake(): void {
     this.driver.wake(this);
@@ -269,6 +285,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.#trims = none;
     this.#reads = undefined;
     this.#storedVoters = undefined;
+    this.#sameEnds = 0;
     this.lastChange = driver.nextChange();
     log.saveCommit();
     return true;

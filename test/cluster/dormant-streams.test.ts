@@ -53,8 +53,8 @@ test("after a restart no stream elects a leader until it is used, through any no
   await cluster.rpc("a", "StreamService/CloseStream", { name: "s0" });
   await cluster.restart([...voters, "o"]);
   await cluster.restart([...voters, "o"]);
-  const elections = async () => {
-    const counts = await Promise.all(voters.map((id) => cluster.metric(id, "tailrace_elections_won_total")));
+  const elections = async (ids = voters) => {
+    const counts = await Promise.all(ids.map((id) => cluster.metric(id, "tailrace_elections_won_total")));
     return counts.reduce((sum, count) => sum + count);
   };
   const before = await elections();
@@ -66,15 +66,26 @@ test("after a restart no stream elects a leader until it is used, through any no
   const { servers } = await cluster.rpc("a", "ClusterService/GetServers", {});
   const leads = servers.map(({ leads = 0 }) => Number(leads));
   assert.deepEqual(leads.toSorted(), [0, 10, 10, 11], "the next leaders stand in");
-  assert.deepEqual(await cluster.values("b", "s0"), ["first"]);
-  assert.equal(await elections(), before, "a closed stream is read without a leader");
+  const { streams } = await cluster.rpc("a", "StreamService/ListStreams", { prefix: "s" });
+  assert.deepEqual(
+    streams.map(({ highWatermark }) => highWatermark),
+    names.map(() => "1"),
+  );
+  for (const id of [...voters, "o"]) assert.deepEqual(await cluster.values(id, "s9"), ["first"]);
+  assert.equal(await elections(), before, "equal logs are read without a leader");
 
-  for (const [at, id] of [...voters, "o"].entries()) {
-    await cluster.append(id, `s${at + 1}`, "second");
-    assert.deepEqual(await cluster.values(id, `s${at + 11}`), ["first"]);
-  }
+  for (const [at, id] of [...voters, "o"].entries()) await cluster.append(id, `s${at + 1}`, "second");
   const woken = (await elections()) - before;
-  assert.ok(woken >= 8 && woken <= 16, `${woken} elections for 8 streams`);
+  assert.ok(woken >= 4 && woken <= 8, `${woken} elections for 4 streams`);
+
+  await cluster.stop(["c"]);
+  await cluster.restart(["a", "b", "o"]);
+  const restarted = await elections(["a", "b"]);
+  assert.deepEqual(await cluster.values("b", "s0"), ["first"]);
+  assert.equal(await elections(["a", "b"]), restarted, "a closed stream is read without a leader");
+  for (const [at, id] of ["a", "b", "o"].entries()) {
+    assert.deepEqual(await cluster.values(id, `s${at + 1}`), ["first", "second"]);
+  }
 });
 
 test("a node that was down, restored or wiped gets its dormant streams back before it is ready", options, async (t) => {
@@ -118,7 +129,8 @@ test(
     let onC = 0;
     for (const name of pairs) {
       const settings = { replicationFactor: 2 };
-      const { stream } = await cluster.rpc("a", "StreamService/CreateStream", { name, settings });
+      await cluster.rpc("a", "StreamService/CreateStream", { name, settings });
+      const { stream } = await cluster.rpc("a", "StreamService/GetStream", { name });
       if (stream.replicas.voters.includes("c")) onC += 1;
     }
     assert.equal(onC, 4);

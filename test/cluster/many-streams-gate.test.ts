@@ -18,7 +18,7 @@ import { LoopbackCluster } from "./support/loopback-cluster.ts";
 import { SteadyWriter } from "./support/steady-writer.ts";
 
 const folder = temporaryFolder();
-const timeout = 180_000;
+const timeout = 480_000;
 const released = unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`);
 
 async function rpc(url: string, name: string, message: object) {

@@ -149,3 +149,18 @@ scene("batches that no replica knows to be committed are committed after a start
   assert.ok((commitOf(c) ?? 0) < end, "the commit index was not stored");
   await scene.expect("all commit the batch", () => scene.nodes.every((node) => (commitOf(node) ?? 0) >= end));
 });
+
+scene(
+  "after a start a replica is current without an election, once all voters have the same log",
+  async (scene, a, b, c) => {
+    const { elections } = scene;
+    await a.stop();
+    await scene.restart([b, c]);
+    await scene.expect("c has swept", () => c.process?.sweep?.hasSwept === true);
+    await scene.sleep(1000);
+    assert.equal(replicaOf(c)?.committedEnd, undefined);
+    a.start();
+    await scene.expect("c is current", () => replicaOf(c)?.committedEnd === endOf(c));
+    assert.equal(scene.elections, elections);
+  },
+);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import * as path from "node:path";
 import { rawRequest } from "../../protocols/support/raw-call.ts";
 import { useManyStreams } from "../../support/many-streams.ts";
-import { until } from "../../support/until.ts";
+import { until, waitMaxMs } from "../../support/until.ts";
 import { LoopbackCluster, type LoopbackNode } from "./loopback-cluster.ts";
 
 export const voters = ["a", "b", "c"];
@@ -32,7 +32,12 @@ export class DormantCluster {
   /** Resolves with the status and the JSON of the response. */
   async call(id: string, rpc: string, message: object) {
     const headers = { "content-type": "application/json" };
-    const request = { path: `/tailrace.v1.${rpc}`, headers, body: Buffer.from(JSON.stringify(message)) };
+    const request = {
+      path: `/tailrace.v1.${rpc}`,
+      headers,
+      body: Buffer.from(JSON.stringify(message)),
+      timeoutMs: waitMaxMs,
+    };
     const { status, body } = await rawRequest(this.nodes.url(id), request);
     return { status, body: JSON.parse(body.toString()) };
   }

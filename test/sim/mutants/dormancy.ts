@@ -95,6 +95,12 @@ export const dormancy: Mutants = {
       fails: `${replica} > after a start only a closed stream`,
     },
     {
+      broken: "a replica is current once one other voter has the same log",
+      rule: "all-voters-confirm-the-end",
+      instead: "this.#wasCurrent = true;",
+      fails: `${scenes} > after a start a replica is current`,
+    },
+    {
       broken: "a replica is no longer current once it sleeps",
       rule: "current-through-sleep",
       instead: "return undefined;",

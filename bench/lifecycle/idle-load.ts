@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
+import { Code } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { connect } from "../../src/client/index.ts";
@@ -111,7 +112,9 @@ export async function fill(
         const append = appendOf(name, { records: recordsPerIdleStream });
         await sender.send(append).catch(async () => {
           // Unlike the sender, the client can tell a limit from a passing failure, and reports it.
-          await withClient(url, ({ streams }) => whenAnswered(() => streams.createStream({ name })));
+          await withClient(url, ({ streams }) => whenAnswered(() => streams.createStream({ name }))).catch((error) => {
+            if (error?.code !== Code.Unavailable) throw error;
+          });
           await sender.insist(append);
         });
         if (++created % progressEveryStreams !== 0) continue;

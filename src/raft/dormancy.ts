@@ -5,7 +5,7 @@
  * - The driver decides when a replica sleeps, because only it knows whether the log is at rest (`replica/sleep-rounds.ts`).
  * @module
  */
-import { type Group, type LeaderRole, upstreamOf } from "./group.ts";
+import { type Group, isUnanswered, type LeaderRole, upstreamOf } from "./group.ts";
 import { emitEvent, type StepContext } from "./step-context.ts";
 import { unfetch } from "./step-down.ts";
 
@@ -21,6 +21,9 @@ export function needsLeader(g: Group, context: StepContext): boolean {
   if (!isOnDemand(g, context)) return true;
   // rule uncommitted-is-a-need: a dead leader may have acknowledged these batches, and readers here would never get them
   if (g.log.end > g.log.commit) return true;
+  const upstream = upstreamOf(g);
+  // rule await-the-response: on a slow link it may wait behind batches. A new fetch would only queue those batches again
+  if (upstream && isUnanswered(upstream) && context.upstreams.heardAtMs(upstream.node) !== undefined) return true;
   return context.nowMs < g.neededUntilMs;
 }
 

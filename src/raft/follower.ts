@@ -10,7 +10,7 @@ import { BatchKind } from "../model/batch.ts";
 import { commitTo } from "./commit.ts";
 import { foundBadBatch, mayBePlaceholder } from "./corruption.ts";
 import { isOnDemand, unpark } from "./dormancy.ts";
-import { type Group, isLeaderOn, type Upstream, upstreamOf } from "./group.ts";
+import { type Group, isLeaderOn, isUnanswered, type Upstream, upstreamOf } from "./group.ts";
 import { startLag, updateLag, upstreamLags } from "./lag.ts";
 import { rankHash } from "./rank-hash.ts";
 import {
@@ -112,10 +112,6 @@ function isUseful(g: Group, upstream: Upstream, { nowMs, settings }: StepContext
   if (!upstream.isAccepted) return false;
   const isCatchingUp = upstream.behind !== undefined && nowMs > upstream.behind.currentAtMs + settings.electionMinMs;
   return isCatchingUp || upstream.leads || isLeaderOn(g, upstream.node);
-}
-
-function isUnanswered({ id, isAccepted, retryAtMs }: Upstream): boolean {
-  return id > 0 && !isAccepted && retryAtMs === 0;
 }
 
 /** Whether the replica's fetch may still be on its way to or from a far node. If not, the session will time out. */

@@ -318,6 +318,10 @@ export function upstreamOf({ role }: Group): Upstream | undefined {
   return role.kind === "follower" || role.kind === "prospective" ? role.upstream : undefined;
 }
 
+export function isUnanswered({ id, isAccepted, retryAtMs }: Upstream): boolean {
+  return id > 0 && !isAccepted && retryAtMs === 0;
+}
+
 /** Whether the replica leads, or another one has accepted its fetch. */
 export function hasUpstreamOrLeads(g: Group): boolean {
   return g.role.kind === "leader" || upstreamOf(g)?.isAccepted === true;

@@ -12,6 +12,7 @@ import {
   until,
 } from "../../test/support/replica-node.ts";
 import { defaultLimits } from "../model/limits.ts";
+import { upstreamOf } from "../raft/group.ts";
 import type { Hello } from "../raft/inputs.ts";
 import { Replica, sharedLimits } from "./replica.ts";
 
@@ -106,6 +107,19 @@ test("a late response to a fetch from before the sleep changes nothing", async (
   await (await wake(node)).followsSecond(2);
   node.receives({ kind: "diverged", group, term: 2, id, atTerm: 0, end: 1 });
   assert.equal(node.core.log.end, 2);
+});
+
+test("a replica waits for the response to its fetch for as long as the leader's node is heard", async () => {
+  const node = await wake(await ReplicaNode.make(() => ({}), { isDormant: true }));
+  await node.followsSecond(1);
+  let nowMs = 0;
+  node.clock.monotonicMs = () => nowMs;
+  for (let n = 1; nowMs < 30_000; n++) {
+    nowMs += 100;
+    node.receives({ kind: "heartbeat", n, lastAcked: n - 1 });
+    node.clock.passes();
+  }
+  assert.equal(upstreamOf(node.core)?.id, node.lastFetch);
 });
 
 test("a fetch wakes nothing, but a request for a vote does", async () => {

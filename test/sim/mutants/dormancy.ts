@@ -81,6 +81,12 @@ export const dormancy: Mutants = {
       fails: `${scenes} > a replica that is behind gets a leader`,
     },
     {
+      broken: "a replica gives up a fetch whose response is late",
+      rule: "await-the-response",
+      instead: "",
+      fails: `${replica} > a replica waits for the response`,
+    },
+    {
       broken: "a leader does not wake observers",
       rule: "call-observers",
       instead: "return [];",

@@ -6,6 +6,7 @@
 import { type Group, type PendingFetch, upstreamOf } from "../raft/group.ts";
 import { durableEndOf } from "../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
+import type { ReplicaGroup } from "../replica/replica-group.ts";
 
 /** A follower of a group that this node leads: a voter, or a non-voter that fetches from this node. */
 export interface FollowerStatus {
@@ -43,6 +44,16 @@ export function likelyLeaderOf(g: Group): NodeId | undefined {
  */
 export function isLed(g: Group): boolean {
   return leaderOf(g) !== undefined || upstreamOf(g)?.isAccepted === true;
+}
+
+/**
+ * Whether a group has no leader because it needs none: the replica is dormant, or neither follows nor campaigns. Its next
+ * leader (`replica/next-leader.ts`) stands in, so it counts as leaderless only if an election would fail.
+ */
+export function isResting(replica: ReplicaGroup | undefined): replica is ReplicaGroup {
+  if (!replica?.isOnDemand) return false;
+  const { state } = replica;
+  return state === undefined || (state.role.kind === "follower" && !isLed(state));
 }
 
 /** Whether the replica is the only voter. It then counts as the leader, because the next append makes it the leader. */

@@ -10,8 +10,7 @@ import type { LeadershipMoved, LeadershipRequest } from "../server/forward/clust
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Placement, StoredStream } from "../wire/catalogue.ts";
 import { type AdminContext, rejected, startedMaxMs } from "./admin-context.ts";
-import { leaderOf } from "./group-status.ts";
-import { isResting } from "./stand-ins.ts";
+import { isResting, leaderOf } from "./group-status.ts";
 
 const what = "Cannot change the leader";
 

@@ -24,12 +24,11 @@ import type { Requester, Stream } from "../stream/types.ts";
 import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
-import { isLed, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
+import { isLed, isResting, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
 import type { PeerHealthCache } from "./peer-health.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
-import { isResting, standIns } from "./stand-ins.ts";
 import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
 export interface LocalViewOptions extends ClusterAdminOptions {
@@ -39,7 +38,7 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
-  readonly sweep: Pick<Sweep, "isLive" | "queue">;
+  readonly sweep: Pick<Sweep, "nextLeader" | "queue">;
   readonly votersWanted: number;
   readonly peers?: ClusterView["peers"];
   /** The health of other nodes. */
@@ -91,7 +90,10 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { driver, streams } = this.#options;
     const replica = driver.group(streamId);
     if (isResting(replica)) {
-      return { voters: nodesOf(replica.voters), leader: this.#standIns()(replica, streams.nodesOf(streamId)) };
+      return {
+        voters: nodesOf(replica.voters),
+        leader: this.#options.sweep.nextLeader(replica.voters, streams.nodesOf(streamId)),
+      };
     }
     const g = driver.core.group(streamId);
     const voters = nodesOf(g?.log.voters ?? []);
@@ -103,7 +105,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 
   async describe(namesMax: number): Promise<ClusterStatus> {
     const { clusterId, driver, streams, nodes, votersWanted, health, healths, clock } = this.#options;
-    const { blockedSerialNumberOf } = this.#options;
+    const { blockedSerialNumberOf, sweep } = this.#options;
     const meta = driver.core.group(metaGroup);
     const stored = [...streams.stored()].filter(({ isDeleting }) => !isDeleting);
     const systemStreams = stored.filter(({ creation }) => isSystemName(creation.name)).length;
@@ -113,10 +115,9 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const tally = new Tally(namesMax, (node) => up.has(node));
     if (meta && !isLed(meta)) tally.leaderless(metaName, meta.log.voters);
-    const standIn = this.#standIns();
     for (const stream of stored) {
       const replica = driver.group(stream.id);
-      if (isResting(replica)) tally.addResting(stream, replica.voters, standIn(replica, stream.nodes));
+      if (isResting(replica)) tally.addResting(stream, replica.voters, sweep.nextLeader(replica.voters, stream.nodes));
       else tally.add(stream, driver.core.group(stream.id));
     }
     // Suspected and dead members aren't asked: their state is already known, and the caller must not wait for them.
@@ -159,9 +160,8 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 
   /** Names of the streams that this node leads, and that have fewer replicas than they should. */
   async underReplicated(): Promise<readonly string[]> {
-    const { driver, streams, clock } = this.#options;
+    const { driver, streams, clock, sweep } = this.#options;
     const voters = nodesOf(driver.core.group(metaGroup)?.log.voters ?? []).length;
-    const standIn = this.#standIns();
     const awake: StoredStream[] = [];
     const lacking: string[] = [];
     for (const stream of streams.stored()) {
@@ -170,7 +170,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       if (!isResting(replica)) awake.push(stream);
       // The placement stands for the replication factor, which only loading the stream would tell.
       else if (replica.voters.length < Math.min(stream.nodes.length, voters)) {
-        if (standIn(replica, stream.nodes) === driver.options.node) lacking.push(stream.creation.name);
+        if (sweep.nextLeader(replica.voters, stream.nodes) === driver.options.node) lacking.push(stream.creation.name);
       }
     }
     return [...(await underReplicated(this.#held(awake), voters, clock)), ...lacking];
@@ -186,10 +186,6 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   async policy(requester: Requester): Promise<StoredPolicy | undefined> {
     await this.#options.caughtUp(requester, "Cannot read the access policy");
     return this.#options.streams.policy;
-  }
-
-  #standIns() {
-    return standIns((replica) => this.#options.sweep.isLive(replica));
   }
 
   /** The lag that no other node can report, because none expects a fetch from this node. */

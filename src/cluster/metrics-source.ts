@@ -10,16 +10,15 @@ import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
-import { behind, followersOf, isLed } from "./group-status.ts";
+import { behind, followersOf, isLed, isResting } from "./group-status.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
-import { isResting, standIns } from "./stand-ins.ts";
 
 export interface MetricsDependencies extends Pick<ClusterFacts, "votersWanted" | "foreignSeeds"> {
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "stored">;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
-  readonly sweep: Pick<Sweep, "isLive" | "queue">;
+  readonly sweep: Pick<Sweep, "nextLeader" | "queue">;
   /** Names of the streams that this node leads and that have too few replicas. */
   readonly underReplicated: () => Promise<readonly string[]>;
   readonly members: () => readonly Member[];
@@ -34,23 +33,23 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
     *groups() {
       const meta = metricsOf(driver, metaGroup, metaName);
       if (meta) yield meta;
-      const standIn = standIns((replica) => sweep.isLive(replica));
       for (const { id, creation, nodes } of streams.stored()) {
         const found = metricsOf(driver, id, creation.name);
         if (!found) continue;
         const replica = driver.group(id);
-        yield isResting(replica) ? { ...found, hasLeader: standIn(replica, nodes) !== undefined } : found;
+        yield isResting(replica)
+          ? { ...found, hasLeader: sweep.nextLeader(replica.voters, nodes) !== undefined }
+          : found;
       }
     },
     unreachable() {
       const up = new Set(members().flatMap((member) => (mayBeUp(member) ? member.id : [])));
-      const standIn = standIns((replica) => sweep.isLive(replica));
       let count = 0;
       for (const { id, nodes } of streams.stored()) {
         if (driver.core.group(id)) continue;
         const replica = driver.group(id);
         const isDown = isResting(replica)
-          ? !standIn(replica, nodes)
+          ? !sweep.nextLeader(replica.voters, nodes)
           : nodes.length > 0 && !nodes.some((node) => up.has(node));
         if (isDown) count += 1;
       }

@@ -7,6 +7,7 @@
 import type { Timer } from "../host/clock.ts";
 import { hasUpstreamOrLeads, isMajority } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
+import { type NextLeader, nextLeaders } from "../replica/next-leader.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { type AskEnds, Comparison } from "./comparison.ts";
@@ -52,6 +53,8 @@ export class Sweep {
   /** Whether this node has compared its logs with those of all live nodes, and has queued the work that it found. */
   hasSwept = false;
   readonly queue: WakeQueue;
+  /** Replaced at each check, because nodes come and go. */
+  nextLeader: NextLeader = () => undefined;
   readonly #options: SweepOptions;
   readonly #comparison: Comparison;
   #up: ReadonlySet<NodeId> = new Set();
@@ -83,14 +86,16 @@ export class Sweep {
     if (this.#firstAtMs !== undefined) this.#visit(stream);
   }
 
-  readonly isLive = (replica: ReplicaId): boolean =>
-    this.#up.has(nodeOf(replica)) && !this.#comparison.isReplaced(replica);
+  #isLive(replica: ReplicaId): boolean {
+    return this.#up.has(nodeOf(replica)) && !this.#comparison.isReplaced(replica);
+  }
 
   #check(): void {
     const { driver, streams } = this.#options;
     const { clock } = driver.options;
     this.#timer = clock.after(checkMs, () => this.#check());
     this.#updatePeers();
+    this.nextLeader = nextLeaders((replica) => this.#isLive(replica));
     if (!driver.hasDormancy || !streams.isCurrent()) return;
     const nowMs = clock.monotonicMs();
     this.#firstAtMs ??= nowMs;
@@ -194,7 +199,7 @@ export class Sweep {
     const { driver, streams } = this.#options;
     const [replica, stream] = [driver.group(group), streams.entry(group)];
     if (replica === undefined || stream === undefined) return false;
-    if (isChosen(replica, stream) || isMajority(replica.voters, this.isLive)) return true;
+    if (isChosen(replica, stream) || this.nextLeader(replica.voters, stream.nodes) !== undefined) return true;
     // A replica that is behind may know only voters that the stream no longer has.
     const mayBeOutdated = this.#comparison.isBehind(group) && isMajority(stream.nodes, (node) => this.#up.has(node));
     // rule skip-without-majority: these wakes would time out, and hold up the groups that can be repaired

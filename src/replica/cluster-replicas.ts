@@ -15,7 +15,7 @@ import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
 import { createdStateBytes, decodeCheckpoint, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";
 import { creationOf, firstVotersOf } from "./checkpoints.ts";
 import { replicaOf } from "./core-batch.ts";
-import { type IsLive, nextLeaderOf } from "./next-leader.ts";
+import type { NextLeader } from "./next-leader.ts";
 import type { RaftDriver } from "./raft-driver.ts";
 import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
 import { isCorruption } from "./replica-errors.ts";
@@ -34,8 +34,8 @@ export interface ClusterReplicasOptions {
   readonly place: (settings: VersionedSettings, pending: readonly NewStream[]) => readonly NodeId[];
   /** Closes a log to appends, whichever node leads it. @param replica The local replica, if any. */
   readonly endLog: (group: number, replica: Replica | undefined) => Promise<void>;
-  /** Default: every replica is. */
-  readonly isLive?: IsLive;
+  /** Default: this node. */
+  readonly nextLeader?: NextLeader;
   /** Whether all nodes keep a vote request that arrives before they have created its group. */
   readonly keepEarlyVotes?: () => boolean;
   /** Called when a corrupt log has been replaced by an empty one. */
@@ -81,9 +81,11 @@ export class ClusterReplicas implements Replicas {
   }
 
   isLeftToOthers({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
-    const { driver, isLive = () => true } = this.#options;
+    const { driver, nextLeader } = this.#options;
     const group = driver.group(id);
-    return group?.isDormant === true && nextLeaderOf(group.voters, nodes, isLive) !== driver.options.node;
+    return (
+      nextLeader !== undefined && group?.isDormant === true && nextLeader(group.voters, nodes) !== driver.options.node
+    );
   }
 
   groups(): Iterable<number> {

@@ -495,7 +495,7 @@ describe("RaftDriver", () => {
     };
     const node = await ReplicaNode.make((log) => ({ digestAt: gone(log) }), { before: oneBatch });
     const replica = replicaOfGroup(node.replica);
-    assert.deepEqual(await replica.commitPosition(), { index: 2, digest: await node.log.digestAt(1) });
+    assert.deepEqual(await replica.commitPosition(), { index: 2, offset: 1, digest: await node.log.digestAt(1) });
     node.driver.stop();
   });
 

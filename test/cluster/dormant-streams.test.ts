@@ -68,7 +68,7 @@ test("after a restart no stream elects a leader until it is used, through any no
   assert.deepEqual(leads.toSorted(), [0, 10, 10, 11], "the next leaders stand in");
   const { streams } = await cluster.rpc("a", "StreamService/ListStreams", { prefix: "s" });
   assert.deepEqual(
-    streams.map(({ highWatermark }) => highWatermark),
+    streams.map(({ highWatermark }: { highWatermark: string }) => highWatermark),
     names.map(() => "1"),
   );
   for (const id of [...voters, "o"]) assert.deepEqual(await cluster.values(id, "s9"), ["first"]);

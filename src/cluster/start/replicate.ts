@@ -118,7 +118,7 @@ function replicasOf(
     },
     endLog: (group, replica) =>
       current.routing?.routed.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
-    isLive: (replica) => current.routing?.sweep.isLive(replica) ?? false,
+    nextLeader: (voters, placement) => current.routing?.sweep.nextLeader(voters, placement),
     keepEarlyVotes: () => current.isOnAllNodes("short_lived_streams"),
     rebuilt: (group) => {
       watch.renewed += 1;

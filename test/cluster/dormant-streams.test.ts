@@ -136,8 +136,8 @@ test(
     assert.equal(onC, 4);
     await cluster.stop(["o"]);
     for (const name of pairs) await cluster.append("a", name, "first");
-    await cluster.restart(voters);
-    await cluster.stop(["c"], "SIGKILL");
+    await cluster.stop(voters);
+    await cluster.start(["a", "b"]);
     await cluster.start(["o"]);
 
     await cluster.untilMetric("o", "tailrace_groups_leaderless", onC);

@@ -130,6 +130,8 @@ test("ls and show report a failure, resume retries it, and replay sends it again
   await receiver.records(3);
   const [first, retry, replay] = receiver.requests.map(({ id }) => id);
   assert.deepEqual([retry === first, replay === first], [true, false]);
+  await push("pause", "failing");
+  assert.match((await push("replay", "failing", "--from", "earliest")).stderr, /still paused/);
 
   assert.equal((await run(["__complete", "tailrace push show fai"])).stdout, "words\nfailing\n");
   const removed = await run(["push", "rm", "absent", "failing"]);

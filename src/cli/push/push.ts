@@ -73,9 +73,7 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
     const keep = secret === "" ? "" : " Keep its signing secret, which is shown only once.";
     notice(`${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${subscription.origin}.${keep}`);
   }
-  if (subscription.state === SubscriptionState.PAUSED) {
-    notice(`${name} is still paused. Continue with: ${commandFor("resume", name)}`);
-  }
+  noticePause(name, subscription.state);
   if (headersDropped) notice("the stored headers were dropped, because the URL has changed. Set them with --header.");
   if (!created && options.from !== undefined) {
     notice(`--from has no effect on an existing subscription. Use ${commandFor("replay", name)} --from.`);
@@ -141,7 +139,14 @@ export async function replaySubscription(name: string, options: ReplayOptions): 
   const check = `The replay may have begun: check ${commandFor("show", name)} before you repeat it`;
   const response = await change(options, check, (push) => push.replaySubscription(request));
   const text = from === undefined ? `replaying the dead letters of ${name}` : `replaying ${name} from ${from}`;
-  await printResult(options, subscriptionJson(subscriptionIn(response)), text);
+  const subscription = subscriptionIn(response);
+  await printResult(options, subscriptionJson(subscription), text);
+  noticePause(name, subscription.state);
+}
+
+function noticePause(name: string, state: SubscriptionState): void {
+  if (state === SubscriptionState.PAUSED)
+    notice(`${name} is still paused. Continue with: ${commandFor("resume", name)}`);
 }
 
 /** If one of the names doesn't exist, this deletes the others and then fails. */

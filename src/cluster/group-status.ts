@@ -3,7 +3,7 @@
  * @module
  */
 
-import { type Group, type PendingFetch, upstreamOf } from "../raft/group.ts";
+import { type Group, isCampaigning, type PendingFetch, upstreamOf } from "../raft/group.ts";
 import { durableEndOf } from "../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
@@ -47,13 +47,14 @@ export function isLed(g: Group): boolean {
 }
 
 /**
- * Whether a group has no leader because it needs none: the replica is dormant, or neither follows nor campaigns. Its next
- * leader (`replica/next-leader.ts`) stands in, so it counts as leaderless only if an election would fail.
+ * Whether a group has no leader because it needs none, or is only just waking. Its next leader (`replica/next-leader.ts`)
+ * stands in, so it counts as leaderless only if an election would fail.
  */
 export function isResting(replica: ReplicaGroup | undefined): replica is ReplicaGroup {
   if (!replica?.isOnDemand) return false;
   const { state } = replica;
-  return state === undefined || (state.role.kind === "follower" && !isLed(state));
+  if (state === undefined) return true;
+  return !isLed(state) && (state.role.kind === "follower" || (replica.hasJustWoken && isCampaigning(state)));
 }
 
 /** Whether the replica is the only voter. It then counts as the leader, because the next append makes it the leader. */

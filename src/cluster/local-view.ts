@@ -38,7 +38,7 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
-  readonly sweep: Pick<Sweep, "nextLeader" | "queue">;
+  readonly sweep: Pick<Sweep, "nextLeader" | "lacks">;
   readonly votersWanted: number;
   readonly peers?: ClusterView["peers"];
   /** The health of other nodes. */
@@ -192,9 +192,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   #ownLag(stored: readonly StoredStream[], { role }: Member): ServerLag | undefined {
     const { driver, sweep } = this.#options;
     if (driver.hasDormancy) {
-      const behind = stored.filter(
-        ({ id }) => sweep.queue.has(id) && (isResting(driver.group(id)) || !driver.group(id)),
-      );
+      const behind = stored.filter((stream) => sweep.lacks(stream));
       return behind[0] && { stream: behind[0].creation.name, reason: "catching_up", streams: behind.length };
     }
     if (role !== "observer") return undefined;
@@ -229,7 +227,9 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { driver } = this.#options;
     const led = (id: number, name: string, placement: readonly NodeId[]): LedGroup[] => {
       const group = driver.core.group(id);
-      const log = group && driver.group(id)?.log;
+      const replica = group && driver.group(id);
+      // The followers of a group that is waking may not fetch yet. One that is behind reports that itself.
+      const log = replica?.hasJustWoken ? undefined : replica?.log;
       const serves = group && (group.role.kind === "leader" || group.pendingFetches.size > 0);
       return log && serves ? [{ name, group, log, placement }] : [];
     };

@@ -31,7 +31,7 @@ async function sweepOf(options: Parameters<typeof ReplicaNode.make>[1] = {}) {
       await new Promise(setImmediate);
     }
   };
-  return { node, sweep, ends, woken, run };
+  return { node, sweep, stream, ends, woken, run };
 }
 
 test("only a node of the placement can show that a replica is behind", async () => {
@@ -58,6 +58,22 @@ test("a group is woken only while a majority of its voters is live", async () =>
   ends.set("2", 1);
   await run();
   assert.deepEqual(woken, [group]);
+});
+
+test("a queued replica lacks something only if it is behind, or has no vote", async () => {
+  const { sweep, stream, ends, run } = await sweepOf();
+  stream.nodes = ["1", "2", "4"];
+  ends.set("2", 1).set("3", 1).set("4", 1);
+  await run();
+  assert.deepEqual([sweep.queue.size, sweep.lacks(stream)], [1, false]);
+  ends.delete("4");
+  await run();
+  ends.set("4", 9);
+  await run();
+  assert.equal(sweep.lacks(stream), true);
+  const wiped = await sweepOf({ isNamed: false });
+  await wiped.run();
+  assert.equal(wiped.sweep.lacks(wiped.stream), true);
 });
 
 test("a node reports a dormant log again only after it was awake", async () => {

@@ -86,6 +86,15 @@ export class Sweep {
     if (this.#firstAtMs !== undefined) this.#visit(stream);
   }
 
+  /** Whether this node has yet to get batches of a queued stream, or its vote. Other work leaves its copy as it is. */
+  lacks({ id, nodes }: SweptStream): boolean {
+    if (!this.queue.has(id)) return false;
+    const { driver } = this.#options;
+    const replica = driver.group(id);
+    if (replica === undefined || this.#comparison.isBehind(id)) return true;
+    return nodes.includes(driver.options.node) && !replica.voters.includes(replica.self);
+  }
+
   #isLive(replica: ReplicaId): boolean {
     return this.#up.has(nodeOf(replica)) && !this.#comparison.isReplaced(replica);
   }

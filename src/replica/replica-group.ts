@@ -78,6 +78,9 @@ export interface GroupDriver {
   sleep(ms: number): Promise<void>;
 }
 
+/** Enough for a wake that waits behind hundreds of others, or has to repeat its election. */
+const justWokenMs = 5_000;
+
 export class ReplicaGroup implements StateMachine, Consensus {
   readonly driver: GroupDriver;
   readonly self: ReplicaId;
@@ -121,6 +124,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   #wasCurrent = false;
   /** A bit for each of `voters` whose log has ended where this dormant one does. */
   #sameEnds = 0;
+  #wokeAtMs = 0;
   /** Caches `voters` while the group is not open. */
   #storedVoters: readonly ReplicaId[] | undefined;
   #change: Pending<void> | undefined;
@@ -159,6 +163,11 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** True until a replica that wakes has been loaded. */
   get isDormant(): boolean {
     return this.isOnDemand && this.state === undefined;
+  }
+
+  /** Whether the replica has woken so recently that its group may still be electing, or its followers still waking. */
+  get hasJustWoken(): boolean {
+    return this.isOnDemand && this.driver.options.clock.monotonicMs() < this.#wokeAtMs + justWokenMs;
   }
 
   /** Whether the stream is known to be closed. */
@@ -314,6 +323,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const isLeaderNeeded = this.#isLeaderRequested;
     this.#isLeaderRequested = false;
     this.#trims = trims;
+    this.#wokeAtMs = driver.options.clock.monotonicMs();
     if (this.isOnDemand) log.setCommit(opened.log.commit);
     this.#subscriptions = [
       log.onDurable(() => this.reportDurable()),

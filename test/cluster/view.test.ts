@@ -167,7 +167,7 @@ class ViewedNode {
       },
     };
     const queue = new WakeQueue({ driver, hasWork: () => false, canWake: () => false, wake: async () => {} });
-    const sweep = { nextLeader: () => undefined, queue };
+    const sweep = { nextLeader: () => undefined, lacks: () => false, queue };
     this.cluster = new LocalView({
       sweep,
       driver,

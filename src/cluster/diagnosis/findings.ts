@@ -184,7 +184,10 @@ function leaderless(overview: Overview): Finding[] {
     streams.flatMap(({ voters, replacedVoters }) => voters.filter((id) => !up.has(id) || replacedVoters.includes(id))),
   );
   const missing = [...new Set(streams.flatMap(({ voters }) => voters.filter((id) => id !== "" && down.has(id))))];
-  const names = listed(streams.map(({ name }) => name));
+  const names = listed(
+    streams.map(({ name }) => name),
+    Number(count),
+  );
   const has = count === 1n ? "has" : "have";
   const what = `${counted(count, "stream")} ${has} no leader and can't be appended to`;
   const isDown = (voters: readonly string[]) => 2 * voters.filter((id) => down.has(id)).length >= voters.length;

@@ -94,6 +94,10 @@ class Node {
     return this.#readiness.reason;
   }
 
+  get isComparing(): boolean {
+    return this.#readiness.isComparing;
+  }
+
   set(id: number, state: Replica): void {
     this.groups.set(id, replica(id, state));
   }
@@ -213,7 +217,9 @@ test("a node with dormant streams is ready after its first sweep, and the work t
   const queue = Object.assign(new Set([2]), { progressAtMs: 0 });
   node.sweep = { hasSwept: false, queue };
   assert.match(`${node.reason}`, /comparing its streams/);
+  assert.equal(node.isComparing, true);
   node.sweep.hasSwept = true;
+  assert.equal(node.isComparing, false);
   assert.equal(node.reason, "the node is catching up with the stream s2");
   queue.progressAtMs = 50_000;
   node.pass(60_000);

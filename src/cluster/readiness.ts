@@ -102,6 +102,11 @@ export class Readiness {
     return undefined;
   }
 
+  /** Whether the node has yet to find out in which dormant streams it is behind. Nobody can tell its lag until then. */
+  get isComparing(): boolean {
+    return !this.#hasCaughtUp && this.#isLed() && this.#options.dormancy?.()?.hasSwept === false;
+  }
+
   /** Checks periodically, because `/readyz` may be called too rarely to notice when the leader was lost. */
   #schedule(): void {
     this.#timer = this.#options.clock.after(checkIntervalMs, () => {

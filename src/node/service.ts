@@ -65,7 +65,11 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
     served,
     view,
     notReadyFor: () => missingCluster ?? cluster?.notReadyFor() ?? behind(),
-    health: () => servingHealth(folder, cluster?.degradedFor() ?? nearLimit(streams, limits)),
+    health() {
+      const health = servingHealth(folder, cluster?.degradedFor() ?? nearLimit(streams, limits));
+      const why = health.kind === "serving" ? cluster?.startingFor() : undefined;
+      return why === undefined ? health : { kind: "starting", why };
+    },
     elsewhere: () => cluster?.elsewhere() ?? "",
   });
   disposal.defer("leadership", (stop) => cluster?.handOver(stop.handOverMaxMs()));

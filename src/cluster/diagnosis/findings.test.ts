@@ -195,7 +195,7 @@ const cases: readonly Case[] = [
       leaderlessStreams: Array.from({ length: 7 }, (_, at) => ({ name: `s${at}`, voters: ["a", "b", "c"] })),
     },
     expected: [
-      "problem: 1,234 streams have no leader and can't be appended to: s0, s1, s2, s3, s4 and 2 more | " +
+      "problem: 1,234 streams have no leader and can't be appended to: s0, s1, s2, s3, s4 and 1,229 more | " +
         "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other",
     ],
   },

@@ -32,6 +32,8 @@ export interface ClusterNode {
   notReadyFor(): string | undefined;
   /** The problem with the node's seeds, and a hint. Undefined if the seeds are fine. */
   degradedFor(): string | undefined;
+  /** What the node must finish before the status of the cluster can show its lag. Undefined if there is nothing. */
+  startingFor(): string | undefined;
   /** The API URL of another live node, preferably in the same region. Empty if none is known. */
   elsewhere(): string;
   /** From now on, transfers leadership of every group away from this node. The node keeps serving. */
@@ -50,6 +52,7 @@ export function serveCluster(routing: Routing): ClusterNode {
     ready: readiness.ready,
     notReadyFor: () => readiness.reason,
     degradedFor: () => seedsProblem(routing),
+    startingFor: () => (readiness.isComparing ? "comparing its streams with those of the other nodes" : undefined),
     elsewhere: () => others.apiUrlNear(options.cluster.region),
     drainLeadership: () => abdication.begin(),
     async handOver(maxMs) {

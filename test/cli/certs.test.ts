@@ -148,7 +148,8 @@ describe("OpenSSL", hasOpenssl, () => {
       for (const part of [...names, "ecdsa-with-SHA256", "prime256v1", "CA:FALSE", "Authority Key Identifier"]) {
         assert.ok(text.includes(part), `${part} is missing in ${text}`);
       }
-      assert.match(text, /Serial Number:\n\s+(?:[0-9a-f]{2}:){15}[0-9a-f]{2}\n/);
+      // Leading zero bytes of the 16 random ones are left out.
+      assert.match(text, /Serial Number:\n\s+(?:[0-9a-f]{2}:){12,15}[0-9a-f]{2}\n/);
     });
   }
 

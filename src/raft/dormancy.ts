@@ -21,10 +21,19 @@ export function needsLeader(g: Group, context: StepContext): boolean {
   if (!isOnDemand(g, context)) return true;
   // rule uncommitted-is-a-need: a dead leader may have acknowledged these batches, and readers here would never get them
   if (g.log.end > g.log.commit) return true;
-  const upstream = upstreamOf(g);
-  // rule await-the-response: on a slow link it may wait behind batches. A new fetch would only queue those batches again
-  if (upstream && isUnanswered(upstream) && context.upstreams.heardAtMs(upstream.node) !== undefined) return true;
+  // rule await-the-response: otherwise the replica would give up, and fetch again at the leader's next announcement
+  if (awaitsResponse(g, context)) return true;
   return context.nowMs < g.neededUntilMs;
+}
+
+/**
+ * Whether a fetch to a live node is unanswered. On a slow link the response may wait behind batches, and a new fetch
+ * would only queue those batches again.
+ */
+export function awaitsResponse(g: Group, context: StepContext): boolean {
+  const upstream = upstreamOf(g);
+  if (!upstream || !isOnDemand(g, context)) return false;
+  return isUnanswered(upstream) && context.upstreams.heardAtMs(upstream.node) !== undefined;
 }
 
 /** Notes that something waits for a leader. A parked replica campaigns at the end of this step. */

@@ -5,7 +5,7 @@
 
 import { proposeLeaderChange } from "./announce.ts";
 import { onBadBatch, onDisagree, onLogVerified, onRepaired, verifyOwnLog } from "./corruption.ts";
-import { needLeader, needsLeader, park } from "./dormancy.ts";
+import { awaitsResponse, needLeader, needsLeader, park } from "./dormancy.ts";
 import {
   abandonCampaign,
   campaign,
@@ -218,6 +218,7 @@ export function stepTime(g: Group, context: StepContext): void {
       if (awaitsFarNode(g, context)) role.campaignAtMs = nowMs + electionTimeout(context);
       else if (!needsLeader(g, context)) park(g, context);
       else if (mayCampaign(g)) tryCampaign(g, context);
+      else if (awaitsResponse(g, context)) role.campaignAtMs = nowMs + electionTimeout(context);
       else findLeader(g, context);
       return;
     case "prospective":

@@ -110,16 +110,18 @@ test("a late response to a fetch from before the sleep changes nothing", async (
 });
 
 test("a replica waits for the response to its fetch for as long as the leader's node is heard", async () => {
-  const node = await wake(await ReplicaNode.make(() => ({}), { isDormant: true }));
-  await node.followsSecond(1);
-  let nowMs = 0;
-  node.clock.monotonicMs = () => nowMs;
-  for (let n = 1; nowMs < 30_000; n++) {
-    nowMs += 100;
-    node.receives({ kind: "heartbeat", n, lastAcked: n - 1 });
-    node.clock.passes();
+  for (const isNamed of [true, false]) {
+    const node = await wake(await ReplicaNode.make(() => ({}), { isDormant: true, isNamed }));
+    await node.followsSecond(1);
+    let nowMs = 0;
+    node.clock.monotonicMs = () => nowMs;
+    for (let n = 1; nowMs < 30_000; n++) {
+      nowMs += 100;
+      node.receives({ kind: "heartbeat", n, lastAcked: n - 1 });
+      node.clock.passes();
+    }
+    assert.equal(upstreamOf(node.core)?.id, node.lastFetch, isNamed ? "a voter" : "an observer");
   }
-  assert.equal(upstreamOf(node.core)?.id, node.lastFetch);
 });
 
 test("a fetch wakes nothing, but a request for a vote does", async () => {

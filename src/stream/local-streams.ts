@@ -113,7 +113,7 @@ export async function openStreams(options: StreamsOptions): Promise<LocalStreams
 
 /** Delay before retrying to read the catalogue after running out of file handles. */
 const readRetryMs = 100;
-/** What a compact entry takes besides its name. It stands in for creations that are not in the catalogue yet. */
+/** The usual size of a compact entry without its name. An estimate for creations that are not in the catalogue yet. */
 const usualEntryBytes = 16;
 const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
 

@@ -1,4 +1,4 @@
-/** What clients that work on many streams see after a restart, when every group is dormant. */
+/** Clients of many streams after a restart, when every group is dormant. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";

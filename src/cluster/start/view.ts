@@ -32,7 +32,7 @@ export interface ClusterNode {
   notReadyFor(): string | undefined;
   /** The problem with the node's seeds, and a hint. Undefined if the seeds are fine. */
   degradedFor(): string | undefined;
-  /** What the node must finish before the status of the cluster can show its lag. Undefined if there is nothing. */
+  /** The startup step that keeps the status from showing this node's lag. Undefined once the lag is known. */
   startingFor(): string | undefined;
   /** The API URL of another live node, preferably in the same region. Empty if none is known. */
   elsewhere(): string;

@@ -12,6 +12,7 @@
  * - `push` accepts `--seconds N`, `--loads requests,batches,latency,delayed` and `--servers standalone,three-nodes`.
  * @module
  */
+import "../test/support/aws-environment.ts";
 import os from "node:os";
 import { parseArgs } from "node:util";
 import { benchClient } from "./client.ts";

@@ -44,7 +44,7 @@ export function run(command, args, { timeoutMs = 0, env = {} } = {}) {
     const output = [];
     const child = spawn(command, args, {
       cwd: root,
-      env: { ...process.env, PATH: path, ...env },
+      env: { ...process.env, PATH: path, AWS_EC2_METADATA_DISABLED: "true", ...env },
       stdio: ["ignore", "pipe", "pipe"],
       detached: true,
     });

@@ -5,6 +5,7 @@
  * `--only` selects the cases of `durable-streams` whose names match a regular expression, and ignores the exceptions.
  * @module
  */
+import "../support/aws-environment.ts";
 import { parseArgs } from "node:util";
 import { compileForNode, hasDeno, programsOf, type RuntimeProgram, removeCompiled } from "../support/runtimes.ts";
 import { runConnectSuite } from "./connect.ts";

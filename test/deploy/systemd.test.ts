@@ -7,6 +7,7 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
+import { awsIsolationWords } from "../support/aws-environment.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { ServerProcess } from "../support/node-process.ts";
@@ -59,7 +60,14 @@ describe("the unit", unless(analyze("--version").status === 0, "systemd-analyze 
     const node = new ServerProcess([
       ...["strace", "-f", "-qq", "-o", trace, "unshare", "--mount", "sh", "-ec", script, executable],
       ...["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--no-new-privs", "--bounding-set=-all"],
-      ...["env", "-i", "PATH=/usr/bin:/bin", setting("Environment"), "TAILRACE_LISTEN=127.0.0.1:0"],
+      ...[
+        "env",
+        "-i",
+        "PATH=/usr/bin:/bin",
+        ...awsIsolationWords,
+        setting("Environment"),
+        "TAILRACE_LISTEN=127.0.0.1:0",
+      ],
       ...["TAILRACE_PEER_LISTEN=127.0.0.1:0", installed, ...args],
     ]);
     const url = await readyUrl(node);

@@ -3,6 +3,7 @@
  * @module
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { awsIsolation } from "./aws-environment.ts";
 import { getSecurely } from "./certificates.ts";
 import { runtimeCommand } from "./runtime.ts";
 
@@ -24,7 +25,7 @@ process.once("exit", () => {
 });
 
 export interface ServerProcessOptions {
-  /** Its complete environment. Default: the test's own, without the rate limit on stream creation. */
+  /** Its complete environment, besides `awsIsolation`. Default: the test's own, without the rate limit on stream creation. */
   readonly env?: NodeJS.ProcessEnv;
   /** The signal that the process gets if it still runs when the tests end. Default: SIGKILL. */
   readonly lastSignal?: "SIGKILL" | "SIGTERM";
@@ -44,7 +45,7 @@ export class ServerProcess {
   constructor(command: readonly string[], options: ServerProcessOptions = {}) {
     const { env = testEnvironment(), lastSignal = "SIGKILL" } = options;
     const [program = "", ...args] = command;
-    const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], env });
+    const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], env: { ...awsIsolation, ...env } });
     this.#child = child;
     running.set(child, lastSignal);
     for (const output of [child.stdout, child.stderr]) {

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
+import { awsIsolationWords } from "../../support/aws-environment.ts";
 import { ServerProcess } from "../../support/node-process.ts";
 import { root } from "./executable.ts";
 
@@ -43,7 +44,7 @@ const basePath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 export class Image {
   readonly #root: string;
-  readonly #env = [`PATH=${basePath}`];
+  readonly #env = [`PATH=${basePath}`, ...awsIsolationWords];
   readonly #containers: ServerProcess[] = [];
   #user = "0:0";
   #command: readonly string[] = [];

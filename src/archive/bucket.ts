@@ -11,7 +11,7 @@ import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { bucketAddress, escaped, variableIn } from "./bucket-address.ts";
 import { BucketConnection, type BucketResponse } from "./bucket-connection.ts";
-import type { Listed, Store } from "./store.ts";
+import { joinPages, type Listed, type OpenStore, type StoreOptions } from "./store.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
 /** Retrying stops once this much time has passed since a request's first failure. */
@@ -23,7 +23,7 @@ const retryableCodes = ["RequestTimeout", "IncompleteBody", "BadDigest", "Operat
 /** An object can have its own permissions or encryption key, or be archived. */
 const singleObjectCodes = ["AccessDenied", "InvalidObjectState"];
 
-export class Bucket implements Store {
+export class Bucket implements OpenStore {
   readonly name: string;
   /** Ends with a slash. */
   readonly #url: string;
@@ -32,11 +32,8 @@ export class Bucket implements Store {
   readonly #credentials: { accessKeyId: string; secretAccessKey: string; region: string; sessionToken?: string };
   readonly #connection: BucketConnection;
 
-  /**
-   * @param place `s3://BUCKET/PREFIX`.
-   * @param notify Receives a message for the user while the server is slow.
-   */
-  constructor(place: string, environment: NodeJS.ProcessEnv, notify: (message: string) => void) {
+  /** @param place `s3://BUCKET/PREFIX`. */
+  constructor(place: string, { environment = process.env, notify = () => {} }: StoreOptions) {
     this.name = place;
     const { url, prefix, region } = bucketAddress(place, environment);
     this.#url = url;
@@ -52,9 +49,13 @@ export class Bucket implements Store {
     this.#connection = new BucketConnection(url, environment, notify);
   }
 
-  async list(folder: string): Promise<Listed[]> {
-    const listed: Listed[] = [];
+  list(folder: string): Promise<Listed[]> {
+    return joinPages(this.scan(folder));
+  }
+
+  async *scan(folder: string): AsyncIterable<readonly Listed[]> {
     for (let from = ""; ; ) {
+      const listed: Listed[] = [];
       const response = await this.#request("GET", `?${from}list-type=2&prefix=${escaped(this.#prefix + folder)}`);
       const page = new TextDecoder().decode(response.body);
       if (response.status !== 200 || !page.includes("</ListBucketResult>"))
@@ -66,8 +67,9 @@ export class Bucket implements Store {
           modifiedMs: Date.parse(textOf(object, "LastModified") ?? ""),
         });
       }
+      if (listed.length > 0) yield listed;
       const token = textOf(page, "NextContinuationToken");
-      if (token === undefined || textOf(page, "IsTruncated") !== "true") return listed;
+      if (token === undefined || textOf(page, "IsTruncated") !== "true") return;
       from = `continuation-token=${escaped(token)}&`;
     }
   }
@@ -80,6 +82,13 @@ export class Bucket implements Store {
     throw singleObjectCodes.includes(code) ? new UnreadableError(error.message, code) : error;
   }
 
+  async sizeOf(key: string): Promise<number | undefined> {
+    const response = await this.#request("HEAD", this.#pathOf(key));
+    if (response.status === 200) return Number(response.headers["content-length"]);
+    if (response.status === 404) return undefined;
+    throw this.#rejected("read", key, response);
+  }
+
   async put(key: string, bytes: Uint8Array): Promise<void> {
     const response = await this.#request("PUT", this.#pathOf(key), bytes);
     if (response.status !== 200) throw this.#rejected("write", key, response);
@@ -89,6 +98,8 @@ export class Bucket implements Store {
     const response = await this.#request("DELETE", this.#pathOf(key));
     if (response.status >= 300 && response.status !== 404) throw this.#rejected("remove", key, response);
   }
+
+  close(): void {}
 
   #pathOf(key: string): string {
     return (this.#prefix + key).split("/").map(escaped).join("/");

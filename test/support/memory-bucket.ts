@@ -67,7 +67,8 @@ export class MemoryBucket {
     if (response.writableEnded) return;
     if (verb === "PUT") this.objects.set(key, { bytes: request.body, time: new Date() });
     if (verb === "DELETE") this.objects.delete(key);
-    if (verb === "GET" && !this.objects.has(key)) return rejectWith(response, 404, "NoSuchKey");
+    if ((verb === "GET" || verb === "HEAD") && !this.objects.has(key)) return rejectWith(response, 404, "NoSuchKey");
+    if (verb === "HEAD") response.setHeader("content-length", this.objects.get(key)?.bytes.length ?? 0);
     response.end(verb === "LIST" ? this.#listing(key) : verb === "GET" ? this.objects.get(key)?.bytes : undefined);
   }
 

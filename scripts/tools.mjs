@@ -32,6 +32,8 @@ const services = existsSync("/usr/sbin/policy-rc.d")
 const condaPackages = {
   helm: "kubernetes-helm", // renders deploy/helm/
   rclone: "rclone", // a server with the API of S3, for backups
+  minio: "minio-server=2025.01.20.14.49.07", // an S3 server, for the archive
+  weed: "seaweedfs=4.18", // another one
   grpcurl: "grpcurl", // calls a node by reflection
   actionlint: "actionlint", // checks .github/workflows/
 };

@@ -24,3 +24,15 @@ export async function waitAtMost(clock: Timers, work: Promise<unknown>, delayMs:
     work.finally(() => timer.cancel()).then(resolve, reject);
   });
 }
+
+/** Whether `work` resolves or rejects within `delayMs`. The caller must still handle its rejection. */
+export function settlesWithin(clock: Timers, work: Promise<unknown>, delayMs: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const timer = clock.after(delayMs, () => resolve(false));
+    const settled = () => {
+      timer.cancel();
+      resolve(true);
+    };
+    work.then(settled, settled);
+  });
+}

@@ -17,6 +17,8 @@ export const BatchKind = {
   closed: 7,
   /** Closes the stream to records, without adding any. */
   final: 8,
+  /** Replaces the list of the stream's archived pieces. */
+  archived: 9,
 } as const;
 export type BatchKind = (typeof BatchKind)[keyof typeof BatchKind];
 

@@ -110,6 +110,32 @@ export const streamSettings = {
     help: "delete segments whose newest record is older than this; 1s or more, or none",
     docs: "delete a segment when its newest record is older than this: 1 s to 100 years; 0: no limit",
   },
+  /** Archived segments leave the disks as long as at least this many bytes remain; 0: no limit. */
+  localRetentionBytes: {
+    type: "size",
+    unit: "bytes",
+    min: 1 << 20,
+    max: 2 ** 50,
+    zero: noLimit,
+    default: 0,
+    feature: "archive",
+    canChange: true,
+    help: "archive the stream, and keep at least this much data on the nodes' disks; 1MiB or more, or none",
+    docs: "archive the stream, and keep at least this many bytes on the nodes' disks: 1 MiB to 1 PiB; 0: no limit",
+  },
+  /** An archived segment leaves the disks when its newest record is older than this; 0: no limit. */
+  localRetentionAgeS: {
+    type: "time",
+    unit: "seconds",
+    min: 1,
+    max: 100 * 366 * dayS,
+    zero: noLimit,
+    default: 0,
+    feature: "archive",
+    canChange: true,
+    help: "archive the stream, and keep records on the nodes' disks for this time; 1s or more, or none",
+    docs: "archive the stream, and keep records on the nodes' disks for this time: 1 s to 100 years; 0: no limit",
+  },
   /** Maximum size of a record; 0: the node's limit. */
   recordMaxBytes: {
     type: "size",

@@ -274,6 +274,12 @@ export class Replica implements ReplicaMachine {
     await this.#until(() => this.commit.index >= index);
   }
 
+  /** Resolves once `commit` covers all batches that the state machine knows to be committed now. */
+  async commitApplied(): Promise<void> {
+    const index = this.#log.knownCommit;
+    await this.#until(() => this.commit.index >= index);
+  }
+
   /** Reads whole batches in order. The requested range must be committed. */
   async read(request: LogReadRequest): Promise<StoredBatch[]> {
     try {

@@ -7,5 +7,7 @@ export const withoutCatalogue = {
   renewals: { use: () => {}, hold: () => () => {}, admit: (_, append) => append.proceed() },
   time: { now: () => undefined },
   mayTrimCatalogue: () => false,
+  archive: undefined,
+  mayBeArchived: () => false,
   closedCount: 0,
 } satisfies Partial<StreamContext>;

@@ -5,10 +5,12 @@
  */
 
 import { none } from "../base/lists.ts";
+import { endOf } from "../model/archive-list.ts";
 import type { TailraceError } from "../model/errors.ts";
 import type { Replica } from "../replica/replica.ts";
+import type { StreamFacts } from "../wire/control-kinds.ts";
 import { readSlices } from "./slices.ts";
-import { belowLogStart } from "./stream-errors.ts";
+import { belowLogStart, leftTheDisk } from "./stream-errors.ts";
 
 /** The part of a `StreamLog` that the cache uses. */
 export interface TimedLog {
@@ -16,6 +18,7 @@ export interface TimedLog {
   readonly replica: Replica | undefined;
   readonly logStart: number;
   readonly highWatermark: number;
+  readonly machine: { readonly facts: StreamFacts };
   unlessDeleted<T>(work: Promise<T>): Promise<T>;
   deletedError(): TailraceError;
 }
@@ -42,16 +45,22 @@ export class AppendTimes {
     this.#newestMicros = micros;
   }
 
-  /** The time of the committed record at `offset`. @throws {TailraceError} The record was trimmed or deleted. */
+  /**
+   * The time of the committed record at `offset`. It never calls the archive.
+   * @throws {TailraceError} The record was trimmed or deleted, or it is only in the archive and not its last record.
+   */
   async of(offset: number): Promise<number> {
     if (offset === this.#newestOffset) return this.#newestMicros;
     const known = this.#lookedUp.find((time) => time.offset === offset);
     if (known !== undefined) return known.micros;
-    const { replica } = this.#log;
+    const { replica, machine } = this.#log;
+    const archived = machine.facts.archive?.first && endOf(machine.facts.archive);
+    if (archived?.offset === offset + 1) return archived.appendTimeMicros;
     const request = { startOffset: offset, maxRecords: 1, maxBytes: 1, controlBatches: false };
     const [slice] = replica === undefined ? [] : (await this.#log.unlessDeleted(readSlices(replica, request))).batches;
     const { name, logStart, highWatermark: nextOffset } = this.#log;
     if (offset < logStart) throw belowLogStart(name, offset, { logStart, nextOffset });
+    if (offset < (replica?.base.offset ?? 0) && slice?.batch.baseOffset !== offset) throw leftTheDisk(name, offset);
     if (slice === undefined || slice.batch.baseOffset > offset) throw this.#log.deletedError();
     const micros = slice.batch.appendTimeMicros;
     this.#lookedUp = [{ offset, micros }, ...this.#lookedUp].slice(0, 2);

@@ -18,7 +18,7 @@ import type {
   StoredTokens,
 } from "../wire/catalogue.ts";
 import { marked } from "../wire/catalogue.ts";
-import type { GatedFeature } from "../wire/features.ts";
+import { archiveFeature, type GatedFeature } from "../wire/features.ts";
 import { withNewLifetimes } from "../wire/lifetime-changes.ts";
 import { CatalogueEntries } from "./catalogue-entries.ts";
 
@@ -52,6 +52,7 @@ export type CatalogueView = Readonly<
     Catalogue,
     | "end"
     | "features"
+    | "archiveId"
     | "loads"
     | "stream"
     | "streams"
@@ -76,6 +77,8 @@ export class Catalogue {
   /** Access tokens by their ids. Undefined until the first one is created. */
   tokens: StoredTokens | undefined;
   defaults: PrefixDefaults;
+  /** Undefined until the cluster first uses its archive. */
+  archiveId: Uint8Array | undefined;
   /** What the placements give to each node. A node without replicas has no entry. */
   readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
   /** The ids of the streams whose deletion has started. */
@@ -106,6 +109,7 @@ export class Catalogue {
     this.policy = policy;
     this.tokens = tokens;
     this.defaults = defaults;
+    this.archiveId = stored.archiveId;
     for (const stream of streams.toSorted((a, b) => a.id - b.id)) this.#add(stream);
   }
 
@@ -178,8 +182,17 @@ export class Catalogue {
 
   /** State for a checkpoint at the end of the log: it includes uncommitted changes. */
   snapshot(): StoredCatalogue {
-    const { clusterId, features, chosen, policy, tokens, defaults } = this;
-    const committed = { clusterId, features, streams: [...this.streams()], chosen, policy, tokens, defaults };
+    const { clusterId, features, chosen, policy, tokens, defaults, archiveId } = this;
+    const committed = {
+      clusterId,
+      features,
+      streams: [...this.streams()],
+      chosen,
+      policy,
+      tokens,
+      defaults,
+      archiveId,
+    };
     if (this.#uncommitted.length === 0) return committed;
     // Copy only the entries that the changes affect: a copy of 100,000 would delay every checkpoint.
     const changes = this.#uncommitted.map(requireKnown);
@@ -284,6 +297,7 @@ export class Catalogue {
         return [];
       case "featureUsed":
         if (!this.features.includes(change.feature)) this.features = [...this.features, change.feature];
+        if (change.feature === archiveFeature) this.archiveId ??= new Uint8Array(this.clusterId);
         return [];
       case "policySet":
         this.policy = policyAfter(this.policy, change.policy);

@@ -1,20 +1,23 @@
 /**
  * One stream on this node, as used by the request handlers.
  * See also: appends (`append-records.ts`), trims, settings and fences (`stream-changes.ts`), the records of a read
- * (`slices.ts`), the lifecycle (`stream-log.ts`), all streams (`local-streams.ts`).
+ * (`slices.ts`), archived records (`archived-log.ts`), the lifecycle (`stream-log.ts`), all streams (`local-streams.ts`).
  * @module
  */
 
+import { endOf, keptStartOf } from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import { keptUntilOf } from "../model/lifetime.ts";
 import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
+import type { Replica } from "../replica/replica.ts";
 import { controlKinds, type StateChange } from "../wire/control-kinds.ts";
 import { appendRecords } from "./append-records.ts";
+import { ArchivedLog, type ArchiveReads, archivedPartOf, checkBaseExplained } from "./archived-log.ts";
 import type { RetainedStream } from "./retention-schedule.ts";
 import { readSlices } from "./slices.ts";
 import { StreamChanges } from "./stream-changes.ts";
-import { belowLogStart, notStored, pastEnd } from "./stream-errors.ts";
+import { belowLogStart, HistoryUnknownError, notStored, pastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 import type {
   AppendOptions,
@@ -34,14 +37,26 @@ import type {
 const emptyPosition = { index: 0, offset: 0, digest: new Uint8Array(32) };
 
 const nothingHeld = () => {};
+/** A read of a cached piece takes less than this. */
+const cachedReadMaxMs = 5;
+
+/** The archive of a node, as its streams use it. */
+export interface StreamArchive extends ArchiveReads {
+  /** Whether the stream's leader may have something to do. Reads nothing. The state machine must be loaded. */
+  isDue(stream: LocalStream, nowMicros: number | undefined): boolean;
+  /** Does that work in the background. */
+  schedule(stream: LocalStream): void;
+}
 
 export class LocalStream implements Stream, RetainedStream {
   readonly log: StreamLog;
-  readonly #changes: StreamChanges;
+  readonly changes: StreamChanges;
+  readonly #archive: StreamArchive | undefined;
 
-  constructor(log: StreamLog) {
+  constructor(log: StreamLog, archive?: StreamArchive) {
+    this.#archive = archive;
     this.log = log;
-    this.#changes = new StreamChanges(log);
+    this.changes = new StreamChanges(log);
   }
 
   get name(): string {
@@ -98,15 +113,15 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   change<Value>(kind: StateChange<Value>, value: Value): Promise<number> {
-    return this.#changes.change(kind, value);
+    return this.changes.change(kind, value);
   }
 
   trim(offset: number, options?: { readonly bySystem?: true }): Promise<number> {
-    return this.#changes.trim(offset, options);
+    return this.changes.trim(offset, options);
   }
 
   update(given: Partial<StreamSettings>, expectedVersion?: number): Promise<void> {
-    return this.#changes.update(given, expectedVersion);
+    return this.changes.update(given, expectedVersion);
   }
 
   get isLoaded(): boolean {
@@ -121,15 +136,25 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   isRetentionDue(nowMicros: number | undefined): boolean {
-    return this.log.retention.isDue(nowMicros);
+    return this.log.retention.isDue(nowMicros) || this.#archive?.isDue(this, nowMicros) === true;
   }
 
   recount(): void {
     if (!this.log.isDeleted) this.log.recount();
   }
 
-  retain(nowMicros: number | undefined): Promise<void> {
-    return this.#changes.retain(nowMicros);
+  async retain(nowMicros: number | undefined): Promise<void> {
+    const archive = this.#archive;
+    try {
+      if (archive === undefined || this.log.retention.isDue(nowMicros)) await this.changes.retain(nowMicros);
+    } finally {
+      if (archive?.isDue(this, nowMicros)) archive.schedule(this);
+    }
+  }
+
+  readPatienceMs(offset: number): number | undefined {
+    const { replica, context } = this.log;
+    return offset < (replica?.base.offset ?? 0) && context.mayBeArchived() ? cachedReadMaxMs : undefined;
   }
 
   async read(request: ReadRequest): Promise<ReadResult> {
@@ -143,6 +168,7 @@ export class LocalStream implements Stream, RetainedStream {
     await this.log.ready();
     switch (start.at) {
       case "earliest":
+        checkBaseExplained(this.log);
         return this.logStart;
       case "latest":
         return this.highWatermark;
@@ -154,7 +180,7 @@ export class LocalStream implements Stream, RetainedStream {
       case "time": {
         const { replica } = this.log;
         if (replica === undefined) return this.logStart;
-        const { offset } = await this.log.unlessDeleted(replica.findTime(start.micros));
+        const { offset } = await this.log.unlessDeleted(this.#whole(replica).findTime(start.micros));
         return Math.max(this.logStart, offset);
       }
     }
@@ -189,16 +215,20 @@ export class LocalStream implements Stream, RetainedStream {
     let times: Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros"> = {};
     if (highWatermark > logStart) {
       try {
-        const firstAppendTimeMicros = await log.times.of(logStart);
+        // Until the leader has shortened the list after a trim, the time in the list is that of an earlier record.
+        const listed = logStart < (log.replica?.base.offset ?? 0) ? log.machine.facts.archive?.first : undefined;
+        const firstAppendTimeMicros = listed?.appendTimeMicros ?? (await log.times.of(logStart));
         times = { firstAppendTimeMicros, lastAppendTimeMicros: await log.times.of(highWatermark - 1) };
       } catch (error) {
         // The stream was trimmed in the meantime: describe it again.
         await log.ready();
         if (this.logStart > logStart) return await this.describe();
         // A corrupt stream is described as far as possible.
-        if (!(error instanceof TailraceError && error.reason === "damaged")) throw error;
+        const isDamaged = error instanceof TailraceError && error.reason === "damaged";
+        if (!isDamaged && !(error instanceof HistoryUnknownError)) throw error;
       }
     }
+    const archive = archivedPartOf(log);
     const keptUntilMicros = log.stored.lifetime && keptUntilOf(log.stored.lifetime);
     return {
       name: this.name,
@@ -215,6 +245,7 @@ export class LocalStream implements Stream, RetainedStream {
       fence: log.machine.facts.fence,
       isClosed,
       ...(keptUntilMicros === undefined ? {} : { keptUntilMicros }),
+      ...(archive && { archive }),
     };
   }
 
@@ -224,11 +255,12 @@ export class LocalStream implements Stream, RetainedStream {
     // Read the log's base (its first stored batch) before its end, so that the returned range includes the trim batch
     // that set this base.
     const baseIndex = replica?.base.index ?? 0;
-    return {
-      baseIndex,
-      storedBytes: replica?.storedBytes ?? 0,
-      ...((await replica?.commitPosition()) ?? emptyPosition),
-    };
+    checkBaseExplained(this.log);
+    const { archive } = this.log.machine.facts;
+    if (archive !== undefined) await replica?.commitApplied();
+    const end = (await replica?.commitPosition()) ?? emptyPosition;
+    if (this.log.machine.facts.archive !== archive) return await this.extent();
+    return { baseIndex, storedBytes: replica?.storedBytes ?? 0, archive, ...end };
   }
 
   async readLog({ startIndex, endIndex, maxBytes }: BatchRange): Promise<readonly StoredBatch[]> {
@@ -238,15 +270,26 @@ export class LocalStream implements Stream, RetainedStream {
     if (replica === undefined) return [];
     const checkStored = () => {
       const { logStart, highWatermark: nextOffset } = this;
-      if (startIndex < replica.base.index) throw notStored(this.name, startIndex, { logStart, nextOffset });
+      if (startIndex >= replica.base.index) return;
+      checkBaseExplained(this.log);
+      const { archive } = this.log.machine.facts;
+      const isArchived = archive && startIndex >= keptStartOf(archive).index && startIndex < endOf(archive).index;
+      if (!isArchived) throw notStored(this.name, startIndex, { logStart, nextOffset });
     };
     checkStored();
     const belowIndex = Math.min(endIndex, replica.commit.index);
     if (startIndex >= belowIndex) return [];
     // A trim may drop files during the read. The read's result or error is then replaced by `below_log_start`.
     return await this.log.unlessDeleted(
-      replica.read({ from: { index: startIndex }, belowIndex, maxBytes }).finally(checkStored),
+      this.#whole(replica)
+        .read({ from: { index: startIndex }, belowIndex, maxBytes })
+        .finally(checkStored),
     );
+  }
+
+  /** The log with its archived part. */
+  #whole(replica: Replica): Pick<Replica, "commit" | "read" | "findTime"> {
+    return this.log.context.mayBeArchived() ? new ArchivedLog(this.log, replica) : replica;
   }
 
   #state(): StreamDescription["state"] {
@@ -259,7 +302,7 @@ export class LocalStream implements Stream, RetainedStream {
     const { replica } = this.log;
     if (replica === undefined) return { batches: [], nextOffset: request.startOffset };
     try {
-      return await this.log.unlessDeleted(readSlices(replica, request));
+      return await this.log.unlessDeleted(readSlices(this.#whole(replica), request));
     } finally {
       // A trim may have dropped files during the read. The read's result or error is then replaced by
       // `below_log_start`.

@@ -34,7 +34,7 @@ import { CreationRate } from "./creation-rate.ts";
 import { Expiry } from "./expiry.ts";
 import { LocalForks } from "./local-forks.ts";
 import { LocalLogs, succeeds } from "./local-logs.ts";
-import { LocalStream } from "./local-stream.ts";
+import { LocalStream, type StreamArchive } from "./local-stream.ts";
 import { type FirstStart, type MetaListener, MetaLog, metaGroup } from "./meta-log.ts";
 import { checkRoomFor, withDefaults } from "./prefix-defaults.ts";
 import { RecentBatches } from "./producers.ts";
@@ -80,6 +80,8 @@ export interface StreamsOptions extends FirstStart {
   readonly time?: Pick<AgreedClock, "now">;
   /** Undefined on a standalone node. */
   readonly cluster?: CatalogueCluster | undefined;
+  /** Undefined if this node has no archive. */
+  readonly archive?: StreamArchive | undefined;
 }
 
 /** What the catalogue needs from the other nodes. */
@@ -147,7 +149,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly forks: LocalForks;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
-    const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster } = options;
+    const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster, archive } = options;
     const time = options.time ?? new AgreedClock({ clock, isStandalone: true, warn: () => {} });
     const failed = (error: unknown) => this.#unexpected(error);
     const renewals = new StreamRenewals({ meta, clock, time, failed, renewAtLeader: cluster?.renewAtLeader });
@@ -172,6 +174,9 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       renewals,
       time,
       mayTrimCatalogue: cluster?.mayTrimCatalogue ?? (() => logs.isStandalone),
+      archive,
+      // The catalogue alone is not enough: this node's copy may lag behind its copy of a stream.
+      mayBeArchived: () => archive !== undefined || meta.catalogue.archiveId !== undefined,
       closedCount: 0,
       isStopped: false,
     };
@@ -549,7 +554,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   #add(stored: StoredStream): LocalStream {
-    const stream = new LocalStream(new StreamLog(stored, undefined, this.#context));
+    const stream = new LocalStream(new StreamLog(stored, undefined, this.#context), this.#options.archive);
     this.#byName.set(stream.name, stream);
     // A new stream's log exists if the node restarted before it knew that the creation was committed.
     stream.log.open();

@@ -139,13 +139,16 @@ export class StreamRetention {
     { nowMicros, ageMicros }: { nowMicros: number; ageMicros: number },
   ): Promise<{ at: number; newestMicros: number } | undefined> {
     const cutoffMicros = nowMicros - ageMicros;
+    let expired = 0;
     for (const [at, { firstIndex }] of segments.entries()) {
-      if (at === checkMaxSegments) return { at, newestMicros: cutoffMicros };
+      if (at === checkMaxSegments) return { at: expired, newestMicros: cutoffMicros };
       const next = segments[at + 1];
       const end = next === undefined ? logEnd : await offsetOf(replica, next);
       if (end === undefined) return undefined;
-      // This segment's records are trimmed already.
-      if (end <= this.#log.logStart) continue;
+      const isTrimmed = end <= this.#log.logStart;
+      if (isTrimmed) expired = at + 1;
+      // If the record before `end` is only in the archive, a later segment decides.
+      if (isTrimmed || (end <= replica.base.offset && end < logEnd)) continue;
       let newestMicros = await this.#log.times.of(end - 1);
       if (newestMicros > nowMicros) {
         // `nowMicros` is only the earliest possible time. An age that is counted from it could be too high.
@@ -154,7 +157,8 @@ export class StreamRetention {
         const seen = seenMicros === undefined ? undefined : this.#firstSeen?.get(firstIndex);
         newestMicros = Math.min(newestMicros, seen?.micros ?? never);
       }
-      if (newestMicros >= cutoffMicros) return { at, newestMicros };
+      if (newestMicros >= cutoffMicros) return { at: expired, newestMicros };
+      expired = at + 1;
     }
     return { at: segments.length, newestMicros: 0 };
   }
@@ -202,7 +206,7 @@ async function keepFrom(replica: Replica, first: SegmentSize | undefined): Promi
   return offset === undefined ? { what: "all" } : { what: "some", index: first.firstIndex, offset };
 }
 
-function bytesOf(segments: readonly SegmentSize[]): number {
+export function bytesOf(segments: readonly SegmentSize[]): number {
   return segments.reduce((bytes, { sizeBytes }) => bytes + sizeBytes, 0);
 }
 
@@ -214,7 +218,7 @@ function newestOf(replica: Replica): number | undefined {
  * First offset of a segment. Undefined if the segment was truncated or dropped, which happens when another node has
  * become the leader.
  */
-async function offsetOf(replica: Replica, { firstIndex }: SegmentSize): Promise<number | undefined> {
+export async function offsetOf(replica: Replica, { firstIndex }: SegmentSize): Promise<number | undefined> {
   const request = { from: { index: firstIndex }, belowIndex: firstIndex + 1, maxBytes: 1 };
   const [checkpoint] = await replica.read(request);
   return checkpoint?.baseOffset;

@@ -1,9 +1,10 @@
 /**
- * Applies one stream's control batches: trims, retention, settings changes and fences. They run one at a time, in the order of the
- * calls, so that each sees the result of the one before it.
+ * Applies one stream's control batches: trims, retention, evictions, settings changes and fences. They run one at a time,
+ * in the order of the calls, so that each sees the result of the one before it. None waits for the archive.
  * @module
  */
 
+import { type ArchiveList, endOf } from "../model/archive-list.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
@@ -53,6 +54,35 @@ export class StreamChanges {
     this.#checkNotSystem(kind);
     const { baseOffset } = await this.#serialized(() => this.#createAndAppend(kind, value), false);
     return baseOffset;
+  }
+
+  /** Replaces the list of archived pieces. Has no effect unless `list` has the next version. */
+  recordArchived(list: ArchiveList): Promise<void> {
+    return this.#onReplica((replica) => this.#append(replica, controlKinds.archived, list));
+  }
+
+  /** Begins a new segment, so that the active one can be archived. */
+  seal(): Promise<void> {
+    return this.#onReplica((replica) => {
+      const unchanged = { logStart: this.#log.machine.facts.logStart, baseIndex: replica.base.index };
+      return this.#append(replica, controlKinds.trim, unchanged, { startsSegment: true });
+    });
+  }
+
+  /** Removes the archived segments below `baseIndex` from all replicas. Their records stay readable. */
+  evict(baseIndex: number): Promise<void> {
+    return this.#onReplica(async (replica) => {
+      const { archive, logStart } = this.#log.machine.facts;
+      // rule evict-only-committed-list: an upload counts only once every later leader knows of it
+      const isArchived = archive !== undefined && baseIndex <= endOf(archive).index;
+      if (isArchived && baseIndex > replica.base.index) await this.#moveStart(replica, { logStart, baseIndex });
+    });
+  }
+
+  async #onReplica(change: (replica: Replica) => Promise<unknown>): Promise<void> {
+    // The group may have become dormant during a long upload.
+    if (this.#log.replica?.isOnDemand) await this.#log.replica.wake();
+    await this.#serialized(async () => this.#log.replica && (await change(this.#log.replica)), false);
   }
 
   #checkNotSystem({ words }: StateChange<unknown>): void {
@@ -118,7 +148,9 @@ export class StreamChanges {
       return log.logStart;
     }
     const baseIndex = await log.unlessDeleted(replica.baseIndexFor(logStart));
-    if (logStart === before && baseIndex <= replica.base.index) return before;
+    // `before` may stem from the base alone. The archive waits for a trim that confirms it.
+    const recorded = log.context.mayBeArchived() ? log.machine.facts.logStart : before;
+    if (logStart === recorded && baseIndex <= replica.base.index) return before;
     await this.#moveStart(replica, { logStart, baseIndex });
     return log.logStart;
   }

@@ -291,3 +291,36 @@ export function notStored(name: string, index: number, facts: StreamOffsets): Ta
   };
   return new TailraceError("below_log_start", words, { stream: name, ...facts });
 }
+
+/** This replica lacks records below its base, and doesn't know where they are. Another node may serve them. */
+export class HistoryUnknownError extends TailraceError {}
+
+/** Archived records are lost. Unlike a corrupt log, no other replica can help. */
+export class ArchiveDamageError extends TailraceError {}
+
+export function leftTheDisk(name: string, offset: number): HistoryUnknownError {
+  const words = {
+    what: `Cannot read stream "${name}" from offset ${offset}`,
+    why: "that record is not on this node's disk, and the node is still catching up with the stream's leader",
+    todo: "Try again in a moment, or ask another node",
+  };
+  return new HistoryUnknownError("not_ready", words, { stream: name, retryAfterMs: 200 });
+}
+
+export function noArchiveHere(name: string): HistoryUnknownError {
+  const words = {
+    what: `Cannot read the archived records of stream "${name}"`,
+    why: "this node was started without an archive",
+    todo: "Restart the node with --archive and the location of the cluster's archive",
+  };
+  return new HistoryUnknownError("not_ready", words, { stream: name, retryAfterMs: 1000 });
+}
+
+export function lostBeforeBase(name: string, startOffset: number, baseOffset: number): ArchiveDamageError {
+  const words = {
+    what: `Stream "${name}" has lost records`,
+    why: `offsets ${startOffset} to ${baseOffset - 1} are neither on the disk nor in the list of its archive`,
+    todo: `Restore a backup. To give up all records below offset ${baseOffset} instead, trim the stream there`,
+  };
+  return new ArchiveDamageError("damaged", words, { stream: name });
+}

@@ -24,6 +24,7 @@ import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { UseFeature } from "../wire/features.ts";
 import type { AgreedClock } from "./agreed-clock.ts";
 import { AppendTimes } from "./append-times.ts";
+import { type ArchiveReads, isBaseLogStart } from "./archived-log.ts";
 import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
@@ -51,6 +52,10 @@ export interface StreamContext {
   readonly renewals: Pick<StreamRenewals, "use" | "hold" | "admit">;
   readonly time: Pick<AgreedClock, "now">;
   readonly mayTrimCatalogue: () => boolean;
+  /** Undefined if this node was started without an archive. */
+  readonly archive: ArchiveReads | undefined;
+  /** False only if no stream of the cluster can have archived records. */
+  readonly mayBeArchived: () => boolean;
   /** Streams that this node has closed as their leader. */
   closedCount: number;
   /** The node is stopping, and rejects requests. */
@@ -108,10 +113,13 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /**
    * First readable offset. The state machine's log start may be too low, because a log that was replaced by a
-   * checkpoint may lack the trim batch. So the result is at least the offset of the first stored batch (`base`).
+   * checkpoint may lack the trim batch. So the result is at least the offset of the first stored batch (`base`), unless
+   * the earlier records may be in the archive.
    */
   get logStart(): number {
-    return Math.max(this.machine.facts.logStart, this.#replica?.base.offset ?? 0);
+    const { logStart } = this.machine.facts;
+    const baseOffset = this.#replica?.base.offset ?? 0;
+    return baseOffset > logStart && isBaseLogStart(this) ? baseOffset : logStart;
   }
 
   /** First offset that is not committed yet. */

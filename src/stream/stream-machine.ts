@@ -59,6 +59,11 @@ export class StreamMachine {
     return this.#committed;
   }
 
+  /** The state at the end of the log, uncommitted batches included. */
+  get latestFacts(): StreamFacts {
+    return this.#latest;
+  }
+
   /** The settings that apply to the next append. */
   get settings(): VersionedSettings {
     return this.#latest.settings;

@@ -7,6 +7,7 @@
  * @module
  */
 
+import type { ArchiveList } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
 import type { Fork } from "../model/fork.ts";
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
@@ -139,6 +140,17 @@ export interface StreamDescription {
   readonly isClosed: boolean;
   /** Absent if the stream never expires, or if the time is not known. */
   readonly keptUntilMicros?: number;
+  /** Absent if the stream was never archived. */
+  readonly archive?: ArchivedPart;
+}
+
+/** See `tailrace.v1.StreamArchive`. */
+export interface ArchivedPart {
+  readonly bytes: number;
+  readonly endOffset: number;
+  readonly localStart: number;
+  readonly startIndex: number;
+  readonly totalBytes: number;
 }
 
 /** One stream of this node. Every method throws `TailraceError` if the stream was deleted. */
@@ -195,6 +207,11 @@ export interface Stream {
   confirm(): Promise<void>;
   /** Reads committed batches without waiting for new ones. Throws `below_log_start` and `past_end`. */
   read(request: ReadRequest): Promise<ReadResult>;
+  /**
+   * Defined if a read from `offset` may wait for the archive. After this time, the caller should release whatever other
+   * readers may be waiting for, such as its share of memory.
+   */
+  readPatienceMs(offset: number): number | undefined;
   /** The offset at which reading from `start` begins. Throws `below_log_start` and `past_end`. */
   resolve(start: Start): Promise<number>;
   /** Calls `listener` after each commit and at deletion, until the returned function is called. */
@@ -211,7 +228,7 @@ export interface Stream {
   extent(): Promise<LogExtent>;
   /**
    * Reads committed batches of all kinds, even below the log start. Throws `below_log_start` if the first one is no
-   * longer stored.
+   * longer on the disk or in the archive.
    */
   readLog(range: BatchRange): Promise<readonly StoredBatch[]>;
 }
@@ -231,6 +248,8 @@ export interface LogExtent {
   /** Offset after the last committed record. */
   readonly offset: number;
   readonly storedBytes: number;
+  /** The list of archived pieces at `index`. Undefined if there is none. */
+  readonly archive: ArchiveList | undefined;
 }
 
 export interface BatchRange {

@@ -66,6 +66,8 @@ export interface StoredCatalogue {
   /** Undefined until the first token is created. */
   readonly tokens?: StoredTokens | undefined;
   readonly defaults?: PrefixDefaults | undefined;
+  /** The cluster's id at the first use of its archive. Undefined before that. */
+  readonly archiveId?: Uint8Array | undefined;
 }
 
 /** Access tokens by id. Immutable: a change creates a new map. */
@@ -279,6 +281,7 @@ export function encodeCatalogue({
   policy,
   tokens,
   defaults = new Map(),
+  archiveId,
 }: StoredCatalogue): Catalogue {
   // A restore or a repair may have the policy from elsewhere than the list of features.
   const isUsed = (feature: GatedFeature) =>
@@ -289,6 +292,7 @@ export function encodeCatalogue({
   const isCompact = features.includes("many_streams");
   return create(CatalogueSchema, {
     clusterId,
+    ...(archiveId && { archiveId }),
     needs,
     policy: policy && toPolicy(policy),
     tokens: [...(tokens?.values() ?? [])].map(toToken),
@@ -323,6 +327,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(policy === undefined ? {} : { policy: fromPolicy(policy) }),
     ...(needs.includes("tokens") ? { tokens: new Map(tokens.map((token) => [token.id, fromToken(token)])) } : {}),
     ...(defaults.size === 0 ? {} : { defaults }),
+    ...(catalogue.archiveId.length === 0 ? {} : { archiveId: new Uint8Array(catalogue.archiveId) }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
     streams: compactStreams ? decodeCompactStreams(compactStreams) : streams.map(fromEntry),
   };

@@ -15,9 +15,12 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
+import type { ArchiveList } from "../model/archive-list.ts";
 import { BatchKind } from "../model/batch.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import { fromStoredList, toStoredList } from "./archive-list.ts";
 import {
+  ArchiveListSchema,
   type Checkpoint,
   CheckpointSchema,
   FenceSchema,
@@ -36,18 +39,25 @@ export interface StreamFacts {
   readonly logStart: number;
   /** The current fence token; empty if there is none. */
   readonly fence: Uint8Array;
+  /** Absent if the stream was never archived. */
+  readonly archive?: ArchiveList;
 }
 
 /** The state of a new stream, apart from its settings. */
 export const initialFacts: Omit<StreamFacts, "settings"> = { logStart: 0, fence: new Uint8Array(0) };
 
 /** Omits the other parts of a checkpoint's state, so that they aren't retained. */
-export function factsIn({ settings, logStart, fence }: StreamFacts): StreamFacts {
-  return { settings, logStart, fence };
+export function factsIn({ settings, logStart, fence, archive }: StreamFacts): StreamFacts {
+  return { settings, logStart, fence, ...(archive && { archive }) };
 }
 
 export function toStoredFacts(facts: StreamFacts): Required<Pick<Checkpoint, keyof StreamFacts>> {
-  return { settings: toStoredSettings(facts.settings), logStart: fromPosition(facts.logStart), fence: facts.fence };
+  return {
+    settings: toStoredSettings(facts.settings),
+    logStart: fromPosition(facts.logStart),
+    fence: facts.fence,
+    archive: facts.archive && toStoredList(facts.archive),
+  };
 }
 
 export function fromStoredFacts(stored: Checkpoint): StreamFacts {
@@ -56,6 +66,7 @@ export function fromStoredFacts(stored: Checkpoint): StreamFacts {
     logStart: toPosition(stored.logStart, "log_start"),
     // A copy, because a view would retain the whole read buffer.
     fence: stored.fence.length === 0 ? initialFacts.fence : new Uint8Array(stored.fence),
+    ...(stored.archive && { archive: fromStoredList(stored.archive) }),
   };
 }
 
@@ -122,6 +133,18 @@ export const controlKinds = {
   }),
   closed: { number: BatchKind.closed },
   final: { number: BatchKind.final, feature: "lifecycle" },
+  archived: stateChange({
+    number: BatchKind.archived,
+    message: ArchiveListSchema,
+    feature: "archive",
+    words: { verb: "archive", participle: "archived" },
+    toMessage: toStoredList,
+    fromMessage: fromStoredList,
+    change: (facts, archive) => {
+      // rule list-continues-the-current-one: a list that was prepared before another one took effect would undo that one
+      return archive.version === (facts.archive?.version ?? 0) + 1 ? { ...facts, archive } : facts;
+    },
+  }),
 } as const satisfies Record<Exclude<keyof typeof BatchKind, "records">, ControlKind>;
 
 const byNumber = new Map<BatchKind, ControlKind>(Object.values(controlKinds).map((kind) => [kind.number, kind]));

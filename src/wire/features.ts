@@ -70,6 +70,9 @@ export const fewStreamsMax = 10_000;
 /** Closing, expiry, content types, writer sequences, and defaults for prefixes. */
 export const lifecycle: GatedFeature = present(gatedFeature(controlKinds.final.feature), "a row names it");
 
+/** Local retention, and the lists of archived pieces. */
+export const archiveFeature: GatedFeature = present(featuresOf([controlKinds.archived])[0], "a row names it");
+
 /**
  * Must precede each write that an older node would misread. Records the first use of the feature, or rejects it unless
  * all nodes support the feature.

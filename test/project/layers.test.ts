@@ -257,6 +257,11 @@ const layers: readonly Layer[] = [
     touchesWorld: true,
   },
   {
+    // The simulator runs it, so it takes its clock and its store as arguments.
+    part: "archive/live",
+    imports: ["archive", "stream", "replica", "log", "host", "wire", "model", "base"],
+  },
+  {
     part: "cli",
     imports: [
       "cluster/diagnosis",

@@ -15,7 +15,7 @@ import type { VersionedSettings } from "../../model/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { isCorruption, NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
-import { pastEnd } from "../../stream/stream-errors.ts";
+import { ArchiveDamageError, HistoryUnknownError, pastEnd } from "../../stream/stream-errors.ts";
 import type { AppendOptions, AppendResult, PipelineState, Receipt, Requester, Start } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
@@ -50,6 +50,8 @@ const repairMaxWaitMs = 1_000;
 const repairPollMs = 50;
 /** How long a read waits for the election in a group that was dormant, before it tries other nodes. */
 const wakeMaxWaitMs = 2_000;
+/** A read at another node that takes longer than this is probably waiting for the archive. */
+const remoteReadMaxMs = 1_000;
 
 export class ClusterStream implements ServedStream {
   readonly #context: RouteContext;
@@ -175,6 +177,11 @@ export class ClusterStream implements ServedStream {
       },
       () => this.#view().read(label, { start: { at: "offset", offset: startOffset }, ...rest }, this.#requester),
     );
+  }
+
+  readPatienceMs(offset: number): number | undefined {
+    if (this.#replica) return this.#local.readPatienceMs(offset);
+    return this.#local.log.context.mayBeArchived() && !this.#view().follows(offset) ? remoteReadMaxMs : undefined;
   }
 
   async resolve(start: Start): Promise<number> {
@@ -344,10 +351,21 @@ export class ClusterStream implements ServedStream {
       const answer = await here();
       if (this.#local.log.replica === replica) return answer;
     } catch (error) {
+      if (error instanceof ArchiveDamageError) throw error;
+      if (error instanceof HistoryUnknownError) return await this.#elsewhere(error, there);
       if (isCorruption(error) && !this.deleted) return await this.#avoidCorruption(label, here, there);
       if (this.#local.log.replica === replica || this.deleted) throw this.#explain(label, error);
     }
     return await this.#there(label, here, there);
+  }
+
+  /** Serves a request for records that are below the base of the local copy, and that this node can't find. */
+  async #elsewhere<T>(unknown: HistoryUnknownError, there: () => Promise<T>): Promise<T> {
+    // A dormant replica catches up only once the group has a leader.
+    this.#local.log.replica?.seekLeader();
+    if (this.#requester.routing === "forwarded" || otherHolders(this.#context, this.id).length === 0) throw unknown;
+    this.#view().advance(this.#local);
+    return await there();
   }
 
   /**
@@ -444,7 +462,7 @@ export class ClusterStream implements ServedStream {
 
   /** Converts the errors of a replica that knows no leader, or is corrupt. */
   #explain(label: RequestLabel, error: unknown): unknown {
-    if (isCorruption(error)) {
+    if (isCorruption(error) && !(error instanceof ArchiveDamageError)) {
       const todo =
         'No other node could serve these records. "tailrace cluster status" lists the corrupt replicas. ' +
         'If none is intact, restore a backup, or stop the node and run "tailrace repair" on its data folder';

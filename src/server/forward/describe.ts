@@ -67,7 +67,7 @@ const states = {
 };
 
 export function streamMessage(stream: StreamDescription): StreamMessage {
-  const { firstAppendTimeMicros: first, lastAppendTimeMicros: last, settings } = stream;
+  const { firstAppendTimeMicros: first, lastAppendTimeMicros: last, settings, archive } = stream;
   return create(StreamSchema, {
     name: stream.name,
     id: fromPosition(stream.id),
@@ -85,5 +85,12 @@ export function streamMessage(stream: StreamDescription): StreamMessage {
     fence: stream.fence,
     closed: stream.isClosed,
     keptUntil: stream.keptUntilMicros === undefined ? undefined : fromMicros(stream.keptUntilMicros),
+    archive: archive && {
+      bytes: fromPosition(archive.bytes),
+      endOffset: fromPosition(archive.endOffset),
+      localStart: fromPosition(archive.localStart),
+      startIndex: fromPosition(archive.startIndex),
+      totalBytes: fromPosition(archive.totalBytes),
+    },
   });
 }

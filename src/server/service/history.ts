@@ -84,6 +84,8 @@ export class History {
 
   async #positionAt(stream: ServedStream, offset: number): Promise<CheckedPosition> {
     if (offset <= stream.logStart) return unknown;
+    // A read of local records must not wait for the archive, which has the record before them.
+    if (stream.readPatienceMs(offset) === undefined && stream.readPatienceMs(offset - 1) !== undefined) return unknown;
     const [key, atMs] = [`${stream.id} ${offset}`, this.#clock.monotonicMs()];
     const known = this.#known.get(key);
     // Another caller's read may have failed for reasons of its own, such as its deadline.

@@ -209,6 +209,7 @@ export class ScriptedGroup {
       isCorrupt: false,
       isLoaded: true,
       base: { index: 0, offset: 0 },
+      commitApplied: async () => {},
       whenCommitted: async (index) => {
         this.awaitedIndex = index;
       },

@@ -1,3 +1,4 @@
+import { settlesWithin } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
@@ -67,8 +68,13 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
   const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
   const copies = sending === "encoded" ? memoryPerByte : 1;
-  await reserveMemory(api, call, copies * (shared?.bytes ?? Math.min(query.maxBytes, fits)));
-  const answer = await call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
+  const reservedBytes = copies * (shared?.bytes ?? Math.min(query.maxBytes, fits));
+  await reserveMemory(api, call, reservedBytes);
+  const readNow = () => call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
+  const patienceMs = shared ? undefined : stream.readPatienceMs(startOffset);
+  const answer = await (patienceMs === undefined
+    ? readNow()
+    : readArchived(api, call, readNow, { reservedBytes, patienceMs }));
   const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
   api.responseMemory.correct(call.channel, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
   if (sending === "encoded" && shared === undefined) countEncoded(api, bytes);
@@ -81,6 +87,25 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const turn = api.turns.take(bytes);
   if (turn !== undefined) await turn;
   return answer;
+}
+
+/** Holds no memory while the archive is slow, because reads of local records may be waiting for that memory. */
+async function readArchived(
+  api: ApiContext,
+  call: Call,
+  readNow: () => Promise<ReadOutput>,
+  { reservedBytes, patienceMs }: { readonly reservedBytes: number; readonly patienceMs: number },
+): Promise<ReadOutput> {
+  let reading: Promise<ReadOutput> | undefined = readNow();
+  if (await settlesWithin(api.clock, reading, patienceMs)) return await reading;
+  api.responseMemory.correct(call.channel, 0);
+  await reading;
+  const reserved =
+    call.routing === "forwarded" ? undefined : api.responseMemory.take(call.channel, reservedBytes, call);
+  // The batches can't wait without a reservation. Their piece is in the cache now.
+  if (reserved !== undefined) reading = undefined;
+  await reserved;
+  return await (reading ?? readNow());
 }
 
 /** Reserves memory for the response. A forwarded read doesn't wait: the node that forwarded it has waited already. */

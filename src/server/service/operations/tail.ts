@@ -6,14 +6,16 @@
  * - A tail that has sent everything is idle. It then sends the small batches that its stream's feed offers at once,
  *   without a read, a promise or a timer. Anything else wakes it, and its streams take turns again.
  * - All tails share the memory for these reads. A tail that waits for memory still sends heartbeats.
+ * - A stream that waits for the archive gives up its turn and its memory, and wakes the tail when its batches arrive.
  * - Waiting ends when the call ends or the node stops. If the node stops, each stream gets a last frame.
  * @module
  */
 
+import { settlesWithin, sleep } from "../../../base/sleep.ts";
 import type { Timer } from "../../../host/clock.ts";
 import { atField, TailraceError } from "../../../model/errors.ts";
 import type { CatalogueEvent } from "../../../stream/catalogue.ts";
-import type { BatchSlice } from "../../../stream/types.ts";
+import type { BatchSlice, ReadResult } from "../../../stream/types.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
@@ -96,6 +98,8 @@ const bulkBatchMinBytes = 16 << 10;
 const heartbeatAfterBytes = 16 << 10;
 /** Shared batches that cost no more than this to decode are sent without a reservation: a socket buffers as much. */
 const atOnceMaxCost = 16 << 10;
+/** Maximum number of late reads whose batches a tail keeps until their turn. The others are repeated. */
+const lateReadsMax = 4;
 
 /**
  * Sends frames until all streams have ended, the node stops, or the call ends.
@@ -119,6 +123,8 @@ class Tail {
   readonly memory: ReadMemory;
   /** No turn is running, and the client has taken all frames. */
   isIdle = false;
+  /** Number of streams that keep the result of a late read. */
+  lateReads = 0;
   readonly #outcome: Outcome;
   #open: Followed[] = [];
   #stopDrain: (() => void) | undefined;
@@ -134,6 +140,10 @@ class Tail {
     this.call = call;
     this.#outcome = outcome;
     this.memory = new ReadMemory(api.tailMemory, call, this.wake);
+  }
+
+  get hasSeveralStreams(): boolean {
+    return this.#open.length > 1;
   }
 
   start(): void {
@@ -318,6 +328,8 @@ class FollowedStream implements FeedReader {
   #isDrained = false;
   /** Shared batches to send next. No reservation covers them yet, so they are dropped at the next heartbeat. */
   #offer: SharedRead | undefined;
+  /** A read that has outlasted its turn, because it needs the archive. */
+  #late: "waiting" | Promise<ReadResult> | undefined;
   readonly #feed: Feed;
   /** Stops renewing the stream. */
   #release: (() => void) | undefined;
@@ -337,7 +349,8 @@ class FollowedStream implements FeedReader {
   /** Feeds don't read control batches, so they have nothing for the form `stored`. */
   get waitsAt(): number | undefined {
     const { isIdle, memory, query } = this.#tail;
-    return isIdle && this.#wasCaughtUp && !memory.isAwaited && query.form !== "stored" ? this.#nextOffset : undefined;
+    const isWaiting = isIdle && this.#wasCaughtUp && !memory.isAwaited && this.#late === undefined;
+    return isWaiting && query.form !== "stored" ? this.#nextOffset : undefined;
   }
 
   changed(offer: SharedRead | undefined): void {
@@ -424,8 +437,11 @@ class FollowedStream implements FeedReader {
     const { endOffset } = this.#request;
     if (endOffset !== undefined && this.#nextOffset >= endOffset) return false;
     if (query.form !== "stored" && this.#nextOffset >= this.stream.highWatermark) return false;
+    if (this.#late === "waiting") return false;
     // Reserve `maxBytes`, not `readMaxBytes`, because a single batch may be larger than `readMaxBytes`.
-    return memory.take(this.#offer?.bytes ?? query.maxBytes);
+    const hasMemory = memory.take(this.#offer?.bytes ?? query.maxBytes);
+    if (!hasMemory) void this.#takeLate();
+    return hasMemory;
   }
 
   /** Returns the number of bytes that were sent. */
@@ -492,24 +508,31 @@ class FollowedStream implements FeedReader {
 
   /** The next batches, or a frame if the stream has ended or has a gap. */
   async #read(): Promise<readonly BatchSlice[] | TailFrame> {
-    const { call, query } = this.#tail;
+    const { api, call, query, hasSeveralStreams } = this.#tail;
     const { maxBytes, form } = query;
     const { endOffset } = this.#request;
     const isStored = form === "stored";
     const startOffset = this.#nextOffset;
+    const patienceMs = this.stream.readPatienceMs(startOffset);
     try {
-      const read = this.stream.read({
-        startOffset,
-        endOffset,
-        startIndex: this.#nextIndex,
-        maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
-        controlBatches: isStored,
-      });
+      const read =
+        this.#takeLate() ??
+        this.stream.read({
+          startOffset,
+          endOffset,
+          startIndex: this.#nextIndex,
+          maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
+          controlBatches: isStored,
+        });
+      if (patienceMs !== undefined && !(await settlesWithin(api.clock, read, patienceMs))) return this.#passOver(read);
       const { batches } = await call.race(read);
       this.#isDrained ||= batches.length === 0;
       return batches;
     } catch (error) {
       if (this.stream.deleted) return this.end("deleted");
+      // The tail's other streams must not end because the archive is down.
+      if (patienceMs !== undefined && hasSeveralStreams && isNotReady(error))
+        return this.#passOver(sleep(api.clock, retryAfterMs));
       const logStart = isTrimmed(error) ? Math.max(this.stream.logStart, error.facts.logStart ?? 0) : 0;
       const skipsGaps = this.#request.skipsGaps === true || this.#request.start.at === "earliest";
       if (logStart <= startOffset || !skipsGaps) throw error;
@@ -520,12 +543,38 @@ class FollowedStream implements FeedReader {
     }
   }
 
+  /** Ends the turn without batches. The stream reads nothing until `late` has settled. */
+  #passOver(late: Promise<ReadResult> | Promise<void>): [] {
+    const tail = this.#tail;
+    this.#late = "waiting";
+    tail.memory.release();
+    const arrived = (isKept: boolean) => {
+      this.#late = isKept && !this.#hasEnded ? (late as Promise<ReadResult>) : undefined;
+      if (this.#late !== undefined) tail.lateReads += 1;
+      if (tail.call.ended === undefined && !this.#hasEnded) tail.wake();
+    };
+    late.then(
+      (result) => arrived(result !== undefined && tail.lateReads < lateReadsMax),
+      () => arrived(true),
+    );
+    return [];
+  }
+
+  #takeLate(): Promise<ReadResult> | undefined {
+    const late = this.#late;
+    if (late === undefined || late === "waiting") return undefined;
+    this.#late = undefined;
+    this.#tail.lateReads -= 1;
+    return late;
+  }
+
   #frame(frame: TailFrame): TailFrame {
     this.lastFrameMs = this.#tail.api.clock.monotonicMs();
     return frame;
   }
 
   stop(): void {
+    void this.#takeLate();
     this.#feed.leave(this);
     this.#release?.();
     this.#release = undefined;
@@ -624,6 +673,10 @@ async function find(tail: Tail, number: number, request: TailedStream): Promise<
     if (ifMissing !== "fail" && error instanceof TailraceError && error.code === "not_found") return undefined;
     throw atField(error, `streams[${number}].${field}`);
   }
+}
+
+function isNotReady(error: unknown): boolean {
+  return error instanceof TailraceError && error.reason === "not_ready";
 }
 
 function isTrimmed(error: unknown): error is TailraceError {

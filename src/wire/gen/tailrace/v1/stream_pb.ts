@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/stream.proto.
  */
 export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIoIECg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBAUIUChJfc2VnbWVudF9tYXhfYnl0ZXNCFAoSX3NlZ21lbnRfbWF4X2FnZV9zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEgoQX3JldGVudGlvbl9hZ2Vfc0ITChFfcmVjb3JkX21heF9ieXRlc0ISChBfYmF0Y2hfbWF4X2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCDwoNX2NvbnRlbnRfdHlwZUINCgtfaWRsZV90dGxfcyK/BAoGU3RyZWFtEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSKwoHY3JlYXRlZBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoIc2V0dGluZ3MYBCABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxIRCglsb2dfc3RhcnQYBSABKAQSFgoOaGlnaF93YXRlcm1hcmsYBiABKAQSNQoRZmlyc3RfYXBwZW5kX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKEGxhc3RfYXBwZW5kX3RpbWUYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0b3JlZF9ieXRlcxgJIAEoBBIOCgZkaWdlc3QYCiABKAwSEgoKbmV4dF9pbmRleBgLIAEoBBInCgVzdGF0ZRgMIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbVN0YXRlEhgKEHNldHRpbmdzX3ZlcnNpb24YDSABKAQSDQoFZmVuY2UYDiABKAwSDgoGY2xvc2VkGA8gASgIEi4KCmtlcHRfdW50aWwYECABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEiwKC2ZvcmtlZF9mcm9tGBEgASgLMhcudGFpbHJhY2UudjEuRm9ya09yaWdpbhItCghyZXBsaWNhcxgSIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVJlcGxpY2FzIjAKDlN0cmVhbVJlcGxpY2FzEg4KBnZvdGVycxgBIAMoCRIOCgZsZWFkZXIYAiABKAkiWgoKRm9ya09yaWdpbhIOCgZzb3VyY2UYASABKAkSEQoJc291cmNlX2lkGAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQSFQoNcGFydGlhbF9ieXRlcxgEIAEoDSJSChNDcmVhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJMChRDcmVhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCCLFAQoRRm9ya1N0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIOCgZzb3VyY2UYAiABKAkSFgoJc291cmNlX2lkGAMgASgESACIAQESFwoKZW5kX29mZnNldBgEIAEoBEgBiAEBEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SLQoIc2V0dGluZ3MYBiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5nc0IMCgpfc291cmNlX2lkQg0KC19lbmRfb2Zmc2V0Il4KEkZvcmtTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCBISCgplbmRfb2Zmc2V0GAMgASgEIr4BChNVcGRhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESLQoIc2V0dGluZ3MYAyABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxImChlleHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uGAQgASgESAGIAQFCDAoKX3N0cmVhbV9pZEIcChpfZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbiI7ChRVcGRhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0iIAoQR2V0U3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJIjgKEUdldFN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSJwChJMaXN0U3RyZWFtc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJEgwKBGZvbGQYBCABKAgSFQoNbmFtZV9jb250YWlucxgFIAEoCSKBAQoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIrCghwcmVmaXhlcxgDIAMoCzIZLnRhaWxyYWNlLnYxLlN0cmVhbVByZWZpeCIvCgxTdHJlYW1QcmVmaXgSDgoGcHJlZml4GAEgASgJEg8KB3N0cmVhbXMYAiABKAQiNAoMV2F0Y2hSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIUCgxoZWFydGJlYXRfbXMYAiABKA0iTgoNV2F0Y2hSZXNwb25zZRIqCgdjaGFuZ2VzGAEgAygLMhkudGFpbHJhY2UudjEuU3RyZWFtQ2hhbmdlEhEKCWNhdWdodF91cBgCIAEoCCI5CgxTdHJlYW1DaGFuZ2USDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIPCgdkZWxldGVkGAMgASgIIkkKE0RlbGV0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBAUIMCgpfc3RyZWFtX2lkIikKFERlbGV0ZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBCJaChFUcmltU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhEKCWxvZ19zdGFydBgDIAEoBEIMCgpfc3RyZWFtX2lkIjoKElRyaW1TdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEQoJbG9nX3N0YXJ0GAIgASgEIpgBChJDbG9zZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIcCg9leHBlY3RlZF9vZmZzZXQYAyABKARIAYgBARISCgVmZW5jZRgEIAEoDEgCiAEBQgwKCl9zdHJlYW1faWRCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2UiUAoTQ2xvc2VTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIIk8KDlByZWZpeERlZmF1bHRzEg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIlMKElNldERlZmF1bHRzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJEChNTZXREZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMiFQoTTGlzdERlZmF1bHRzUmVxdWVzdCJFChRMaXN0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzImwKDlJlYWRMb2dSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEwoLc3RhcnRfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEQgwKCl9zdHJlYW1faWQiwgEKD1JlYWRMb2dSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSDwoHYmF0Y2hlcxgCIAEoDBISCgpiYXNlX2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBBIOCgZkaWdlc3QYBSABKAwSGAoLbmV4dF9vZmZzZXQYBiABKARIAIgBARIZCgxzdG9yZWRfYnl0ZXMYByABKARIAYgBAUIOCgxfbmV4dF9vZmZzZXRCDwoNX3N0b3JlZF9ieXRlcyqAAQoLU3RyZWFtU3RhdGUSHAoYU1RSRUFNX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWU1RSRUFNX1NUQVRFX1JFQURfT05MWRABEhkKFVNUUkVBTV9TVEFURV9ERUxFVElORxACEhwKGFNUUkVBTV9TVEFURV9VTkFWQUlMQUJMRRADMt8HCg1TdHJlYW1TZXJ2aWNlElMKDENyZWF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5DcmVhdGVTdHJlYW1SZXNwb25zZRJNCgpGb3JrU3RyZWFtEh4udGFpbHJhY2UudjEuRm9ya1N0cmVhbVJlcXVlc3QaHy50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVzcG9uc2USUwoMVXBkYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlc3BvbnNlEk8KCUdldFN0cmVhbRIdLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlcXVlc3QaHi50YWlscmFjZS52MS5HZXRTdHJlYW1SZXNwb25zZSIDkAIBElUKC0xpc3RTdHJlYW1zEh8udGFpbHJhY2UudjEuTGlzdFN0cmVhbXNSZXF1ZXN0GiAudGFpbHJhY2UudjEuTGlzdFN0cmVhbXNSZXNwb25zZSIDkAIBEkAKBVdhdGNoEhkudGFpbHJhY2UudjEuV2F0Y2hSZXF1ZXN0GhoudGFpbHJhY2UudjEuV2F0Y2hSZXNwb25zZTABElMKDERlbGV0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXNwb25zZRJNCgpUcmltU3RyZWFtEh4udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlcXVlc3QaHy50YWlscmFjZS52MS5UcmltU3RyZWFtUmVzcG9uc2USUAoLQ2xvc2VTdHJlYW0SHy50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlcXVlc3QaIC50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlc3BvbnNlElAKC1NldERlZmF1bHRzEh8udGFpbHJhY2UudjEuU2V0RGVmYXVsdHNSZXF1ZXN0GiAudGFpbHJhY2UudjEuU2V0RGVmYXVsdHNSZXNwb25zZRJYCgxMaXN0RGVmYXVsdHMSIC50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXF1ZXN0GiEudGFpbHJhY2UudjEuTGlzdERlZmF1bHRzUmVzcG9uc2UiA5ACARJJCgdSZWFkTG9nEhsudGFpbHJhY2UudjEuUmVhZExvZ1JlcXVlc3QaHC50YWlscmFjZS52MS5SZWFkTG9nUmVzcG9uc2UiA5ACAUI4Cg9jb20udGFpbHJhY2UudjFCC1N0cmVhbVByb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIv4ECg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBAUIUChJfc2VnbWVudF9tYXhfYnl0ZXNCFAoSX3NlZ21lbnRfbWF4X2FnZV9zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEgoQX3JldGVudGlvbl9hZ2Vfc0ITChFfcmVjb3JkX21heF9ieXRlc0ISChBfYmF0Y2hfbWF4X2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCDwoNX2NvbnRlbnRfdHlwZUINCgtfaWRsZV90dGxfc0IYChZfbG9jYWxfcmV0ZW50aW9uX2J5dGVzQhgKFl9sb2NhbF9yZXRlbnRpb25fYWdlX3Mi7AQKBlN0cmVhbRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEisKB2NyZWF0ZWQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi0KCHNldHRpbmdzGAQgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAUgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAYgASgEEjUKEWZpcnN0X2FwcGVuZF90aW1lGAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBI0ChBsYXN0X2FwcGVuZF90aW1lGAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxzdG9yZWRfYnl0ZXMYCSABKAQSDgoGZGlnZXN0GAogASgMEhIKCm5leHRfaW5kZXgYCyABKAQSJwoFc3RhdGUYDCABKA4yGC50YWlscmFjZS52MS5TdHJlYW1TdGF0ZRIYChBzZXR0aW5nc192ZXJzaW9uGA0gASgEEg0KBWZlbmNlGA4gASgMEg4KBmNsb3NlZBgPIAEoCBIuCgprZXB0X3VudGlsGBAgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIsCgtmb3JrZWRfZnJvbRgRIAEoCzIXLnRhaWxyYWNlLnYxLkZvcmtPcmlnaW4SLQoIcmVwbGljYXMYEiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1SZXBsaWNhcxIrCgdhcmNoaXZlGBMgASgLMhoudGFpbHJhY2UudjEuU3RyZWFtQXJjaGl2ZSJxCg1TdHJlYW1BcmNoaXZlEg0KBWJ5dGVzGAEgASgEEhIKCmVuZF9vZmZzZXQYAiABKAQSEwoLbG9jYWxfc3RhcnQYAyABKAQSEwoLc3RhcnRfaW5kZXgYBCABKAQSEwoLdG90YWxfYnl0ZXMYBSABKAQiMAoOU3RyZWFtUmVwbGljYXMSDgoGdm90ZXJzGAEgAygJEg4KBmxlYWRlchgCIAEoCSJaCgpGb3JrT3JpZ2luEg4KBnNvdXJjZRgBIAEoCRIRCglzb3VyY2VfaWQYAiABKAQSEgoKZW5kX29mZnNldBgDIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAQgASgNIlIKE0NyZWF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkwKFENyZWF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIIsUBChFGb3JrU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEg4KBnNvdXJjZRgCIAEoCRIWCglzb3VyY2VfaWQYAyABKARIAIgBARIXCgplbmRfb2Zmc2V0GAQgASgESAGIAQESFQoNcGFydGlhbF9ieXRlcxgFIAEoDRItCghzZXR0aW5ncxgGIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzQgwKCl9zb3VyY2VfaWRCDQoLX2VuZF9vZmZzZXQiXgoSRm9ya1N0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIEhIKCmVuZF9vZmZzZXQYAyABKAQivgEKE1VwZGF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARItCghzZXR0aW5ncxgDIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEiYKGWV4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24YBCABKARIAYgBAUIMCgpfc3RyZWFtX2lkQhwKGl9leHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uIjsKFFVwZGF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSIgChBHZXRTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkiOAoRR2V0U3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtInAKEkxpc3RTdHJlYW1zUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkSDAoEZm9sZBgEIAEoCBIVCg1uYW1lX2NvbnRhaW5zGAUgASgJIoEBChNMaXN0U3RyZWFtc1Jlc3BvbnNlEiQKB3N0cmVhbXMYASADKAsyEy50YWlscmFjZS52MS5TdHJlYW0SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEisKCHByZWZpeGVzGAMgAygLMhkudGFpbHJhY2UudjEuU3RyZWFtUHJlZml4Ii8KDFN0cmVhbVByZWZpeBIOCgZwcmVmaXgYASABKAkSDwoHc3RyZWFtcxgCIAEoBCI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJOCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEIloKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEQgwKCl9zdHJlYW1faWQiOgoSVHJpbVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIRCglsb2dfc3RhcnQYAiABKAQimAEKEkNsb3NlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhwKD2V4cGVjdGVkX29mZnNldBgDIAEoBEgBiAEBEhIKBWZlbmNlGAQgASgMSAKIAQFCDAoKX3N0cmVhbV9pZEISChBfZXhwZWN0ZWRfb2Zmc2V0QggKBl9mZW5jZSJQChNDbG9zZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBITCgtuZXh0X29mZnNldBgCIAEoBBIRCglkdXBsaWNhdGUYAyABKAgiTwoOUHJlZml4RGVmYXVsdHMSDgoGcHJlZml4GAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiUwoSU2V0RGVmYXVsdHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkQKE1NldERlZmF1bHRzUmVzcG9uc2USLQoIZGVmYXVsdHMYASABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cyIVChNMaXN0RGVmYXVsdHNSZXF1ZXN0IkUKFExpc3REZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMibAoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARITCgtzdGFydF9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKARCDAoKX3N0cmVhbV9pZCLCAQoPUmVhZExvZ1Jlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIPCgdiYXRjaGVzGAIgASgMEhIKCmJhc2VfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEEg4KBmRpZ2VzdBgFIAEoDBIYCgtuZXh0X29mZnNldBgGIAEoBEgAiAEBEhkKDHN0b3JlZF9ieXRlcxgHIAEoBEgBiAEBQg4KDF9uZXh0X29mZnNldEIPCg1fc3RvcmVkX2J5dGVzKoABCgtTdHJlYW1TdGF0ZRIcChhTVFJFQU1fU1RBVEVfVU5TUEVDSUZJRUQQABIaChZTVFJFQU1fU1RBVEVfUkVBRF9PTkxZEAESGQoVU1RSRUFNX1NUQVRFX0RFTEVUSU5HEAISHAoYU1RSRUFNX1NUQVRFX1VOQVZBSUxBQkxFEAMy3wcKDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlEk0KCkZvcmtTdHJlYW0SHi50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLkZvcmtTdHJlYW1SZXNwb25zZRJTCgxVcGRhdGVTdHJlYW0SIC50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVzcG9uc2USTwoJR2V0U3RyZWFtEh0udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlc3BvbnNlIgOQAgESVQoLTGlzdFN0cmVhbXMSHy50YWlscmFjZS52MS5MaXN0U3RyZWFtc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0U3RyZWFtc1Jlc3BvbnNlIgOQAgESQAoFV2F0Y2gSGS50YWlscmFjZS52MS5XYXRjaFJlcXVlc3QaGi50YWlscmFjZS52MS5XYXRjaFJlc3BvbnNlMAESUwoMRGVsZXRlU3RyZWFtEiAudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlc3BvbnNlEk0KClRyaW1TdHJlYW0SHi50YWlscmFjZS52MS5UcmltU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXNwb25zZRJQCgtDbG9zZVN0cmVhbRIfLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVxdWVzdBogLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVzcG9uc2USUAoLU2V0RGVmYXVsdHMSHy50YWlscmFjZS52MS5TZXREZWZhdWx0c1JlcXVlc3QaIC50YWlscmFjZS52MS5TZXREZWZhdWx0c1Jlc3BvbnNlElgKDExpc3REZWZhdWx0cxIgLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1JlcXVlc3QaIS50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXNwb25zZSIDkAIBEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
  * Settings of a stream. At creation, an absent field gets the default of the name's prefix (see SetDefaults) or of
@@ -100,6 +100,22 @@ export type StreamSettings = Message<"tailrace.v1.StreamSettings"> & {
    * @generated from field: optional uint64 idle_ttl_s = 18;
    */
   idleTtlS?: bigint | undefined;
+
+  /**
+   * Copy sealed segments to the cluster's archive, and keep at least this many bytes on the nodes' disks: 1 MiB to 2^50.
+   * The default, 0, means no limit. A stream is archived if it has this setting or `local_retention_age_s`.
+   *
+   * @generated from field: optional uint64 local_retention_bytes = 19;
+   */
+  localRetentionBytes?: bigint | undefined;
+
+  /**
+   * Copy sealed segments to the cluster's archive, and remove a segment from the nodes' disks when its newest record is
+   * older than this, in seconds: 1 to 3,162,240,000. The default, 0, means no limit.
+   *
+   * @generated from field: optional uint64 local_retention_age_s = 20;
+   */
+  localRetentionAgeS?: bigint | undefined;
 };
 
 /**
@@ -173,7 +189,7 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
   lastAppendTime?: Timestamp | undefined;
 
   /**
-   * Bytes of stored batches, headers included.
+   * Bytes of the batches on the answering node's disk, headers included.
    *
    * @generated from field: uint64 stored_bytes = 9;
    */
@@ -243,6 +259,13 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
    * @generated from field: tailrace.v1.StreamReplicas replicas = 18;
    */
   replicas?: StreamReplicas | undefined;
+
+  /**
+   * Absent if the stream was never archived.
+   *
+   * @generated from field: tailrace.v1.StreamArchive archive = 19;
+   */
+  archive?: StreamArchive | undefined;
 };
 
 /**
@@ -251,6 +274,55 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
  */
 export const StreamSchema: GenMessage<Stream> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_stream, 1);
+
+/**
+ * The archived part of a stream.
+ *
+ * @generated from message tailrace.v1.StreamArchive
+ */
+export type StreamArchive = Message<"tailrace.v1.StreamArchive"> & {
+  /**
+   * Bytes of the stream's batches in the archive. Some of them may be on the nodes' disks too.
+   *
+   * @generated from field: uint64 bytes = 1;
+   */
+  bytes: bigint;
+
+  /**
+   * The records from the log start up to this offset are in the archive.
+   *
+   * @generated from field: uint64 end_offset = 2;
+   */
+  endOffset: bigint;
+
+  /**
+   * The records from this offset on are on the answering node's disk.
+   *
+   * @generated from field: uint64 local_start = 3;
+   */
+  localStart: bigint;
+
+  /**
+   * Index of the first batch that the archive must keep.
+   *
+   * @generated from field: uint64 start_index = 4;
+   */
+  startIndex: bigint;
+
+  /**
+   * Bytes of the whole stream. Batches that are both archived and on the disk count once.
+   *
+   * @generated from field: uint64 total_bytes = 5;
+   */
+  totalBytes: bigint;
+};
+
+/**
+ * Describes the message tailrace.v1.StreamArchive.
+ * Use `create(StreamArchiveSchema)` to create a new message.
+ */
+export const StreamArchiveSchema: GenMessage<StreamArchive> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 2);
 
 /**
  * The nodes that replicate a stream, as far as the responding node knows.
@@ -278,7 +350,7 @@ export type StreamReplicas = Message<"tailrace.v1.StreamReplicas"> & {
  * Use `create(StreamReplicasSchema)` to create a new message.
  */
 export const StreamReplicasSchema: GenMessage<StreamReplicas> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 2);
+  messageDesc(file_tailrace_v1_stream, 3);
 
 /**
  * Where a stream was forked.
@@ -320,7 +392,7 @@ export type ForkOrigin = Message<"tailrace.v1.ForkOrigin"> & {
  * Use `create(ForkOriginSchema)` to create a new message.
  */
 export const ForkOriginSchema: GenMessage<ForkOrigin> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 3);
+  messageDesc(file_tailrace_v1_stream, 4);
 
 /**
  * Parameters of CreateStream.
@@ -348,7 +420,7 @@ export type CreateStreamRequest = Message<"tailrace.v1.CreateStreamRequest"> & {
  * Use `create(CreateStreamRequestSchema)` to create a new message.
  */
 export const CreateStreamRequestSchema: GenMessage<CreateStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 4);
+  messageDesc(file_tailrace_v1_stream, 5);
 
 /**
  * The new or existing stream.
@@ -376,7 +448,7 @@ export type CreateStreamResponse = Message<"tailrace.v1.CreateStreamResponse"> &
  * Use `create(CreateStreamResponseSchema)` to create a new message.
  */
 export const CreateStreamResponseSchema: GenMessage<CreateStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 5);
+  messageDesc(file_tailrace_v1_stream, 6);
 
 /**
  * Parameters of ForkStream.
@@ -434,7 +506,7 @@ export type ForkStreamRequest = Message<"tailrace.v1.ForkStreamRequest"> & {
  * Use `create(ForkStreamRequestSchema)` to create a new message.
  */
 export const ForkStreamRequestSchema: GenMessage<ForkStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 6);
+  messageDesc(file_tailrace_v1_stream, 7);
 
 /**
  * The new or existing fork.
@@ -469,7 +541,7 @@ export type ForkStreamResponse = Message<"tailrace.v1.ForkStreamResponse"> & {
  * Use `create(ForkStreamResponseSchema)` to create a new message.
  */
 export const ForkStreamResponseSchema: GenMessage<ForkStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 7);
+  messageDesc(file_tailrace_v1_stream, 8);
 
 /**
  * Parameters of UpdateStream.
@@ -511,7 +583,7 @@ export type UpdateStreamRequest = Message<"tailrace.v1.UpdateStreamRequest"> & {
  * Use `create(UpdateStreamRequestSchema)` to create a new message.
  */
 export const UpdateStreamRequestSchema: GenMessage<UpdateStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 8);
+  messageDesc(file_tailrace_v1_stream, 9);
 
 /**
  * The changed stream.
@@ -532,7 +604,7 @@ export type UpdateStreamResponse = Message<"tailrace.v1.UpdateStreamResponse"> &
  * Use `create(UpdateStreamResponseSchema)` to create a new message.
  */
 export const UpdateStreamResponseSchema: GenMessage<UpdateStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 9);
+  messageDesc(file_tailrace_v1_stream, 10);
 
 /**
  * Parameters of GetStream.
@@ -553,7 +625,7 @@ export type GetStreamRequest = Message<"tailrace.v1.GetStreamRequest"> & {
  * Use `create(GetStreamRequestSchema)` to create a new message.
  */
 export const GetStreamRequestSchema: GenMessage<GetStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 10);
+  messageDesc(file_tailrace_v1_stream, 11);
 
 /**
  * A stream.
@@ -574,7 +646,7 @@ export type GetStreamResponse = Message<"tailrace.v1.GetStreamResponse"> & {
  * Use `create(GetStreamResponseSchema)` to create a new message.
  */
 export const GetStreamResponseSchema: GenMessage<GetStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 11);
+  messageDesc(file_tailrace_v1_stream, 12);
 
 /**
  * Parameters of ListStreams.
@@ -625,7 +697,7 @@ export type ListStreamsRequest = Message<"tailrace.v1.ListStreamsRequest"> & {
  * Use `create(ListStreamsRequestSchema)` to create a new message.
  */
 export const ListStreamsRequestSchema: GenMessage<ListStreamsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 12);
+  messageDesc(file_tailrace_v1_stream, 13);
 
 /**
  * A page of streams.
@@ -660,7 +732,7 @@ export type ListStreamsResponse = Message<"tailrace.v1.ListStreamsResponse"> & {
  * Use `create(ListStreamsResponseSchema)` to create a new message.
  */
 export const ListStreamsResponseSchema: GenMessage<ListStreamsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 13);
+  messageDesc(file_tailrace_v1_stream, 14);
 
 /**
  * The streams below a prefix.
@@ -688,7 +760,7 @@ export type StreamPrefix = Message<"tailrace.v1.StreamPrefix"> & {
  * Use `create(StreamPrefixSchema)` to create a new message.
  */
 export const StreamPrefixSchema: GenMessage<StreamPrefix> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 14);
+  messageDesc(file_tailrace_v1_stream, 15);
 
 /**
  * Parameters of Watch.
@@ -716,7 +788,7 @@ export type WatchRequest = Message<"tailrace.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 15);
+  messageDesc(file_tailrace_v1_stream, 16);
 
 /**
  * One frame of a watch. A frame without changes is a heartbeat.
@@ -746,7 +818,7 @@ export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 16);
+  messageDesc(file_tailrace_v1_stream, 17);
 
 /**
  * The creation or deletion of a stream. GetStream returns the details.
@@ -781,7 +853,7 @@ export type StreamChange = Message<"tailrace.v1.StreamChange"> & {
  * Use `create(StreamChangeSchema)` to create a new message.
  */
 export const StreamChangeSchema: GenMessage<StreamChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 17);
+  messageDesc(file_tailrace_v1_stream, 18);
 
 /**
  * Parameters of DeleteStream.
@@ -809,7 +881,7 @@ export type DeleteStreamRequest = Message<"tailrace.v1.DeleteStreamRequest"> & {
  * Use `create(DeleteStreamRequestSchema)` to create a new message.
  */
 export const DeleteStreamRequestSchema: GenMessage<DeleteStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 18);
+  messageDesc(file_tailrace_v1_stream, 19);
 
 /**
  * Result of DeleteStream.
@@ -830,7 +902,7 @@ export type DeleteStreamResponse = Message<"tailrace.v1.DeleteStreamResponse"> &
  * Use `create(DeleteStreamResponseSchema)` to create a new message.
  */
 export const DeleteStreamResponseSchema: GenMessage<DeleteStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 19);
+  messageDesc(file_tailrace_v1_stream, 20);
 
 /**
  * Parameters of TrimStream.
@@ -866,7 +938,7 @@ export type TrimStreamRequest = Message<"tailrace.v1.TrimStreamRequest"> & {
  * Use `create(TrimStreamRequestSchema)` to create a new message.
  */
 export const TrimStreamRequestSchema: GenMessage<TrimStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 20);
+  messageDesc(file_tailrace_v1_stream, 21);
 
 /**
  * Result of TrimStream. The trim is durable.
@@ -895,7 +967,7 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
  * Use `create(TrimStreamResponseSchema)` to create a new message.
  */
 export const TrimStreamResponseSchema: GenMessage<TrimStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 21);
+  messageDesc(file_tailrace_v1_stream, 22);
 
 /**
  * Parameters of CloseStream.
@@ -937,7 +1009,7 @@ export type CloseStreamRequest = Message<"tailrace.v1.CloseStreamRequest"> & {
  * Use `create(CloseStreamRequestSchema)` to create a new message.
  */
 export const CloseStreamRequestSchema: GenMessage<CloseStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 22);
+  messageDesc(file_tailrace_v1_stream, 23);
 
 /**
  * Result of CloseStream. The close is durable.
@@ -972,7 +1044,7 @@ export type CloseStreamResponse = Message<"tailrace.v1.CloseStreamResponse"> & {
  * Use `create(CloseStreamResponseSchema)` to create a new message.
  */
 export const CloseStreamResponseSchema: GenMessage<CloseStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 23);
+  messageDesc(file_tailrace_v1_stream, 24);
 
 /**
  * Settings for new streams whose names begin with a prefix. If several prefixes match a name, each setting comes from
@@ -1001,7 +1073,7 @@ export type PrefixDefaults = Message<"tailrace.v1.PrefixDefaults"> & {
  * Use `create(PrefixDefaultsSchema)` to create a new message.
  */
 export const PrefixDefaultsSchema: GenMessage<PrefixDefaults> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 24);
+  messageDesc(file_tailrace_v1_stream, 25);
 
 /**
  * Parameters of SetDefaults.
@@ -1029,7 +1101,7 @@ export type SetDefaultsRequest = Message<"tailrace.v1.SetDefaultsRequest"> & {
  * Use `create(SetDefaultsRequestSchema)` to create a new message.
  */
 export const SetDefaultsRequestSchema: GenMessage<SetDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 25);
+  messageDesc(file_tailrace_v1_stream, 26);
 
 /**
  * Result of SetDefaults. The defaults apply to every later creation.
@@ -1050,7 +1122,7 @@ export type SetDefaultsResponse = Message<"tailrace.v1.SetDefaultsResponse"> & {
  * Use `create(SetDefaultsResponseSchema)` to create a new message.
  */
 export const SetDefaultsResponseSchema: GenMessage<SetDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 26);
+  messageDesc(file_tailrace_v1_stream, 27);
 
 /**
  * Parameters of ListDefaults.
@@ -1065,7 +1137,7 @@ export type ListDefaultsRequest = Message<"tailrace.v1.ListDefaultsRequest"> & {
  * Use `create(ListDefaultsRequestSchema)` to create a new message.
  */
 export const ListDefaultsRequestSchema: GenMessage<ListDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 27);
+  messageDesc(file_tailrace_v1_stream, 28);
 
 /**
  * Result of ListDefaults.
@@ -1086,7 +1158,7 @@ export type ListDefaultsResponse = Message<"tailrace.v1.ListDefaultsResponse"> &
  * Use `create(ListDefaultsResponseSchema)` to create a new message.
  */
 export const ListDefaultsResponseSchema: GenMessage<ListDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 28);
+  messageDesc(file_tailrace_v1_stream, 29);
 
 /**
  * Parameters of ReadLog.
@@ -1128,7 +1200,7 @@ export type ReadLogRequest = Message<"tailrace.v1.ReadLogRequest"> & {
  * Use `create(ReadLogRequestSchema)` to create a new message.
  */
 export const ReadLogRequestSchema: GenMessage<ReadLogRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 29);
+  messageDesc(file_tailrace_v1_stream, 30);
 
 /**
  * Result of ReadLog.
@@ -1193,7 +1265,7 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
  * Use `create(ReadLogResponseSchema)` to create a new message.
  */
 export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 30);
+  messageDesc(file_tailrace_v1_stream, 31);
 
 /**
  * Which requests a stream accepts.

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/storage/v1/storage.proto.
  */
 export const file_tailrace_storage_v1_storage: GenFile = /*@__PURE__*/
-  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKsAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBCLgAwoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEg4KBmNsb3NlZBgKIAEoCBIXCg93cml0ZXJfc2VxdWVuY2UYCyABKAwSPwoTZGlzcGxhY2VkX3Byb2R1Y2VycxgMIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZSIoCglUZXJtU3RhcnQSDAoEdGVybRgBIAEoBBINCgVpbmRleBgCIAEoBCKfAQoNUHJvZHVjZXJTdGF0ZRIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBINCgVpbmRleBgEIAEoBBIUCgxzdGFydF9vZmZzZXQYBSABKAQSFAoMcmVjb3JkX2NvdW50GAYgASgNEhYKDmFwcGVuZF90aW1lX3VzGAcgASgEEg4KBmRpZ2VzdBgIIAEoDCLmAgoJQ2F0YWxvZ3VlEhIKCmNsdXN0ZXJfaWQYASABKAwSMQoHc3RyZWFtcxgCIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRW50cnkSMQoGY2hvc2VuGAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW4SMQoGcG9saWN5GAQgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3kSDQoFbmVlZHMYBSADKAkSMAoGdG9rZW5zGAYgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbhItCghkZWZhdWx0cxgHIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzEjwKD2NvbXBhY3Rfc3RyZWFtcxgIIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ29tcGFjdFN0cmVhbXMiUAoOQ29tcGFjdFN0cmVhbXMSDgoGdm90ZXJzGAEgAygMEg4KBnN0YXRlcxgCIAMoDBINCgVub2RlcxgDIAMoCRIPCgdlbnRyaWVzGAQgASgMIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIpUCCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgIIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayKMAQoERm9yaxIRCglhbmNlc3RvcnMYASADKAkSEQoJc291cmNlX2lkGAIgASgEEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SDgoGYXRfZW5kGAYgASgIEg0KBWRyYWZ0GAcgASgIIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiLQoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCKXBgoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAEjwKDmZvcmtfY29tcGxldGVkGAwgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrQ29tcGxldGVkSAASGAoOZm9ya19hYmFuZG9uZWQYDSABKARIABIXCg1mYWN0b3JfbWFya2VkGA4gASgESABCCAoGY2hhbmdlIrMBCg1TdHJlYW1DcmVhdGVkEgwKBG5hbWUYASABKAkSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmNoZWNrcG9pbnQYAyABKAwSEAoIbm9kZV9pZHMYBCADKAkSLwoIbGlmZXRpbWUYBSABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lEicKBGZvcmsYBiABKAsyGS50YWlscmFjZS5zdG9yYWdlLnYxLkZvcmsiTAoNRm9ya0NvbXBsZXRlZBIKCgJpZBgBIAEoBBIvCghsaWZldGltZRgCIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUiMQoOU3RyZWFtc1JlbmV3ZWQSCwoDaWRzGAEgAygEEhIKCnJlbmV3ZWRfdXMYAiABKAQiMQoOU3RyZWFtc0V4cGlyZWQSCwoDaWRzGAEgAygEEhIKCnJlbmV3ZWRfdXMYAiADKAQiGwoNU3RyZWFtRGVsZXRlZBIKCgJpZBgBIAEoBCIcCg5TdHJlYW1EZWxldGluZxIKCgJpZBgBIAEoBCJDCg1TdHJlYW1zUGxhY2VkEjIKCnBsYWNlbWVudHMYASADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlBsYWNlbWVudCJdCglQbGFjZW1lbnQSCgoCaWQYASABKAQSEAoIbm9kZV9pZHMYAiADKAkSMgoKc29sZV92b3RlchgDIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuU29sZVZvdGVyIlQKDFZvdGVyc0Nob3NlbhIWCg5hZGRlZF9ub2RlX2lkcxgBIAMoCRIYChByZW1vdmVkX25vZGVfaWRzGAIgAygJEhIKCmxvc3RfZGlza3MYAyADKAkiZgoGQ3Vyc29yEg4KBnN0cmVhbRgBIAEoCRIOCgZvZmZzZXQYAiABKAQSDQoFb3duZXIYCCABKAYSFAoMY29tbWl0dGVkX3VzGAMgASgEEhcKD3ByZXZpb3VzX2RpZ2VzdBgEIAEoDCLdBAoFR3JvdXASDgoGc3RyZWFtGAEgASgJEhAKCGxlYXNlX21zGAIgASgNEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgDIAEoCRIWCg5kZWxpdmVyaWVzX21heBgEIAEoDRITCgtuZXh0X29mZnNldBgFIAEoBBIVCg1sYXN0X2xlYXNlX2lkGAYgASgEEg8KB2RlbGV0ZWQYByABKAQSEAoIY2xvY2tfaWQYCCABKAQSEgoKd3JpdHRlbl9tcxgJIAEoBBIUCgxvZmZzZXRfc3RlcHMYCiADKAQSDAoEa2V5cxgLIAMoBhINCgVieXRlcxgMIAMoDRISCgpkZWxpdmVyaWVzGA0gAygNEhMKC2xlYXNlX3N0ZXBzGA4gAygEEhEKCWR1ZV9zdGVwcxgPIAMoEhINCgVvd25lchgQIAEoBhIwCgZzZXR0ZXIYESABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLlJvdXRlU2V0dGVyEgoKAmlkGBIgASgEEhIKCnVucmVsZWFzZWQYEyADKA0SFAoMZGVhZF9vZmZzZXRzGBQgAygEEjEKCGJhY2tsb2dzGBUgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5LZXlCYWNrbG9nEg8KB2RlbGF5ZWQYFiABKAQSGwoTZGVsYXllZF9tYXhfcmVhY2hlZBgXIAEoCBIQCghwYWdlc19pZBgYIAEoBBIVCg1wYWdlc192ZXJzaW9uGBkgASgEEhQKDHRpbWVkX29mZnNldBgaIAEoBBIVCg10aW1lZF9pbmRleGVzGBsgAygNIi8KClBhZ2VzT3duZXISDwoHZGVsYXllZBgWIAEoBBIQCghwYWdlc19pZBgYIAEoBCI4CgpLZXlCYWNrbG9nEgsKA2tleRgBIAEoBhIOCgZvZmZzZXQYAiABKAQSDQoFY291bnQYAyABKAQigwEKC1JvdXRlU2V0dGVyEjEKBmhvbGRlchgBIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhAKCHRva2VuX2lkGAIgASgJEhgKEHRva2VuX2V4cGlyZXNfdXMYAyABKAQSFQoNdG9rZW5fcmV2b2tlZBgEIAEoCCL/AwoMU3Vic2NyaXB0aW9uEgoKAmlkGAEgASgEEhIKCmdlbmVyYXRpb24YAiABKA0SEgoKY2x1c3Rlcl9pZBgDIAEoCRIPCgdzdHJlYW1zGAQgASgJEg8KB2Zyb21fdXMYBSABKAQSMAoFb3duZXIYBiABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIOCgZzZWFsZWQYByABKAwSDgoGb3JpZ2luGAggASgJEhQKDGhlYWRlcl9uYW1lcxgJIAMoCRIgChhwcmV2aW91c19zZWNyZXRfdW50aWxfdXMYCiABKAQSDQoFYmF0Y2gYCyABKA0SEwoLY29uY3VycmVuY3kYDCABKA0SEgoKdGltZW91dF9tcxgNIAEoDRIVCg1vcmRlcnNfc3RyZWFtGA4gASgIEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgPIAEoCRIWCg5kZWxpdmVyaWVzX21heBgQIAEoDRIUCgxwYXVzZV9yZWFzb24YESABKAkSGgoScmVwbGF5ZWRfc3RyZWFtX2lkGBIgASgEEhsKE3JlcGxheWVkX2VuZF9vZmZzZXQYEyABKAQSDwoHZGVsZXRlZBgUIAEoBBIsCgpsYXN0X2Vycm9yGBUgASgLMhgudGFpbHJhY2UudjEuUHVzaEZhaWx1cmUibgoMUHVzaEVuZHBvaW50EgsKA3VybBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcudGFpbHJhY2UudjEuUHVzaEhlYWRlchIOCgZzZWNyZXQYAyABKAwSFwoPcHJldmlvdXNfc2VjcmV0GAQgASgMQkgKF2NvbS50YWlscmFjZS5zdG9yYWdlLnYxQgxTdG9yYWdlUHJvdG9QAVoddGFpbHJhY2Uvc3RvcmFnZS92MTtzdG9yYWdldjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
+  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSLqAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBBIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYDCABKAQSHQoVbG9jYWxfcmV0ZW50aW9uX2FnZV9zGA0gASgEIpMECgpDaGVja3BvaW50EgwKBG5hbWUYASABKAkSLAoGdm90ZXJzGAIgAygLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhEi8KCHNldHRpbmdzGAMgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5TZXR0aW5ncxIRCglsb2dfc3RhcnQYBCABKAQSMwoLdGVybV9zdGFydHMYBSADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlRlcm1TdGFydBI1Cglwcm9kdWNlcnMYBiADKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlByb2R1Y2VyU3RhdGUSDQoFZmVuY2UYByABKAwSMQoJY2F0YWxvZ3VlGAggASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5DYXRhbG9ndWUSOgoSZXh0ZW5kZWRfY2F0YWxvZ3VlGAkgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5DYXRhbG9ndWUSDgoGY2xvc2VkGAogASgIEhcKD3dyaXRlcl9zZXF1ZW5jZRgLIAEoDBI/ChNkaXNwbGFjZWRfcHJvZHVjZXJzGAwgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEjEKB2FyY2hpdmUYDSABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVMaXN0IoABCgtBcmNoaXZlTGlzdBIPCgd2ZXJzaW9uGAEgASgEEi4KBHJvb3QYAiABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQYWdlEjAKBWZpcnN0GAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRmlyc3QidgoLQXJjaGl2ZVBhZ2USMwoFc3RhcnQYASABKAsyJC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQb3NpdGlvbhIyCgdlbnRyaWVzGAIgAygLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRW50cnkiXgoMQXJjaGl2ZUVudHJ5EjEKA2VuZBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg0KBWxldmVsGAIgASgNEgwKBGhhc2gYAyABKAwingEKDEFyY2hpdmVGaXJzdBIzCgVzdGFydBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEjEKA2VuZBgCIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg4KBm9mZnNldBgDIAEoBBIWCg5hcHBlbmRfdGltZV91cxgEIAEoBCJ1Cg9BcmNoaXZlUG9zaXRpb24SDQoFaW5kZXgYASABKAQSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDgoGZGlnZXN0GAQgASgMEhYKDmFwcGVuZF90aW1lX3VzGAUgASgEEg0KBWJ5dGVzGAYgASgEIigKCVRlcm1TdGFydBIMCgR0ZXJtGAEgASgEEg0KBWluZGV4GAIgASgEIp8BCg1Qcm9kdWNlclN0YXRlEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgNEhAKCHNlcXVlbmNlGAMgASgEEg0KBWluZGV4GAQgASgEEhQKDHN0YXJ0X29mZnNldBgFIAEoBBIUCgxyZWNvcmRfY291bnQYBiABKA0SFgoOYXBwZW5kX3RpbWVfdXMYByABKAQSDgoGZGlnZXN0GAggASgMIvoCCglDYXRhbG9ndWUSEgoKY2x1c3Rlcl9pZBgBIAEoDBIxCgdzdHJlYW1zGAIgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1FbnRyeRIxCgZjaG9zZW4YAyABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbhIxCgZwb2xpY3kYBCABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeRINCgVuZWVkcxgFIAMoCRIwCgZ0b2tlbnMYBiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuEi0KCGRlZmF1bHRzGAcgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMSPAoPY29tcGFjdF9zdHJlYW1zGAggASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5Db21wYWN0U3RyZWFtcxISCgphcmNoaXZlX2lkGAkgASgMIlAKDkNvbXBhY3RTdHJlYW1zEg4KBnZvdGVycxgBIAMoDBIOCgZzdGF0ZXMYAiADKAwSDQoFbm9kZXMYAyADKAkSDwoHZW50cmllcxgEIAEoDCKvAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSEwoLc2VjcmV0X2hhc2gYAiABKAwSEgoKb3BlcmF0aW9ucxgDIAMoCRIPCgdzdHJlYW1zGAQgAygJEjIKB2NyZWF0b3IYBSABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchISCgpjcmVhdGVkX3VzGAYgASgEEhIKCmV4cGlyZXNfdXMYByABKAQiagoMVG9rZW5DcmVhdG9yEgwKBG5hbWUYASABKAkSDQoFcm9sZXMYAiADKAkSFQoNYWRtaW5pc3RyYXRvchgDIAEoCBIVCg1zZXJpYWxfbnVtYmVyGAQgASgJEg8KB3NpZ25lcnMYBSADKAkiLQoMQWNjZXNzUG9saWN5Eg8KB3ZlcnNpb24YASABKAQSDAoEdGV4dBgCIAEoCSKVAgoLU3RyZWFtRW50cnkSCgoCaWQYASABKAQSEgoKY3JlYXRlZF91cxgCIAEoBBI0CghjcmVhdGlvbhgDIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZBIQCghub2RlX2lkcxgEIAMoCRIQCghkZWxldGluZxgFIAEoCBIyCgpzb2xlX3ZvdGVyGAYgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXISLwoIbGlmZXRpbWUYByABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lEicKBGZvcmsYCCABKAsyGS50YWlscmFjZS5zdG9yYWdlLnYxLkZvcmsijAEKBEZvcmsSEQoJYW5jZXN0b3JzGAEgAygJEhEKCXNvdXJjZV9pZBgCIAEoBBIUCgxzdGFydF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAUgASgNEg4KBmF0X2VuZBgGIAEoCBINCgVkcmFmdBgHIAEoCCJaCghMaWZldGltZRIVCg1leHBpcmVzX2F0X3VzGAEgASgEEhIKCmlkbGVfdHRsX3MYAiABKAQSEgoKcmVuZXdlZF91cxgDIAEoBBIPCgdleHBpcmVkGAQgASgIIj8KCVNvbGVWb3RlchIPCgdyZXBsaWNhGAEgASgJEhEKCWVuZF9pbmRleBgCIAEoBBIOCgZudW1iZXIYAyABKAQiPAoMTGVhZGVyQ2hhbmdlEiwKBmxlYWRlchgBIAEoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYSI2CgZWb3RlcnMSLAoGdm90ZXJzGAEgAygLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIi0KBFRyaW0SEQoJbG9nX3N0YXJ0GAEgASgEEhIKCmJhc2VfaW5kZXgYAiABKAQiFgoFRmVuY2USDQoFdG9rZW4YASABKAwilwYKCk1ldGFDaGFuZ2USPAoOc3RyZWFtX2NyZWF0ZWQYASABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbUNyZWF0ZWRIABI8Cg5zdHJlYW1fZGVsZXRlZBgCIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRlZEgAEj4KD3N0cmVhbV9kZWxldGluZxgDIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRpbmdIABI8Cg5zdHJlYW1zX3BsYWNlZBgEIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1BsYWNlZEgAEjoKDXZvdGVyc19jaG9zZW4YBSABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbkgAEhYKDGZlYXR1cmVfdXNlZBgQIAEoCUgAEjcKCnBvbGljeV9zZXQYBiABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeUgAEjkKDXRva2VuX2NyZWF0ZWQYByABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuSAASFwoNdG9rZW5fcmV2b2tlZBgIIAEoCUgAEj4KD3N0cmVhbXNfcmVuZXdlZBgJIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1JlbmV3ZWRIABI+Cg9zdHJlYW1zX2V4cGlyZWQYCiABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbXNFeHBpcmVkSAASMwoMZGVmYXVsdHNfc2V0GAsgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHNIABI8Cg5mb3JrX2NvbXBsZXRlZBgMIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9ya0NvbXBsZXRlZEgAEhgKDmZvcmtfYWJhbmRvbmVkGA0gASgESAASFwoNZmFjdG9yX21hcmtlZBgOIAEoBEgAQggKBmNoYW5nZSKzAQoNU3RyZWFtQ3JlYXRlZBIMCgRuYW1lGAEgASgJEhQKDHN0YXJ0X29mZnNldBgCIAEoBBISCgpjaGVja3BvaW50GAMgASgMEhAKCG5vZGVfaWRzGAQgAygJEi8KCGxpZmV0aW1lGAUgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZRInCgRmb3JrGAYgASgLMhkudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrIkwKDUZvcmtDb21wbGV0ZWQSCgoCaWQYASABKAQSLwoIbGlmZXRpbWUYAiABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lIjEKDlN0cmVhbXNSZW5ld2VkEgsKA2lkcxgBIAMoBBISCgpyZW5ld2VkX3VzGAIgASgEIjEKDlN0cmVhbXNFeHBpcmVkEgsKA2lkcxgBIAMoBBISCgpyZW5ld2VkX3VzGAIgAygEIhsKDVN0cmVhbURlbGV0ZWQSCgoCaWQYASABKAQiHAoOU3RyZWFtRGVsZXRpbmcSCgoCaWQYASABKAQiQwoNU3RyZWFtc1BsYWNlZBIyCgpwbGFjZW1lbnRzGAEgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5QbGFjZW1lbnQiXQoJUGxhY2VtZW50EgoKAmlkGAEgASgEEhAKCG5vZGVfaWRzGAIgAygJEjIKCnNvbGVfdm90ZXIYAyABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlciJUCgxWb3RlcnNDaG9zZW4SFgoOYWRkZWRfbm9kZV9pZHMYASADKAkSGAoQcmVtb3ZlZF9ub2RlX2lkcxgCIAMoCRISCgpsb3N0X2Rpc2tzGAMgAygJImYKBkN1cnNvchIOCgZzdHJlYW0YASABKAkSDgoGb2Zmc2V0GAIgASgEEg0KBW93bmVyGAggASgGEhQKDGNvbW1pdHRlZF91cxgDIAEoBBIXCg9wcmV2aW91c19kaWdlc3QYBCABKAwi3QQKBUdyb3VwEg4KBnN0cmVhbRgBIAEoCRIQCghsZWFzZV9tcxgCIAEoDRIaChJkZWFkX2xldHRlcl9zdHJlYW0YAyABKAkSFgoOZGVsaXZlcmllc19tYXgYBCABKA0SEwoLbmV4dF9vZmZzZXQYBSABKAQSFQoNbGFzdF9sZWFzZV9pZBgGIAEoBBIPCgdkZWxldGVkGAcgASgEEhAKCGNsb2NrX2lkGAggASgEEhIKCndyaXR0ZW5fbXMYCSABKAQSFAoMb2Zmc2V0X3N0ZXBzGAogAygEEgwKBGtleXMYCyADKAYSDQoFYnl0ZXMYDCADKA0SEgoKZGVsaXZlcmllcxgNIAMoDRITCgtsZWFzZV9zdGVwcxgOIAMoBBIRCglkdWVfc3RlcHMYDyADKBISDQoFb3duZXIYECABKAYSMAoGc2V0dGVyGBEgASgLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5Sb3V0ZVNldHRlchIKCgJpZBgSIAEoBBISCgp1bnJlbGVhc2VkGBMgAygNEhQKDGRlYWRfb2Zmc2V0cxgUIAMoBBIxCghiYWNrbG9ncxgVIAMoCzIfLnRhaWxyYWNlLnN0b3JhZ2UudjEuS2V5QmFja2xvZxIPCgdkZWxheWVkGBYgASgEEhsKE2RlbGF5ZWRfbWF4X3JlYWNoZWQYFyABKAgSEAoIcGFnZXNfaWQYGCABKAQSFQoNcGFnZXNfdmVyc2lvbhgZIAEoBBIUCgx0aW1lZF9vZmZzZXQYGiABKAQSFQoNdGltZWRfaW5kZXhlcxgbIAMoDSIvCgpQYWdlc093bmVyEg8KB2RlbGF5ZWQYFiABKAQSEAoIcGFnZXNfaWQYGCABKAQiOAoKS2V5QmFja2xvZxILCgNrZXkYASABKAYSDgoGb2Zmc2V0GAIgASgEEg0KBWNvdW50GAMgASgEIoMBCgtSb3V0ZVNldHRlchIxCgZob2xkZXIYASABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIQCgh0b2tlbl9pZBgCIAEoCRIYChB0b2tlbl9leHBpcmVzX3VzGAMgASgEEhUKDXRva2VuX3Jldm9rZWQYBCABKAgi/wMKDFN1YnNjcmlwdGlvbhIKCgJpZBgBIAEoBBISCgpnZW5lcmF0aW9uGAIgASgNEhIKCmNsdXN0ZXJfaWQYAyABKAkSDwoHc3RyZWFtcxgEIAEoCRIPCgdmcm9tX3VzGAUgASgEEjAKBW93bmVyGAYgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISDgoGc2VhbGVkGAcgASgMEg4KBm9yaWdpbhgIIAEoCRIUCgxoZWFkZXJfbmFtZXMYCSADKAkSIAoYcHJldmlvdXNfc2VjcmV0X3VudGlsX3VzGAogASgEEg0KBWJhdGNoGAsgASgNEhMKC2NvbmN1cnJlbmN5GAwgASgNEhIKCnRpbWVvdXRfbXMYDSABKA0SFQoNb3JkZXJzX3N0cmVhbRgOIAEoCBIaChJkZWFkX2xldHRlcl9zdHJlYW0YDyABKAkSFgoOZGVsaXZlcmllc19tYXgYECABKA0SFAoMcGF1c2VfcmVhc29uGBEgASgJEhoKEnJlcGxheWVkX3N0cmVhbV9pZBgSIAEoBBIbChNyZXBsYXllZF9lbmRfb2Zmc2V0GBMgASgEEg8KB2RlbGV0ZWQYFCABKAQSLAoKbGFzdF9lcnJvchgVIAEoCzIYLnRhaWxyYWNlLnYxLlB1c2hGYWlsdXJlIm4KDFB1c2hFbmRwb2ludBILCgN1cmwYASABKAkSKAoHaGVhZGVycxgCIAMoCzIXLnRhaWxyYWNlLnYxLlB1c2hIZWFkZXISDgoGc2VjcmV0GAMgASgMEhcKD3ByZXZpb3VzX3NlY3JldBgEIAEoDEJIChdjb20udGFpbHJhY2Uuc3RvcmFnZS52MUIMU3RvcmFnZVByb3RvUAFaHXRhaWxyYWNlL3N0b3JhZ2UvdjE7c3RvcmFnZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
 
 /**
  * A copy of a stream's log on one disk. A different disk, or a new generation on the same disk, is a different replica.
@@ -139,6 +139,21 @@ export type Settings = Message<"tailrace.storage.v1.Settings"> & {
    * @generated from field: uint64 idle_ttl_s = 11;
    */
   idleTtlS: bigint;
+
+  /**
+   * Archived segments leave the disks as long as at least this many bytes remain. 0: no limit. Needs "archive".
+   *
+   * @generated from field: uint64 local_retention_bytes = 12;
+   */
+  localRetentionBytes: bigint;
+
+  /**
+   * An archived segment leaves the disks when its newest record is older than this, in seconds. 0: no limit. Needs
+   * "archive".
+   *
+   * @generated from field: uint64 local_retention_age_s = 13;
+   */
+  localRetentionAgeS: bigint;
 };
 
 /**
@@ -241,6 +256,13 @@ export type Checkpoint = Message<"tailrace.storage.v1.Checkpoint"> & {
    * @generated from field: repeated tailrace.storage.v1.ProducerState displaced_producers = 12;
    */
   displacedProducers: ProducerState[];
+
+  /**
+   * The current list of archived pieces. Absent if the stream was never archived. Needs "archive".
+   *
+   * @generated from field: tailrace.storage.v1.ArchiveList archive = 13;
+   */
+  archive?: ArchiveList | undefined;
 };
 
 /**
@@ -249,6 +271,202 @@ export type Checkpoint = Message<"tailrace.storage.v1.Checkpoint"> & {
  */
 export const CheckpointSchema: GenMessage<Checkpoint> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 2);
+
+/**
+ * The list of a stream's archived pieces, in a checkpoint or as the payload of an archived batch.
+ *
+ * @generated from message tailrace.storage.v1.ArchiveList
+ */
+export type ArchiveList = Message<"tailrace.storage.v1.ArchiveList"> & {
+  /**
+   * 1 for the stream's first list, then one more each time. A batch takes effect only if it has the next version.
+   *
+   * @generated from field: uint64 version = 1;
+   */
+  version: bigint;
+
+  /**
+   * The entries that are in no page.
+   *
+   * @generated from field: tailrace.storage.v1.ArchivePage root = 2;
+   */
+  root?: ArchivePage | undefined;
+
+  /**
+   * Absent if `root` has no entries.
+   *
+   * @generated from field: tailrace.storage.v1.ArchiveFirst first = 3;
+   */
+  first?: ArchiveFirst | undefined;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.ArchiveList.
+ * Use `create(ArchiveListSchema)` to create a new message.
+ */
+export const ArchiveListSchema: GenMessage<ArchiveList> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 3);
+
+/**
+ * Consecutive entries of a list. It is also the content of a page object.
+ *
+ * @generated from message tailrace.storage.v1.ArchivePage
+ */
+export type ArchivePage = Message<"tailrace.storage.v1.ArchivePage"> & {
+  /**
+   * The start of the first entry. Each further entry starts at the end of the previous one.
+   *
+   * @generated from field: tailrace.storage.v1.ArchivePosition start = 1;
+   */
+  start?: ArchivePosition | undefined;
+
+  /**
+   * In the order of the log.
+   *
+   * @generated from field: repeated tailrace.storage.v1.ArchiveEntry entries = 2;
+   */
+  entries: ArchiveEntry[];
+};
+
+/**
+ * Describes the message tailrace.storage.v1.ArchivePage.
+ * Use `create(ArchivePageSchema)` to create a new message.
+ */
+export const ArchivePageSchema: GenMessage<ArchivePage> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 4);
+
+/**
+ * A piece or a page.
+ *
+ * @generated from message tailrace.storage.v1.ArchiveEntry
+ */
+export type ArchiveEntry = Message<"tailrace.storage.v1.ArchiveEntry"> & {
+  /**
+   * The position after its last batch.
+   *
+   * @generated from field: tailrace.storage.v1.ArchivePosition end = 1;
+   */
+  end?: ArchivePosition | undefined;
+
+  /**
+   * 0 for a piece. A page has entries of the next lower level.
+   *
+   * @generated from field: uint32 level = 2;
+   */
+  level: number;
+
+  /**
+   * SHA-256 of a page. Empty for a piece.
+   *
+   * @generated from field: bytes hash = 3;
+   */
+  hash: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.ArchiveEntry.
+ * Use `create(ArchiveEntrySchema)` to create a new message.
+ */
+export const ArchiveEntrySchema: GenMessage<ArchiveEntry> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 5);
+
+/**
+ * The first piece that is kept.
+ *
+ * @generated from message tailrace.storage.v1.ArchiveFirst
+ */
+export type ArchiveFirst = Message<"tailrace.storage.v1.ArchiveFirst"> & {
+  /**
+   * The position before its first batch.
+   *
+   * @generated from field: tailrace.storage.v1.ArchivePosition start = 1;
+   */
+  start?: ArchivePosition | undefined;
+
+  /**
+   * The position after its last batch.
+   *
+   * @generated from field: tailrace.storage.v1.ArchivePosition end = 2;
+   */
+  end?: ArchivePosition | undefined;
+
+  /**
+   * The log start for which this piece was chosen.
+   *
+   * @generated from field: uint64 offset = 3;
+   */
+  offset: bigint;
+
+  /**
+   * Append time of the record at `offset`, in microseconds since 1970.
+   *
+   * @generated from field: uint64 append_time_us = 4;
+   */
+  appendTimeUs: bigint;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.ArchiveFirst.
+ * Use `create(ArchiveFirstSchema)` to create a new message.
+ */
+export const ArchiveFirstSchema: GenMessage<ArchiveFirst> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 6);
+
+/**
+ * A position between two batches of a log.
+ *
+ * @generated from message tailrace.storage.v1.ArchivePosition
+ */
+export type ArchivePosition = Message<"tailrace.storage.v1.ArchivePosition"> & {
+  /**
+   * Index of the next batch.
+   *
+   * @generated from field: uint64 index = 1;
+   */
+  index: bigint;
+
+  /**
+   * Offset of the next record.
+   *
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+
+  /**
+   * Term of the batch before.
+   *
+   * @generated from field: uint64 term = 3;
+   */
+  term: bigint;
+
+  /**
+   * Digest of the batch before: 32 bytes.
+   *
+   * @generated from field: bytes digest = 4;
+   */
+  digest: Uint8Array;
+
+  /**
+   * Append time of the last archived record before, in microseconds since 1970. 0: there is none.
+   *
+   * @generated from field: uint64 append_time_us = 5;
+   */
+  appendTimeUs: bigint;
+
+  /**
+   * Bytes of the batches that were archived before, including those that have been removed since.
+   *
+   * @generated from field: uint64 bytes = 6;
+   */
+  bytes: bigint;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.ArchivePosition.
+ * Use `create(ArchivePositionSchema)` to create a new message.
+ */
+export const ArchivePositionSchema: GenMessage<ArchivePosition> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 7);
 
 /**
  * The start of a term.
@@ -276,7 +494,7 @@ export type TermStart = Message<"tailrace.storage.v1.TermStart"> & {
  * Use `create(TermStartSchema)` to create a new message.
  */
 export const TermStartSchema: GenMessage<TermStart> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 3);
+  messageDesc(file_tailrace_storage_v1_storage, 8);
 
 /**
  * The last batch of a producer.
@@ -346,7 +564,7 @@ export type ProducerState = Message<"tailrace.storage.v1.ProducerState"> & {
  * Use `create(ProducerStateSchema)` to create a new message.
  */
 export const ProducerStateSchema: GenMessage<ProducerState> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 4);
+  messageDesc(file_tailrace_storage_v1_storage, 9);
 
 /**
  * State of `_meta`.
@@ -410,6 +628,13 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
    * @generated from field: tailrace.storage.v1.CompactStreams compact_streams = 8;
    */
   compactStreams?: CompactStreams | undefined;
+
+  /**
+   * The id of the cluster's archive: the `cluster_id` at the first use of "archive". Restores and repairs keep it.
+   *
+   * @generated from field: bytes archive_id = 9;
+   */
+  archiveId: Uint8Array;
 };
 
 /**
@@ -417,7 +642,7 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
  * Use `create(CatalogueSchema)` to create a new message.
  */
 export const CatalogueSchema: GenMessage<Catalogue> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 5);
+  messageDesc(file_tailrace_storage_v1_storage, 10);
 
 /**
  * The entries of the catalogue, with the values that they have in common stored once.
@@ -459,7 +684,7 @@ export type CompactStreams = Message<"tailrace.storage.v1.CompactStreams"> & {
  * Use `create(CompactStreamsSchema)` to create a new message.
  */
 export const CompactStreamsSchema: GenMessage<CompactStreams> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 6);
+  messageDesc(file_tailrace_storage_v1_storage, 11);
 
 /**
  * An access token, without its secret.
@@ -520,7 +745,7 @@ export type AccessToken = Message<"tailrace.storage.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 7);
+  messageDesc(file_tailrace_storage_v1_storage, 12);
 
 /**
  * The creator of a token, as identified by its credential.
@@ -571,7 +796,7 @@ export type TokenCreator = Message<"tailrace.storage.v1.TokenCreator"> & {
  * Use `create(TokenCreatorSchema)` to create a new message.
  */
 export const TokenCreatorSchema: GenMessage<TokenCreator> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 8);
+  messageDesc(file_tailrace_storage_v1_storage, 13);
 
 /**
  * The access policy (docs/reference/access.md).
@@ -599,7 +824,7 @@ export type AccessPolicy = Message<"tailrace.storage.v1.AccessPolicy"> & {
  * Use `create(AccessPolicySchema)` to create a new message.
  */
 export const AccessPolicySchema: GenMessage<AccessPolicy> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 9);
+  messageDesc(file_tailrace_storage_v1_storage, 14);
 
 /**
  * One stream of the catalogue.
@@ -669,7 +894,7 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
  * Use `create(StreamEntrySchema)` to create a new message.
  */
 export const StreamEntrySchema: GenMessage<StreamEntry> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 10);
+  messageDesc(file_tailrace_storage_v1_storage, 15);
 
 /**
  * The origin of a stream that began as a copy of another. Needs "forks".
@@ -732,7 +957,7 @@ export type Fork = Message<"tailrace.storage.v1.Fork"> & {
  * Use `create(ForkSchema)` to create a new message.
  */
 export const ForkSchema: GenMessage<Fork> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 11);
+  messageDesc(file_tailrace_storage_v1_storage, 16);
 
 /**
  * When a stream expires. Times are microseconds since 1970, by the clock on which the voters agree. Needs "lifecycle".
@@ -774,7 +999,7 @@ export type Lifetime = Message<"tailrace.storage.v1.Lifetime"> & {
  * Use `create(LifetimeSchema)` to create a new message.
  */
 export const LifetimeSchema: GenMessage<Lifetime> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 12);
+  messageDesc(file_tailrace_storage_v1_storage, 17);
 
 /**
  * Recovers a stream that has permanently lost a majority of its replicas. One replica becomes the only voter, and other
@@ -811,7 +1036,7 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
  * Use `create(SoleVoterSchema)` to create a new message.
  */
 export const SoleVoterSchema: GenMessage<SoleVoter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 13);
+  messageDesc(file_tailrace_storage_v1_storage, 18);
 
 /**
  * Payload of a leader change batch: the first of a term.
@@ -832,7 +1057,7 @@ export type LeaderChange = Message<"tailrace.storage.v1.LeaderChange"> & {
  * Use `create(LeaderChangeSchema)` to create a new message.
  */
 export const LeaderChangeSchema: GenMessage<LeaderChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 14);
+  messageDesc(file_tailrace_storage_v1_storage, 19);
 
 /**
  * Payload of a voters batch.
@@ -853,7 +1078,7 @@ export type Voters = Message<"tailrace.storage.v1.Voters"> & {
  * Use `create(VotersSchema)` to create a new message.
  */
 export const VotersSchema: GenMessage<Voters> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 15);
+  messageDesc(file_tailrace_storage_v1_storage, 20);
 
 /**
  * Payload of a trim batch.
@@ -881,7 +1106,7 @@ export type Trim = Message<"tailrace.storage.v1.Trim"> & {
  * Use `create(TrimSchema)` to create a new message.
  */
 export const TrimSchema: GenMessage<Trim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 16);
+  messageDesc(file_tailrace_storage_v1_storage, 21);
 
 /**
  * Payload of a fence batch.
@@ -902,7 +1127,7 @@ export type Fence = Message<"tailrace.storage.v1.Fence"> & {
  * Use `create(FenceSchema)` to create a new message.
  */
 export const FenceSchema: GenMessage<Fence> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 17);
+  messageDesc(file_tailrace_storage_v1_storage, 22);
 
 /**
  * Value of a record of `_meta`: one change of the catalogue. A batch holds one.
@@ -1043,7 +1268,7 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
  * Use `create(MetaChangeSchema)` to create a new message.
  */
 export const MetaChangeSchema: GenMessage<MetaChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 18);
+  messageDesc(file_tailrace_storage_v1_storage, 23);
 
 /**
  * Everything a replica needs to build batch 0 of a new group, byte for byte. The batch's header is derived from these
@@ -1100,7 +1325,7 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
  * Use `create(StreamCreatedSchema)` to create a new message.
  */
 export const StreamCreatedSchema: GenMessage<StreamCreated> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 19);
+  messageDesc(file_tailrace_storage_v1_storage, 24);
 
 /**
  * Makes a draft visible to clients. It has no effect on any other stream, or on a draft that is being deleted.
@@ -1128,7 +1353,7 @@ export type ForkCompleted = Message<"tailrace.storage.v1.ForkCompleted"> & {
  * Use `create(ForkCompletedSchema)` to create a new message.
  */
 export const ForkCompletedSchema: GenMessage<ForkCompleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 20);
+  messageDesc(file_tailrace_storage_v1_storage, 25);
 
 /**
  * Renews streams. It has no effect on a stream that is being deleted.
@@ -1156,7 +1381,7 @@ export type StreamsRenewed = Message<"tailrace.storage.v1.StreamsRenewed"> & {
  * Use `create(StreamsRenewedSchema)` to create a new message.
  */
 export const StreamsRenewedSchema: GenMessage<StreamsRenewed> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 21);
+  messageDesc(file_tailrace_storage_v1_storage, 26);
 
 /**
  * Starts the deletion of streams that have expired.
@@ -1184,7 +1409,7 @@ export type StreamsExpired = Message<"tailrace.storage.v1.StreamsExpired"> & {
  * Use `create(StreamsExpiredSchema)` to create a new message.
  */
 export const StreamsExpiredSchema: GenMessage<StreamsExpired> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 22);
+  messageDesc(file_tailrace_storage_v1_storage, 27);
 
 /**
  * Completes the deletion of a stream.
@@ -1205,7 +1430,7 @@ export type StreamDeleted = Message<"tailrace.storage.v1.StreamDeleted"> & {
  * Use `create(StreamDeletedSchema)` to create a new message.
  */
 export const StreamDeletedSchema: GenMessage<StreamDeleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 23);
+  messageDesc(file_tailrace_storage_v1_storage, 28);
 
 /**
  * Starts the deletion of a stream.
@@ -1226,7 +1451,7 @@ export type StreamDeleting = Message<"tailrace.storage.v1.StreamDeleting"> & {
  * Use `create(StreamDeletingSchema)` to create a new message.
  */
 export const StreamDeletingSchema: GenMessage<StreamDeleting> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 24);
+  messageDesc(file_tailrace_storage_v1_storage, 29);
 
 /**
  * New placements of streams.
@@ -1247,7 +1472,7 @@ export type StreamsPlaced = Message<"tailrace.storage.v1.StreamsPlaced"> & {
  * Use `create(StreamsPlacedSchema)` to create a new message.
  */
 export const StreamsPlacedSchema: GenMessage<StreamsPlaced> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 25);
+  messageDesc(file_tailrace_storage_v1_storage, 30);
 
 /**
  * The nodes of one stream.
@@ -1282,7 +1507,7 @@ export type Placement = Message<"tailrace.storage.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 26);
+  messageDesc(file_tailrace_storage_v1_storage, 31);
 
 /**
  * The nodes that an operator explicitly added to or removed from the voters, regardless of `voters_wanted`. Replaces
@@ -1318,7 +1543,7 @@ export type VotersChosen = Message<"tailrace.storage.v1.VotersChosen"> & {
  * Use `create(VotersChosenSchema)` to create a new message.
  */
 export const VotersChosenSchema: GenMessage<VotersChosen> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 27);
+  messageDesc(file_tailrace_storage_v1_storage, 32);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/cursor/NAME`.
@@ -1367,7 +1592,7 @@ export type Cursor = Message<"tailrace.storage.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 28);
+  messageDesc(file_tailrace_storage_v1_storage, 33);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/group/NAME`.
@@ -1575,7 +1800,7 @@ export type Group = Message<"tailrace.storage.v1.Group"> & {
  * Use `create(GroupSchema)` to create a new message.
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 29);
+  messageDesc(file_tailrace_storage_v1_storage, 34);
 
 /**
  * The fields of `Group` that decide about its pages. A value of `Group` is much cheaper to read as this message.
@@ -1599,7 +1824,7 @@ export type PagesOwner = Message<"tailrace.storage.v1.PagesOwner"> & {
  * Use `create(PagesOwnerSchema)` to create a new message.
  */
 export const PagesOwnerSchema: GenMessage<PagesOwner> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 30);
+  messageDesc(file_tailrace_storage_v1_storage, 35);
 
 /**
  * All records of one key from `offset` up to the group's `next_offset`. They were never leased.
@@ -1634,7 +1859,7 @@ export type KeyBacklog = Message<"tailrace.storage.v1.KeyBacklog"> & {
  * Use `create(KeyBacklogSchema)` to create a new message.
  */
 export const KeyBacklogSchema: GenMessage<KeyBacklog> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 31);
+  messageDesc(file_tailrace_storage_v1_storage, 36);
 
 /**
  * The caller that set the dead-letter stream of a group.
@@ -1676,7 +1901,7 @@ export type RouteSetter = Message<"tailrace.storage.v1.RouteSetter"> & {
  * Use `create(RouteSetterSchema)` to create a new message.
  */
 export const RouteSetterSchema: GenMessage<RouteSetter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 32);
+  messageDesc(file_tailrace_storage_v1_storage, 37);
 
 /**
  * Value of a record in `_consumers` with the key `0/subscription/NAME`. Needs "push".
@@ -1837,7 +2062,7 @@ export type Subscription = Message<"tailrace.storage.v1.Subscription"> & {
  * Use `create(SubscriptionSchema)` to create a new message.
  */
 export const SubscriptionSchema: GenMessage<Subscription> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 33);
+  messageDesc(file_tailrace_storage_v1_storage, 38);
 
 /**
  * The secret part of a subscription.
@@ -1879,5 +2104,5 @@ export type PushEndpoint = Message<"tailrace.storage.v1.PushEndpoint"> & {
  * Use `create(PushEndpointSchema)` to create a new message.
  */
 export const PushEndpointSchema: GenMessage<PushEndpoint> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 34);
+  messageDesc(file_tailrace_storage_v1_storage, 39);
 

@@ -1,0 +1,242 @@
+/**
+ * One pass of a stream's leader over its archive. Each step decides from the committed state and the local log, and
+ * calls the store only if it has work to do. A step that fails doesn't keep the others from running.
+ * @module
+ */
+
+import { type ArchiveList, endOf, type IsPast, shortened } from "../../model/archive-list.ts";
+import type { StreamSettings } from "../../model/stream-settings.ts";
+import type { Replica } from "../../replica/replica.ts";
+import { RejectedError } from "../../replica/replica-errors.ts";
+import type { SegmentSize } from "../../replica/types.ts";
+import { isBaseExplained, type ListedStream, unarchivedBytesOf } from "../../stream/archived-log.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
+import { bytesOf, firstKept, offsetOf } from "../../stream/retention.ts";
+import { ArchiveDamageError, lostBeforeBase } from "../../stream/stream-errors.ts";
+import type { StreamFacts } from "../../wire/control-kinds.ts";
+import type { ArchiveReader } from "./archive-reader.ts";
+import type { ArchiveContext } from "./context.ts";
+import { basePositionOf, ensureStored, upload } from "./upload.ts";
+
+/** Work that only the leader can do. */
+export type Work = () => Promise<void>;
+/** Returns its work, or undefined if there is none now. */
+export type Step = () => Promise<Work | undefined>;
+
+/** An upload or an eviction ends with the segment that brings it to this size, so that other streams get their turn. */
+const stepBytes = 64 << 20;
+const headsAtOnce = 4;
+
+export function hasLocalRetention({ localRetentionBytes, localRetentionAgeS }: StreamSettings): boolean {
+  return localRetentionBytes > 0 || localRetentionAgeS > 0;
+}
+
+export class ArchivePass {
+  /** The earliest time at which a step that found no work will have some. */
+  untilMicros = Number.POSITIVE_INFINITY;
+  readonly #context: ArchiveContext;
+  readonly #reader: ArchiveReader;
+  readonly #stream: LocalStream;
+  readonly #replica: Replica;
+
+  constructor(context: ArchiveContext, reader: ArchiveReader, stream: LocalStream, replica: Replica) {
+    this.#context = context;
+    this.#reader = reader;
+    this.#stream = stream;
+    this.#replica = replica;
+  }
+
+  get steps(): readonly Step[] {
+    const steps = [this.#seal, this.#restartList, this.#upload, this.#evict, this.#expire, this.#shorten];
+    return steps.map((step) => step.bind(this));
+  }
+
+  /** Needs neither the store nor a leader. */
+  async hasWork(): Promise<boolean> {
+    for (const step of this.steps) if ((await step()) !== undefined) return true;
+    return false;
+  }
+
+  /** Seals the active segment of a stream that is closed or slow. Smaller segments stay local. */
+  async #seal(): Promise<Work | undefined> {
+    const { settings } = this.#facts;
+    const active = this.#replica.segmentSizes().at(-1);
+    const isLarge = active !== undefined && active.sizeBytes >= this.#context.sizes.sealedMinBytes;
+    if (!isLarge || !hasLocalRetention(settings) || active.firstIndex >= this.#replica.commit.index) return undefined;
+    const offset = Math.max(await this.#offsetOf(active), this.#stream.logStart);
+    // rule no-records-no-upload: the batches of this pass would fill segment after segment
+    if (offset >= this.#replica.commit.offset) return undefined;
+    const isDue = this.#stream.closed || (await this.#isOld(offset, settings.localRetentionAgeS));
+    return isDue ? () => this.#stream.changes.seal() : undefined;
+  }
+
+  /**
+   * Commits an empty list at the base: before the first upload, or after a trim has passed the end of the list. So every
+   * object belongs to a stream with a list, and the sweep finds a bound for it.
+   */
+  async #restartList(): Promise<Work | undefined> {
+    const { archive, logStart } = this.#facts;
+    const { base } = this.#replica;
+    const end = archive && endOf(archive);
+    const isObsolete = end && (end.index < base.index || (archive.first !== undefined && end.offset <= logStart));
+    if (archive === undefined ? (await this.#uploadEnd(base)) === undefined : !isObsolete) return undefined;
+    return async () => {
+      // rule gap-stops-the-archive: the sweep would delete objects that may be the only copy of these records
+      if (!isBaseExplained(this.#facts, base))
+        throw lostBeforeBase(this.#stream.name, end?.offset ?? logStart, base.offset);
+      const start = end && end.index >= base.index ? end : await basePositionOf(this.#replica, end?.bytes ?? 0);
+      if (start !== end && start.index !== base.index) return;
+      await this.#commit({ version: archive?.version ?? 0, start, entries: [], first: undefined });
+    };
+  }
+
+  async #upload(): Promise<Work | undefined> {
+    const list = this.#currentList;
+    const endIndex = list && (await this.#uploadEnd(endOf(list)));
+    if (list === undefined || endIndex === undefined) return undefined;
+    return async () => {
+      await this.#context.ownership.check();
+      await this.#commit(await upload(this.#context, this.#replica, list, endIndex));
+    };
+  }
+
+  /** The checkpoint up to which the next upload reaches. Undefined unless a sealed segment has a record to upload. */
+  async #uploadEnd(start: { index: number; offset: number }): Promise<number | undefined> {
+    if (!hasLocalRetention(this.#facts.settings)) return undefined;
+    const { commit } = this.#replica;
+    // A segment is sealed once the next checkpoint is committed.
+    const segments = this.#replica
+      .segmentSizes()
+      .filter(({ firstIndex }) => firstIndex >= start.index && firstIndex < commit.index);
+    let bytes = 0;
+    for (const [at, segment] of segments.entries()) {
+      const isCandidate = at > 0 && (bytes >= stepBytes || at === segments.length - 1);
+      const offset = isCandidate ? await this.#offsetOf(segment) : 0;
+      if (offset > Math.max(start.offset, this.#stream.logStart)) return segment.firstIndex;
+      bytes += segment.sizeBytes;
+    }
+    return undefined;
+  }
+
+  async #evict(): Promise<Work | undefined> {
+    const list = this.#currentList;
+    const { localRetentionBytes, localRetentionAgeS } = this.#facts.settings;
+    if (list?.first === undefined) return undefined;
+    const segments = this.#replica.segmentSizes();
+    const bySize = localRetentionBytes === 0 ? 0 : firstKept(segments, localRetentionBytes);
+    let count = 0;
+    for (const next of segments.slice(1)) {
+      if (next.firstIndex > endOf(list).index || bytesOf(segments.slice(0, count)) >= stepBytes) break;
+      if (count >= bySize && !(await this.#isOld((await this.#offsetOf(next)) - 1, localRetentionAgeS))) break;
+      count += 1;
+    }
+    const base = segments[count];
+    if (count === 0 || base === undefined) return undefined;
+    return async () => {
+      await this.#context.ownership.check();
+      // rule head-before-eviction: a store may acknowledge an object and then lose it
+      await this.#ensureStored(list, base.firstIndex);
+      await this.#stream.changes.evict(base.firstIndex);
+      this.#context.counts.evictedBytes += bytesOf(segments.slice(0, count));
+    };
+  }
+
+  /** Checks that the store has the kept pieces from the base up to `endIndex`. */
+  async #ensureStored(list: ArchiveList, endIndex: number): Promise<void> {
+    const pieces = [];
+    for (let { index } = this.#replica.base; index < endIndex; ) {
+      const piece = await this.#reader.find(this.#listed(list), (end) => end.index > index);
+      if (piece.start.index < endIndex) pieces.push(piece);
+      index = piece.end.index;
+    }
+    for (let at = 0; at < pieces.length; at += headsAtOnce) {
+      const some = pieces.slice(at, at + headsAtOnce);
+      await Promise.all(some.map((piece) => ensureStored(this.#context, this.#replica, piece)));
+    }
+  }
+
+  /** Applies `retention_bytes` and `retention_age_s` to the pieces below the base. Retention covers the local segments. */
+  async #expire(): Promise<Work | undefined> {
+    const list = this.#currentList;
+    const { settings, logStart } = this.#facts;
+    const baseOffset = this.#replica.base.offset;
+    if (list?.first === undefined || logStart >= baseOffset || logStart > list.first.offset) return undefined;
+    const { retentionBytes, retentionAgeS } = settings;
+    const ageMicros = retentionAgeS * 1e6;
+    const cutoffMicros = retentionAgeS === 0 ? 0 : (this.#context.time.now()?.earliestMicros ?? 0) - ageMicros;
+    // rule count-bytes-once: segments that are both archived and local would count twice, and retention would keep less
+    const endBytes = endOf(list).bytes + unarchivedBytesOf(this.#replica, list);
+    const cutoffBytes = retentionBytes === 0 ? 0 : endBytes - retentionBytes;
+    const isKept: IsPast = ({ offset, bytes, appendTimeMicros }) =>
+      offset > baseOffset || (bytes > cutoffBytes && appendTimeMicros >= cutoffMicros);
+    const { end } = list.first.piece;
+    if (isKept(end)) {
+      if (retentionAgeS > 0) this.#wakeAt(end.appendTimeMicros + ageMicros);
+      return undefined;
+    }
+    return async () => {
+      const kept = isKept(endOf(list)) ? await this.#reader.find(this.#listed(list), isKept) : undefined;
+      // The settings may have changed while a page was on its way.
+      if (this.#facts.settings === settings)
+        await this.#stream.trim(kept?.start.offset ?? baseOffset, { bySystem: true });
+    };
+  }
+
+  /** Drops the pieces that a trim has passed, which lets the sweep delete them. */
+  async #shorten(): Promise<Work | undefined> {
+    const list = this.#currentList;
+    const { logStart: offset } = this.#facts;
+    if (list?.first === undefined || offset <= list.first.offset || offset >= endOf(list).offset) return undefined;
+    return async () => {
+      const piece = await this.#reader.find(this.#listed(list), (end) => end.offset > offset);
+      const request = { startOffset: offset, maxRecords: 1, maxBytes: 1, controlBatches: false };
+      // A lost piece must not stop retention.
+      const read = await this.#stream.read(request).catch((error: unknown) => {
+        if (!(error instanceof ArchiveDamageError)) throw error;
+      });
+      const appendTimeMicros = read?.batches[0]?.batch.appendTimeMicros ?? piece.start.appendTimeMicros;
+      await this.#commit(shortened(list, { piece, offset, appendTimeMicros }));
+    };
+  }
+
+  /** @param list Has the version of the list from which it was derived. */
+  #commit(list: ArchiveList): Promise<void> {
+    return this.#stream.changes.recordArchived({ ...list, version: list.version + 1 });
+  }
+
+  /** Whether the record at `offset` has reached `ageS`. A record that has left the disk has reached any age. */
+  async #isOld(offset: number, ageS: number): Promise<boolean> {
+    if (ageS === 0) return false;
+    const localOffset = Math.max(this.#replica.base.offset, this.#stream.logStart);
+    if (offset < localOffset) return true;
+    const dueMicros = (await this.#stream.log.times.of(offset)) + ageS * 1e6;
+    if (dueMicros <= (this.#context.time.now()?.earliestMicros ?? 0)) return true;
+    this.#wakeAt(dueMicros);
+    return false;
+  }
+
+  #wakeAt(micros: number): void {
+    this.untilMicros = Math.min(this.untilMicros, micros);
+  }
+
+  async #offsetOf(segment: SegmentSize): Promise<number> {
+    const offset = await offsetOf(this.#replica, segment);
+    if (offset === undefined) throw new RejectedError(`no segment begins at index ${segment.firstIndex} any more`);
+    return offset;
+  }
+
+  #listed(list: ArchiveList): ListedStream {
+    const { id, name } = this.#stream;
+    return { id, name, list, baseIndex: this.#replica.base.index };
+  }
+
+  /** The committed list, if it reaches the local log. */
+  get #currentList(): ArchiveList | undefined {
+    const { archive } = this.#facts;
+    return archive && endOf(archive).index >= this.#replica.base.index ? archive : undefined;
+  }
+
+  get #facts(): StreamFacts {
+    return this.#stream.log.machine.facts;
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * Runs the passes of the streams that this node leads, a few at a time and apart from retention, so that a slow store
+ * delays nothing else. The schedule of retention finds the streams, and thereby repeats a failed pass.
+ * @module
+ */
+
+import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { Replica } from "../../replica/replica.ts";
+import { isLeadershipError } from "../../replica/replica-errors.ts";
+import { unarchivedBytesOf } from "../../stream/archived-log.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
+import { ArchiveError } from "../archive-error.ts";
+import { ArchivePass, hasLocalRetention } from "./archive-pass.ts";
+import type { ArchiveReader } from "./archive-reader.ts";
+import type { ArchiveContext } from "./context.ts";
+
+/** The work that this node has yet to do as a leader. */
+export interface Backlog {
+  readonly streams: number;
+  /** Bytes of sealed segments that are not archived. */
+  readonly bytes: number;
+  /** The longest time for which a stream has had work without a break. */
+  readonly lagMs: number;
+}
+
+const passesAtOnce = 2;
+
+export class Archiver {
+  readonly #context: ArchiveContext;
+  readonly #reader: ArchiveReader;
+  readonly #queue = new Set<LocalStream>();
+  readonly #running = new Set<LocalStream>();
+  /** Streams whose last pass found no work. None is due until the commit index moves, or the time has come. */
+  readonly #idle = new WeakMap<LocalStream, { readonly commitIndex: number; readonly untilMicros: number }>();
+  /** When each stream with work was first scheduled, the earliest first. */
+  readonly #dueSinceMs = new Map<LocalStream, number>();
+  /** Streams whose last pass has failed. */
+  readonly #failed = new Set<LocalStream>();
+  #isStopped = false;
+
+  constructor(context: ArchiveContext, reader: ArchiveReader) {
+    this.#context = context;
+    this.#reader = reader;
+  }
+
+  isDue(stream: LocalStream, nowMicros: number | undefined): boolean {
+    const replica = usableReplicaOf(stream);
+    if (replica === undefined) return false;
+    const { archive, settings } = stream.log.machine.facts;
+    if (archive === undefined) {
+      if (!hasLocalRetention(settings)) return false;
+      if (replica.storedBytes < this.#context.sizes.sealedMinBytes && replica.segmentSizes().length === 1) return false;
+    }
+    const idle = this.#idle.get(stream);
+    return idle?.commitIndex !== replica.commit.index || (nowMicros ?? 0) >= idle.untilMicros;
+  }
+
+  schedule(stream: LocalStream): void {
+    if (!this.#dueSinceMs.has(stream)) this.#dueSinceMs.set(stream, this.#context.clock.monotonicMs());
+    if (!this.#running.has(stream)) this.#queue.add(stream);
+    this.#startPasses();
+  }
+
+  get backlog(): Backlog {
+    let bytes = 0;
+    for (const stream of this.#dueSinceMs.keys()) {
+      const replica = usableReplicaOf(stream);
+      const isDue = replica !== undefined && !stream.isLedElsewhere && this.isDue(stream, Number.POSITIVE_INFINITY);
+      if (!isDue) this.#forget(stream);
+      else bytes += sealedBytesOf(stream, replica);
+    }
+    const nowMs = this.#context.clock.monotonicMs();
+    const [sinceMs = nowMs] = this.#dueSinceMs.values();
+    return { streams: this.#dueSinceMs.size, bytes, lagMs: nowMs - sinceMs };
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  #startPasses(): void {
+    for (const stream of this.#queue) {
+      if (this.#running.size >= passesAtOnce || this.#isStopped) return;
+      this.#queue.delete(stream);
+      this.#running.add(stream);
+      void this.#pass(stream)
+        .catch((error: unknown) => this.#explain(stream, error))
+        .then((mayHaveMore) => {
+          this.#running.delete(stream);
+          if (mayHaveMore) this.#queue.add(stream);
+          this.#startPasses();
+        });
+    }
+  }
+
+  /** Returns whether the next pass should follow without a pause. */
+  async #pass(stream: LocalStream): Promise<boolean> {
+    await stream.ready();
+    const replica = usableReplicaOf(stream);
+    if (replica === undefined || stream.isLedElsewhere) return this.#forget(stream);
+    const pass = new ArchivePass(this.#context, this.#reader, stream, replica);
+    const commitIndex = replica.commit.index;
+    if (!(await pass.hasWork())) {
+      this.#idle.set(stream, { commitIndex, untilMicros: pass.untilMicros });
+      return this.#forget(stream);
+    }
+    this.#idle.delete(stream);
+    if (replica.isOnDemand) await replica.wake();
+    else replica.requestLeader();
+    if (replica.leadership.kind !== "here") return this.#forget(stream);
+    // A new leader may not know yet that its predecessor's last list is committed.
+    await stream.confirm();
+
+    const progress = () => `${stream.log.machine.facts.archive?.version} ${replica.base.index} ${stream.logStart}`;
+    const before = progress();
+    let hasFailed = false;
+    for (const step of pass.steps) {
+      try {
+        if (!this.#isStopped) await (await step())?.();
+      } catch (error) {
+        // Later steps often fail for the same reason.
+        if (!hasFailed) this.#explain(stream, error);
+        else if (!isExpected(error)) throw error;
+        hasFailed = true;
+      }
+    }
+    if (!hasFailed) this.#succeeded(stream);
+    return !hasFailed && progress() !== before;
+  }
+
+  #explain(stream: LocalStream, error: unknown): false {
+    if (this.#isStopped || usableReplicaOf(stream) === undefined) return this.#forget(stream);
+    if (!isExpected(error)) this.#context.broken(error);
+    // The next leader takes over, or the next pass sees the trim that has overtaken this one.
+    else if (!isLeadershipError(error) && !(error instanceof TailraceError && error.reason === "below_log_start")) {
+      const hint = error instanceof TailraceError ? `. ${error.todo}.` : "";
+      this.#failed.add(stream);
+      this.#context.report("upload", `Cannot archive stream "${stream.name}". ${error.message}${hint}`);
+    }
+    return false;
+  }
+
+  #forget(stream: LocalStream): false {
+    this.#dueSinceMs.delete(stream);
+    this.#succeeded(stream);
+    return false;
+  }
+
+  #succeeded(stream: LocalStream): void {
+    if (this.#failed.delete(stream) && this.#failed.size === 0) this.#context.report("upload", undefined);
+  }
+}
+
+function usableReplicaOf({ log }: LocalStream): Replica | undefined {
+  const isUsable = !log.isCatalogue && !log.isDeleted && !log.isDeleting && !log.replica?.isCorrupt;
+  return isUsable ? log.replica : undefined;
+}
+
+function sealedBytesOf({ log }: LocalStream, replica: Replica): number {
+  const { archive, settings } = log.machine.facts;
+  if (!hasLocalRetention(settings)) return 0;
+  const bytes = archive === undefined ? replica.storedBytes : unarchivedBytesOf(replica, archive);
+  return Math.max(bytes - (replica.segmentSizes().at(-1)?.sizeBytes ?? 0), 0);
+}
+
+function isExpected(error: unknown): error is Error {
+  const kinds = [ArchiveError, TailraceError, NoSpaceError, DiskError];
+  return kinds.some((kind) => error instanceof kind) || isLeadershipError(error);
+}

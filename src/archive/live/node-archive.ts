@@ -1,0 +1,168 @@
+/**
+ * The archive of a running node: reads (`archive-reader.ts`), uploads and evictions (`archiver.ts`), and deletions
+ * (`sweep.ts`). docs/internals/archive.md explains the rules.
+ * @module
+ */
+
+import { present } from "../../base/assert.ts";
+import type { LogReadRequest } from "../../log/state/types.ts";
+import type { ArchiveList } from "../../model/archive-list.ts";
+import type { StoredBatch } from "../../model/batch.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { ListedStream } from "../../stream/archived-log.ts";
+import type { LocalStream, StreamArchive } from "../../stream/local-stream.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
+import { metaName } from "../../stream/meta-log.ts";
+import { pageEntries, wholePieceBytes } from "../objects.ts";
+import { ArchiveReader } from "./archive-reader.ts";
+import { Archiver, type Backlog } from "./archiver.ts";
+import { type CheckedObjects, checkObjects } from "./check.ts";
+import type { Activity, ArchiveContext, ArchiveCounts } from "./context.ts";
+import { ObjectCache } from "./object-cache.ts";
+import { Ownership } from "./ownership.ts";
+import { Sweep, wholeStream } from "./sweep.ts";
+
+export interface NodeArchiveOptions extends Pick<ArchiveContext, "store" | "clock" | "time" | "pause" | "broken"> {
+  readonly cacheBytes: number;
+  readonly sweepIntervalMs: number;
+  /** Called when an activity begins to fail, at most once a minute while it does, and with undefined when it recovers. */
+  readonly notify: (activity: Activity, problem: string | undefined) => void;
+  readonly sizes?: ArchiveContext["sizes"];
+}
+
+/** The last error of an activity that has not succeeded since. */
+export interface Problem {
+  readonly activity: Activity;
+  readonly message: string;
+  readonly atMicros: number;
+}
+
+/** Returns `StreamArchive.start_index` according to any replica; undefined if the stream has no list. */
+export type AskStartIndex = (stream: LocalStream) => Promise<number | undefined>;
+
+export const defaultCacheBytes = 128 << 20;
+export const defaultSweepIntervalMs = 86_400_000;
+
+const defaultSizes = { pieceBytes: wholePieceBytes, pageEntries, sealedMinBytes: 1 << 20 };
+const notifyAgainMs = 60_000;
+
+export class NodeArchive implements StreamArchive {
+  readonly ownership: Ownership;
+  readonly counts: ArchiveCounts = {
+    uploadedObjects: 0,
+    uploadedBytes: 0,
+    evictedBytes: 0,
+    downloadedObjects: 0,
+    downloadedBytes: 0,
+    badObjects: 0,
+    cacheHits: 0,
+    deletedObjects: 0,
+    deletedBytes: 0,
+    errors: { upload: 0, read: 0, sweep: 0 },
+  };
+  readonly #options: NodeArchiveOptions;
+  readonly #context: ArchiveContext;
+  readonly #cache: ObjectCache;
+  readonly #reader: ArchiveReader;
+  readonly #archiver: Archiver;
+  readonly #problems = new Map<Activity, Problem & { readonly notifiedAtMs: number }>();
+  #streams: LocalStreams | undefined;
+  #sweep: Sweep | undefined;
+  #isStopped = false;
+
+  constructor(options: NodeArchiveOptions) {
+    const { store, clock, time, pause, broken, sizes = defaultSizes } = options;
+    const ownership = new Ownership(store, () => {
+      const { clusterId, catalogue } = present(this.#streams, "the archive follows the streams before they are used");
+      return { clusterId, archiveId: catalogue.archiveId };
+    });
+    const report = this.#report.bind(this);
+    this.ownership = ownership;
+    this.#options = options;
+    this.#context = { store, ownership, clock, time, pause, sizes, counts: this.counts, report, broken };
+    this.#cache = new ObjectCache(this.#context, options.cacheBytes);
+    this.#reader = new ArchiveReader(this.#context, this.#cache);
+    this.#archiver = new Archiver(this.#context, this.#reader);
+  }
+
+  /** Must be called as soon as the streams are open. @param askStartIndex Throws `TailraceError` if no replica answers. */
+  follow(streams: LocalStreams, askStartIndex: AskStartIndex): void {
+    this.#streams = streams;
+    const catalogue = streams.get(metaName).log;
+    const isSweeper = () => streams.catalogue.archiveId !== undefined && catalogue.replica?.leadership.kind === "here";
+    const keptIndexOf = async (id: number) => {
+      if (streams.isDeleted(id)) return wholeStream;
+      const stream = streams.byId(id);
+      try {
+        return stream && (await askStartIndex(stream));
+      } catch (error) {
+        if (!(error instanceof TailraceError)) throw error;
+        return undefined;
+      }
+    };
+    this.#sweep = new Sweep(this.#context, { isSweeper, keptIndexOf }, this.#options.sweepIntervalMs);
+  }
+
+  get backlog(): Backlog {
+    return this.#archiver.backlog;
+  }
+
+  get problems(): Problem[] {
+    return [...this.#problems.values()];
+  }
+
+  get cachedBytes(): number {
+    return this.#cache.bytes;
+  }
+
+  /** Known only to a node that has been the sweeper. */
+  get lastSweepMicros(): number | undefined {
+    return this.#sweep?.lastAtMicros;
+  }
+
+  /** Verifies the next few objects of a stream. Begin with index 0. @throws {ArchiveError} */
+  check(streamId: number, list: ArchiveList, startIndex: number): Promise<CheckedObjects> {
+    return checkObjects(this.#context, streamId, list, startIndex);
+  }
+
+  /** Starts no more work. The caller closes the store, which ends the running work. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#archiver.stop();
+    this.#sweep?.stop();
+  }
+
+  // The `StreamArchive` interface.
+
+  read(stream: ListedStream, request: LogReadRequest): Promise<StoredBatch[]> {
+    return this.#reader.read(stream, request);
+  }
+
+  findTime(stream: ListedStream, micros: number): Promise<{ index: number; offset: number }> {
+    return this.#reader.findTime(stream, micros);
+  }
+
+  isDue(stream: LocalStream, nowMicros: number | undefined): boolean {
+    return this.#streams !== undefined && this.#archiver.isDue(stream, nowMicros);
+  }
+
+  schedule(stream: LocalStream): void {
+    this.#archiver.schedule(stream);
+  }
+
+  #report(activity: Activity, message: string | undefined): void {
+    const { clock, notify } = this.#options;
+    if (this.#isStopped) return;
+    if (message === undefined) {
+      if (this.#problems.delete(activity)) notify(activity, undefined);
+      return;
+    }
+    this.counts.errors[activity] += 1;
+    let notifiedAtMs = this.#problems.get(activity)?.notifiedAtMs ?? Number.NEGATIVE_INFINITY;
+    if (clock.monotonicMs() - notifiedAtMs >= notifyAgainMs) {
+      notifiedAtMs = clock.monotonicMs();
+      notify(activity, message);
+    }
+    this.#problems.set(activity, { activity, message, atMicros: clock.nowMicros(), notifiedAtMs });
+  }
+}

@@ -1,0 +1,233 @@
+/**
+ * Downloads the archive's objects, verifies them, and keeps them in memory. The least recently used one is evicted first.
+ * Readers of one object share its download, which continues if they give up.
+ * @module
+ */
+
+import { setNewest } from "../../base/bounded-map.ts";
+import { Semaphore } from "../../base/semaphore.ts";
+import { sleep, waitAtMost } from "../../base/sleep.ts";
+import type { ArchiveObject, ArchivePage } from "../../model/archive-list.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { ListedStream } from "../../stream/archived-log.ts";
+import { ArchiveDamageError } from "../../stream/stream-errors.ts";
+import { ArchiveError } from "../archive-error.ts";
+import { objectKeyOf, verifiedPage, verifiedPiece } from "../objects.ts";
+import type { ArchiveContext } from "./context.ts";
+
+export interface CachedPiece {
+  readonly bytes: Uint8Array;
+  /** The position of each batch in `bytes`, and then their length. */
+  readonly positions: Uint32Array;
+}
+
+type Content = CachedPiece | ArchivePage;
+type StreamRef = Pick<ListedStream, "id" | "name">;
+
+/** A download has failed. */
+interface Failure {
+  readonly atMs: number;
+  /** Set if the cluster's own store has answered, but the object was missing or invalid. */
+  readonly bad?: { readonly why: string; readonly sinceMs: number };
+}
+
+interface Download {
+  readonly done: Promise<Content | undefined>;
+  waiters: number;
+}
+
+const downloadsMax = 8;
+/** Read-ahead leaves the other downloads to waiting readers. */
+const readAheadDownloadsMax = 6;
+const waitersMax = 1024;
+const retryPauseMs = 500;
+/** An object counts as lost after this time. Some stores show a new object only after a while in other regions. */
+export const badObjectMaxMs = 60_000;
+const failuresMax = 4096;
+/** Approximate memory of a decoded entry of a page. */
+const entryBytes = 400;
+
+export class ObjectCache {
+  readonly #context: ArchiveContext;
+  readonly #maxBytes: number;
+  /** The least recently used object is first. */
+  readonly #objects = new Map<string, Content>();
+  readonly #downloads = new Map<string, Download>();
+  readonly #failures = new Map<string, Failure>();
+  readonly #slots = new Semaphore(downloadsMax);
+  #bytes = 0;
+  #waiters = 0;
+
+  constructor(context: ArchiveContext, maxBytes: number) {
+    this.#context = context;
+    this.#maxBytes = maxBytes;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** @param deadlineMs On the monotonic clock. @throws {TailraceError} `not_ready`, `damaged` */
+  async piece(stream: StreamRef, piece: ArchiveObject, deadlineMs: number): Promise<CachedPiece> {
+    return (await this.#get(stream, piece, deadlineMs)) as CachedPiece;
+  }
+
+  /** @throws {TailraceError} `not_ready`, `damaged` */
+  async page(stream: StreamRef, page: ArchiveObject, deadlineMs: number): Promise<ArchivePage> {
+    return (await this.#get(stream, page, deadlineMs)) as ArchivePage;
+  }
+
+  /** Starts a download for a later read, unless the node is busy with others. */
+  readAhead(streamId: number, object: ArchiveObject): void {
+    const key = objectKeyOf(streamId, object);
+    const isKnown = this.#objects.has(key) || this.#downloads.has(key) || this.#failures.has(key);
+    if (!isKnown && this.#downloads.size < readAheadDownloadsMax) this.#start(key, streamId, object).waiters += 1;
+  }
+
+  async #get(stream: StreamRef, object: ArchiveObject, deadlineMs: number): Promise<Content> {
+    const { clock, counts } = this.#context;
+    const key = objectKeyOf(stream.id, object);
+    const cached = this.#objects.get(key);
+    if (cached !== undefined) {
+      counts.cacheHits += 1;
+      setNewest(this.#objects, key, cached, Number.POSITIVE_INFINITY);
+      return cached;
+    }
+    if (this.#waiters >= waitersMax) throw notReady(stream, `${waitersMax} reads are already waiting for the archive`);
+    this.#waiters += 1;
+    try {
+      for (let leftMs = deadlineMs - clock.monotonicMs(); leftMs > 0; leftMs = deadlineMs - clock.monotonicMs()) {
+        const { atMs = Number.NEGATIVE_INFINITY, bad } = this.#failures.get(key) ?? {};
+        const pauseMs = atMs + retryPauseMs - clock.monotonicMs();
+        // rule missing-is-not-trimmed: any other error would make consumers skip records that may yet appear
+        if (pauseMs > 0 && bad && atMs - bad.sinceMs >= badObjectMaxMs) throw damaged(stream, object, bad.why);
+        const content =
+          pauseMs > 0
+            ? await sleep(clock, Math.min(pauseMs, leftMs))
+            : await this.#await(this.#downloads.get(key) ?? this.#start(key, stream.id, object), leftMs);
+        if (content) return content;
+      }
+    } finally {
+      this.#waiters -= 1;
+    }
+    const bad = this.#failures.get(key)?.bad;
+    throw notReady(stream, bad ? `${whereOf(object)} is ${bad.why}` : "the archive has not answered in time");
+  }
+
+  async #await(download: Download, maxMs: number): Promise<Content | undefined> {
+    let content: Content | undefined;
+    download.waiters += 1;
+    const arrived = download.done.then((result) => {
+      content = result;
+    });
+    await waitAtMost(this.#context.clock, arrived, maxMs);
+    download.waiters -= 1;
+    return content;
+  }
+
+  #start(key: string, streamId: number, object: ArchiveObject): Download {
+    const run = async () => {
+      await this.#slots.acquire();
+      try {
+        // During an outage, the readers of a queued download give up before it has its turn.
+        return download.waiters === 0 ? undefined : await this.#download(key, streamId, object);
+      } catch (error) {
+        this.#context.broken(error);
+        return undefined;
+      } finally {
+        this.#downloads.delete(key);
+        this.#slots.release();
+      }
+    };
+    const download: Download = { done: run(), waiters: 0 };
+    this.#downloads.set(key, download);
+    return download;
+  }
+
+  /** Returns undefined after a failure, which it records. */
+  async #download(key: string, streamId: number, object: ArchiveObject): Promise<Content | undefined> {
+    const { clock, store, ownership, counts, report } = this.#context;
+    try {
+      const content = await fetchObject(this.#context, streamId, object);
+      if (typeof content !== "string") {
+        this.#failures.delete(key);
+        this.#add(key, content);
+        if (this.#isHealthy()) report("read", undefined);
+        return content;
+      }
+      // A wrong location or an unmounted folder says nothing about the object.
+      const { standing, owner } = await ownership.read();
+      if (standing === "absent" || standing === "foreign") throw new ArchiveError(ownership.explain(standing, owner));
+      counts.badObjects += 1;
+      const atMs = clock.monotonicMs();
+      const sinceMs = this.#failures.get(key)?.bad?.sinceMs ?? atMs;
+      setNewest(this.#failures, key, { atMs, bad: { why: content, sinceMs } }, failuresMax);
+      report("read", `${key} in ${store.name} is ${content}. Run "tailrace archive check".`);
+    } catch (error) {
+      if (!(error instanceof ArchiveError)) throw error;
+      setNewest(this.#failures, key, { atMs: clock.monotonicMs() }, failuresMax);
+      report("read", error.message);
+    }
+    return undefined;
+  }
+
+  /** The download of one object must not hide that readers keep failing on another. */
+  #isHealthy(): boolean {
+    const sinceMs = this.#context.clock.monotonicMs() - badObjectMaxMs;
+    return ![...this.#failures.values()].some(({ atMs, bad }) => bad !== undefined && atMs > sinceMs);
+  }
+
+  #add(key: string, content: Content): void {
+    this.#objects.set(key, content);
+    this.#bytes += memoryOf(content);
+    for (const [oldKey, old] of this.#objects) {
+      if (this.#bytes <= this.#maxBytes) break;
+      this.#objects.delete(oldKey);
+      this.#bytes -= memoryOf(old);
+    }
+  }
+}
+
+/**
+ * Downloads an object and verifies it. If it is bad, the result continues the sentence "The object is".
+ * @throws {ArchiveError}
+ */
+export async function fetchObject(
+  { store, counts, pause }: ArchiveContext,
+  streamId: number,
+  object: ArchiveObject,
+): Promise<Content | string> {
+  const bytes = await store.get(objectKeyOf(streamId, object));
+  if (bytes === undefined) return "missing";
+  counts.downloadedObjects += 1;
+  counts.downloadedBytes += bytes.length;
+  const verified = object.level > 0 ? verifiedPage(object, bytes) : await verifiedPiece(streamId, object, bytes, pause);
+  if (typeof verified === "string") return `corrupt (${verified})`;
+  return verified instanceof Uint32Array ? { bytes, positions: verified } : verified;
+}
+
+function memoryOf(content: Content): number {
+  return "entries" in content
+    ? entryBytes * content.entries.length
+    : content.bytes.length + content.positions.byteLength;
+}
+
+function whereOf({ start, end }: ArchiveObject): string {
+  return `the archive's object for offsets ${start.offset} to ${Math.max(start.offset, end.offset - 1)}`;
+}
+
+/** Clients learn neither the location of the archive nor the errors of its server. */
+function notReady({ name }: StreamRef, why: string): TailraceError {
+  const todo = 'Try again. If that doesn\'t help, run "tailrace archive status" to see the cause';
+  const words = { what: `Cannot read the archived records of stream "${name}"`, why, todo };
+  return new TailraceError("not_ready", words, { stream: name, retryAfterMs: retryPauseMs });
+}
+
+function damaged({ name }: StreamRef, object: ArchiveObject, why: string): TailraceError {
+  const words = {
+    what: `Cannot read the archived records of stream "${name}"`,
+    why: `${whereOf(object)} is ${why}`,
+    todo: `Run "tailrace archive check", and put the object back from a backup. Or read from offset ${object.end.offset}`,
+  };
+  return new ArchiveDamageError("damaged", words, { stream: name });
+}

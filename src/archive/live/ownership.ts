@@ -1,0 +1,104 @@
+/**
+ * Decides whether this node's cluster owns the archive. The answer is never cached: another cluster may adopt the
+ * archive, or a shared folder may be unmounted, at any time.
+ * @module
+ */
+
+import { hex } from "../../base/units.ts";
+import { ArchiveError } from "../archive-error.ts";
+import { archiveFolder, rangeOfKey } from "../objects.ts";
+import { type Owner, ownerKey, readOwner, writeOwner } from "../owner.ts";
+import type { Store } from "../store.ts";
+
+/** The ids in the cluster's catalogue. */
+export interface CatalogueIds {
+  readonly clusterId: Uint8Array;
+  /** Undefined until the cluster first uses its archive. */
+  readonly archiveId: Uint8Array | undefined;
+}
+
+/**
+ * How the store relates to this cluster.
+ * - `owned`: the cluster may upload, evict and delete.
+ * - `adoptable`: it has the cluster's archive, but another cluster owns it, or none.
+ * - `foreign`: it has another archive.
+ * - `absent`: it has no owner object.
+ */
+export type Standing = "owned" | "adoptable" | "foreign" | "absent";
+
+export class Ownership {
+  readonly #store: Store;
+  readonly #ids: () => CatalogueIds;
+
+  constructor(store: Store, ids: () => CatalogueIds) {
+    this.#store = store;
+    this.#ids = ids;
+  }
+
+  /** This cluster as an owner. */
+  get self(): Required<Owner> {
+    const { clusterId, archiveId = clusterId } = this.#ids();
+    return { archiveId: hex(archiveId), clusterId: hex(clusterId) };
+  }
+
+  /** @throws {ArchiveError} */
+  async read(): Promise<{ readonly standing: Standing; readonly owner: Owner | undefined }> {
+    const owner = await readOwner(this.#store);
+    const { archiveId, clusterId } = this.self;
+    if (owner?.archiveId !== archiveId) return { standing: owner === undefined ? "absent" : "foreign", owner };
+    return { standing: owner.clusterId === clusterId ? "owned" : "adoptable", owner };
+  }
+
+  /** Must precede each upload, eviction and deletion. @throws {ArchiveError} */
+  async check(): Promise<void> {
+    const { standing, owner } = await this.read();
+    // rule only-the-owner-writes: a restored cluster would apply its retention to the objects of its original
+    if (standing !== "owned") throw new ArchiveError(this.explain(standing, owner));
+  }
+
+  /** Before the cluster's first use of an archive: makes it the owner, unless the store has one. @throws {ArchiveError} */
+  async claim(): Promise<void> {
+    const isFirstUse = this.#ids().archiveId === undefined;
+    if (isFirstUse && (await this.read()).standing === "absent") {
+      // The sweep would take any objects for those of deleted streams.
+      if (await this.#hasObjects()) throw new ArchiveError(this.explain("foreign", undefined));
+      await writeOwner(this.#store, this.self);
+    }
+    await this.check();
+  }
+
+  /**
+   * Makes this cluster the owner of its archive. Returns the previous owner.
+   * @param force Also adopts a store without an owner object.
+   * @throws {ArchiveError}
+   */
+  async adopt({ force }: { readonly force: boolean }): Promise<Owner | undefined> {
+    if (this.#ids().archiveId === undefined)
+      throw new ArchiveError("This cluster has never archived a stream. Set a stream's local retention instead.");
+    const { standing, owner } = await this.read();
+    if (standing === "foreign" || (standing === "absent" && !force))
+      throw new ArchiveError(this.explain(standing, owner));
+    if (standing !== "owned") await writeOwner(this.#store, this.self);
+    return owner;
+  }
+
+  /** A message for the operator. */
+  explain(standing: Exclude<Standing, "owned">, owner: Owner | undefined): string {
+    const { name } = this.#store;
+    switch (standing) {
+      case "absent":
+        return `${name} has no object ${ownerKey}. Check that --archive names this cluster's archive, and that a shared folder is mounted. If that object is lost, run "tailrace archive adopt --force".`;
+      case "foreign":
+        return `${name} has the archive of another cluster${owner === undefined ? "" : ` (${owner.clusterId ?? owner.archiveId})`}. Give --archive a location of this cluster's own.`;
+      case "adoptable":
+        return owner?.clusterId === undefined
+          ? `${name} is a backup's copy of the archive, so this cluster only reads it. To use it as the archive, run "tailrace archive adopt".`
+          : `Cluster ${owner.clusterId} owns the archive at ${name}, so this cluster only reads it. If that cluster is gone for good, run "tailrace archive adopt".`;
+    }
+  }
+
+  async #hasObjects(): Promise<boolean> {
+    for await (const page of this.#store.scan(archiveFolder)) if (page.some(({ key }) => rangeOfKey(key))) return true;
+    return false;
+  }
+}

@@ -1,0 +1,142 @@
+/**
+ * The only code that deletes from the archive. The leader of the catalogue lists the archive once per interval, and notes
+ * for each stream the index up to which objects are no longer needed. The next sweep deletes them, if that is still so.
+ *
+ * A bound only rises, and no list ever again names an object below it. So a late DELETE is harmless, which it would not
+ * be for an object that is merely unlisted: the next leader may upload that one again, and commit it.
+ * @module
+ */
+
+import type { Timer } from "../../host/clock.ts";
+import { ArchiveError } from "../archive-error.ts";
+import { readHolds } from "../holds.ts";
+import { readNote, writeNote } from "../notes.ts";
+import { archiveFolder, rangeOfKey } from "../objects.ts";
+import { isDraft, type Listed } from "../store.ts";
+import type { ArchiveContext } from "./context.ts";
+
+export interface SweptCluster {
+  /** Whether this node leads the catalogue of a cluster that uses its archive. */
+  readonly isSweeper: () => boolean;
+  /**
+   * The index of the first batch that a stream's archive must keep, according to any replica. `wholeStream` for a deleted
+   * stream, and undefined if it is not known now.
+   */
+  readonly keptIndexOf: (streamId: number) => Promise<number | undefined>;
+}
+
+/** The content of `sweepKey`. */
+interface Noted {
+  readonly clusterId: string;
+  /** No earlier than the end of the sweep. */
+  readonly atMicros: number;
+  /** Stream id and bound, for the streams that have objects below their bound. */
+  readonly bounds: readonly (readonly [number, number])[];
+}
+
+export const sweepKey = `${archiveFolder}sweep`;
+export const wholeStream = Number.MAX_SAFE_INTEGER;
+
+const checkMaxIntervalMs = 60_000;
+const checksPerInterval = 10;
+const removalsAtOnce = 4;
+
+export class Sweep {
+  /** The end of the last sweep that this node knows of. */
+  lastAtMicros: number | undefined;
+  readonly #context: ArchiveContext;
+  readonly #cluster: SweptCluster;
+  readonly #intervalMs: number;
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(context: ArchiveContext, cluster: SweptCluster, intervalMs: number) {
+    this.#context = context;
+    this.#cluster = cluster;
+    this.#intervalMs = intervalMs;
+    this.#schedule();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #schedule(): void {
+    if (this.#isStopped) return;
+    const { clock, report, broken } = this.#context;
+    this.#timer = clock.after(Math.min(this.#intervalMs / checksPerInterval, checkMaxIntervalMs), async () => {
+      try {
+        await this.#sweepIfDue();
+        report("sweep", undefined);
+      } catch (error) {
+        if (this.#isStopped) return;
+        if (error instanceof ArchiveError) report("sweep", `Cannot delete old objects. ${error.message}`);
+        else broken(error);
+      }
+      this.#schedule();
+    });
+  }
+
+  async #sweepIfDue(): Promise<void> {
+    const { store, ownership, time } = this.#context;
+    if (!this.#cluster.isSweeper() || !this.#isDue()) return;
+    await ownership.check();
+    const { clusterId } = ownership.self;
+    const stored = await readNote<Noted>(store, sweepKey, "Remove it: that only delays the next deletions");
+    // rule bounds-belong-to-their-cluster: a restored cluster gets its own full interval, in which backups can write holds
+    const noted = stored?.clusterId === clusterId ? stored : undefined;
+    this.lastAtMicros = noted?.atMicros;
+    if (!this.#isDue()) return;
+    const bounds = await this.#sweep(noted);
+    const atMicros = time.now()?.latestMicros;
+    if (bounds === undefined || atMicros === undefined) return;
+    await ownership.check();
+    await writeNote(store, sweepKey, { clusterId, atMicros, bounds } satisfies Noted);
+    this.lastAtMicros = atMicros;
+  }
+
+  #isDue(): boolean {
+    const nowMicros = this.#context.time.now()?.earliestMicros;
+    return nowMicros !== undefined && nowMicros >= (this.lastAtMicros ?? 0) + this.#intervalMs * 1000;
+  }
+
+  /** Returns the bounds for the next sweep. Undefined if this node has stopped being the sweeper. */
+  async #sweep(noted: Noted | undefined): Promise<Noted["bounds"] | undefined> {
+    const { store } = this.#context;
+    const earlier = new Map(noted?.bounds);
+    const [current, next] = [new Map<number, number | undefined>(), new Map<number, number>()];
+    const held = await readHolds(store);
+    for await (const page of store.scan(archiveFolder)) {
+      const unneeded = page.filter(({ key, modifiedMs }) => isDraft(key) && modifiedMs * 1000 < (noted?.atMicros ?? 0));
+      for (const object of page) {
+        const range = rangeOfKey(object.key);
+        if (range === undefined) continue;
+        const { streamId, endIndex } = range;
+        if (!current.has(streamId)) current.set(streamId, await this.#cluster.keptIndexOf(streamId));
+        const [now, before = 0] = [current.get(streamId), earlier.get(streamId)];
+        // rule sweep-waits-and-checks-again: a running backup needs time for its hold, and a recovery may lower a bound
+        const isUnneeded = endIndex <= Math.min(now ?? 0, before);
+        // rule sweep-spares-holds: a backup at this location has no copy of these objects
+        if (isUnneeded && !held.has(range)) unneeded.push(object);
+        else if (endIndex <= (now ?? before)) next.set(streamId, now ?? before);
+      }
+      if (this.#isStopped || !this.#cluster.isSweeper()) return undefined;
+      await this.#remove(unneeded);
+    }
+    return [...next];
+  }
+
+  async #remove(objects: readonly Listed[]): Promise<void> {
+    const { store, ownership, counts } = this.#context;
+    if (objects.length > 0) await ownership.check();
+    for (let at = 0; at < objects.length; at += removalsAtOnce) {
+      const removals = objects.slice(at, at + removalsAtOnce).map(async ({ key, bytes }) => {
+        await store.remove(key);
+        counts.deletedObjects += 1;
+        counts.deletedBytes += bytes;
+      });
+      await Promise.all(removals);
+    }
+  }
+}

@@ -1,0 +1,155 @@
+/**
+ * A stream's whole log: the replica from its base on, and the archive before that.
+ *
+ * A trim and an eviction both move the base, and only the batches after the base tell which it was. A replica that
+ * restarts from the leader's base lacks those batches for a while. Until it has them, it serves nothing below its base.
+ * @module
+ */
+
+import { type ArchiveList, endOf, keptBytesOf, keptStartOf } from "../model/archive-list.ts";
+import type { StoredBatch } from "../model/batch.ts";
+import type { Replica } from "../replica/replica.ts";
+import type { LogReadRequest } from "../replica/types.ts";
+import type { StreamFacts } from "../wire/control-kinds.ts";
+import { bytesOf } from "./retention.ts";
+import { belowLogStart, leftTheDisk, lostBeforeBase, noArchiveHere } from "./stream-errors.ts";
+import type { ArchivedPart } from "./types.ts";
+
+/** A stream with the list of its archived pieces. */
+export interface ListedStream {
+  readonly id: number;
+  readonly name: string;
+  readonly list: ArchiveList;
+  /** The batches from this index on are on the disk. */
+  readonly baseIndex: number;
+}
+
+/** The part of a `StreamLog` that this module uses. */
+export interface HistoryLog {
+  readonly name: string;
+  readonly stored: { readonly id: number };
+  readonly replica: Replica | undefined;
+  readonly isCatalogue: boolean;
+  readonly logStart: number;
+  readonly highWatermark: number;
+  readonly machine: { readonly facts: StreamFacts; readonly latestFacts: StreamFacts };
+  readonly context: { readonly archive: ArchiveReads | undefined; readonly mayBeArchived: () => boolean };
+  ready(): Promise<void>;
+}
+
+/** Both methods throw `not_ready`, or `damaged`. */
+export interface ArchiveReads {
+  /** Like `Replica.read`, for a position before the end of the list. Returns batches of one piece. */
+  read(stream: ListedStream, request: LogReadRequest): Promise<StoredBatch[]>;
+  /** The position of the first listed record that was appended at or after `micros`. The list must have one. */
+  findTime(stream: ListedStream, micros: number): Promise<{ index: number; offset: number }>;
+}
+
+export class ArchivedLog {
+  readonly #log: HistoryLog;
+  readonly #replica: Replica;
+
+  constructor(log: HistoryLog, replica: Replica) {
+    this.#log = log;
+    this.#replica = replica;
+  }
+
+  get commit(): Replica["commit"] {
+    return this.#replica.commit;
+  }
+
+  async read(request: LogReadRequest): Promise<StoredBatch[]> {
+    const replica = this.#replica;
+    const { from } = request;
+    const isLocal = () => ("index" in from ? from.index >= replica.base.index : from.offset >= replica.base.offset);
+    if (isLocal()) {
+      try {
+        const batches = await replica.read(request);
+        // rule read-again-after-eviction: a read from below the base silently starts at the base
+        if (isLocal()) return batches;
+      } catch (error) {
+        if (isLocal()) throw error;
+      }
+    }
+    const log = this.#log;
+    await log.ready();
+    const { name, logStart, highWatermark: nextOffset } = log;
+    if ("offset" in from && from.offset < logStart) throw belowLogStart(name, from.offset, { logStart, nextOffset });
+    const list = log.machine.facts.archive;
+    const end = list?.first && endOf(list);
+    if (list && end && ("index" in from ? from.index < end.index : from.offset < end.offset))
+      return await this.#archive.read(this.#listed(list), request);
+    checkBaseExplained(log);
+    if (logStart < replica.base.offset) throw lostBeforeBase(name, end?.offset ?? logStart, replica.base.offset);
+    return await this.read({ ...request, from: { index: replica.base.index } });
+  }
+
+  async findTime(micros: number): Promise<{ index: number; offset: number }> {
+    const [log, replica] = [this.#log, this.#replica];
+    const { base } = replica;
+    const found = await replica.findTime(micros);
+    await log.ready();
+    if (replica.base.index !== base.index) return await this.findTime(micros);
+    // The record before the match is local, so no earlier record can match.
+    if (found.offset > base.offset || log.logStart >= base.offset) return found;
+    checkBaseExplained(log);
+    const list = log.machine.facts.archive;
+    if (list?.first === undefined || endOf(list).appendTimeMicros < micros)
+      return isBaseExplained(log.machine.facts, base) ? found : { index: base.index, offset: log.logStart };
+    if (micros <= list.first.appendTimeMicros) return { index: keptStartOf(list).index, offset: list.first.offset };
+    return await this.#archive.findTime(this.#listed(list), micros);
+  }
+
+  #listed(list: ArchiveList): ListedStream {
+    return { id: this.#log.stored.id, name: this.#log.name, list, baseIndex: this.#replica.base.index };
+  }
+
+  get #archive(): ArchiveReads {
+    const { archive } = this.#log.context;
+    if (archive === undefined) throw noArchiveHere(this.#log.name);
+    return archive;
+  }
+}
+
+/** Whether the records below the base are all trimmed or archived. */
+export function isBaseExplained({ logStart, archive }: StreamFacts, base: Replica["base"]): boolean {
+  return logStart >= base.offset || (archive !== undefined && endOf(archive).index >= base.index);
+}
+
+/** For a base above the state machine's log start: whether the records below the base are gone. */
+export function isBaseLogStart(log: HistoryLog): boolean {
+  // rule base-may-be-an-eviction: otherwise consumers would skip the archived records for good
+  if (!log.context.mayBeArchived() || log.isCatalogue) return true;
+  return isGapFinal(log) && log.machine.latestFacts.archive === undefined;
+}
+
+/** @throws {HistoryUnknownError} This replica has not yet learned what became of the records below its base. */
+export function checkBaseExplained(log: HistoryLog): void {
+  const { replica } = log;
+  if (replica === undefined || log.logStart >= replica.base.offset) return;
+  if (!isBaseExplained(log.machine.facts, replica.base) && !isGapFinal(log)) throw leftTheDisk(log.name, log.logStart);
+}
+
+/** A leader has all committed batches. If they don't explain its base, a repair or a restore has lost some. */
+function isGapFinal({ replica, machine }: HistoryLog): boolean {
+  const isLeader = replica?.leadingTerm !== undefined && replica.isLoaded;
+  return isLeader && !isBaseExplained(machine.latestFacts, replica.base);
+}
+
+export function archivedPartOf({ replica, machine, logStart }: HistoryLog): ArchivedPart | undefined {
+  const list = machine.facts.archive;
+  if (list === undefined || replica === undefined) return undefined;
+  return {
+    bytes: keptBytesOf(list),
+    endOffset: Math.max(endOf(list).offset, logStart),
+    localStart: Math.max(replica.base.offset, logStart),
+    startIndex: keptStartOf(list).index,
+    totalBytes: keptBytesOf(list) + unarchivedBytesOf(replica, list),
+  };
+}
+
+/** Bytes of the local segments after the end of the list. */
+export function unarchivedBytesOf(replica: Replica, list: ArchiveList): number {
+  const { index } = endOf(list);
+  return bytesOf(replica.segmentSizes().filter(({ firstIndex }) => firstIndex >= index));
+}

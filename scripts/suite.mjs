@@ -107,8 +107,12 @@ export const heavy = [
  */
 export const apart = ["test/browser/", "test/console/", "test/durable-streams/conformance.test.ts"];
 
-/** Files whose nodes listen on all interfaces. They run in their own network namespace, out of other machines' reach. */
+/**
+ * Files that run in their own network namespace, apart from other machines: their nodes listen on all interfaces, or
+ * they replace a cloud's metadata service by a mock.
+ */
 export const isolated = [
+  "test/archive/credentials.test.ts",
   "test/cli/open-nodes.test.ts",
   "test/cluster/open-peer-ports.test.ts",
   "test/transport/origins.test.ts",

@@ -12,13 +12,25 @@ export interface BucketAddress {
   readonly region: string;
 }
 
+/** What the profile says. The environment takes precedence. */
+export interface ProfileAddress {
+  readonly region?: string | undefined;
+  readonly endpoint?: string | undefined;
+}
+
+export const defaultRegion = "us-east-1";
+
 /** The endpoints of AWS and Tigris, which want the bucket's name in the host name. */
 const virtualHosts = /^(s3([.-][a-z0-9.-]+)?\.amazonaws\.com(\.cn)?|(fly\.)?storage\.tigris\.dev|t3\.storage\.dev)$/;
 /** A name with a dot is no single label, so the endpoint's wildcard certificate would not cover it. */
 const hostLabel = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 
 /** @param place `s3://BUCKET/PREFIX`. */
-export function bucketAddress(place: string, environment: NodeJS.ProcessEnv): BucketAddress {
+export function bucketAddress(
+  place: string,
+  environment: NodeJS.ProcessEnv,
+  profile: ProfileAddress = {},
+): BucketAddress {
   const invalid = (why: string) => new ArchiveError(`Cannot use ${place}: ${why}.`, "configuration");
   const [bucket = "", ...parts] = place.slice("s3://".length).split("/").filter(Boolean);
   if (!/^[\w-][\w.-]*$/.test(bucket)) throw invalid("give s3://BUCKET/PREFIX, with a bucket of a-z A-Z 0-9 . _ -");
@@ -26,9 +38,11 @@ export function bucketAddress(place: string, environment: NodeJS.ProcessEnv): Bu
   if (parts.some((part) => /^\.\.?$|\p{Cc}/u.test(part))) {
     throw invalid('its prefix has a control character, or the segment "." or "..". Choose another prefix');
   }
-  const region = variableIn(environment, "AWS_REGION", "AWS_DEFAULT_REGION") ?? "us-east-1";
+  const region = variableIn(environment, "AWS_REGION", "AWS_DEFAULT_REGION") ?? profile.region ?? defaultRegion;
   const endpoint =
-    variableIn(environment, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") ?? `https://s3.${region}.amazonaws.com`;
+    variableIn(environment, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") ??
+    profile.endpoint ??
+    `https://s3.${region}.amazonaws.com`;
   if (!/^https?:\/\//.test(endpoint) || !URL.canParse(endpoint)) {
     throw invalid(
       `the endpoint "${endpoint}" is not a URL. Set AWS_ENDPOINT_URL to a URL that begins with https:// or http://`,

@@ -9,9 +9,13 @@ import * as https from "node:https";
 import { Readable } from "node:stream";
 import { rootCertificates } from "node:tls";
 import { joinBytes } from "../base/bytes.ts";
+import { lookupToConnect } from "../host/name-lookup.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { variableIn } from "./bucket-address.ts";
+import type { StoreLimits } from "./store-limits.ts";
+import { takeTurn, turnBytes } from "./turns.ts";
+import { tooLarge } from "./unreadable-error.ts";
 
 export interface BucketResponse {
   readonly status: number;
@@ -27,74 +31,125 @@ interface Request {
 
 /** After this time without progress, the user is told. */
 const silenceNoticeMs = 10_000;
-/** After this time without progress, a request fails. An upload gets twice as long, since buffers hide its progress. */
-const silenceMaxMs = 30_000;
-const uploadChunkBytes = 64 << 10;
+/** Shorter than the 20 s after which S3 closes an idle connection. A NAT may forget one without telling either side. */
+const idleMaxMs = 15_000;
+const uploadChunkBytes = 256 << 10;
+
+interface ConnectionOptions {
+  readonly environment: NodeJS.ProcessEnv;
+  readonly limits: StoreLimits;
+  readonly notify: (message: string) => void;
+}
 
 export class BucketConnection {
-  readonly #origin: string;
-  readonly #client: typeof http | typeof https;
-  readonly #agent: http.Agent;
+  readonly agents: { readonly httpAgent: http.Agent; readonly httpsAgent: https.Agent };
+  readonly #limits: StoreLimits;
   readonly #notify: (message: string) => void;
+  /** Fails each running request. */
+  readonly #running = new Set<(error: Error) => void>();
   #noticedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(url: string, environment: NodeJS.ProcessEnv, notify: (message: string) => void) {
+  /** @param url The authorities of the environment are read only if it has TLS. */
+  constructor(url: string, { environment, limits, notify }: ConnectionOptions) {
+    this.#limits = limits;
     this.#notify = notify;
-    const { origin, protocol } = new URL(url);
-    this.#origin = origin;
-    this.#client = protocol === "https:" ? https : http;
     // With `proxyEnv`, Bun, Deno and Node 24 follow HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
-    const options = {
-      keepAlive: true,
-      proxyEnv: environment,
-      ...(protocol === "https:" && authoritiesIn(environment)),
-    };
-    this.#agent = new this.#client.Agent(options);
+    const options = { keepAlive: true, timeout: idleMaxMs, lookup: lookupToConnect, proxyEnv: environment };
+    const authorities = url.startsWith("https:") && authoritiesIn(environment);
+    this.agents = { httpAgent: new http.Agent(options), httpsAgent: new https.Agent({ ...options, ...authorities }) };
   }
 
-  /** Sends a request once. Rejects if the connection fails or stalls. */
+  /**
+   * Sends a request once. Rejects if the connection fails, stalls or is too slow.
+   * @throws {UnreadableError} if the response is too large.
+   */
   async send(url: URL, { method, headers, body }: Request): Promise<BucketResponse> {
-    const maxMs = body === undefined ? silenceMaxMs : 2 * silenceMaxMs;
-    const timers: ReturnType<typeof setTimeout>[] = [];
+    const { silenceMaxMs, requestMaxMs, responseMaxBytes } = this.#limits;
+    const stallMs = body === undefined ? silenceMaxMs : 2 * silenceMaxMs;
+    const [client, agent] = url.protocol === "https:" ? [https, this.agents.httpsAgent] : [http, this.agents.httpAgent];
+    const length = body && { "content-length": String(body.length) };
+    const request = client.request(url, { method, headers: { ...headers, ...length }, agent });
+    let fail: (error: Error) => void = () => {};
+    const silenceTimers = [
+      setTimeout(() => fail(new Error(`it has not answered for ${stallMs / 1000} s`)), stallMs),
+      setTimeout(() => this.#noticeSilence(url.origin), silenceNoticeMs),
+    ];
+    const deadline = setTimeout(
+      () => fail(new Error(`a request took more than ${requestMaxMs / 1000} s`)),
+      requestMaxMs,
+    );
+    const progressed = () => {
+      for (const timer of silenceTimers) timer.refresh();
+    };
     try {
-      return await new Promise<BucketResponse>((resolve, reject) => {
-        const progressed = () => {
-          for (const timer of timers) timer.refresh();
-        };
-        const length = body && { "content-length": String(body.length) };
-        const request = this.#client.request(url, { method, headers: { ...headers, ...length }, agent: this.#agent });
-        const stalled = () => {
-          reject(new Error(`it has not answered for ${maxMs / 1000} s`));
-          request.destroy();
-        };
-        timers.push(setTimeout(stalled, maxMs));
-        timers.push(setTimeout(() => this.#noticeSilence(), silenceNoticeMs));
-        request.on("error", reject).on("response", (response) => {
-          const chunks: Uint8Array[] = [];
-          response.on("error", reject).on("data", (chunk: Uint8Array) => {
-            chunks.push(chunk);
-            progressed();
-          });
-          response.on("end", () => {
-            resolve({ status: response.statusCode ?? 0, headers: response.headers, body: joinBytes(chunks) });
-            // A server may reject an upload without reading it.
-            if (!request.writableEnded) request.destroy();
-          });
+      const response = await new Promise<BucketResponse>((resolve, reject) => {
+        fail = reject;
+        this.#running.add(fail);
+        request.on("error", reject).on("response", (incoming) => {
+          const { statusCode: status = 0, headers } = incoming;
+          incoming.on("error", reject).on("data", progressed);
+          bodyOf(incoming, { isHead: method === "HEAD", maxBytes: responseMaxBytes }).then((body) => {
+            if (body === undefined) reject(tooLarge(url.href, responseMaxBytes));
+            else resolve({ status, headers, body });
+          }, reject);
         });
         if (body === undefined) request.end();
         else Readable.from(chunksOf(body, progressed), { highWaterMark: 1 }).pipe(request);
       });
+      // A server may reject an upload without reading it.
+      if (!request.writableEnded) request.destroy();
+      return response;
+    } catch (error) {
+      request.destroy();
+      throw error;
     } finally {
-      for (const timer of timers.splice(0)) clearTimeout(timer);
+      this.#running.delete(fail);
+      for (const timer of [deadline, ...silenceTimers.splice(0)]) clearTimeout(timer);
     }
   }
 
-  #noticeSilence(): void {
+  close(): void {
+    for (const fail of this.#running) fail(new Error("the store is closed"));
+    for (const agent of Object.values(this.agents)) agent.destroy();
+  }
+
+  #noticeSilence(origin: string): void {
     // Concurrent requests stall together.
     if (performance.now() - this.#noticedAtMs < silenceNoticeMs) return;
     this.#noticedAtMs = performance.now();
-    this.#notify(`${this.#origin} has not answered for ${silenceNoticeMs / 1000} s. Still trying.`);
+    this.#notify(`${origin} has not answered for ${silenceNoticeMs / 1000} s. Still trying.`);
   }
+}
+
+/** Undefined if the body is too large. A body of known length is copied as it arrives, so no turn copies all of it. */
+function bodyOf(
+  response: http.IncomingMessage,
+  { isHead, maxBytes }: { isHead: boolean; maxBytes: number },
+): Promise<Uint8Array | undefined> {
+  const declaredBytes = isHead ? 0 : Number(response.headers["content-length"] ?? Number.NaN);
+  if (declaredBytes > maxBytes) return Promise.resolve(undefined);
+  const whole = declaredBytes > 0 ? new Uint8Array(Buffer.allocUnsafeSlow(declaredBytes).buffer) : undefined;
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  let pauseAtBytes = turnBytes;
+  return new Promise((resolve, reject) => {
+    response.on("data", (chunk: Uint8Array) => {
+      bytes += chunk.length;
+      if (bytes > (whole?.length ?? maxBytes)) resolve(undefined);
+      else if (whole) whole.set(chunk, bytes - chunk.length);
+      else chunks.push(chunk);
+      if (bytes < pauseAtBytes) return;
+      // A runtime would read megabytes from each socket in one turn.
+      pauseAtBytes = bytes + turnBytes;
+      response.pause();
+      void takeTurn().then(() => response.resume());
+    });
+    response.on("end", () => {
+      // The rest of `whole` is uninitialized memory.
+      if (whole && bytes < whole.length) reject(new Error("the response ended early"));
+      else resolve(whole ?? joinBytes(chunks));
+    });
+  });
 }
 
 /** AWS_CA_BUNDLE adds to the usual authorities, because it may be set for the sake of another program. */

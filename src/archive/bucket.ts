@@ -1,21 +1,27 @@
 /**
- * A bucket in S3 or on an S3-compatible server. The endpoint and credentials come from the environment variables that
- * AWS's tools use.
+ * A bucket in S3 or on an S3-compatible server. The endpoint and credentials are those that AWS's tools would use.
  * @module
  */
 import { createHash } from "node:crypto";
+import { setMaxListeners } from "node:events";
 import { AwsV4Signer } from "aws4fetch";
+import { Semaphore } from "../base/semaphore.ts";
 import { errorMessageOf } from "../base/thrown.ts";
-import { backoffMs, defaultTriesMax, pause } from "../client/retry.ts";
+import { backoffMs, pause } from "../client/retry.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
-import { bucketAddress, escaped, variableIn } from "./bucket-address.ts";
+import { type BucketAddress, bucketAddress, escaped } from "./bucket-address.ts";
 import { BucketConnection, type BucketResponse } from "./bucket-connection.ts";
-import { joinPages, type Listed, type OpenStore, type StoreOptions } from "./store.ts";
+import { CredentialCache, type Credentials, keyPairIn } from "./credentials.ts";
+import { findSource } from "./credentials-source.ts";
+import { joinPages, type Listed, type OpenStore, pageObjectsMax, type StoreOptions, thenRetry } from "./store.ts";
+import { defaultLimits, type StoreLimits } from "./store-limits.ts";
+import { takeTurn, turnBytes } from "./turns.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
-/** Retrying stops once this much time has passed since a request's first failure. */
-const retryingMaxMs = 30_000;
+/** Each day and each secret has its own signing key. */
+const signingKeysMax = 4;
+const emptySha256 = createHash("sha256").digest("hex");
 /** Statuses after which a retry may succeed. */
 const retryableStatuses = [408, 429, 500, 502, 503, 504];
 /** S3 reports these transient failures with status 400 or 409. */
@@ -25,53 +31,57 @@ const singleObjectCodes = ["AccessDenied", "InvalidObjectState"];
 
 export class Bucket implements OpenStore {
   readonly name: string;
-  /** Ends with a slash. */
-  readonly #url: string;
-  /** Empty, or ends with a slash. */
-  readonly #prefix: string;
-  readonly #credentials: { accessKeyId: string; secretAccessKey: string; region: string; sessionToken?: string };
+  readonly #usedBy: StoreOptions["usedBy"];
+  readonly #environment: NodeJS.ProcessEnv;
+  readonly #notify: (message: string) => void;
+  readonly #limits: StoreLimits;
   readonly #connection: BucketConnection;
+  readonly #closing = new AbortController();
+  /** One body is hashed at a time, so that its upload overlaps the hashing of the next. */
+  readonly #hashing = new Semaphore(1);
+  readonly #signingKeys = new Map<string, ArrayBuffer>();
+  readonly #keyPair: Credentials | undefined;
+  /** Without a key pair, the first request finds the source. Its profile may then change the URL and the region. */
+  #source: { readonly name: string; readonly cache: CredentialCache } | undefined;
+  #address: BucketAddress;
 
   /** @param place `s3://BUCKET/PREFIX`. */
-  constructor(place: string, { environment = process.env, notify = () => {} }: StoreOptions) {
+  constructor(place: string, { usedBy, environment = process.env, notify = () => {}, limits }: StoreOptions) {
     this.name = place;
-    const { url, prefix, region } = bucketAddress(place, environment);
-    this.#url = url;
-    this.#prefix = prefix;
-    const accessKeyId = variableIn(environment, "AWS_ACCESS_KEY_ID");
-    const secretAccessKey = variableIn(environment, "AWS_SECRET_ACCESS_KEY");
-    if (accessKeyId === undefined || secretAccessKey === undefined) {
-      const hint = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-      throw new ArchiveError(`Cannot use ${place} without credentials. ${hint}.`, "configuration");
+    this.#usedBy = usedBy;
+    this.#environment = environment;
+    this.#notify = notify;
+    this.#limits = { ...defaultLimits[usedBy], ...limits };
+    this.#address = bucketAddress(place, environment);
+    this.#keyPair = keyPairIn(environment, place);
+    this.#connection = new BucketConnection(this.#address.url, { environment, limits: this.#limits, notify });
+    // Each request that waits for a retry listens.
+    setMaxListeners(0, this.#closing.signal);
+  }
+
+  async *scan(folder: string): AsyncIterable<readonly Listed[]> {
+    const { prefix } = this.#address;
+    for (let token: string | undefined; ; ) {
+      const from = token === undefined ? "" : `continuation-token=${escaped(token)}&`;
+      const response = await this.#request("GET", `?${from}list-type=2&prefix=${escaped(prefix + folder)}`);
+      const page = new TextDecoder().decode(response.body);
+      if (response.status !== 200 || !page.includes("</ListBucketResult>"))
+        throw this.#rejected("list", folder, response);
+      const listed = objectsIn(page, prefix);
+      while (listed.length > 0) yield listed.splice(0, pageObjectsMax);
+      if (textOf(page, "IsTruncated") !== "true") return;
+      const next = textOf(page, "NextContinuationToken");
+      // A listing that ended here would pass for a complete one.
+      if (!next || next === token) {
+        const why = "the server truncated the listing, and gave no new continuation token";
+        throw new ArchiveError(`Cannot list ${this.#urlOf(folder)}: ${why}. Use a server that supports ListObjectsV2.`);
+      }
+      token = next;
     }
-    const sessionToken = variableIn(environment, "AWS_SESSION_TOKEN");
-    this.#credentials = { accessKeyId, secretAccessKey, region, ...(sessionToken && { sessionToken }) };
-    this.#connection = new BucketConnection(url, environment, notify);
   }
 
   list(folder: string): Promise<Listed[]> {
     return joinPages(this.scan(folder));
-  }
-
-  async *scan(folder: string): AsyncIterable<readonly Listed[]> {
-    for (let from = ""; ; ) {
-      const listed: Listed[] = [];
-      const response = await this.#request("GET", `?${from}list-type=2&prefix=${escaped(this.#prefix + folder)}`);
-      const page = new TextDecoder().decode(response.body);
-      if (response.status !== 200 || !page.includes("</ListBucketResult>"))
-        throw this.#rejected("list", folder, response);
-      for (const object of page.split("<Contents>").slice(1)) {
-        listed.push({
-          key: (textOf(object, "Key") ?? "").slice(this.#prefix.length),
-          bytes: Number(textOf(object, "Size")),
-          modifiedMs: Date.parse(textOf(object, "LastModified") ?? ""),
-        });
-      }
-      if (listed.length > 0) yield listed;
-      const token = textOf(page, "NextContinuationToken");
-      if (token === undefined || textOf(page, "IsTruncated") !== "true") return;
-      from = `continuation-token=${escaped(token)}&`;
-    }
   }
 
   async get(key: string): Promise<Uint8Array | undefined> {
@@ -84,7 +94,8 @@ export class Bucket implements OpenStore {
 
   async sizeOf(key: string): Promise<number | undefined> {
     const response = await this.#request("HEAD", this.#pathOf(key));
-    if (response.status === 200) return Number(response.headers["content-length"]);
+    const length = response.headers["content-length"];
+    if (response.status === 200 && length !== undefined) return Number(length);
     if (response.status === 404) return undefined;
     throw this.#rejected("read", key, response);
   }
@@ -99,64 +110,134 @@ export class Bucket implements OpenStore {
     if (response.status >= 300 && response.status !== 404) throw this.#rejected("remove", key, response);
   }
 
-  close(): void {}
+  close(): void {
+    this.#closing.abort(new ArchiveError(`Cannot use ${this.name}: the store is closed.`));
+    this.#source?.cache.close();
+    this.#connection.close();
+  }
 
   #pathOf(key: string): string {
-    return (this.#prefix + key).split("/").map(escaped).join("/");
+    return (this.#address.prefix + key).split("/").map(escaped).join("/");
+  }
+
+  #urlOf(key: string): string {
+    return this.#address.url + this.#address.prefix + key;
   }
 
   /** Retries while the connection fails or the server is busy. */
   async #request(method: string, path: string, body?: Uint8Array): Promise<BucketResponse> {
-    const url = this.#url + path;
-    const headers = {
-      // Not every server accepts an unsigned body.
-      "x-amz-content-sha256": createHash("sha256")
-        .update(body ?? "")
-        .digest("hex"),
-      // Buckets with object lock require this header.
-      ...(body && { "content-md5": createHash("md5").update(body).digest("base64") }),
-      "user-agent": "tailrace",
-    };
+    const { signal } = this.#closing;
+    const digests = body === undefined ? { "x-amz-content-sha256": emptySha256 } : await this.#digestsOf(body);
     let lastTryAtMs = Number.POSITIVE_INFINITY;
     for (let failedTries = 0; ; failedTries++) {
-      const isLast = () => failedTries + 1 >= defaultTriesMax || performance.now() >= lastTryAtMs;
-      const signed = await new AwsV4Signer({ ...this.#credentials, service: "s3", method, url, headers }).sign();
+      const isLast = () => failedTries + 1 >= this.#limits.triesMax || performance.now() >= lastTryAtMs;
+      signal.throwIfAborted();
+      const credentials = this.#keyPair ?? (await this.#loadCredentials());
+      const { url, headers } = await this.#sign({ method, path, headers: digests }, credentials);
+      signal.throwIfAborted();
       try {
-        const request = { method, headers: Object.fromEntries(signed.headers), body };
-        const response = await this.#connection.send(signed.url, request);
+        const response = await this.#connection.send(url, { method, headers: Object.fromEntries(headers), body });
+        if (codeIn(response) === "ExpiredToken") this.#source?.cache.forget(credentials);
         if (!isTransient(response) || isLast()) return response;
       } catch (error) {
+        signal.throwIfAborted();
+        if (error instanceof ArchiveError) throw error;
         if (isUntrusted(error) || isLast()) throw this.#unreachable(error);
       }
-      if (failedTries === 0) lastTryAtMs = performance.now() + retryingMaxMs;
-      await pause(backoffMs(failedTries));
+      if (failedTries === 0) lastTryAtMs = performance.now() + this.#limits.retryingMaxMs;
+      await pause(backoffMs(failedTries), signal);
     }
+  }
+
+  /** Not every server accepts an unsigned body, or verifies a signed one. Buckets with object lock require the MD5. */
+  async #digestsOf(body: Uint8Array): Promise<Record<string, string>> {
+    const [sha256, md5] = [createHash("sha256"), createHash("md5")];
+    await this.#hashing.acquire();
+    try {
+      for (let at = 0; at < body.length; at += turnBytes) {
+        if (body.length > turnBytes) await takeTurn();
+        this.#closing.signal.throwIfAborted();
+        for (const hash of [sha256, md5]) hash.update(body.subarray(at, at + turnBytes));
+      }
+    } finally {
+      this.#hashing.release();
+    }
+    return { "x-amz-content-sha256": sha256.digest("hex"), "content-md5": md5.digest("base64") };
+  }
+
+  async #loadCredentials(): Promise<Credentials> {
+    if (this.#source === undefined) {
+      const retries = this.#usedBy === "node" ? 0 : 2;
+      const { source, address } = await findSource({ place: this.name, agents: this.#connection.agents, retries });
+      this.#closing.signal.throwIfAborted();
+      this.#address = bucketAddress(this.name, this.#environment, address);
+      // A concurrent request may have been faster.
+      this.#source ??= { name: source.name, cache: new CredentialCache(source, this.#notify) };
+    }
+    return await this.#source.cache.get();
+  }
+
+  #sign(
+    { method, path, headers }: { method: string; path: string; headers: Record<string, string> },
+    { accessKeyId, secretAccessKey, sessionToken }: Credentials,
+  ): Promise<{ url: URL; headers: Headers }> {
+    if (this.#signingKeys.size > signingKeysMax) this.#signingKeys.clear();
+    return new AwsV4Signer({
+      method,
+      url: this.#address.url + path,
+      headers: { ...headers, "user-agent": "tailrace" },
+      service: "s3",
+      region: this.#address.region,
+      accessKeyId,
+      secretAccessKey,
+      ...(sessionToken && { sessionToken }),
+      cache: this.#signingKeys,
+    }).sign();
   }
 
   #unreachable(error: unknown): ArchiveError {
     const hint = isUntrusted(error)
       ? "Check the server's certificate. If a private authority issued it, set AWS_CA_BUNDLE or NODE_EXTRA_CA_CERTS to that authority's certificate file"
-      : "Check AWS_ENDPOINT_URL and the network, then run the command again";
+      : `Check AWS_ENDPOINT_URL and the network${thenRetry(this.#usedBy)}`;
     // The error of a host with several addresses has only a code.
     const why = errorMessageOf(error).replace(/[.?]$/, "") || codeOf(error);
-    return new ArchiveError(`Cannot reach ${this.#url}: ${why}. ${hint}.`);
+    return new ArchiveError(`Cannot reach ${this.#address.url}: ${why}. ${hint}.`);
   }
 
   #rejected(verb: string, key: string, response: BucketResponse): ArchiveError {
     const code = codeIn(response);
     const why = `the server answered with status ${response.status}${code === undefined ? "" : `, ${code}`}`;
-    return new ArchiveError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${this.#hintFor(response)}.`);
+    return new ArchiveError(`Cannot ${verb} ${this.#urlOf(key)}: ${why}. ${this.#hintFor(verb, response)}.`);
   }
 
-  #hintFor(response: BucketResponse): string {
+  #hintFor(verb: string, response: BucketResponse): string {
     const code = codeIn(response);
     const region = response.headers["x-amz-bucket-region"] ?? textOf(new TextDecoder().decode(response.body), "Region");
-    if (region && region !== this.#credentials.region) return `The bucket is in ${region}: set AWS_REGION to that`;
+    if (region && region !== this.#address.region) return `The bucket is in ${region}: set AWS_REGION to that`;
     if (code === "NoSuchBucket") return "Create the bucket, or correct its name";
     if (code === "RequestTimeTooSkewed") return "Correct the clock of this machine";
-    if (isTransient(response)) return "The server or the network is overloaded: run the command again";
-    return "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, and the permissions of that key";
+    if (isTransient(response)) {
+      return `The server or the network is overloaded${this.#usedBy === "command" ? ": run the command again" : ""}`;
+    }
+    const identity = this.#source?.name ?? "AWS_ACCESS_KEY_ID";
+    if (code === "ExpiredToken") return `Renew the credentials of ${identity}`;
+    // The response to a HEAD has no code.
+    if (verb === "read" && response.status === 403 && (code ?? "AccessDenied") === "AccessDenied") {
+      return `Check that ${identity} is valid, and may use s3:GetObject and s3:ListBucket. Without s3:ListBucket, a missing object has this status too`;
+    }
+    return this.#source === undefined
+      ? "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, and the permissions of that key"
+      : `Check AWS_REGION and AWS_ENDPOINT_URL, and the permissions of ${identity}`;
   }
+}
+
+function objectsIn(listing: string, prefix: string): Listed[] {
+  const [, ...objects] = listing.split("<Contents>");
+  return objects.map((object) => ({
+    key: (textOf(object, "Key") ?? "").slice(prefix.length),
+    bytes: Number(textOf(object, "Size")),
+    modifiedMs: Date.parse(textOf(object, "LastModified") ?? ""),
+  }));
 }
 
 function isTransient(response: BucketResponse): boolean {

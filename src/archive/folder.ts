@@ -1,14 +1,19 @@
 /**
  * A store in a folder, which may be on a network volume.
+ * - A node makes one call at a time. A call to a stuck mount blocks a thread of the pool that also syncs the journal.
+ * - A node never creates the folder itself. If the volume is not mounted, no other node could read what it writes.
  * @module
  */
+import type { Dir, Stats } from "node:fs";
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { codeOf } from "../host/system-errors.ts";
 import { isBadMedium } from "../model/disk-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
-import { joinPages, type Listed, type OpenStore, pageObjectsMax, type StoreOptions } from "./store.ts";
-import { UnreadableError } from "./unreadable-error.ts";
+import { AbandonedError, CallQueue } from "./call-queue.ts";
+import { joinPages, type Listed, type OpenStore, pageObjectsMax, type StoreOptions, thenRetry } from "./store.ts";
+import { defaultLimits } from "./store-limits.ts";
+import { tooLarge, UnreadableError } from "./unreadable-error.ts";
 
 /** Besides a bad medium: something else is at the file's path, or the file is not accessible. */
 const singleFileCodes = ["EISDIR", "ENOTDIR", "ELOOP", "EACCES", "EPERM"];
@@ -21,11 +26,17 @@ export class Folder implements OpenStore {
   readonly name: string;
   readonly #root: string;
   readonly #usedBy: StoreOptions["usedBy"];
+  readonly #responseMaxBytes: number;
+  readonly #calls: CallQueue;
 
-  constructor(name: string, { usedBy }: StoreOptions) {
+  constructor(name: string, { usedBy, limits }: StoreOptions) {
     this.name = name;
     this.#root = path.resolve(name);
     this.#usedBy = usedBy;
+    const { requestMaxMs, waitingCallsMax, responseMaxBytes } = { ...defaultLimits[usedBy], ...limits };
+    this.#responseMaxBytes = responseMaxBytes;
+    const runningMax = usedBy === "node" ? 1 : entriesAtOnce;
+    this.#calls = new CallQueue({ runningMax, waitingMax: waitingCallsMax, callMaxMs: requestMaxMs });
   }
 
   async *scan(folder: string): AsyncIterable<readonly Listed[]> {
@@ -42,12 +53,12 @@ export class Folder implements OpenStore {
   }
 
   get(key: string): Promise<Uint8Array | undefined> {
-    return this.#attempt("read", key, (file) => fs.readFile(file).catch(ifMissing));
+    return this.#attempt("read", key, (file) => readAtMost(file, this.#responseMaxBytes).catch(this.#ifMissing));
   }
 
   sizeOf(key: string): Promise<number | undefined> {
     return this.#attempt("read", key, async (file) => {
-      const entry = await fs.stat(file).catch(ifMissing);
+      const entry = await fs.stat(file).catch(this.#ifMissing);
       return entry?.isFile() ? entry.size : undefined;
     });
   }
@@ -60,7 +71,8 @@ export class Folder implements OpenStore {
           return await writeDurably(file, bytes);
         } catch (error) {
           // Another process removes the file's folder if it finds it empty.
-          if (codeOf(error) !== "ENOENT" || tries === writeTriesMax) throw error;
+          await this.#ifMissing(error);
+          if (tries === writeTriesMax) throw error;
         }
       }
     });
@@ -75,31 +87,50 @@ export class Folder implements OpenStore {
     });
   }
 
-  close(): void {}
+  close(): void {
+    this.#calls.close();
+  }
 
-  /** Reads each folder by itself: a recursive `readdir` fails as a whole if another process removes one of them. */
+  /** Reads each folder by itself: a recursive listing fails as a whole if another process removes one of them. */
   async *#filesBelow(folder: string): AsyncIterable<Listed[]> {
-    const names = (await this.#attempt("list", folder, (at) => fs.readdir(at).catch(ifMissing))) ?? [];
-    for (let from = 0; from < names.length; from += entriesAtOnce) {
-      const keys = names.slice(from, from + entriesAtOnce).map((name) => folder + name);
-      const entries = await Promise.all(keys.map((key) => this.#attempt("list", key, statOf)));
-      const files: Listed[] = [];
-      for (const [i, key] of keys.entries()) {
-        const entry = entries[i];
-        if (entry?.isDirectory()) yield* this.#filesBelow(`${key}/`);
-        else if (entry?.isFile()) files.push({ key, bytes: entry.size, modifiedMs: entry.mtimeMs });
+    const handle = await this.#attempt("list", folder, (at) => fs.opendir(at).catch(this.#ifMissing));
+    if (handle === undefined) return;
+    try {
+      for (let isAtEnd = false; !isAtEnd; ) {
+        const names = (await this.#attempt("list", folder, () => nextNames(handle).catch(this.#ifMissing))) ?? [];
+        isAtEnd = names.length < entriesAtOnce;
+        const keys = names.map((name) => folder + name);
+        const entries = await Promise.all(keys.map((key) => this.#attempt("list", key, statOf)));
+        const files: Listed[] = [];
+        for (const [i, key] of keys.entries()) {
+          const entry = entries[i];
+          if (entry?.isDirectory()) yield* this.#filesBelow(`${key}/`);
+          else if (entry?.isFile()) files.push({ key, bytes: entry.size, modifiedMs: entry.mtimeMs });
+        }
+        yield files;
       }
-      yield files;
+    } finally {
+      // Don't wait: after a timeout, the handle may still be busy.
+      handle.close().catch(() => {});
     }
   }
+
+  /** Rethrows all errors but a missing file. For a node, a missing root is an outage, not the loss of its objects. */
+  readonly #ifMissing = async (error: unknown): Promise<undefined> => {
+    ifMissing(error);
+    if (this.#usedBy === "command" || (await fs.stat(this.#root).catch(ifMissing))) return;
+    const hint = "Mount its volume, or create the folder. A node never creates it";
+    throw new ArchiveError(`Cannot use ${this.#root}: there is no such folder. ${hint}.`);
+  };
 
   async #attempt<T>(verb: string, key: string, work: (file: string) => Promise<T>): Promise<T> {
     const file = path.join(this.#root, key);
     try {
-      return await work(file);
+      return await this.#calls.run(() => work(file));
     } catch (error) {
-      const code = codeOf(error) ?? String(error);
-      const message = `Cannot ${verb} ${file}: ${code}. ${this.#hintFor(code)}, then run the command again.`;
+      if (error instanceof ArchiveError) throw error;
+      const code = error instanceof AbandonedError ? error.message : (codeOf(error) ?? String(error));
+      const message = `Cannot ${verb} ${file}: ${code}. ${this.#hintFor(code)}${thenRetry(this.#usedBy)}.`;
       const isSingleFile = isBadMedium(code) || singleFileCodes.includes(code);
       throw isSingleFile ? new UnreadableError(message, code) : new ArchiveError(message);
     }
@@ -112,11 +143,26 @@ export class Folder implements OpenStore {
   }
 }
 
-function statOf(file: string) {
-  return fs.stat(file).catch((error: unknown) => {
-    // A loop of links leads to no file, like a dangling link.
-    return codeOf(error) === "ELOOP" ? undefined : ifMissing(error);
-  });
+async function readAtMost(file: string, maxBytes: number): Promise<Uint8Array> {
+  const { size } = await fs.stat(file);
+  if (size <= maxBytes) return await fs.readFile(file);
+  throw tooLarge(file, maxBytes);
+}
+
+/** Fewer than `entriesAtOnce` names only at the end of the folder. */
+async function nextNames(folder: Dir): Promise<string[]> {
+  const names: string[] = [];
+  while (names.length < entriesAtOnce) {
+    const entry = await folder.read();
+    if (entry === null) break;
+    names.push(entry.name);
+  }
+  return names;
+}
+
+function statOf(file: string): Promise<Stats | undefined> {
+  // A loop of links leads to no file, like a dangling link.
+  return fs.stat(file).catch((error: unknown) => (codeOf(error) === "ELOOP" ? undefined : ifMissing(error)));
 }
 
 /** Creates a folder and its missing parents, durably. Never creates `existing`. */

@@ -2,6 +2,7 @@
  * Where backups and archives are kept: a folder, or a bucket.
  * @module
  */
+import type { StoreLimits } from "./store-limits.ts";
 
 /** Objects by key, such as `backups/NAME.json`. All methods throw `ArchiveError`. */
 export interface Store {
@@ -31,10 +32,12 @@ export interface OpenStore extends Store {
 export interface StoreOptions {
   /** A node shares its threads with the journal, and retries by itself. A command has a user, who can run it again. */
   readonly usedBy: "command" | "node";
-  /** Receives a message for the user while the store is slow. */
+  /** Receives a message for the user while the store is slow, or credentials can't be refreshed. */
   readonly notify?: (message: string) => void;
-  /** The source of the `AWS_` variables. Default: `process.env`. */
+  /** The source of the address and the key pair. Default: `process.env`, which profiles and roles always follow. */
   readonly environment?: NodeJS.ProcessEnv;
+  /** Overrides the limits that `usedBy` implies. */
+  readonly limits?: Partial<StoreLimits>;
 }
 
 export interface Listed {
@@ -45,6 +48,11 @@ export interface Listed {
 }
 
 export const pageObjectsMax = 1_000;
+
+/** Ends the hint of an error that may pass. */
+export function thenRetry(usedBy: StoreOptions["usedBy"]): string {
+  return usedBy === "command" ? ", then run the command again" : "";
+}
 
 export async function joinPages(pages: AsyncIterable<readonly Listed[]>): Promise<Listed[]> {
   const listed: Listed[] = [];

@@ -1,3 +1,4 @@
+import { formatBytes } from "../base/units.ts";
 import { ArchiveError } from "./archive-error.ts";
 
 /** An error that concerns only one object of a store. The other objects may be readable. */
@@ -9,4 +10,10 @@ export class UnreadableError extends ArchiveError {
     super(message);
     this.why = why;
   }
+}
+
+/** @param location A path or a URL. */
+export function tooLarge(location: string, maxBytes: number): UnreadableError {
+  const why = `it is larger than the limit of ${formatBytes(maxBytes)}`;
+  return new UnreadableError(`Cannot read ${location}: ${why}. Check whether another program wrote it.`, "EFBIG");
 }

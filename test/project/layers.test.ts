@@ -253,7 +253,7 @@ const layers: readonly Layer[] = [
   {
     part: "archive",
     imports: ["client", "log", "host", "wire", "model", "base"],
-    packages: ["aws4fetch", "node:*"],
+    packages: ["aws4fetch", "@aws-sdk/*", "@smithy/*", "node:*"],
     touchesWorld: true,
   },
   {

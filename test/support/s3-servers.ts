@@ -34,7 +34,7 @@ export function hasS3Server(name: S3ServerName): boolean {
 }
 
 /**
- * Resolves when the server has stored a large object. That takes a second with MinIO, and 15 s with SeaweedFS.
+ * Resolves when the server stores objects. That takes a second with MinIO, and 15 s with SeaweedFS.
  * @param parent Where its data folder is created.
  */
 export async function startS3Server(name: S3ServerName, parent = os.tmpdir()): Promise<S3Server> {
@@ -57,7 +57,9 @@ export async function startS3Server(name: S3ServerName, parent = os.tmpdir()): P
   };
   try {
     await server.until("it created a bucket", () => succeeds("PUT", "/bucket"));
-    await server.until("it stored an object", () => succeeds("PUT", "/bucket/probe", "x".repeat(4 << 20)));
+    // SeaweedFS stores its first object at once, and delays the second until it has warmed up.
+    for (const body of ["first", "second"])
+      await server.until("it stored an object", () => succeeds("PUT", "/bucket/probe", body));
     await server.until("it removed an object", () => succeeds("DELETE", "/bucket/probe"));
   } catch (error) {
     await stop();

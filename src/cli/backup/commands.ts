@@ -8,7 +8,7 @@ import { type Ended, parseCount, parseFile, parseFolder, parseList, parseName } 
 const placeHelp = "where the backups are kept: a folder, or s3://BUCKET/PREFIX";
 const jsonHelp = "print JSON, with the offset and digest at which each stream ends";
 const notes = `
-A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and may need AWS_SESSION_TOKEN and AWS_REGION.
+A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, an AWS_PROFILE or a role, and may need AWS_REGION.
 For a server outside AWS, set AWS_ENDPOINT_URL. For a private certificate authority, set AWS_CA_BUNDLE.
 `;
 

@@ -12,7 +12,9 @@ import type { Group } from "../raft/group.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import { NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
+import type { ArchiveView } from "../server/forward/archive-view.ts";
 import type { ServerHealth } from "../server/forward/cluster-view.ts";
+import type { Peers } from "../server/forward/peers.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
@@ -36,6 +38,9 @@ export interface AdminDependencies {
     | "useFeature"
   >;
   readonly nodes: MemberList;
+  /** Undefined if this node has no archive. */
+  readonly archive?: ArchiveView | undefined;
+  readonly peers?: Pick<Peers, "call"> | undefined;
   readonly clock: Clock;
   /** Called when an operator transfers leadership, so that automatic balancing doesn't undo the transfer. */
   readonly leadersChosen: () => void;

@@ -7,6 +7,7 @@
 
 import { TailraceError } from "../model/errors.ts";
 import type { NodeId } from "../raft/types.ts";
+import { requireArchive } from "../server/forward/archive-view.ts";
 import type {
   ClusterChanges,
   LeadershipMoved,
@@ -16,7 +17,7 @@ import type {
 import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
 import type { Requester } from "../stream/types.ts";
 import { grantsView, type StoredPolicy, type StoredToken } from "../wire/catalogue.ts";
-import type { GatedFeature } from "../wire/features.ts";
+import { archiveFeature, type GatedFeature } from "../wire/features.ts";
 import { checkPeerPorts } from "./access-preconditions.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
 import { FeatureGate } from "./feature-gate.ts";
@@ -106,13 +107,15 @@ export class ClusterAdmin implements ClusterChanges {
   async useFeature(feature: GatedFeature, action: string, requester: Requester): Promise<void> {
     const context = this.#context;
     const { streams } = context;
+    const archive =
+      feature === archiveFeature ? requireArchive(context.dependencies.archive, context.self, action) : undefined;
     if (streams.features.includes(feature)) return;
     await this.features.check(feature, action);
-    await this.#onLeader(
-      requester,
-      () => context.committed(action, streams.useFeature(feature)),
-      (leader, forwarded) => leader.useFeature(feature, action, forwarded),
-    );
+    const record = async () => {
+      if (archive !== undefined) await this.features.prepareArchive(archive, action);
+      await context.committed(action, streams.useFeature(feature));
+    };
+    await this.#onLeader(requester, record, (leader, forwarded) => leader.useFeature(feature, action, forwarded));
   }
 
   async revokeToken(id: string, requester: Requester): Promise<void> {

@@ -4,10 +4,13 @@
  * @module
  */
 
+import { present } from "../base/assert.ts";
 import { sleep } from "../base/sleep.ts";
 import { mayBeUp } from "../model/member.ts";
 import type { NodeId } from "../raft/types.ts";
+import { type ArchiveView, askArchiveStatus, prepareArchive } from "../server/forward/archive-view.ts";
 import type { ClusterFeatures, ClusterSupport } from "../server/forward/cluster-view.ts";
+import { itself } from "../server/forward/peers.ts";
 import { type StoredFeature, type TransientFeature, usedFeatures } from "../wire/features.ts";
 import { type AdminContext, listed, rejected } from "./admin-context.ts";
 
@@ -50,6 +53,17 @@ export class FeatureGate implements ClusterFeatures {
     const why = `all nodes must confirm support for this feature, and these nodes can't: ${listed(unable, namesMax)}`;
     const hint = "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE";
     throw rejected(action, why, hint);
+  }
+
+  /** Precedes the first use of `archive`, at the leader of the catalogue. */
+  async prepareArchive(archive: ArchiveView, action: string): Promise<void> {
+    const { peers } = this.#context.dependencies;
+    const ask = (node: NodeId) => askArchiveStatus(present(peers, "a node that knows others has peers"), node, itself);
+    await prepareArchive(archive, () => this.otherReaders().map(ask), action);
+  }
+
+  otherReaders(): readonly NodeId[] {
+    return otherReaders(this.#context);
   }
 
   async checkPushKey(fingerprint: string, action: string): Promise<void> {

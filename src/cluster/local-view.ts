@@ -9,6 +9,7 @@ import { isSystemName } from "../model/stream-name.ts";
 import type { Sweep } from "../placement/sweep.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
+import type { ClusterArchives } from "../server/forward/archive-view.ts";
 import type {
   ClusterStatus,
   ClusterTokens,
@@ -23,6 +24,7 @@ import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Requester, Stream } from "../stream/types.ts";
 import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
+import { archiveFeature } from "../wire/features.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
 import { isLed, isResting, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
@@ -40,7 +42,6 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   /** Used only for groups that may be dormant. */
   readonly sweep: Pick<Sweep, "nextLeader" | "lacks">;
   readonly votersWanted: number;
-  readonly peers?: ClusterView["peers"];
   /** The health of other nodes. */
   readonly healths: Pick<PeerHealthCache, "of">;
   /** Asks another node for the id of its disk, in the form `NODE/DISK`. Undefined if the node doesn't respond. */
@@ -101,6 +102,14 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       voters: voters.length > 0 ? voters : streams.nodesOf(streamId).toSorted(),
       leader: g && likelyLeaderOf(g),
     };
+  }
+
+  archives(): ClusterArchives {
+    const { clusterId, driver, streams, nodes, archive, peers } = this.#options;
+    const readers = this.features.otherReaders();
+    const others = nodes.members().filter(({ id }) => readers.includes(id));
+    const isUsed = streams.features.includes(archiveFeature);
+    return { clusterId, self: driver.options.node, isUsed, archive, others, peers };
   }
 
   async describe(namesMax: number): Promise<ClusterStatus> {

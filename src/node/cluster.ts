@@ -13,9 +13,11 @@ import { systemRandom } from "../host/random.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
+import { useFeatureStandalone } from "../server/api/standalone-cluster.ts";
 import type { CatalogueCluster } from "../stream/local-streams.ts";
 import { type LocalStreams, openStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
+import type { UseFeature } from "../wire/features.ts";
 import type { NodeContext } from "./context.ts";
 import { warnOfUsage } from "./log-texts.ts";
 import type { Ports } from "./ports.ts";
@@ -30,17 +32,20 @@ export interface Catalogue {
 
 /** @throws {DataFolderError} The catalogue can't be read, or the node must stay out of its cluster. */
 export async function openCatalogue(context: NodeContext, ports: Ports, { folder }: Storage): Promise<Catalogue> {
-  const { options, logger, status, limits, defaults, createOnAppend, disposal } = context;
+  const { options, logger, status, limits, defaults, createOnAppend, archive, disposal } = context;
   const replicating = ports.peers && (await join(ports.peers, folder, ports));
-  const streams = await openStreams({
+  const useFeature: UseFeature = (feature, action) =>
+    replicating
+      ? present(replicating.current.serving, "only a serving node changes streams").useFeature(feature, action)
+      : useFeatureStandalone({ id: folder.nodeId, streams, archive }, feature, action);
+  const streams: LocalStreams = await openStreams({
     logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),
     limits,
     defaults,
     clock: systemClock,
     broken: context.fault.raise,
-    useFeature:
-      replicating &&
-      ((...use) => present(replicating.current.serving, "only a serving node changes streams").useFeature(...use)),
+    useFeature,
+    archive: archive?.live,
     time: context.time,
     cluster: replicating && catalogueCluster(replicating),
     createOnAppend,
@@ -49,6 +54,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     clusterId: () => systemRandom.bytes(16),
     nowMicros: systemClock.nowMicros,
   });
+  archive?.follow(streams);
   disposal.defer("streams", () => streams.stop());
   status.reach({ kind: "catalogue", folder, streams });
   keepHeapDense(streams);

@@ -11,6 +11,7 @@ import { systemClock } from "../host/clock.ts";
 import { registerDefaultMetrics, registerProcessMetrics } from "../server/service/metrics/process-metrics.ts";
 import { AgreedClock } from "../stream/agreed-clock.ts";
 import type { NodeTracer } from "../trace/tracer.ts";
+import type { ServedArchive } from "./archive.ts";
 import type { NodeOptions } from "./options.ts";
 import { type NodePush, openPush } from "./push.ts";
 import type { DisposalStack } from "./shutdown.ts";
@@ -30,6 +31,8 @@ export interface NodeContext extends CheckedSettings {
   readonly tracer: NodeTracer | undefined;
   /** Undefined if the node has no push key. */
   readonly push: NodePush | undefined;
+  /** Undefined if the node has no archive. */
+  readonly archive: ServedArchive | undefined;
   readonly fault: Fault;
   readonly time: AgreedClock;
 }
@@ -53,7 +56,10 @@ export async function createContext(
   const createOnAppend = options.createOnAppend ?? true;
   const isStandalone = options.cluster === undefined;
   const time = new AgreedClock({ clock: systemClock, isStandalone, warn: (text) => logger.warn(text) });
-  return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, push, time, fault: new Fault() };
+  const fault = new Fault();
+  const archive =
+    options.archive && new (await import("./archive.ts")).ServedArchive(options.archive, { ...given, fault, time });
+  return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, push, archive, time, fault };
 }
 
 async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Promise<NodeTracer | undefined> {

@@ -58,6 +58,8 @@ export interface NodeOptions {
   readonly cluster?: ClusterOptions;
   /** Enables subscriptions, which push records to HTTP endpoints. */
   readonly push?: PushOptions | undefined;
+  /** Enables local retention, which moves old segments to a bucket or a shared folder. */
+  readonly archive?: ArchiveOptions | undefined;
   /** Whether an append creates a stream that doesn't exist. Default: true. */
   readonly createOnAppend?: boolean;
   /** Limits on clients and their requests. */
@@ -81,6 +83,19 @@ export interface PushOptions {
   readonly keyFile: string;
   /** Addresses and CIDR ranges that subscriptions may call besides public addresses, also by plain HTTP. */
   readonly allow?: readonly string[] | undefined;
+}
+
+/** The settings of the archive. */
+export interface ArchiveOptions {
+  /**
+   * `s3://BUCKET/PREFIX`, or the path of a folder. All nodes of a cluster need the same one. A bucket's endpoint and
+   * credentials come from the environment, as for AWS's own tools.
+   */
+  readonly location: string;
+  /** Memory for objects that were read from the archive: 16 MiB or more. Default: 128 MiB. */
+  readonly cacheBytes?: number | undefined;
+  /** Deleted records leave the archive after one or two of these intervals. Default: one day. */
+  readonly sweepIntervalMs?: number | undefined;
 }
 
 /** A running node. */

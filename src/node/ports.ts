@@ -157,6 +157,7 @@ async function openPeerPort(
     limits,
     createOnAppend,
     pushKeys: context.push?.keys.fingerprints ?? [],
+    archive: context.archive,
     health,
     progress(text, isOnCopy = false) {
       permissions.isOnCopy = isOnCopy;

@@ -53,7 +53,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   startWatches(context, folder, streams);
 
   const cluster = routing && serveCluster(routing);
-  const view = cluster?.view ?? standaloneView(ports, folder, streams);
+  const view = cluster?.view ?? standaloneView(context, ports, folder, streams);
   startPush(api.push, context, storage, guarded, view);
   registerPushMetrics(registry, api.push);
   const missingCluster = cluster ? undefined : whyNotStandalone(folder);
@@ -129,9 +129,22 @@ function* lastTimes(folder: DataFolder, streams: LocalStreams): Generator<LastTi
   }
 }
 
-function standaloneView({ address, health }: Ports, folder: DataFolder, streams: LocalStreams): ClusterView {
+function standaloneView(
+  { archive }: NodeContext,
+  { address, health }: Ports,
+  folder: DataFolder,
+  streams: LocalStreams,
+): ClusterView {
   const clusterId = Buffer.from(streams.clusterId).toString("hex");
-  return new StandaloneCluster({ id: folder.nodeId, clusterId, apiUrl: address.url, version, streams, health });
+  return new StandaloneCluster({
+    id: folder.nodeId,
+    clusterId,
+    apiUrl: address.url,
+    version,
+    streams,
+    health,
+    archive,
+  });
 }
 
 /** After a fatal error, the node rejects all requests. */

@@ -16,6 +16,8 @@ const steps = [
   "push",
   // Before calls are rejected, so that calls that still arrive are forwarded to the new leaders.
   "leadership",
+  // Before the calls, so that none of them waits for a bucket that hangs. Clients read on at another node.
+  "archive",
   "calls",
   // After the last call, and while streams still accept appends.
   "audit",

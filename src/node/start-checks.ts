@@ -14,7 +14,7 @@ import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } f
 import type { StreamSettings } from "../model/stream-settings.ts";
 import type { TracingOptions } from "../model/trace.ts";
 import { builtInSettings, fillSettings } from "../stream/settings.ts";
-import type { NodeOptions } from "./options.ts";
+import type { ArchiveOptions, NodeOptions } from "./options.ts";
 
 /** The node can't start with the given options. `todo` tells the operator how to fix them. */
 export class StartError extends HintedError {
@@ -50,6 +50,7 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   const isIntended = options.insecure?.noTls && options.insecure.noAuthentication;
   if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPortError("require authentication");
   if (options.tracing !== undefined) checkTracing(options.tracing);
+  if (options.archive !== undefined) checkArchive(options.archive);
   const limits = checkedLimits(options.limits ?? {});
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
   const proxies = options.trustedProxies && openProxies(options.trustedProxies);
@@ -89,6 +90,20 @@ function checkTracing({ endpoint, sampleRatio = 0, callerMaxPerS = 0, headers = 
     new Headers(headers);
   } catch {
     throw new StartError("tracing.headers has an invalid name or value", "Use names and values that HTTP allows");
+  }
+}
+
+/** A few pieces. */
+const archiveCacheMinBytes = 16 << 20;
+
+function checkArchive({ location, cacheBytes = archiveCacheMinBytes, sweepIntervalMs = 1 }: ArchiveOptions): void {
+  if (!location) throw new StartError("archive.location is empty", "Use s3://BUCKET/PREFIX, or the path of a folder");
+  if (!Number.isSafeInteger(cacheBytes) || cacheBytes < archiveCacheMinBytes) {
+    const hint = `Use a whole number, ${archiveCacheMinBytes} or more`;
+    throw new StartError(`archive.cacheBytes can't be ${cacheBytes}`, hint);
+  }
+  if (!Number.isSafeInteger(sweepIntervalMs) || sweepIntervalMs < 1) {
+    throw new StartError(`archive.sweepIntervalMs can't be ${sweepIntervalMs}`, "Use a whole number, 1 or more");
   }
 }
 

@@ -74,7 +74,7 @@ export interface StreamsOptions extends FirstStart {
   readonly nearLimit: UsageOptions["nearLimit"];
   /** Called if changes to the catalogue can't be applied. The node must exit. */
   readonly broken: (error: unknown) => void;
-  /** The cluster's gate. Undefined on a standalone node, which records a feature without asking other nodes. */
+  /** The gate. Without one, a feature is recorded unchecked, which only a standalone node may do. */
   readonly useFeature: UseFeature | undefined;
   /** Default: `clock`, as on a standalone node. */
   readonly time?: Pick<AgreedClock, "now">;

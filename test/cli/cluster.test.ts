@@ -37,6 +37,10 @@ class FakeCluster implements ClusterView {
     return { voters: [], leader: undefined };
   }
 
+  archives(): never {
+    throw new Error("no test asks for the archive");
+  }
+
   async describe(): Promise<ClusterStatus> {
     return {
       id: "0123456789abcdef",

@@ -72,6 +72,10 @@ class FakeCluster implements ClusterView {
     return { voters: [], leader: undefined };
   }
 
+  archives(): never {
+    throw new Error("no test asks for the archive");
+  }
+
   async describe(namesMax: number): Promise<ClusterStatus> {
     this.asked.push(namesMax);
     return this.status;

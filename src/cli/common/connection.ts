@@ -9,6 +9,7 @@ import { systemClock } from "../../host/clock.ts";
 import { readAuthorities, readKeys, type TlsKeys } from "../../host/tls-files.ts";
 import { type ClientTls, Http2Client } from "../../http/http2-client.ts";
 import type { SecuredConnection } from "../../http/secured-connection.ts";
+import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
 import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { DebugService } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { checkMayHaveToken } from "./bearer-token.ts";
@@ -19,6 +20,7 @@ import { BodyTooLargeError } from "./proxy-limit.ts";
 /** The services that commands call. */
 export interface CommandClient extends NodeClient {
   readonly debug: Client<typeof DebugService>;
+  readonly archive: Client<typeof ArchiveService>;
 }
 
 export interface Connection<Services = CommandClient> {
@@ -58,7 +60,11 @@ export function connectTo(server: string, options: ConnectOptions = {}): Connect
   const transports = new NodeTransports(options);
   const transport = transports.to(server);
   return {
-    client: { ...createClient(transport), debug: createServiceClient(DebugService, transport) },
+    client: {
+      ...createClient(transport),
+      debug: createServiceClient(DebugService, transport),
+      archive: createServiceClient(ArchiveService, transport),
+    },
     hasNewCredential: () => transports.hasNewCredential(),
     close: () => transports.close(),
   };

@@ -101,9 +101,15 @@ export function nodeOptions(
     ...(nodeId === undefined ? {} : { nodeId }),
     api: { console: options.console, corsOrigins, connectionsMax: options.connectionsMax },
     push: options.pushKey === undefined ? undefined : { keyFile: options.pushKey, allow: options.pushAllow },
+    archive: archiveOf(settings),
     tracing: tracingOf(settings),
     ...(cluster === undefined ? {} : { cluster }),
   };
+}
+
+function archiveOf({ values }: ResolvedSettings): NodeOptions["archive"] {
+  const { archive: location, archiveCacheBytes: cacheBytes, archiveSweepInterval } = values;
+  return location === undefined ? undefined : { location, cacheBytes, sweepIntervalMs: archiveSweepInterval * 1000 };
 }
 
 function tracingOf({ values: options, sources }: ResolvedSettings): NodeOptions["tracing"] {

@@ -41,6 +41,7 @@ export const kinds = {
   folder: { placeholder: "folder", parse: (text, folder) => pathFrom(folder, parseFolder(text)) },
   file: { placeholder: "file", parse: (text, folder) => pathFrom(folder, parseFile(text)) },
   urlOrFile: { placeholder: "url or file", parse: parseUrlOrFile },
+  bucketOrFolder: { placeholder: "location", parse: parseBucketOrFolder },
   issuerKeys: {
     placeholder: "list",
     isList: true,
@@ -109,6 +110,11 @@ function pathFrom(folder: string | undefined, given: string): string {
 
 function parseUrlOrFile(text: string, folder: string | undefined): string {
   return /^https?:/i.test(text) ? text : pathFrom(folder, parseFile(text));
+}
+
+/** The node checks a URL when it opens the store. */
+function parseBucketOrFolder(text: string, folder: string | undefined): string {
+  return /^[a-z][a-z0-9]*:/i.test(text) ? text : pathFrom(folder, parseFolder(text));
 }
 
 /** Reads `ISSUER=KEYS`. The URL of a key set may contain "=", but that of an issuer has no query. */

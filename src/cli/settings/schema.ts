@@ -16,6 +16,7 @@ export const groups = {
   open: "For a node that is deliberately unsecured and reachable from other machines",
   tokens: "Tokens (JWT) from an identity provider, sent in the authorization header",
   push: "Push to HTTP endpoints, off without a key",
+  archive: "Archive for streams that outgrow a disk, off without a location",
   traces: "Traces (OpenTelemetry), off without an endpoint",
   limits: "Limits (if a request exceeds a limit, the error names it)",
 } as const;
@@ -277,6 +278,27 @@ const entries = {
     group: "push",
     kind: "ranges",
     help: "addresses and CIDR ranges that subscriptions may call besides public ones, also by plain HTTP",
+  },
+
+  archive: {
+    group: "archive",
+    kind: "bucketOrFolder",
+    help: "s3://BUCKET/PREFIX or a shared folder, the same on all nodes; enables local retention",
+    docs: "`s3://BUCKET/PREFIX` or a shared folder, the same on all nodes; enables [local retention](archive.md)",
+  },
+  archiveCacheBytes: {
+    group: "archive",
+    kind: "size",
+    default: "128MiB",
+    min: 16 << 20,
+    help: "memory for objects that were read from the archive",
+  },
+  archiveSweepInterval: {
+    group: "archive",
+    kind: "time",
+    default: "1d",
+    min: 1,
+    help: "deleted records leave the archive after one or two of these intervals",
   },
 
   traceEndpoint: {

@@ -13,6 +13,7 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { ClusterOptions } from "../../model/cluster-options.ts";
 import type { Limits } from "../../model/limits.ts";
 import type { ReplicationTraces } from "../../model/trace.ts";
+import type { ArchiveView } from "../../server/forward/archive-view.ts";
 import type { ServerHealth } from "../../server/forward/cluster-view.ts";
 import type { PeerPortOptions } from "../../server/peer/peer-port.ts";
 import type { AgreedClock } from "../../stream/agreed-clock.ts";
@@ -48,6 +49,8 @@ export interface ClusterNodeOptions {
   readonly createOnAppend: boolean;
   /** Fingerprints of this node's push keys. Empty if push is off. */
   readonly pushKeys: readonly string[];
+  /** Undefined if this node has no archive. */
+  readonly archive?: ArchiveView | undefined;
   /** This node's current health. */
   readonly health: () => ServerHealth;
   /**

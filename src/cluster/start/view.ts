@@ -82,6 +82,7 @@ function openView(routing: Routing): ClusterView {
     askHealthOf,
     clock: systemClock,
     peers: forward,
+    archive: options.archive,
     at: (node) => clusterAt(forward, node),
     leadersChosen: () => reconciler.leadersChosen(),
     askWhetherReads: (node, need) => others.ask(node, (transport) => askWhetherReads(transport, node, need)),

@@ -3,7 +3,8 @@ import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
 import { grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
-import type { GatedFeature } from "../../wire/features.ts";
+import { archiveFeature, type GatedFeature } from "../../wire/features.ts";
+import { type ArchiveView, type ClusterArchives, prepareArchive, requireArchive } from "../forward/archive-view.ts";
 import type {
   ClusterStatus,
   ClusterTokens,
@@ -26,6 +27,21 @@ export interface StandaloneNode {
       "count" | "policy" | "setPolicy" | "tokens" | "chosenVoters" | "onChange" | "features" | "useFeature"
     >;
   readonly health: () => ServerHealth;
+  /** Undefined if the node has no archive. */
+  readonly archive?: ArchiveView | undefined;
+}
+
+/** The gate of a standalone node, which has no other nodes to ask. */
+export async function useFeatureStandalone(
+  { id, streams, archive }: Pick<StandaloneNode, "id" | "streams" | "archive">,
+  feature: GatedFeature,
+  action: string,
+): Promise<void> {
+  if (feature === archiveFeature) {
+    const required = requireArchive(archive, id, action);
+    if (!streams.features.includes(feature)) await prepareArchive(required, () => [], action);
+  }
+  await streams.useFeature(feature);
 }
 
 /** The cluster of a standalone node: the node has no peer port, so it always remains the only member. */
@@ -89,12 +105,18 @@ export class StandaloneCluster implements ClusterView {
   }
 
   async setPolicy(policy: StoredPolicy): Promise<void> {
-    if (grantsView(policy)) await this.useFeature("view");
+    if (grantsView(policy)) await this.#node.streams.useFeature("view");
     await this.#node.streams.setPolicy(policy);
   }
 
-  useFeature(feature: GatedFeature): Promise<void> {
-    return this.#node.streams.useFeature(feature);
+  useFeature(feature: GatedFeature, action: string): Promise<void> {
+    return useFeatureStandalone(this.#node, feature, action);
+  }
+
+  archives(): ClusterArchives {
+    const { id, clusterId, streams, archive } = this.#node;
+    const isUsed = streams.features.includes(archiveFeature);
+    return { clusterId, self: id, isUsed, archive, others: [], peers: undefined };
   }
 
   createToken(token: StoredToken): Promise<void> {

@@ -11,6 +11,7 @@ import type { Requester } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken, StoredTokens } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";
 import type { GatedFeature, StoredFeature, TransientFeature } from "../../wire/features.ts";
+import type { ClusterArchives } from "./archive-view.ts";
 import type { Peers } from "./peers.ts";
 
 /** The cluster, as one of its nodes knows it. */
@@ -208,6 +209,7 @@ export interface ClusterView extends ClusterChanges {
   /** Returns the access policy, including all changes made before the call. Undefined until a policy is set. */
   policy(requester: Requester): Promise<StoredPolicy | undefined>;
   readonly tokens: ClusterTokens;
+  archives(): ClusterArchives;
   /** Absent on a standalone node, which supports all its own features. */
   readonly features?: ClusterFeatures;
   /** Absent on a standalone node. */

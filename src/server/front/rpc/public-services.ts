@@ -7,6 +7,7 @@ import { ServerReflection } from "../../../wire/gen/grpc/reflection/v1/reflectio
 import { ServerReflection as AlphaReflection } from "../../../wire/gen/grpc/reflection/v1alpha/reflection_pb.ts";
 import { Health } from "../../../wire/gen/health/v1/health_pb.ts";
 import { AccessService } from "../../../wire/gen/tailrace/v1/access_pb.ts";
+import { ArchiveService } from "../../../wire/gen/tailrace/v1/archive_pb.ts";
 import { ClusterService } from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { DebugService } from "../../../wire/gen/tailrace/v1/debug_pb.ts";
@@ -23,6 +24,7 @@ export const apiServices: readonly DescService[] = [
   ClusterService,
   AccessService,
   DebugService,
+  ArchiveService,
 ];
 
 /** The services that the gRPC project defines for tools. */

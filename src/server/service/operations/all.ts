@@ -1,5 +1,6 @@
 import type { RpcOperation } from "../operation.ts";
 import { accessService } from "./access.ts";
+import { archiveService } from "./archive.ts";
 import { clusterService } from "./cluster.ts";
 import { consumerService, leaseService } from "./consumer-service.ts";
 import { debugService } from "./debug.ts";
@@ -8,7 +9,16 @@ import { logService } from "./log-service.ts";
 import { pushService } from "./push.ts";
 import { streamService } from "./streams.ts";
 
-const services = [logService, streamService, consumerService, pushService, clusterService, debugService, accessService];
+const services = [
+  logService,
+  streamService,
+  consumerService,
+  pushService,
+  clusterService,
+  archiveService,
+  debugService,
+  accessService,
+];
 
 /** The operations that clients can call. docs/reference/access.md has the table of their permissions. */
 export const clientOperations: readonly RpcOperation[] = services.flatMap((service) => Object.values(service));

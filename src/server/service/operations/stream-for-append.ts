@@ -29,22 +29,23 @@ import type { AppendCommand } from "./requests.ts";
  * leader would ignore the fields that it doesn't know. Undefined if there is nothing to wait for.
  */
 export function passGate(api: ApiContext, command: AppendCommand, call: Call): Promise<void> | undefined {
-  if (!hasDueTimes(command.payload)) return passLifecycleGate(api, command, call);
+  if (!hasDueTimes(command.payload)) return passOtherGates(api, command, call);
   const action = `Cannot append a record with a due time to stream "${command.stream || call.stream}"`;
-  return call
-    .race(openCluster(api).useFeature("push", action, itself))
-    .then(() => passLifecycleGate(api, command, call));
+  return call.race(openCluster(api).useFeature("push", action, itself)).then(() => passOtherGates(api, command, call));
 }
 
-function passLifecycleGate(api: ApiContext, command: AppendCommand, call: Call): Promise<void> | undefined {
+function passOtherGates(api: ApiContext, command: AppendCommand, call: Call): Promise<void> | undefined {
   const { stream, options, settings } = command;
-  const hasNewSettings = settings !== undefined && featuresOf(settingsInUse(settings)).length > 0;
-  if (!options.close && !options.writerSequence && !hasNewSettings) return undefined;
+  const features = settings === undefined ? [] : featuresOf(settingsInUse(settings));
+  const usesLifecycle = options.close || options.writerSequence;
+  if (!usesLifecycle && features.length === 0) return undefined;
   const cluster = openCluster(api);
   const action = `Cannot ${options.close ? "close" : "append to"} stream "${stream || call.stream}"`;
-  if (options.close || options.writerSequence) return call.race(cluster.useFeature(lifecycle, action, itself));
+  const use = () => (usesLifecycle ? cluster.useFeature(lifecycle, action, itself) : undefined);
   // Settings count as a use only if they create a stream, so a rejected append doesn't rule out a downgrade.
-  return cluster.features && call.race(cluster.features.check(lifecycle, action));
+  const checks = features.flatMap((feature) => cluster.features?.check(feature, action) ?? []);
+  const passed = checks.length === 0 ? use() : Promise.all(checks).then(use);
+  return passed && call.race(passed);
 }
 
 /** The synchronous fast path. Undefined if the lookup would wait or fail; `streamForAppend` handles these cases. */

@@ -86,7 +86,7 @@ export const streamService = operationsOf(StreamService, {
         { operation: "append", field: "name" },
         { operation: "read", field: "source" },
       ],
-      features: () => ["forks"],
+      features: (request) => ["forks", ...settingFeatures(request)],
     },
     rest: {
       method: "POST",
@@ -188,7 +188,7 @@ async function createStream(api: ApiContext, request: CreateStreamRequest, call:
   return create(CreateStreamResponseSchema, { stream: described, created });
 }
 
-function settingFeatures({ settings }: CreateStreamRequest | UpdateStreamRequest): GatedFeature[] {
+function settingFeatures({ settings }: Pick<CreateStreamRequest, "settings">): GatedFeature[] {
   return featuresOf(settingsInUse(givenSettings(settings)));
 }
 
@@ -285,7 +285,10 @@ async function setDefaults(api: ApiContext, request: SetDefaultsRequest, call: C
   const isRemoval = Object.keys(settings).length === 0;
   if (isRemoval) await call.race(openStreams(api).caughtUp(call));
   if (!isRemoval || openStreams(api).defaults.has(prefix)) {
-    await call.race(openCluster(api).useFeature(lifecycle, `Cannot set defaults for "${prefix}"`, itself));
+    // The features of the settings come first: they have more preconditions, and a rejection should record nothing.
+    const features = featuresOf(settingsInUse(settings)).filter((feature) => feature !== lifecycle);
+    for (const feature of [...features, lifecycle])
+      await call.race(openCluster(api).useFeature(feature, `Cannot set defaults for "${prefix}"`, itself));
     await call.race(openStreams(api).setDefaults(prefix, settings, call));
   }
   return create(SetDefaultsResponseSchema, { defaults: { prefix, settings: settingsMessage(settings) } });

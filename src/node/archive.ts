@@ -1,0 +1,297 @@
+/**
+ * Opens a node's archive, and presents it to the API. It is loaded only if the node has an archive.
+ * @module
+ */
+import * as path from "node:path";
+import { setImmediate } from "node:timers/promises";
+import { create } from "@bufbuild/protobuf";
+import type { Logger } from "pino";
+import { ArchiveError } from "../archive/archive-error.ts";
+import { defaultCacheBytes, defaultSweepIntervalMs, NodeArchive } from "../archive/live/node-archive.ts";
+import type { Standing } from "../archive/live/ownership.ts";
+import { openStore } from "../archive/open-store.ts";
+import type { OpenStore } from "../archive/store.ts";
+import { present } from "../base/assert.ts";
+import type { Fault } from "../base/fault.ts";
+import { settlesWithin } from "../base/sleep.ts";
+import { systemClock } from "../host/clock.ts";
+import { nodeDisk } from "../host/node-disk.ts";
+import { endOf, keptBytesOf } from "../model/archive-list.ts";
+import { TailraceError } from "../model/errors.ts";
+import { type ArchiveView, archiveProbeMaxMs } from "../server/forward/archive-view.ts";
+import { describe } from "../server/forward/describe.ts";
+import { itself } from "../server/forward/peers.ts";
+import type { AgreedClock } from "../stream/agreed-clock.ts";
+import { isBaseExplained } from "../stream/archived-log.ts";
+import type { LocalStream } from "../stream/local-stream.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
+import {
+  type AdoptArchiveResponse,
+  AdoptArchiveResponseSchema,
+  type ArchiveNode,
+  ArchiveNodeSchema,
+  ArchiveStanding,
+  type CheckArchiveResponse,
+  CheckArchiveResponseSchema,
+} from "../wire/gen/tailrace/v1/archive_pb.ts";
+import { fromPosition, toPosition } from "../wire/position.ts";
+import { fromMicros } from "../wire/timestamp.ts";
+import type { ArchiveOptions, NodeOptions } from "./options.ts";
+import type { DisposalStack } from "./shutdown.ts";
+import { StartError } from "./start-checks.ts";
+import type { NodeStatus } from "./status.ts";
+
+interface Dependencies {
+  readonly options: NodeOptions;
+  readonly logger: Logger;
+  readonly status: NodeStatus;
+  readonly disposal: DisposalStack;
+  readonly fault: Fault;
+  readonly time: AgreedClock;
+}
+
+const standings: Record<Standing, ArchiveStanding> = {
+  owned: ArchiveStanding.OWNED,
+  adoptable: ArchiveStanding.ADOPTABLE,
+  foreign: ArchiveStanding.FOREIGN,
+  absent: ArchiveStanding.ABSENT,
+};
+
+const recoveries = {
+  upload: "Uploads to the archive succeed again",
+  read: "Reads from the archive succeed again",
+  sweep: "The sweep of the archive succeeds again",
+};
+
+/** An adoption reads the owner object, then writes it. */
+const adoptionMaxMs = 10_000;
+
+/** Makes no request, so a node starts while its bucket is down. @throws {StartError} */
+export function openArchiveStore({ location }: ArchiveOptions, dataFolder: string): OpenStore {
+  if (!isBucket(location) && `${path.resolve(location)}/`.startsWith(`${path.resolve(dataFolder)}/`)) {
+    throw new StartError(
+      `Cannot keep the archive at ${location}, which is inside the data folder`,
+      "Give a bucket, or a folder on another volume",
+    );
+  }
+  try {
+    return openStore(location, { usedBy: "node" });
+  } catch (error) {
+    if (!(error instanceof ArchiveError)) throw error;
+    throw new StartError(error.message.replace(/\.$/, ""), "Correct --archive or the AWS_ variables, then start again");
+  }
+}
+
+export class ServedArchive implements ArchiveView {
+  readonly live: NodeArchive;
+  readonly #dependencies: Dependencies;
+  readonly #location: string;
+  readonly #cacheBytes: number;
+  readonly #readOwner = shared(() => this.live.ownership.read());
+  readonly #claim = shared(() => this.#claimOnce());
+  #failedClaim: { activity: "claim"; message: string; atMicros: number } | undefined;
+
+  /** @throws {StartError} */
+  constructor(options: ArchiveOptions, dependencies: Dependencies) {
+    const { location, cacheBytes = defaultCacheBytes, sweepIntervalMs = defaultSweepIntervalMs } = options;
+    const { logger, disposal, fault, time } = dependencies;
+    const store = openArchiveStore(options, dependencies.options.dataFolder);
+    this.#dependencies = dependencies;
+    this.#location = location;
+    this.#cacheBytes = cacheBytes;
+    this.live = new NodeArchive({
+      store,
+      cacheBytes,
+      sweepIntervalMs,
+      clock: systemClock,
+      time,
+      pause: () => setImmediate(),
+      broken: fault.raise,
+      notify: (activity, problem) =>
+        problem === undefined ? logger.info({ activity }, recoveries[activity]) : logger.warn({ activity }, problem),
+    });
+    disposal.defer("archive", () => {
+      this.live.stop();
+      store.close();
+    });
+  }
+
+  /** Must be called as soon as the streams are open. */
+  follow(streams: LocalStreams): void {
+    this.live.follow(streams, async ({ name, id }) => {
+      const { state } = this.#dependencies.status;
+      if (state.kind !== "serving") throw notReady(`Cannot describe stream "${name}"`, "the node is not serving");
+      const { archive } = await describe(state.streams.get(name, id, itself));
+      return archive && toPosition(archive.startIndex, "start_index");
+    });
+  }
+
+  /** The archived bytes of the streams whose preferred leader is this node. So each stream counts on one node. */
+  get archivedBytes(): number {
+    const { options, status } = this.#dependencies;
+    const streams = this.#streams;
+    let bytes = 0;
+    for (const { id, nodes } of streams.stored()) {
+      if (options.cluster !== undefined && nodes.length > 0 && nodes[0] !== status.nodeId) continue;
+      const stream = streams.byId(id);
+      const list = stream?.isLoaded ? stream.log.machine.facts.archive : undefined;
+      if (list !== undefined) bytes += keptBytesOf(list);
+    }
+    return bytes;
+  }
+
+  async status(): Promise<ArchiveNode> {
+    const ownership = await this.#ownership();
+    const { backlog, problems, lastSweepMicros, cachedBytes } = this.live;
+    const failedClaim = this.#isInUse ? undefined : this.#failedClaim;
+    return create(ArchiveNodeSchema, {
+      nodeId: this.#dependencies.status.nodeId,
+      location: this.#location,
+      ...ownership,
+      archivedBytes: fromPosition(this.archivedBytes),
+      backlogStreams: fromPosition(backlog.streams),
+      backlogBytes: fromPosition(backlog.bytes),
+      lagMs: fromPosition(Math.round(backlog.lagMs)),
+      problems: [...(failedClaim ? [failedClaim] : []), ...problems].map(({ activity, message, atMicros }) => ({
+        activity,
+        message,
+        time: fromMicros(atMicros),
+      })),
+      lastSweep: lastSweepMicros === undefined ? undefined : fromMicros(lastSweepMicros),
+      cachedBytes: fromPosition(cachedBytes),
+      cacheMaxBytes: fromPosition(this.#cacheBytes),
+    });
+  }
+
+  async claim(): Promise<boolean> {
+    try {
+      await this.#within(this.#claim(), archiveProbeMaxMs);
+      this.#failedClaim = undefined;
+      return true;
+    } catch (error) {
+      if (!(error instanceof ArchiveError)) throw error;
+      const message = `Cannot begin to use the archive. ${error.message}`;
+      if (message !== this.#failedClaim?.message) this.#dependencies.logger.warn({ activity: "claim" }, message);
+      this.#failedClaim = { activity: "claim", message, atMicros: systemClock.nowMicros() };
+      return false;
+    }
+  }
+
+  async adopt(options: { readonly force: boolean }): Promise<AdoptArchiveResponse> {
+    const { ownership } = this.live;
+    const previous = await explained("Cannot adopt the archive", this.#within(ownership.adopt(options), adoptionMaxMs));
+    const previousClusterId = previous?.clusterId ?? "";
+    const adopted = previousClusterId !== ownership.self.clusterId;
+    if (adopted) this.#dependencies.logger.warn(`This cluster has adopted the archive at ${this.#location}`);
+    return create(AdoptArchiveResponseSchema, { location: this.#location, previousClusterId, adopted });
+  }
+
+  async check(streamId: number, startIndex: number): Promise<CheckArchiveResponse> {
+    const stream = this.#streams.byId(streamId);
+    if (stream === undefined) throw notReady("Cannot check the archive", "the stream is being deleted");
+    await stream.confirm();
+    const list = stream.log.machine.facts.archive;
+    if (list === undefined) return create(CheckArchiveResponseSchema, { streamId: fromPosition(streamId) });
+    const what = `Cannot check the archive of stream "${stream.name}"`;
+    const { objects, bytes, faults, nextIndex } = await explained(what, this.live.check(streamId, list, startIndex));
+    // The sweep may have followed a trim or a deletion in the meantime.
+    await stream.confirm();
+    const all = [...faults, ...(nextIndex === undefined ? gapOf(stream) : [])];
+    return create(CheckArchiveResponseSchema, {
+      streamId: fromPosition(streamId),
+      objects: fromPosition(objects),
+      bytes: fromPosition(bytes),
+      faults: all
+        .filter(({ endOffset }) => endOffset > stream.logStart)
+        .map(({ key, startOffset, endOffset, why }) => ({
+          key,
+          startOffset: fromPosition(Math.max(startOffset, stream.logStart)),
+          endOffset: fromPosition(endOffset),
+          why,
+        })),
+      nextIndex: nextIndex === undefined ? undefined : fromPosition(nextIndex),
+    });
+  }
+
+  get #streams(): LocalStreams {
+    return present(this.#dependencies.status.streams, "only a serving node is asked about its archive");
+  }
+
+  get #isInUse(): boolean {
+    return this.#streams.catalogue.archiveId !== undefined;
+  }
+
+  async #ownership(): Promise<Partial<Pick<ArchiveNode, "standing" | "ownerClusterId" | "obstacle">>> {
+    try {
+      const { standing, owner } = await this.#within(this.#readOwner(), archiveProbeMaxMs);
+      const isUsable = standing === "owned" || (standing === "absent" && !this.#isInUse);
+      const obstacle = isUsable ? "" : this.live.ownership.explain(standing, owner);
+      return { standing: standings[standing], ownerClusterId: owner?.clusterId ?? "", obstacle };
+    } catch (error) {
+      if (!(error instanceof ArchiveError)) throw error;
+      return { obstacle: error.message };
+    }
+  }
+
+  async #claimOnce(): Promise<void> {
+    // In a cluster, a missing folder is more likely a missing mount. If this fails, the claim fails with a better error.
+    if (this.#dependencies.options.cluster === undefined && !isBucket(this.#location)) {
+      const made = nodeDisk().makeFolder(path.resolve(this.#location), { isPrivate: true });
+      await made.catch(() => {});
+    }
+    await this.live.ownership.claim();
+  }
+
+  /** The store's own deadlines are too long for a client that waits. @throws {ArchiveError} */
+  async #within<T>(work: Promise<T>, maxMs: number): Promise<T> {
+    if (await settlesWithin(systemClock, work, maxMs)) return await work;
+    const hint = isBucket(this.#location) ? "Check the endpoint, the network and the credentials" : "Check its mount";
+    throw new ArchiveError(`${this.#location} has not answered within ${maxMs / 1000} s. ${hint}.`);
+  }
+}
+
+function isBucket(location: string): boolean {
+  return location.startsWith("s3://");
+}
+
+/** The records below a leader's base that are neither trimmed nor listed. */
+function gapOf({ log: { replica, machine } }: LocalStream) {
+  const { archive } = machine.facts;
+  if (replica === undefined || archive === undefined || isBaseExplained(machine.latestFacts, replica.base)) return [];
+  const why = "neither on the disk nor in the stream's list of archived objects";
+  return [{ key: "", startOffset: endOf(archive).offset, endOffset: replica.base.offset, why }];
+}
+
+/**
+ * Limits `work` to one run at a time. Each call gets a run that begins after the call, and the calls that arrive during
+ * one run share the next.
+ */
+function shared<T>(work: () => Promise<T>): () => Promise<T> {
+  let running: Promise<unknown> = Promise.resolve();
+  let next: Promise<T> | undefined;
+  return () => {
+    next ??= running.then(() => {
+      next = undefined;
+      const run = work();
+      running = run.catch(() => {});
+      return run;
+    });
+    return next;
+  };
+}
+
+/** Converts the store's errors for an administrator. Their last sentence is a hint. */
+async function explained<T>(what: string, work: Promise<T>): Promise<T> {
+  try {
+    return await work;
+  } catch (error) {
+    if (!(error instanceof ArchiveError)) throw error;
+    const [, why = error.message, todo = 'Run "tailrace archive status"'] =
+      /^(.*)\. (.*)\.$/s.exec(error.message) ?? [];
+    throw new TailraceError("cluster_refused", { what, why, todo });
+  }
+}
+
+function notReady(what: string, why: string): TailraceError {
+  return new TailraceError("not_ready", { what, why, todo: "Try again in a moment" }, { retryAfterMs: 1000 });
+}

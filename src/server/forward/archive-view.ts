@@ -1,0 +1,140 @@
+/**
+ * A node's archive as the API sees it, and the check that precedes a cluster's first use of an archive.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { errorMessageOf } from "../../base/thrown.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { Member } from "../../model/member.ts";
+import type { Requester } from "../../stream/types.ts";
+import {
+  type AdoptArchiveResponse,
+  type ArchiveNode,
+  ArchiveNodeSchema,
+  ArchiveService,
+  ArchiveStanding,
+  type CheckArchiveResponse,
+} from "../../wire/gen/tailrace/v1/archive_pb.ts";
+import { callPeer, type Peers } from "./peers.ts";
+
+/** This node's archive, and the way to those of the other nodes. */
+export interface ClusterArchives {
+  readonly clusterId: string;
+  readonly self: string;
+  /** Whether the cluster has passed the gate `archive`. */
+  readonly isUsed: boolean;
+  /** Undefined if this node has no archive. */
+  readonly archive: ArchiveView | undefined;
+  /** The other members, except those that are gone for good. */
+  readonly others: readonly Member[];
+  /** Undefined on a standalone node. */
+  readonly peers: Pick<Peers, "call"> | undefined;
+}
+
+export interface ArchiveView {
+  /** Reads the owner object anew. Never rejects, and takes at most `archiveProbeMaxMs`. */
+  status(): Promise<ArchiveNode>;
+  /** Makes the cluster the owner of an unused location. Resolves with false if that fails; `status` has the error. */
+  claim(): Promise<boolean>;
+  /** @throws {TailraceError} */
+  adopt(options: { readonly force: boolean }): Promise<AdoptArchiveResponse>;
+  /** Verifies the next few objects of a stream that this node leads. @throws {TailraceError} */
+  check(streamId: number, startIndex: number): Promise<CheckArchiveResponse>;
+}
+
+/** How long a request about the owner object may take while a client waits. */
+export const archiveProbeMaxMs = 3_000;
+const peerStatusMaxMs = archiveProbeMaxMs + 1_000;
+/** Maximum number of nodes listed in an error. */
+const namesMax = 10;
+
+/** Never rejects: the result says why the node didn't answer. */
+export async function askArchiveStatus(
+  peers: Pick<Peers, "call">,
+  nodeId: string,
+  requester: Requester,
+): Promise<ArchiveNode> {
+  const options = { requester, timeoutMs: peerStatusMaxMs, signal: new AbortController().signal };
+  try {
+    const { nodes } = await callPeer(peers, nodeId, ArchiveService.method.getArchiveStatus, {}, options);
+    const own = nodes.find((node) => node.nodeId === nodeId);
+    return own ?? create(ArchiveNodeSchema, { nodeId, failure: "another node has its address" });
+  } catch (error) {
+    return create(ArchiveNodeSchema, { nodeId, failure: errorMessageOf(error) });
+  }
+}
+
+/** @throws {TailraceError} The node was started without `--archive`. */
+export function requireArchive(archive: ArchiveView | undefined, nodeId: string, action: string): ArchiveView {
+  if (archive !== undefined) return archive;
+  throw rejected(action, `node "${nodeId}" has no archive`, startWithArchive);
+}
+
+/**
+ * Claims the archive, and resolves once every node has found that claim at its own location. Only the leader of the
+ * catalogue may call it: if each node claimed a folder of its own, all would find a claim.
+ *
+ * Any client that may create a stream gets these errors, so they quote neither the location nor the store.
+ * @param askOthers Returns the status of all other nodes.
+ * @throws {TailraceError} `cluster_refused`, naming the nodes.
+ */
+export async function prepareArchive(
+  archive: ArchiveView,
+  askOthers: () => readonly Promise<ArchiveNode>[],
+  action: string,
+): Promise<void> {
+  const askAll = async () => {
+    const nodes = await Promise.all([archive.status(), ...askOthers()]);
+    for (const { applies, why, hint } of obstacles) {
+      const unable = nodes.filter(applies);
+      if (unable.length > 0) throw rejected(action, `${why} ${namesOf(unable)}`, hint);
+    }
+    return nodes;
+  };
+  const before = await askAll();
+  if (!before.some(isOwned) && !(await archive.claim())) {
+    const hint = `It must exist, be writable, and hold no other archive. ${seeStatus}`;
+    throw rejected(action, `the archive's location can't be claimed by ${namesOf(before.slice(0, 1))}`, hint);
+  }
+  const elsewhere = (await askAll()).filter((node) => !isOwned(node));
+  if (elsewhere.length === 0) return;
+  const why = `all nodes must share one archive, but the cluster's claim to it is not visible to ${namesOf(elsewhere)}`;
+  throw rejected(action, why, `Give all nodes the same bucket, or a folder that they all mount. ${seeStatus}`);
+}
+
+const startWithArchive = "Start all nodes with the same --archive s3://BUCKET/PREFIX, or a shared folder";
+const seeStatus = 'Run "tailrace archive status" for details';
+
+/** In the order in which they are checked. Each `why` continues with the names of the nodes. */
+const obstacles: readonly { applies: (node: ArchiveNode) => boolean; why: string; hint: string }[] = [
+  {
+    applies: ({ failure }) => failure !== "",
+    why: "all nodes must confirm that they share the archive, but there is no answer from",
+    hint: "Start them. If a node is permanently gone, run tailrace cluster remove NODE",
+  },
+  { applies: ({ location }) => location === "", why: "there is no --archive on", hint: startWithArchive },
+  {
+    applies: ({ standing }) => standing === ArchiveStanding.UNSPECIFIED,
+    why: "the archive's location can't be read by",
+    hint: `Check its address and the credentials. ${seeStatus}`,
+  },
+  {
+    applies: ({ standing }) => standing === ArchiveStanding.FOREIGN || standing === ArchiveStanding.ADOPTABLE,
+    why: "another cluster's archive is at the location of",
+    hint: `Give --archive a location of this cluster's own. ${seeStatus}`,
+  },
+];
+
+function isOwned({ standing }: ArchiveNode): boolean {
+  return standing === ArchiveStanding.OWNED;
+}
+
+function namesOf(nodes: readonly ArchiveNode[]): string {
+  const names = nodes.slice(0, namesMax).map(({ nodeId }) => nodeId);
+  const more = nodes.length > namesMax ? ` and ${nodes.length - namesMax} more` : "";
+  return `${nodes.length === 1 ? "node" : "nodes"} ${names.join(", ")}${more}`;
+}
+
+function rejected(what: string, why: string, todo: string): TailraceError {
+  return new TailraceError("cluster_refused", { what, why, todo });
+}

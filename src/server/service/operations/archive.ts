@@ -1,0 +1,120 @@
+/**
+ * The operations of ArchiveService.
+ * @module
+ */
+
+import { create } from "@bufbuild/protobuf";
+import { present } from "../../../base/assert.ts";
+import { TailraceError } from "../../../model/errors.ts";
+import { mayBeUp } from "../../../model/member.ts";
+import { checkStreamName } from "../../../model/stream-name.ts";
+import {
+  type AdoptArchiveRequest,
+  type AdoptArchiveResponse,
+  type ArchivedStream,
+  ArchivedStreamSchema,
+  ArchiveNodeSchema,
+  ArchiveService,
+  type CheckArchiveRequest,
+  type CheckArchiveResponse,
+  type GetArchiveStatusRequest,
+  type GetArchiveStatusResponse,
+  GetArchiveStatusResponseSchema,
+  type ListArchivedStreamsRequest,
+  type ListArchivedStreamsResponse,
+  ListArchivedStreamsResponseSchema,
+} from "../../../wire/gen/tailrace/v1/archive_pb.ts";
+import { fromPosition, toPosition } from "../../../wire/position.ts";
+import { askArchiveStatus, requireArchive } from "../../forward/archive-view.ts";
+import { describe } from "../../forward/describe.ts";
+import { itself } from "../../forward/peers.ts";
+import { forwarded, type ServedStream } from "../../forward/served-stream.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openCluster, openStreams } from "../context.ts";
+import { operationsOf } from "../operation.ts";
+import { requestedStreamId } from "./requests.ts";
+
+/** The streams of a page are described concurrently. Each stream on another node takes a round trip. */
+const pageStreamsMax = 64;
+
+const administering = { of: "cluster", operation: "administer" } as const;
+
+export const archiveService = operationsOf(ArchiveService, {
+  getArchiveStatus: { needs: { of: "cluster", operation: "observe" }, run: getArchiveStatus },
+  // These two cover all streams, whichever the caller may view. A check of all must not skip any.
+  listArchivedStreams: { needs: administering, run: listArchivedStreams },
+  checkArchive: { needs: administering, run: checkArchive },
+  adoptArchive: { needs: administering, run: adoptArchive },
+});
+
+async function getArchiveStatus(
+  api: ApiContext,
+  _: GetArchiveStatusRequest,
+  call: Call,
+): Promise<GetArchiveStatusResponse> {
+  const { archive, peers, clusterId, self, others, isUsed } = openCluster(api).archives();
+  const own = archive?.status() ?? create(ArchiveNodeSchema, { nodeId: self });
+  const asked = (call.routing === "forwarded" ? [] : others).map((member) =>
+    mayBeUp(member)
+      ? askArchiveStatus(present(peers, "a node that knows others has peers"), member.id, call)
+      : create(ArchiveNodeSchema, { nodeId: member.id, failure: "the node is down" }),
+  );
+  const nodes = await call.race(Promise.all([own, ...asked]));
+  nodes.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
+  return create(GetArchiveStatusResponseSchema, { clusterId, inUse: isUsed, nodes });
+}
+
+async function listArchivedStreams(
+  api: ApiContext,
+  { pageToken }: ListArchivedStreamsRequest,
+  call: Call,
+): Promise<ListArchivedStreamsResponse> {
+  await call.race(openStreams(api).listable(call));
+  const page = openStreams(api).list({ prefix: "", after: pageToken, limit: pageStreamsMax }, itself);
+  const streams = await call.race(Promise.all(page.streams.map(ifArchived)));
+  return create(ListArchivedStreamsResponseSchema, { streams: streams.flat(), nextPageToken: page.next ?? "" });
+}
+
+async function ifArchived(stream: ServedStream): Promise<ArchivedStream[]> {
+  const listed = (bytes: bigint) => [
+    create(ArchivedStreamSchema, { name: stream.name, id: fromPosition(stream.id), bytes }),
+  ];
+  try {
+    const { archive } = await describe(stream);
+    return archive === undefined ? [] : listed(archive.bytes);
+  } catch (error) {
+    if (!(error instanceof TailraceError)) throw error;
+    // Its check will tell why.
+    return listed(0n);
+  }
+}
+
+async function checkArchive(api: ApiContext, request: CheckArchiveRequest, call: Call): Promise<CheckArchiveResponse> {
+  checkStreamName(request.name, "name");
+  const startIndex = toPosition(request.startIndex, "start_index");
+  const { archive, self } = openCluster(api).archives();
+  const stream = await call.race(openStreams(api).find(request.name, requestedStreamId(request), call));
+  const action = `Cannot check the archive of stream "${request.name}"`;
+  return await call.race(
+    stream.atLeader({
+      verb: "check the archive of stream",
+      here: async ({ id }) => await requireArchive(archive, self, action).check(id, startIndex),
+      there: forwarded(ArchiveService.method.checkArchive, request),
+      repeats: true,
+      isRead: true,
+    }),
+  );
+}
+
+async function adoptArchive(
+  api: ApiContext,
+  { force }: AdoptArchiveRequest,
+  call: Call,
+): Promise<AdoptArchiveResponse> {
+  const { archive, self } = openCluster(api).archives();
+  call.target = force ? "archive, by force" : "archive";
+  const adopting = requireArchive(archive, self, "Cannot adopt the archive");
+  await call.race(openStreams(api).caughtUp(call));
+  call.authorize();
+  return await call.race(adopting.adopt({ force }));
+}

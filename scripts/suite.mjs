@@ -70,7 +70,7 @@ export const long = [
 export const longer = [
   "src/",
   ...names("test/sim/", ["cluster-1", "cluster-2", "cluster-rules", "gossip-rules", "rules", "runs-1", "runs-2"]),
-  ...names("test/sim/", ["lifecycle", "lifecycle-rules", "dormancy-rules"]),
+  ...names("test/sim/", ["lifecycle", "lifecycle-rules", "dormancy-rules", "archive", "archive-rules"]),
   "test/sim/runs-profiles.test.ts",
   "test/durability/kill.test.ts",
   "test/durability/memory.test.ts",
@@ -99,6 +99,7 @@ export const heavy = [
   ...names("test/project/", ["package", "client-package", "install"]),
   "test/real-input.test.ts",
   ...names("test/sim/", ["rules", "cluster-rules", "gossip-rules", "lifecycle-rules", "dormancy-rules"]),
+  "test/sim/archive-rules.test.ts",
 ];
 
 /**

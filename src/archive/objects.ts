@@ -75,7 +75,6 @@ export async function verifiedPiece(
       at += batchHeader.bytes + readU32(bytes, at + batchHeader.payloadBytesAt);
     }
     const run = verifyStored(bytes.subarray(from, at), { after, group: streamId, hash: systemHash });
-    // rule verify-archived-piece: the bucket is outside the cluster, and anything may have happened to its objects
     if (run.rejected !== undefined) return `batch ${run.rejected.index} is invalid: ${run.rejected.why}`;
     after = run.end;
   }

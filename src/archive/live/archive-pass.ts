@@ -64,7 +64,7 @@ export class ArchivePass {
     const isLarge = active !== undefined && active.sizeBytes >= this.#context.sizes.sealedMinBytes;
     if (!isLarge || !hasLocalRetention(settings) || active.firstIndex >= this.#replica.commit.index) return undefined;
     const offset = Math.max(await this.#offsetOf(active), this.#stream.logStart);
-    // rule no-records-no-upload: the batches of this pass would fill segment after segment
+    // rule no-records-no-seal: the new segment would be sealed in turn
     if (offset >= this.#replica.commit.offset) return undefined;
     const isDue = this.#stream.closed || (await this.#isOld(offset, settings.localRetentionAgeS));
     return isDue ? () => this.#stream.changes.seal() : undefined;
@@ -112,6 +112,7 @@ export class ArchivePass {
     for (const [at, segment] of segments.entries()) {
       const isCandidate = at > 0 && (bytes >= stepBytes || at === segments.length - 1);
       const offset = isCandidate ? await this.#offsetOf(segment) : 0;
+      // rule no-records-no-upload: the batch with the list may roll a segment, and an idle stream would never rest
       if (offset > Math.max(start.offset, this.#stream.logStart)) return segment.firstIndex;
       bytes += segment.sizeBytes;
     }

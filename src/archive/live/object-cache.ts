@@ -160,7 +160,9 @@ export class ObjectCache {
       if (standing === "absent" || standing === "foreign") throw new ArchiveError(ownership.explain(standing, owner));
       counts.badObjects += 1;
       const atMs = clock.monotonicMs();
-      const sinceMs = this.#failures.get(key)?.bad?.sinceMs ?? atMs;
+      const last = this.#failures.get(key);
+      // Two failures far apart don't show that the object was bad all the time.
+      const sinceMs = last?.bad && atMs - last.atMs < badObjectMaxMs ? last.bad.sinceMs : atMs;
       setNewest(this.#failures, key, { atMs, bad: { why: content, sinceMs } }, failuresMax);
       report("read", `${key} in ${store.name} is ${content}. Run "tailrace archive check".`);
     } catch (error) {
@@ -201,6 +203,7 @@ export async function fetchObject(
   if (bytes === undefined) return "missing";
   counts.downloadedObjects += 1;
   counts.downloadedBytes += bytes.length;
+  // rule verify-every-object: the store is outside the cluster, and anything may have happened to its objects
   const verified = object.level > 0 ? verifiedPage(object, bytes) : await verifiedPiece(streamId, object, bytes, pause);
   if (typeof verified === "string") return `corrupt (${verified})`;
   return verified instanceof Uint32Array ? { bytes, positions: verified } : verified;

@@ -5,12 +5,14 @@
  */
 
 import { pino } from "pino";
+import { NodeArchive, type NodeArchiveOptions } from "../../archive/live/node-archive.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
 import { systemHash as hash } from "../../host/hash.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
 import type { DataFolder } from "../../log/state/types.ts";
 import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
+import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import type { Member } from "../../model/member.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
@@ -32,6 +34,7 @@ import { pausedDisk } from "../cluster/paused-disk.ts";
 import { ProcessClock } from "../cluster/process-clock.ts";
 import { SimDisk, type Tally } from "../disk.ts";
 import type { SimRandom } from "../random.ts";
+import type { SimStore } from "../store.ts";
 import type { Timeline } from "../timeline.ts";
 import type { Founding } from "./founding.ts";
 
@@ -43,17 +46,22 @@ export interface CatalogueWorld {
   readonly tally: Tally;
   readonly trace: (line: string) => void;
   readonly retentionIntervalMs: number;
+  /** Undefined if the nodes have no archive. */
+  readonly archive: (ArchiveSettings & { readonly store: SimStore }) | undefined;
   /** Fails the run. */
   readonly fail: (error: unknown) => void;
   /** Resolves once every node has reported its replica of `_meta`. */
   readonly found: (self: ReplicaId) => Promise<Founding>;
 }
 
+export type ArchiveSettings = Required<Pick<NodeArchiveOptions, "sizes" | "cacheBytes" | "sweepIntervalMs">>;
+
 /** A running process. */
 export interface CatalogueProcess extends Peer {
   readonly folder: DataFolder;
   readonly streams: LocalStreams;
   readonly time: AgreedClock;
+  readonly archive: NodeArchive | undefined;
 }
 
 /** The true time when a run begins. */
@@ -214,7 +222,9 @@ export class CatalogueNode {
       repairFailed: () => {},
       left: () => {},
     });
+    const archive = this.#archive(clock, time, broken);
     const streams: LocalStreams = await openStreams({
+      archive,
       logs,
       clock,
       broken,
@@ -240,6 +250,7 @@ export class CatalogueNode {
       nowMicros: () => clock.nowMicros(),
     });
     if (!isAlive()) return;
+    archive?.follow(streams, ({ id }) => this.#askStartIndex(clock, random, id));
     // Its timers end with the clock of the process.
     new Reconciler({
       driver,
@@ -254,7 +265,29 @@ export class CatalogueNode {
       canLead: async () => true,
       replaced: () => {},
     });
-    this.process = Object.assign(peer, { folder, streams, time });
+    this.process = Object.assign(peer, { folder, streams, time, archive });
+  }
+
+  #archive(clock: Clock, time: AgreedClock, broken: (error: unknown) => void): NodeArchive | undefined {
+    const { archive, trace } = this.#world;
+    if (archive === undefined) return undefined;
+    const notify: NodeArchiveOptions["notify"] = (activity, problem) =>
+      trace(`${this.id} ${activity}: ${problem ?? "ok"}`);
+    const store = archive.store.clientOf(clock);
+    return new NodeArchive({ ...archive, store, clock, time, broken, notify, pause: async () => {} });
+  }
+
+  /** Asks any node that has a replica, however far behind it is. */
+  #askStartIndex(clock: Clock, random: SimRandom, id: number): Promise<number | undefined> {
+    const holders = this.#world.nodes.filter(({ process }) => process?.streams.byId(id)?.log.replica);
+    const holder = holders[random.between(0, Math.max(holders.length - 1, 0))];
+    return this.#call(
+      clock,
+      holder,
+      async ({ streams }) => (await streams.byId(id)?.describe())?.archive?.startIndex,
+    ).catch((error: Error) => {
+      throw new TailraceError("not_ready", { what: `Cannot describe stream ${id}`, why: error.message, todo: "" });
+    });
   }
 
   /** Runs `work` on another node. The request or the response is lost if a link is cut, or a process has ended. */

@@ -1,5 +1,6 @@
 import { withoutParts } from "../shrink.ts";
 import type { Simulation } from "../simulation.ts";
+import { archiveEvents, runArchive } from "./archive.ts";
 import { lifecycleEvents, runLifecycle } from "./lifecycle.ts";
 import { events, runCatalogue } from "./run.ts";
 import type { Episodes } from "./world.ts";
@@ -25,4 +26,12 @@ export const lifecycleSimulation: Simulation<Episodes, never> = {
   name: "lifecycle",
   run: runLifecycle,
   expectedEvents: Object.values(lifecycleEvents),
+};
+
+/** Streams with a local retention, and a store that fails, delays, forgets and answers late. */
+export const archiveSimulation: Simulation<Episodes, never> = {
+  ...catalogueSimulation,
+  name: "archive",
+  run: runArchive,
+  expectedEvents: Object.values(archiveEvents),
 };

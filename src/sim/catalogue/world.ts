@@ -10,13 +10,15 @@ import { count } from "../cluster/world.ts";
 import type { Tally } from "../disk.ts";
 import { SimRandom } from "../random.ts";
 import type { SimulationOptions, SimulationReport } from "../simulation.ts";
+import { SimStore } from "../store.ts";
 import { passTime, Timeline } from "../timeline.ts";
-import { CatalogueNode, type CatalogueWorld } from "./node.ts";
+import { type ArchiveSettings, CatalogueNode, type CatalogueWorld } from "./node.ts";
 
 /** The numbers of the episodes to run. The seed and the number determine an episode. */
 export type Episodes = readonly number[];
 
 export interface Scenario extends Pick<CatalogueWorld, "retentionIntervalMs"> {
+  readonly archive?: ArchiveSettings;
   network(random: SimRandom): Pick<NetworkPlan, "lost" | "doubled" | "late">;
   founder(nodeCount: number, random: SimRandom): CatalogueWorld["found"];
   play(world: CatalogueWorld): Promise<void>;
@@ -53,6 +55,7 @@ export async function runWorld(
     fail,
     found: scenario.founder(nodeCount, random),
     retentionIntervalMs: scenario.retentionIntervalMs,
+    archive: scenario.archive && { ...scenario.archive, store: new SimStore({ timeline, tally }, random.fork()) },
     trace: timedTrace ?? (() => {}),
   };
   for (let i = 1; i <= nodeCount; i++) nodes.push(new CatalogueNode(`n${i}`, world, random.fork()));

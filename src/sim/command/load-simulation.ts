@@ -15,6 +15,8 @@ export async function loadSimulation(name: SimulationName): Promise<Simulation<u
       return (await import("../catalogue/simulation.ts")).catalogueSimulation;
     case "lifecycle":
       return (await import("../catalogue/simulation.ts")).lifecycleSimulation;
+    case "archive":
+      return (await import("../catalogue/simulation.ts")).archiveSimulation;
     case "gossip":
       return (await import("../gossip-simulation.ts")).gossipSimulation;
   }

@@ -1,3 +1,4 @@
+import { archive } from "./archive.ts";
 import { catalogue } from "./catalogue.ts";
 import { cluster } from "./cluster.ts";
 import { dormancy } from "./dormancy.ts";
@@ -7,4 +8,12 @@ import { log } from "./log.ts";
 import type { Mutants } from "./runner.ts";
 
 /** All mutants, by the part of the source that they break. */
-export const lists: Readonly<Record<string, Mutants>> = { log, cluster, dormancy, catalogue, lifecycle, gossip };
+export const lists: Readonly<Record<string, Mutants>> = {
+  log,
+  cluster,
+  dormancy,
+  catalogue,
+  lifecycle,
+  archive,
+  gossip,
+};

@@ -99,7 +99,7 @@ export const archive: Mutants = {
     {
       broken: "the sweep deletes objects for their age",
       rule: "sweep-waits-and-checks-again",
-      instead: "const isUnneeded = object.modifiedMs * 1000 < (noted?.atMicros ?? 0) && range.startIndex > 30;",
+      instead: "const isUnneeded = object.modifiedMs * 1000 < (noted?.atMicros ?? 0) && range.startIndex > 10;",
       fails: `${directed} > a failed upload deletes nothing`,
     },
     {

@@ -10,11 +10,13 @@
  * - `lifecycle` accepts `--seconds N`, `--cycles N`, `--streams N` and `--idle N`. `--idle` accepts
  *   `--servers standalone,three-nodes`, and `--data FOLDER`, which keeps the filled data folders for later runs.
  * - `push` accepts `--seconds N`, `--loads requests,batches,latency,delayed` and `--servers standalone,three-nodes`.
+ * - `archive` accepts `--megabytes N`.
  * @module
  */
 import "../test/support/aws-environment.ts";
 import os from "node:os";
 import { parseArgs } from "node:util";
+import { benchArchive } from "./archive.ts";
 import { benchClient } from "./client.ts";
 import { benchCluster } from "./cluster.ts";
 import { benchReclamation } from "./freeing.ts";
@@ -45,6 +47,7 @@ const { values, positionals } = parseArgs({
     loads: { type: "string" },
     servers: { type: "string" },
     commit: { type: "string" },
+    megabytes: { type: "string", default: "1000" },
   },
   allowPositionals: true,
 });
@@ -78,6 +81,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["cluster", benchCluster],
   ["lifecycle", (folder) => benchLifecycle(folder, lifecycleOptions)],
   ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
+  ["archive", (folder) => benchArchive(folder, { megabytes: Math.ceil(positive("megabytes", values.megabytes)) })],
   ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
   ["client", (folder) => benchClient(folder, rounds)],
 ]);
@@ -93,7 +97,7 @@ const groups = Object.keys(peerGroups);
 const peers = words.some((word) => groups.includes(word)) ? [] : groups;
 const named = words.flatMap((word) => (word === "peers" ? peers : [word]));
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
-const onRequest = ["client", "cluster", "lifecycle", "push", "released", ...groups];
+const onRequest = ["archive", "client", "cluster", "lifecycle", "push", "released", ...groups];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);

@@ -3,7 +3,6 @@
  * @module
  */
 import * as path from "node:path";
-import { setImmediate } from "node:timers/promises";
 import { create } from "@bufbuild/protobuf";
 import type { Logger } from "pino";
 import { ArchiveError } from "../archive/archive-error.ts";
@@ -11,6 +10,7 @@ import { defaultCacheBytes, defaultSweepIntervalMs, NodeArchive } from "../archi
 import type { Standing } from "../archive/live/ownership.ts";
 import { openStore } from "../archive/open-store.ts";
 import type { OpenStore } from "../archive/store.ts";
+import { takeTurn } from "../archive/turns.ts";
 import { present } from "../base/assert.ts";
 import type { Fault } from "../base/fault.ts";
 import { settlesWithin } from "../base/sleep.ts";
@@ -105,7 +105,7 @@ export class ServedArchive implements ArchiveView {
       sweepIntervalMs,
       clock: systemClock,
       time,
-      pause: () => setImmediate(),
+      pause: takeTurn,
       broken: fault.raise,
       notify: (activity, problem) =>
         problem === undefined ? logger.info({ activity }, recoveries[activity]) : logger.warn({ activity }, problem),

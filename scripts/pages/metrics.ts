@@ -7,6 +7,7 @@ import { Registry } from "prom-client";
 import { systemClock } from "../../src/host/clock.ts";
 import { TlsFailures } from "../../src/server/service/auth/tls-failures.ts";
 import { ApiMetrics } from "../../src/server/service/metrics/api-metrics.ts";
+import { registerArchiveMetrics } from "../../src/server/service/metrics/archive-metrics.ts";
 import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
 import { registerConsumerMetrics } from "../../src/server/service/metrics/consumer-metrics.ts";
 import { registerLifecycleMetrics } from "../../src/server/service/metrics/lifecycle-metrics.ts";
@@ -53,6 +54,7 @@ export function metricParts(): Parts {
       });
     }),
     "lifecycle metrics": tableOf((registry) => registerLifecycleMetrics(registry, unused)),
+    "archive metrics": tableOf((registry) => registerArchiveMetrics(registry, unused)),
     "cluster metrics": tableOf((registry) => registerClusterMetrics(registry, unused)),
   };
 }

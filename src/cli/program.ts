@@ -8,6 +8,7 @@ import { addAcl } from "./access/acl-commands.ts";
 import { addCerts } from "./access/certs-commands.ts";
 import { addTokens } from "./access/tokens-commands.ts";
 import { addAppend } from "./append/command.ts";
+import { addArchive } from "./archive/commands.ts";
 import { addBackup } from "./backup/commands.ts";
 import { addCluster } from "./cluster/commands.ts";
 import { tidyEnvironment } from "./common/environment.ts";
@@ -104,6 +105,7 @@ export function createProgram(
   addAcl(program, ended);
   addTokens(program, ended);
   addCerts(program, ended);
+  addArchive(program, ended);
   addBackup(program, ended);
   addInspect(program, ended);
   addVerify(program, ended);

@@ -3,12 +3,12 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
-import type { CreateStreamResponse } from "../wire/gen/tailrace/v1/stream_pb.ts";
+import type { CreateStreamResponse, Stream } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import type { NewStreamSettings } from "./append.ts";
 import type { NodeClient } from "./client.ts";
 import { RequestError } from "./errors.ts";
 
-/** @throws {RequestError} if the node doesn't know lifetimes or content types, which can't be set later. */
+/** @throws {RequestError} if the node doesn't know lifetimes, content types or local retention. */
 export async function createChecked(
   { streams }: Pick<NodeClient, "streams">,
   name: string,
@@ -18,8 +18,16 @@ export async function createChecked(
   // A caller without the permission `view` gets back only the settings that it gave.
   const names = ["idleTtlS", "expiresAt", "contentType"] as const;
   const isKnown = names.some((each) => response.stream?.settings?.[each] !== undefined);
-  if (isKnown || !names.some((each) => settings?.[each])) return response;
+  const ignoresLifecycle = !isKnown && names.some((each) => settings?.[each]);
+  if (!ignoresLifecycle && !ignoresLocalRetention(settings, response.stream)) return response;
+  const what = ignoresLifecycle ? "a lifetime or content type" : "a local retention";
   const advice = response.created ? "It has created the stream without them: delete it, and upgrade" : "Upgrade";
-  const message = `Cannot give "${name}" a lifetime or content type: the node is too old. ${advice} all nodes`;
+  const message = `Cannot give "${name}" ${what}: the node is too old. ${advice} all nodes`;
   throw new RequestError("refused", Code.FailedPrecondition, message);
+}
+
+/** Whether the node that described `stream` is too old for the local retention in `settings`. */
+export function ignoresLocalRetention(settings: NewStreamSettings | undefined, stream: Stream | undefined): boolean {
+  const names = ["localRetentionBytes", "localRetentionAgeS"] as const;
+  return names.some((each) => settings?.[each] && stream?.settings?.[each] === undefined);
 }

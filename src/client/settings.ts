@@ -22,6 +22,10 @@ export interface StreamOptions {
   readonly retentionAgeMs?: number | undefined;
   /** Older segments are deleted as long as this many bytes are left. */
   readonly retentionBytes?: number | undefined;
+  /** Segments move to the cluster's archive when their newest record has this age. */
+  readonly localRetentionAgeMs?: number | undefined;
+  /** Older segments move to the cluster's archive as long as this many bytes are left on the nodes' disks. */
+  readonly localRetentionBytes?: number | undefined;
   /** Age at which a new segment begins. */
   readonly segmentMaxAgeMs?: number | undefined;
   /** Size at which a new segment begins. */
@@ -41,7 +45,13 @@ export interface StreamDescription {
   readonly startOffset: number;
   /** The offset that follows the last record. */
   readonly nextOffset: number;
+  /** Bytes on a node's disk. */
   readonly storedBytes: number;
+  /**
+   * Absent if the stream was never archived. Some of the archive's `bytes` may be on the disks too; `totalBytes` is the
+   * size of the whole stream.
+   */
+  readonly archive?: { readonly bytes: number; readonly totalBytes: number };
   readonly closed: boolean;
   /** The stream doesn't expire before this time. Undefined if it has no lifetime. */
   readonly keptUntil: Date | undefined;
@@ -53,6 +63,8 @@ export interface StreamDescription {
 const numbers = [
   ["idleTtlMs", "idleTtlS", 1_000],
   ["retentionAgeMs", "retentionAgeS", 1_000],
+  ["localRetentionAgeMs", "localRetentionAgeS", 1_000],
+  ["localRetentionBytes", "localRetentionBytes", 1],
   ["segmentMaxAgeMs", "segmentMaxAgeS", 1_000],
   ...(["retentionBytes", "segmentMaxBytes", "recordMaxBytes", "batchMaxBytes", "replicationFactor"] as const).map(
     (name) => [name, name, 1] as const,
@@ -74,7 +86,7 @@ export function settingsOf(options: StreamOptions): NewStreamSettings | undefine
   return Object.keys(settings).length === 0 ? undefined : settings;
 }
 
-export function descriptionOf({ id, settings, closed, keptUntil, ...stream }: Stream): StreamDescription {
+export function descriptionOf({ id, settings, closed, keptUntil, archive, ...stream }: Stream): StreamDescription {
   const options: { -readonly [Name in keyof StreamOptions]: StreamOptions[Name] } = {};
   if (settings?.contentType) options.contentType = settings.contentType;
   if (settings?.expiresAt) options.expiresAt = dateOf(settings.expiresAt);
@@ -85,6 +97,7 @@ export function descriptionOf({ id, settings, closed, keptUntil, ...stream }: St
     startOffset: Number(stream.logStart),
     nextOffset: Number(stream.highWatermark),
     storedBytes: Number(stream.storedBytes),
+    ...(archive && { archive: { bytes: Number(archive.bytes), totalBytes: Number(archive.totalBytes) } }),
     closed,
     keptUntil: keptUntil && dateOf(keptUntil),
     settings: options,

@@ -6,7 +6,7 @@ import * as path from "node:path";
 import { create } from "@bufbuild/protobuf";
 import type { Logger } from "pino";
 import { ArchiveError } from "../archive/archive-error.ts";
-import { defaultCacheBytes, defaultSweepIntervalMs, NodeArchive } from "../archive/live/node-archive.ts";
+import { defaultCacheBytes, defaultSweepIntervalMs, NodeArchive, type Problem } from "../archive/live/node-archive.ts";
 import type { Standing } from "../archive/live/ownership.ts";
 import { openStore } from "../archive/open-store.ts";
 import type { OpenStore } from "../archive/store.ts";
@@ -18,6 +18,7 @@ import { systemClock } from "../host/clock.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { endOf, keptBytesOf } from "../model/archive-list.ts";
 import { TailraceError } from "../model/errors.ts";
+import type { Notice } from "../model/notice.ts";
 import { type ArchiveView, archiveProbeMaxMs } from "../server/forward/archive-view.ts";
 import { describe } from "../server/forward/describe.ts";
 import { itself } from "../server/forward/peers.ts";
@@ -50,6 +51,8 @@ interface Dependencies {
   readonly time: AgreedClock;
 }
 
+type OwnershipFacts = Pick<ArchiveNode, "standing" | "ownerClusterId" | "obstacle">;
+
 const standings: Record<Standing, ArchiveStanding> = {
   owned: ArchiveStanding.OWNED,
   adoptable: ArchiveStanding.ADOPTABLE,
@@ -63,6 +66,14 @@ const recoveries = {
   sweep: "The sweep of the archive succeeds again",
 };
 
+const failures = {
+  upload: { severity: "warning", what: "uploads to the archive fail, so the disk may fill up" },
+  read: { severity: "problem", what: "reads from the archive fail" },
+  sweep: { severity: "warning", what: "deleted records can't be removed from the archive" },
+} as const;
+
+const obstacleMaxAgeMs = 5_000;
+const readErrorMaxAgeMs = 300_000;
 /** An adoption reads the owner object, then writes it. */
 const adoptionMaxMs = 10_000;
 
@@ -87,8 +98,14 @@ export class ServedArchive implements ArchiveView {
   readonly #dependencies: Dependencies;
   readonly #location: string;
   readonly #cacheBytes: number;
-  readonly #readOwner = shared(() => this.live.ownership.read());
-  readonly #claim = shared(() => this.#claimOnce());
+  readonly #readOwner = shared(() => this.#created.then(() => this.live.ownership.read()));
+  readonly #claim = shared(() => this.live.ownership.claim());
+  /** The result of the last read of the owner object. Undefined before the first. */
+  #known: { readonly obstacle: string; readonly atMs: number } | undefined;
+  /** When the last obstacle was found to be gone. Earlier errors are outdated. */
+  #recoveredAtMicros = 0;
+  #isRefreshing = false;
+  #created = Promise.resolve();
   #failedClaim: { activity: "claim"; message: string; atMicros: number } | undefined;
 
   /** @throws {StartError} */
@@ -118,6 +135,7 @@ export class ServedArchive implements ArchiveView {
 
   /** Must be called as soon as the streams are open. */
   follow(streams: LocalStreams): void {
+    if (streams.catalogue.archiveId === undefined) this.#created = this.#createFolder();
     this.live.follow(streams, async ({ name, id }) => {
       const { state } = this.#dependencies.status;
       if (state.kind !== "serving") throw notReady(`Cannot describe stream "${name}"`, "the node is not serving");
@@ -140,9 +158,24 @@ export class ServedArchive implements ArchiveView {
     return bytes;
   }
 
+  /**
+   * For `tailrace cluster status`, which must not wait for the store. The owner is read once, and again only while there
+   * is an obstacle. A later obstacle shows as a failed activity.
+   */
+  notices(): Notice[] {
+    this.#refreshObstacle();
+    const todo = 'Run "tailrace archive status"';
+    const obstacle = this.#known?.obstacle;
+    if (obstacle) {
+      const what = "nothing is uploaded to the archive, so the disk may fill up";
+      return [{ kind: "archive_unusable", severity: "warning", what, todo: obstacle.replace(/\.$/, "") }];
+    }
+    return this.#problems.map(({ activity }) => ({ kind: `archive_${activity}_fails`, ...failures[activity], todo }));
+  }
+
   async status(): Promise<ArchiveNode> {
     const ownership = await this.#ownership();
-    const { backlog, problems, lastSweepMicros, cachedBytes } = this.live;
+    const { backlog, lastSweepMicros, cachedBytes } = this.live;
     const failedClaim = this.#isInUse ? undefined : this.#failedClaim;
     return create(ArchiveNodeSchema, {
       nodeId: this.#dependencies.status.nodeId,
@@ -152,7 +185,7 @@ export class ServedArchive implements ArchiveView {
       backlogStreams: fromPosition(backlog.streams),
       backlogBytes: fromPosition(backlog.bytes),
       lagMs: fromPosition(Math.round(backlog.lagMs)),
-      problems: [...(failedClaim ? [failedClaim] : []), ...problems].map(({ activity, message, atMicros }) => ({
+      problems: [...(failedClaim ? [failedClaim] : []), ...this.#problems].map(({ activity, message, atMicros }) => ({
         activity,
         message,
         time: fromMicros(atMicros),
@@ -180,6 +213,8 @@ export class ServedArchive implements ArchiveView {
   async adopt(options: { readonly force: boolean }): Promise<AdoptArchiveResponse> {
     const { ownership } = this.live;
     const previous = await explained("Cannot adopt the archive", this.#within(ownership.adopt(options), adoptionMaxMs));
+    this.#known = undefined;
+    this.#recoveredAtMicros = systemClock.nowMicros();
     const previousClusterId = previous?.clusterId ?? "";
     const adopted = previousClusterId !== ownership.self.clusterId;
     if (adopted) this.#dependencies.logger.warn(`This cluster has adopted the archive at ${this.#location}`);
@@ -221,7 +256,36 @@ export class ServedArchive implements ArchiveView {
     return this.#streams.catalogue.archiveId !== undefined;
   }
 
-  async #ownership(): Promise<Partial<Pick<ArchiveNode, "standing" | "ownerClusterId" | "obstacle">>> {
+  /** Nothing repeats a failed read, so its error ages. */
+  get #problems(): Problem[] {
+    const readsSinceMicros = systemClock.nowMicros() - readErrorMaxAgeMs * 1000;
+    return this.live.problems.filter(
+      ({ activity, atMicros }) =>
+        atMicros > this.#recoveredAtMicros && (activity !== "read" || atMicros > readsSinceMicros),
+    );
+  }
+
+  #refreshObstacle(): void {
+    const known = this.#known;
+    const isCurrent = known && (known.obstacle === "" || systemClock.monotonicMs() - known.atMs < obstacleMaxAgeMs);
+    if (isCurrent || this.#isRefreshing) return;
+    this.#isRefreshing = true;
+    void this.#ownership()
+      .catch(this.#dependencies.fault.raise)
+      .finally(() => {
+        this.#isRefreshing = false;
+      });
+  }
+
+  async #ownership(): Promise<OwnershipFacts> {
+    const startMicros = systemClock.nowMicros();
+    const facts = await this.#readOwnership();
+    if (this.#known?.obstacle && facts.obstacle === "") this.#recoveredAtMicros = startMicros;
+    this.#known = { obstacle: facts.obstacle, atMs: systemClock.monotonicMs() };
+    return facts;
+  }
+
+  async #readOwnership(): Promise<OwnershipFacts> {
     try {
       const { standing, owner } = await this.#within(this.#readOwner(), archiveProbeMaxMs);
       const isUsable = standing === "owned" || (standing === "absent" && !this.#isInUse);
@@ -229,17 +293,17 @@ export class ServedArchive implements ArchiveView {
       return { standing: standings[standing], ownerClusterId: owner?.clusterId ?? "", obstacle };
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
-      return { obstacle: error.message };
+      return { standing: ArchiveStanding.UNSPECIFIED, ownerClusterId: "", obstacle: error.message };
     }
   }
 
-  async #claimOnce(): Promise<void> {
-    // In a cluster, a missing folder is more likely a missing mount. If this fails, the claim fails with a better error.
-    if (this.#dependencies.options.cluster === undefined && !isBucket(this.#location)) {
-      const made = nodeDisk().makeFolder(path.resolve(this.#location), { isPrivate: true });
-      await made.catch(() => {});
-    }
-    await this.live.ownership.claim();
+  /** In a cluster, or after the first use, a missing folder is more likely a missing mount. */
+  async #createFolder(): Promise<void> {
+    if (this.#dependencies.options.cluster !== undefined || isBucket(this.#location)) return;
+    // If this fails, the first request fails with a better error.
+    await nodeDisk()
+      .makeFolder(path.resolve(this.#location), { isPrivate: true })
+      .catch(() => {});
   }
 
   /** The store's own deadlines are too long for a client that waits. @throws {ArchiveError} */

@@ -6,10 +6,12 @@
 import type { DataFolder } from "../log/state/types.ts";
 import { freeSpaceReserve } from "../model/disk-advice.ts";
 import type { Limits } from "../model/limits.ts";
+import type { Notice } from "../model/notice.ts";
 import { hasOtherVoters } from "../replica/standalone.ts";
 import type { ServerHealth } from "../server/forward/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
+import type { NodeContext } from "./context.ts";
 
 export const corruptJournalAdvice =
   "The node serves the batches that it can verify, but would not start after a crash. " +
@@ -55,6 +57,14 @@ export function whyNotStandalone(folder: DataFolder): string | undefined {
 export function nearLimit({ storedBytes }: LocalStreams, { storedMaxBytes }: Limits): string | undefined {
   if (storedMaxBytes === 0 || storedBytes < almostFull * storedMaxBytes) return undefined;
   return `its streams hold ${storedBytes} bytes, and the limit stored_max_bytes is ${storedMaxBytes}: appends that don't fit are rejected`;
+}
+
+/** The node's problems with the archive. Empty until it serves. */
+export function archiveNotices({ archive, status }: Pick<NodeContext, "archive" | "status">): Notice[] {
+  if (status.state.kind !== "serving" || status.streams?.catalogue.archiveId === undefined) return [];
+  if (archive !== undefined) return archive.notices();
+  const what = "archived records can't be read or uploaded, because there is no --archive";
+  return [{ kind: "no_archive", severity: "problem", what, todo: "Restart with the same --archive on all nodes" }];
 }
 
 const almostFull = 0.95;

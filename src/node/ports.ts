@@ -18,6 +18,7 @@ import { PolicyWatch } from "../server/service/auth/policy-watch.ts";
 import { type NodeAudit, openAudit } from "./audit.ts";
 import type { NodeContext } from "./context.ts";
 import type { Credentials } from "./credentials.ts";
+import { archiveNotices } from "./health.ts";
 
 /** Decides who may use the ports. */
 interface Guard {
@@ -93,7 +94,11 @@ async function openApiPort(context: NodeContext, credentials: Credentials, guard
     registry,
   );
   disposal.defer("background", () => security.close());
-  return { ...guard, api, address, security, health: () => ({ ...status.health, ...security.report }) };
+  const health = () => {
+    const { report } = security;
+    return { ...status.health, ...report, notices: [...(report.notices ?? []), ...archiveNotices(context)] };
+  };
+  return { ...guard, api, address, security, health };
 }
 
 function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions, openCalls, audit }: Guard): Api {

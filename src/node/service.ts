@@ -13,6 +13,7 @@ import { Scrubber } from "../log/scrubber.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { StandaloneCluster } from "../server/api/standalone-cluster.ts";
 import type { ClusterView } from "../server/forward/cluster-view.ts";
+import { registerArchiveMetrics } from "../server/service/metrics/archive-metrics.ts";
 import { registerConsumerMetrics } from "../server/service/metrics/consumer-metrics.ts";
 import { registerLifecycleMetrics } from "../server/service/metrics/lifecycle-metrics.ts";
 import { registerLogMetrics } from "../server/service/metrics/log-metrics.ts";
@@ -22,7 +23,7 @@ import { ClockWatch, type LastTime } from "../stream/clock-watch.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { auditAppend } from "./audit.ts";
 import type { NodeContext } from "./context.ts";
-import { corruptJournalAdvice, nearLimit, servingHealth, whyNotStandalone } from "./health.ts";
+import { archiveNotices, corruptJournalAdvice, nearLimit, servingHealth, whyNotStandalone } from "./health.ts";
 import { logDiskFailure, logFault, logFullDisk, logStart, logUnreadable, warnOfFileSystem } from "./log-texts.ts";
 import type { TailraceNode } from "./options.ts";
 import type { GuardedStreams } from "./policy.ts";
@@ -46,6 +47,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   const scrubber = startScrubber(context, folder, streams);
   registerLogMetrics(registry, { folder, streams, limits, syncSeconds, scrubber });
   registerLifecycleMetrics(registry, { streams, time: context.time });
+  if (context.archive !== undefined) registerArchiveMetrics(registry, context.archive);
   registerConsumerMetrics(registry, { ...api.consumers, local: streams, served, clock: systemClock, logger });
   disposal.defer("background", registerRuntimeMetrics(registry, systemClock, memoryLimitBytes));
   warnOfFileSystem(context.dataFolder, logger);
@@ -72,6 +74,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
     },
     elsewhere: () => cluster?.elsewhere() ?? "",
   });
+  for (const { what, todo } of archiveNotices(context)) logger.error(`On this node, ${what}. ${todo}`);
   disposal.defer("leadership", (stop) => cluster?.handOver(stop.handOverMaxMs()));
   const reason = cluster?.notReadyFor();
   if (reason !== undefined) {

@@ -11,6 +11,7 @@ import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { Nodes } from "../cluster/support/nodes.ts";
 import { startAuditedNode } from "../protocols/support/audited-node.ts";
 import { Credentials, issuer } from "../protocols/support/secured-node.ts";
+import { archiveArgs, archiveSegments, fillSegments } from "../support/archived-streams.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -18,6 +19,7 @@ import { checkLooks, markup, rowsOf, withConsole } from "./support/console.ts";
 
 const options = { timeout: 120_000 };
 const data = temporaryFolder();
+const archive = temporaryFolder();
 const utf8 = (text: string) => new TextEncoder().encode(text);
 const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
 const link = (page: Page, name: string) => page.getByRole("main").getByRole("link", { name, exact: true });
@@ -48,7 +50,7 @@ describe("the console's streams", ifChromium, () => {
   let node: NodeProcess;
   let client: ReturnType<typeof connect>;
   before(async () => {
-    [browser, node] = await Promise.all([launchChromium(), startNode({ data })]);
+    [browser, node] = await Promise.all([launchChromium(), startNode({ data, args: archiveArgs(archive) })]);
     client = connect(node.url);
   }, options);
   after(() => Promise.all([browser.close(), client.close(), node.end("SIGKILL")]));
@@ -300,6 +302,15 @@ describe("the console's streams", ifChromium, () => {
       await page.getByText("This stream was deleted and created again").waitFor();
       await client.services.streams.deleteStream({ name });
       await page.getByText("This stream was deleted, or has expired").waitFor();
+    });
+  });
+
+  test("an archived stream shows its parts, and its oldest records", options, async () => {
+    await fillSegments(node.url, "history");
+    await archiveSegments(node.url, "history");
+    await open("/history?offset=0", async (page) => {
+      await page.getByText(/Size\s*4\.2 MB\s*On disk\s*1\.8 MB\s*Archived\s*3\.6 MB/).waitFor();
+      await until(async () => /history 0/.test((await rowsOf(page, "Records")).join()));
     });
   });
 

@@ -43,7 +43,7 @@ test("each query and each recording rule returns data", { timeout: 400_000, ...n
   ];
   assert.ok(pending.length > 30);
   await using receiver = await startPushReceiver();
-  const args = pushArgs(folder);
+  const args = [...pushArgs(folder), "--archive", temporaryFolder()];
   const nodes = await launchCluster(folder, () => ({ args }));
   await withNodes(nodes, async () => {
     const urls = nodes.map(({ url }) => url);

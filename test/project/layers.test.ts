@@ -115,7 +115,7 @@ const layers: readonly Layer[] = [
       "model",
       "base",
     ],
-    typesOf: ["host"],
+    typesOf: ["host", "archive/live"],
     packages: ["hono/utils/cookie", "@bufbuild/protobuf", "@connectrpc/*", "prom-client", "pino", "node:*"],
   },
   {
@@ -312,6 +312,7 @@ const layers: readonly Layer[] = [
     // The doctor runs the startup checks, so it imports the parts that implement them.
     part: "cli/doctor",
     imports: [
+      "archive",
       "node",
       "cli/serve",
       "cli/settings",

@@ -304,6 +304,25 @@ groups:
           summary: "Subscription {{ $labels.subscription }} cannot deliver its records"
           runbook: docs/reference/runbook.md#tailracesubscriptionfails
 
+      # "max by" keeps the alert pending when the streams get other leaders.
+      - alert: TailraceArchiveLags
+        expr: |-
+          max by (job, namespace) (tailrace_archive_lag_seconds) > 300
+            unless on (job, namespace) tailrace:groups_leaderless:max > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A stream has waited {{ $value | humanizeDuration }} for the archive, and the disks are filling up"
+          runbook: docs/reference/runbook.md#tailracearchivelags
+
+      - alert: TailraceArchiveObjectBad
+        expr: sum by (job, namespace) (increase(tailrace_archive_bad_objects_total[30m])) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "An object in the archive is missing or corrupt"
+          runbook: docs/reference/runbook.md#tailracearchiveobjectbad
+
       # The time comes from "tailrace backup --metrics-file", or from kube-state-metrics for the chart's CronJob, which is
       # named after the pods. A CronJob that has never succeeded counts from its creation.
       - alert: TailraceBackupOld

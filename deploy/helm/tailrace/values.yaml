@@ -46,6 +46,24 @@ push:
   # Addresses and CIDR ranges that subscriptions may call besides public ones, such as the range of the cluster's services.
   allow: []
 
+# The archive for streams that outgrow a volume, off without a location. The chart's network policy doesn't restrict outgoing connections.
+archive:
+  # s3://BUCKET/PREFIX.
+  location: ""
+  # For a server other than AWS, such as https://minio.example.com.
+  endpoint: ""
+  region: ""
+  # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and other AWS_ variables. Without it, nodes use the role of their service
+  # account or their machine.
+  credentialsSecretName: ""
+  # Instead of a bucket: an existing PersistentVolumeClaim with the access mode ReadWriteMany.
+  claimName: ""
+
+# The service account of the nodes.
+serviceAccount:
+  # For a role on EKS: { eks.amazonaws.com/role-arn: "arn:aws:iam::ACCOUNT:role/NAME" }
+  annotations: {}
+
 admin:
   # Runs a pod with the administrator's certificate: kubectl exec deploy/NAME-admin -- tailrace cluster status
   enabled: false

@@ -16,17 +16,20 @@ export interface BarOptions {
   readonly unit?: "bytes" | "records";
   /** Bytes that an earlier run processed. They don't count toward the rate. */
   readonly doneBytes?: number;
+  /** Whether the counters include records. Default: true. */
+  readonly hasRecords?: boolean;
 }
 
 /** Shows a bar, or counters if the total is NaN (unknown). Shows nothing unless stderr is a terminal. */
 export async function openBar(
   total: number,
   isQuiet: boolean,
-  { unit = "bytes", doneBytes = 0 }: BarOptions = {},
+  { unit = "bytes", doneBytes = 0, hasRecords = true }: BarOptions = {},
 ): Promise<Progress> {
   if (isQuiet || !process.stderr.isTTY) return silent;
   const { default: cliProgress } = await import("cli-progress");
-  const format = Number.isNaN(total) ? "{done}  {records} records  {rate}/s" : "{bar} {percentage}%  {done}  {rate}/s";
+  const counters = hasRecords ? "{done}  {records} records  {rate}/s" : "{done}  {rate}/s";
+  const format = Number.isNaN(total) ? counters : "{bar} {percentage}%  {done}  {rate}/s";
   const bar = new cliProgress.SingleBar({ format, stream: process.stderr, clearOnComplete: true });
   const rateOf = rateMeter(doneBytes);
   bar.start(Number.isNaN(total) ? 1 : total, 0, { done: formatBytes(0), records: "0", rate: formatBytes(0) });

@@ -8,11 +8,12 @@ export function addDoctor(program: Command, ended: Ended): void {
     summary: "check this machine before a node starts on it",
     description: `
       Checks whether a node can run well on this machine, and says what to change. It checks the settings, data folder,
-      disk, limits, ports, certificates, seeds and clock. Run it with the same flags, variables and config file as
+      disk, limits, ports, certificates, archive, seeds and clock. Run it with the same flags, variables and config file as
       "tailrace serve", and as the same user.
 
       It writes up to 64 MiB to a temporary file on the volume of the data folder, and removes the file afterwards. It
-      contacts only the seeds, their name servers and the URL in --jwt-keys. The exit code is 1 if it finds a problem.`,
+      contacts only the seeds, their name servers, the URL in --jwt-keys, and the archive with the source of its
+      credentials. In the archive it writes and removes one small object. The exit code is 1 if it finds a problem.`,
     examples: [
       "tailrace doctor --data /var/lib/tailrace",
       "tailrace doctor --peer-listen 10.0.0.1:8401 --seeds 10.0.0.2,10.0.0.3 --strict --json",

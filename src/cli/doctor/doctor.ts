@@ -16,6 +16,7 @@ import { clusterOptions, clusterWarnings } from "../settings/cluster-flags.ts";
 import { checkCombination } from "../settings/combination.ts";
 import type { ResolvedSettings } from "../settings/resolve.ts";
 import { InvalidValue } from "../settings/values.ts";
+import { checkArchive } from "./archive.ts";
 import { checkClock } from "./clock.ts";
 import { checkDataFolder } from "./data-folder.ts";
 import { type Finding, problemOf } from "./finding.ts";
@@ -63,6 +64,7 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
     ...ports.findings,
     ...security.findings,
     ...(await checkPushKey(node)),
+    ...(await checkArchive(node)),
     ...seeds.findings,
     ...checkClock(seeds.clocks),
   ];

@@ -21,6 +21,7 @@ export type Check =
   | "certificates"
   | "security"
   | "push-key"
+  | "archive"
   | "seeds"
   | "clock";
 

@@ -7,10 +7,10 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
 import { counted, formatBytes, formatCount, hex } from "../../base/units.ts";
-import { createChecked } from "../../client/create.ts";
+import { createChecked, ignoresLocalRetention } from "../../client/create.ts";
 import { fenceStream as fence } from "../../client/index.ts";
 import { systemClock } from "../../host/clock.ts";
-import { type ForkOrigin, type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { type ForkOrigin, type Stream, type StreamArchive, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
 import { withCluster } from "../common/cluster-connection.ts";
@@ -91,6 +91,10 @@ export async function setStream(name: string, options: SetOptions): Promise<void
   const expected = expectVersion === undefined ? {} : { expectedSettingsVersion: BigInt(expectVersion) };
   const response = await withCluster(server, ({ streams }) => streams.updateStream({ name, settings, ...expected }));
   const stream = present(response.stream, "the response has no stream");
+  if (ignoresLocalRetention(settings, stream)) {
+    const why = "the node is too old. It has changed the other settings";
+    throw new CommandError(`cannot give "${name}" a local retention: ${why}. Upgrade all nodes.`);
+  }
   const version = isHidden(stream) ? "" : `: settings version ${stream.settingsVersion}`;
   await printResult(options, jsonOf(stream), `set ${name} (id ${stream.id})${version}`);
 }
@@ -155,11 +159,13 @@ export function tableHead(withTime = true): string {
 
 /** @param withTime Whether to include the time of the last append. */
 export function tableRow(stream: Stream, withTime = true): string {
+  const { closed, archive } = stream;
+  const notes = [...(closed ? ["closed"] : []), ...(archive ? [`${formatBytes(Number(archive.bytes))} archived`] : [])];
   const cells = [
     isUnavailable(stream) ? "?" : formatCount(recordsIn(stream)),
     isUnavailable(stream) ? "?" : formatBytes(Number(stream.storedBytes)),
     stream.lastAppendTime ? isoOf(stream.lastAppendTime).replace(/\.\d+Z$/, "Z") : "-",
-    `${onOneLine(stream.name)}${stream.closed ? " (closed)" : ""}`,
+    `${onOneLine(stream.name)}${notes.length > 0 ? ` (${notes.join(", ")})` : ""}`,
   ];
   return aligned(cells, withTime);
 }
@@ -192,13 +198,22 @@ function description(stream: Stream): string {
     ["first append", firstAppendTime ? isoOf(firstAppendTime) : "-"],
     ["last append", lastAppendTime ? `${isoOf(lastAppendTime)}${aheadOfClock(lastAppendTime)}` : "-"],
     ["stored", formatBytes(Number(stream.storedBytes))],
+    ...(stream.archive ? archiveLines(stream.archive) : []),
     ["next index", String(stream.nextIndex)],
     ["digest", hex(stream.digest)],
     ["fence", fenceText(stream.fence)],
     ["settings version", String(stream.settingsVersion)],
     ...settingLines(settings),
   ];
-  return lines.map(([name, value]) => `${name.padEnd(18)} ${value}`).join("\n");
+  return lines.map(([name, value]) => `${name.padEnd(21)} ${value}`).join("\n");
+}
+
+function archiveLines({ bytes, endOffset, localStart, totalBytes }: StreamArchive): [string, string][] {
+  return [
+    ["local start", String(localStart)],
+    ["archived", `${formatBytes(Number(bytes))}, below offset ${endOffset}`],
+    ["total size", formatBytes(Number(totalBytes))],
+  ];
 }
 
 /** A stream for JSON output: positions as numbers, times in ISO 8601, the digest in hexadecimal. */
@@ -224,11 +239,21 @@ export function jsonOf(stream: Stream): object {
     firstAppendTime: firstAppendTime && isoOf(firstAppendTime),
     lastAppendTime: lastAppendTime && isoOf(lastAppendTime),
     storedBytes: toPosition(stream.storedBytes, "stored_bytes"),
+    archive: stream.archive && jsonOfArchive(stream.archive),
     nextIndex: toPosition(stream.nextIndex, "next_index"),
     digest: hex(stream.digest),
     ...(stream.fence.length > 0 ? textOrBase64("fence", stream.fence) : {}),
     settingsVersion,
     settings,
+  };
+}
+
+function jsonOfArchive({ bytes, endOffset, localStart, totalBytes }: StreamArchive): object {
+  return {
+    bytes: toPosition(bytes, "bytes"),
+    endOffset: toPosition(endOffset, "end_offset"),
+    localStart: toPosition(localStart, "local_start"),
+    totalBytes: toPosition(totalBytes, "total_bytes"),
   };
 }
 

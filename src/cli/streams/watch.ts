@@ -7,6 +7,7 @@ import { counted, formatBytes, formatCount, formatRate } from "../../base/units.
 import { toRequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { totalBytesOf } from "../../wire/stream-size.ts";
 import { connectToCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
 import { connectionNotices } from "../common/connection-notices.ts";
@@ -86,7 +87,7 @@ function sampleOf(stream: Stream, atMs: number, before: Sample | undefined): Sam
     stream,
     atMs,
     recordsPerS,
-    bytesPerS: isTrimmed ? undefined : perS(stream.storedBytes - before.stream.storedBytes),
+    bytesPerS: isTrimmed ? undefined : perS(totalBytesOf(stream) - totalBytesOf(before.stream)),
   };
 }
 

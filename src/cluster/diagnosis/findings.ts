@@ -414,7 +414,7 @@ function exposed({ servers }: Overview): Finding[] {
   });
 }
 
-/** Reports the nodes' security notices, which `exposed` doesn't cover. Nodes with the same notice share a finding. */
+/** Reports the nodes' notices about security and the archive. Nodes with the same notice share a finding. */
 function noticed({ servers }: Overview): Finding[] {
   const known = servers.flatMap(({ id, notices }) => toNotices(notices).map((notice) => ({ id, notice })));
   const firsts = known.filter(({ notice }, at) => known.findIndex((one) => one.notice.what === notice.what) === at);

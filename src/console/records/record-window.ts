@@ -8,6 +8,7 @@ import { toRequestError } from "../../client/errors.ts";
 import { followParts } from "../../client/follower.ts";
 import { atOffset, type StartPosition } from "../../client/reader.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { totalBytesOf } from "../../wire/stream-size.ts";
 import { api } from "../core/api.ts";
 import { type Call, lastFailure } from "../core/query.ts";
 import { Store } from "../core/store.ts";
@@ -72,7 +73,7 @@ export class RecordWindow {
     this.#stream = stream;
     this.anchor = anchor;
     this.#matches = matches;
-    const meanBytes = Number(stream.storedBytes) / Math.max(Number(stream.highWatermark - stream.logStart), 1);
+    const meanBytes = Number(totalBytesOf(stream)) / Math.max(Number(stream.highWatermark - stream.logStart), 1);
     this.#firstStepRecords = Math.min(Math.ceil(firstStepBytes / meanBytes), pageMaxRecords);
   }
 

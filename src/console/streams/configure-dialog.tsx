@@ -5,6 +5,7 @@ import { toRequestError } from "../../client/errors.ts";
 import { builtInSettings, type StreamSettings } from "../../model/stream-settings.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { givenSettings, settingsMessage } from "../../wire/settings.ts";
+import { totalBytesOf } from "../../wire/stream-size.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { api } from "../core/api.ts";
 import { type Call, useQuery } from "../core/query.ts";
@@ -116,9 +117,9 @@ function RetentionLoss({ stream, retentionAgeS, retentionBytes }: Retention & { 
     },
     [retentionAgeS],
   );
-  const excessBytes = retentionBytes === 0 ? 0n : stream.storedBytes - BigInt(retentionBytes);
-  const endBySize =
-    stream.logStart + (excessBytes > 0n ? (recordCount(stream) * excessBytes) / stream.storedBytes : 0n);
+  const totalBytes = totalBytesOf(stream);
+  const excessBytes = retentionBytes === 0 ? 0n : totalBytes - BigInt(retentionBytes);
+  const endBySize = stream.logStart + (excessBytes > 0n ? (recordCount(stream) * excessBytes) / totalBytes : 0n);
   const end = endByAge !== undefined && endByAge > endBySize ? endByAge : endBySize;
   const isLoss = end > stream.logStart;
   function now(): string {

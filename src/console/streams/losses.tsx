@@ -5,6 +5,7 @@
 import type { VNode } from "preact";
 import { counted, formatBytes, formatCount } from "../../base/units.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { totalBytesOf } from "../../wire/stream-size.ts";
 import { api } from "../core/api.ts";
 import { useMay } from "../core/caller.ts";
 import { type Call, liveMs, type Query, useQuery } from "../core/query.ts";
@@ -44,7 +45,7 @@ export function useConsumers({ name: stream, id: streamId }: Stream): Query<Cons
 export function recordsBelow(stream: Stream, end: bigint): string {
   const count = end - stream.logStart;
   if (count <= 0n) return "no records";
-  const bytes = formatBytes(Number((stream.storedBytes * count) / (recordCount(stream) || count)));
+  const bytes = formatBytes(Number((totalBytesOf(stream) * count) / (recordCount(stream) || count)));
   const offsets = `${count > 1n ? `offsets ${formatCount(stream.logStart)} to` : "offset"} ${formatCount(end - 1n)}`;
   return `${counted(count, "record")} (${offsets}; ${end < stream.highWatermark ? "about " : ""}${bytes})`;
 }

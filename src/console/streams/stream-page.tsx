@@ -4,6 +4,7 @@ import { useRef } from "preact/hooks";
 import { formatBytes, formatCount } from "../../base/units.ts";
 import { isSystemName, nameFault } from "../../model/stream-name.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { totalBytesOf } from "../../wire/stream-size.ts";
 import { StreamConsumers } from "../consumers/stream-consumers.tsx";
 import { api } from "../core/api.ts";
 import { useMay } from "../core/caller.ts";
@@ -110,7 +111,9 @@ function Contents({ stream, samples }: Live): VNode {
         facts={{
           Records: formatCount(recordCount(stream)),
           Rate: <Rate sample={samples.get(stream.id)} />,
-          Size: formatBytes(Number(stream.storedBytes)),
+          Size: formatBytes(Number(totalBytesOf(stream))),
+          "On disk": stream.archive && formatBytes(Number(stream.storedBytes)),
+          Archived: stream.archive && formatBytes(Number(stream.archive.bytes)),
           "Last append": <Time at={stream.lastAppendTime} isRelative />,
           Expires: <Expiry stream={stream} />,
           Replicas: stream.replicas && <Replicas stream={stream} />,

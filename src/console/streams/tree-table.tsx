@@ -2,6 +2,7 @@ import { ChevronDown, ChevronRight, Layers } from "lucide-preact";
 import type { ComponentChildren, VNode } from "preact";
 import { counted, formatBytes, formatCount } from "../../base/units.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { totalBytesOf } from "../../wire/stream-size.ts";
 import { useMay } from "../core/caller.ts";
 import { href } from "../core/route.ts";
 import { Table } from "../ui/table.tsx";
@@ -32,7 +33,7 @@ export function TreeTable({ tree, onOpen }: TreeTableProps): VNode {
         { title: "State", cell: ofStream((stream) => <StateBadge stream={stream} />) },
         { title: "Records", kind: "number", cell: figure((stream) => formatCount(recordCount(stream))) },
         { title: "Rate", ...lesser, cell: figure(({ id }) => <Rate sample={tree.samples.get(id)} />) },
-        { title: "Size", ...lesser, cell: figure(({ storedBytes }) => formatBytes(Number(storedBytes))) },
+        { title: "Size", ...lesser, cell: figure((stream) => formatBytes(Number(totalBytesOf(stream)))) },
         { title: "Last append", ...lesser, cell: figure((stream) => <Time at={stream.lastAppendTime} isRelative />) },
         { title: "Expires", ...lesser, cell: ofStream((stream) => <Expiry stream={stream} />) },
         may("observe") && {

@@ -116,7 +116,7 @@ const obstacles: readonly { applies: (node: ArchiveNode) => boolean; why: string
   {
     applies: ({ standing }) => standing === ArchiveStanding.UNSPECIFIED,
     why: "the archive's location can't be read by",
-    hint: `Check its address and the credentials. ${seeStatus}`,
+    hint: `Check its address and the credentials. If it is a folder, create and mount it. ${seeStatus}`,
   },
   {
     applies: ({ standing }) => standing === ArchiveStanding.FOREIGN || standing === ArchiveStanding.ADOPTABLE,

@@ -256,6 +256,38 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     assert.match(helm(["template", chart], { push: { allow: push.allow } }).output, /Set push.secretName/);
   });
 
+  test("the nodes get a bucket as their archive, with a secret or a role", () => {
+    const archive = { location: "s3://logs/prod", endpoint: "https://minio.example.com", region: "auto" };
+    const annotations = { "eks.amazonaws.com/role-arn": "arn:aws:iam::111122223333:role/tailrace" };
+    const withRole = render({ archive, serviceAccount: { annotations } });
+    const names = ["TAILRACE_ARCHIVE", "AWS_ENDPOINT_URL_S3", "AWS_REGION"];
+    assert.deepEqual(
+      names.map((name) => variable(withRole, name)),
+      Object.values(archive),
+    );
+    assert.deepEqual(withRole.find(({ kind }) => kind === "ServiceAccount")?.metadata.annotations, annotations);
+    const withSecret = render({ archive: { ...archive, credentialsSecretName: "keys" } });
+    const sources = (manifests: typeof withRole) => podsOf(manifests)[0]?.spec.containers[0]?.envFrom;
+    assert.deepEqual([sources(withRole), sources(withSecret)], [undefined, [{ secretRef: { name: "keys" } }]]);
+    assert.match(helm(["template", chart], { archive: { region: "auto" } }).output, /Set archive.location/);
+  });
+
+  test("the nodes get a shared volume as their archive", () => {
+    const manifests = render({ archive: { claimName: "shared" } });
+    const spec = podsOf(manifests)[0]?.spec;
+    const mount = spec?.containers[0]?.volumeMounts?.find(({ name }) => name === "archive");
+    assert.deepEqual(
+      [
+        variable(manifests, "TAILRACE_ARCHIVE"),
+        mount?.mountPath,
+        spec?.volumes?.find(({ name }) => name === "archive"),
+      ],
+      ["/archive", "/archive", { name: "archive", persistentVolumeClaim: { claimName: "shared" } }],
+    );
+    const both = { archive: { claimName: "shared", location: "s3://logs" } };
+    assert.match(helm(["template", chart], both).output, /a cluster has one archive/);
+  });
+
   test("settings become variables, and large numbers keep their digits", () => {
     const manifests = render({ settings: { "retention-age": "30d", "stored-max-bytes": 107374182400 } });
     assert.deepEqual(

@@ -82,10 +82,16 @@ export class Recording {
     return values.reduce((sum, [, value]) => sum + value, 0);
   }
 
-  /** Records the last scrape again for this many minutes, as if a passing state had lasted. */
-  repeat(minutes: number): void {
-    const last = this.#scrapes.at(-1) ?? assert.fail("nothing was scraped");
-    for (let i = 0; i < minutes; i++) this.#scrapes.push(last);
+  /**
+   * Records the last scrape again for this many minutes, as if a passing state had lasted.
+   * @param aging A metric that counts the seconds of that state. It grows, unless it is 0.
+   */
+  repeat(minutes: number, aging?: string): void {
+    for (let i = 0; i < minutes; i++) {
+      const next = new Map(this.#scrapes.at(-1) ?? assert.fail("nothing was scraped"));
+      for (const [series, value] of next) if (value > 0 && series.startsWith(`${aging}{`)) next.set(series, value + 60);
+      this.#scrapes.push(next);
+    }
   }
 
   /** The minute in which each alert first fired, keyed by alert name and node, such as `TailraceNodeDown c`. */

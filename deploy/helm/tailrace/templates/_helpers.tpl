@@ -143,10 +143,18 @@ volumes:
 {{/* Checks that the schema can't express, or for which it can't give a helpful error message. */}}
 {{- define "tailrace.check" -}}
 {{- $own := list "data" "listen" "node-id" "peer-listen" "seeds" "bootstrap-expect" "voters-wanted" "region" "role" -}}
-{{- $own = concat $own (list "advertise-peer" "advertise-api" "shutdown-grace" "push-key" "push-allow") -}}
+{{- $own = concat $own (list "advertise-peer" "advertise-api" "shutdown-grace" "push-key" "push-allow" "archive") -}}
 {{- $own = concat $own (list "tls-cert" "tls-key" "client-ca" "peer-cert" "peer-key" "peer-ca") -}}
 {{- if and (.Values.push).allow (not (.Values.push).secretName) -}}
   {{- fail "Cannot use push.allow: push is off without a key. Set push.secretName." -}}
+{{- end -}}
+{{- with .Values.archive -}}
+  {{- if and .location .claimName -}}
+    {{- fail "Cannot use both archive.location and archive.claimName: a cluster has one archive. Remove one of them." -}}
+  {{- end -}}
+  {{- if and (not .location) (or .endpoint .region .credentialsSecretName) -}}
+    {{- fail "Cannot use the endpoint, region or credentials of the archive without a bucket. Set archive.location." -}}
+  {{- end -}}
 {{- end -}}
 {{- range $flag, $_ := .Values.settings -}}
   {{- if has $flag $own -}}

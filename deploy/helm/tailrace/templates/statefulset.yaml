@@ -1,6 +1,7 @@
 {{- include "tailrace.check" . -}}
 {{- $name := include "tailrace.name" . -}}
 {{- $readsNodeLabel := eq .Values.zone.source "nodeLabel" -}}
+{{- $archive := .Values.archive | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -130,6 +131,15 @@ spec:
             - { name: TAILRACE_PUSH_KEY, value: /push/push.key }
             - { name: TAILRACE_PUSH_ALLOW, value: {{ join "," .Values.push.allow | quote }} }
             {{- end }}
+            {{- if or $archive.location $archive.claimName }}
+            - { name: TAILRACE_ARCHIVE, value: {{ $archive.location | default "/archive" | quote }} }
+            {{- end }}
+            {{- with $archive.endpoint }}
+            - { name: AWS_ENDPOINT_URL_S3, value: {{ quote . }} }
+            {{- end }}
+            {{- with $archive.region }}
+            - { name: AWS_REGION, value: {{ quote . }} }
+            {{- end }}
             {{- range $flag, $value := .Values.settings }}
             - name: TAILRACE_{{ $flag | replace "-" "_" | upper }}
               {{- /* Helm reads numbers as floats, and would write 1.048576e+06. It reads on and off as booleans. */}}
@@ -138,6 +148,10 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+          {{- with $archive.credentialsSecretName }}
+          envFrom:
+            - secretRef: { name: {{ quote . }} }
+          {{- end }}
           ports:
             - { name: api, containerPort: 8400 }
             - { name: peer, containerPort: 8401 }
@@ -176,6 +190,9 @@ spec:
             {{- include "tailrace.extraCaMount" . | nindent 12 }}
             {{- if (.Values.push).secretName }}
             - { name: push, mountPath: /push, readOnly: true }
+            {{- end }}
+            {{- if $archive.claimName }}
+            - { name: archive, mountPath: /archive }
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -227,6 +244,10 @@ spec:
             defaultMode: 288 # 0440
             items:
               - { key: {{ .Values.push.key | default "push.key" | quote }}, path: push.key }
+        {{- end }}
+        {{- with $archive.claimName }}
+        - name: archive
+          persistentVolumeClaim: { claimName: {{ quote . }} }
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -340,8 +340,8 @@ export type Server = Message<"tailrace.v1.Server"> & {
   exposures: Exposure[];
 
   /**
-   * Other security issues that its operator should fix, as it reports them. Empty if it did not respond within half a
-   * second.
+   * Other issues with security or with the archive that its operator should fix, as it reports them. Empty if it did
+   * not respond within half a second.
    *
    * @generated from field: repeated tailrace.v1.Notice notices = 20;
    */
@@ -364,7 +364,7 @@ export const ServerSchema: GenMessage<Server> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_cluster, 3);
 
 /**
- * A security issue of a node that its operator should fix, such as a certificate that expires soon.
+ * An issue of a node that its operator should fix, such as a certificate that expires soon, or uploads that fail.
  *
  * @generated from message tailrace.v1.Notice
  */
@@ -377,7 +377,7 @@ export type Notice = Message<"tailrace.v1.Notice"> & {
   kind: string;
 
   /**
-   * Whether the issue causes callers or nodes to be rejected now.
+   * Whether the issue causes callers, nodes or reads to be rejected now.
    *
    * @generated from field: bool is_problem = 2;
    */

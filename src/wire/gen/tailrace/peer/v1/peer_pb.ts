@@ -2102,7 +2102,7 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
   reads: string[];
 
   /**
-   * Other security issues that its operator should fix.
+   * Other issues with security or with the archive that its operator should fix.
    *
    * @generated from field: repeated tailrace.v1.Notice notices = 6;
    */

@@ -1,0 +1,20 @@
+import { RequestError } from "../../client/index.ts";
+import { reachableFirst } from "../common/cluster-connection.ts";
+import { type CommandClient, withClient } from "../common/connection.ts";
+import { CommandError } from "../common/exit.ts";
+import { isUnknownServer } from "../common/failure.ts";
+import type { Addresses } from "../common/options.ts";
+
+/** Calls the first node that is up. @throws {RequestError | CommandError} */
+export async function withArchive<T>(
+  addresses: Addresses,
+  call: (archive: CommandClient["archive"]) => Promise<T>,
+): Promise<T> {
+  const [server] = await reachableFirst(addresses);
+  try {
+    return await withClient(server, ({ archive }) => call(archive));
+  } catch (error) {
+    if (!(error instanceof RequestError) || !isUnknownServer(error)) throw error;
+    throw new CommandError(`${server} doesn't know archives. Upgrade that node, or give another with --server.`);
+  }
+}

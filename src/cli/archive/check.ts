@@ -1,0 +1,124 @@
+/**
+ * `tailrace archive check`.
+ * @module
+ */
+import { counted, formatBytes } from "../../base/units.ts";
+import { isDeletion, toRequestError } from "../../client/errors.ts";
+import { backoffMs, pause } from "../../client/retry.ts";
+import type { ArchiveFault, CheckArchiveResponse } from "../../wire/gen/tailrace/v1/archive_pb.ts";
+import { type CommandClient, pagesOf } from "../common/connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { exitCodes } from "../common/exit.ts";
+import { requestMessage } from "../common/failure.ts";
+import { notice } from "../common/notice.ts";
+import { onOneLine } from "../common/one-line.ts";
+import { printResult } from "../common/output.ts";
+import { openBar } from "../common/progress.ts";
+import { exitOnSignals } from "../common/stop-signal.ts";
+import { withArchive } from "./call.ts";
+
+type Client = CommandClient["archive"];
+
+interface Target {
+  readonly name: string;
+  /** Undefined for a stream that the user has named. */
+  readonly id: bigint | undefined;
+  readonly bytes: bigint;
+}
+
+interface Checked {
+  readonly name: string;
+  objects: number;
+  bytes: number;
+  readonly faults: { key: string | undefined; startOffset: number; endOffset: number; why: string }[];
+  /** Why the check is incomplete. */
+  error?: string;
+  deleted?: true;
+}
+
+/** A check takes hours, so it must outlast an election. */
+const triesMax = 6;
+
+/** Resolves with the exit code. */
+export function checkArchive(names: readonly string[], options: ClientOptions): Promise<number> {
+  exitOnSignals();
+  return withArchive(options.server, async (client) => {
+    const targets = await targetsOf(client, names);
+    const total = { objects: 0, bytes: 0, faults: 0, incomplete: 0 };
+    for (const target of targets) {
+      const checked = await checkStream(client, target);
+      await printResult(options, checked, textOf(checked));
+      total.objects += checked.objects;
+      total.bytes += checked.bytes;
+      total.faults += checked.faults.length;
+      total.incomplete += Number(checked.error !== undefined);
+    }
+    const scope = `${counted(total.objects, "object")} (${formatBytes(total.bytes)}) of ${counted(targets.length, "stream")}`;
+    const incomplete = total.incomplete === 0 ? "" : `; ${counted(total.incomplete, "stream")} could not be checked`;
+    const hint = total.faults === 0 ? "" : ". Copy the objects from a backup, or trim the streams past those offsets.";
+    if (!options.json) notice(`checked ${scope}: ${counted(total.faults, "fault")}${incomplete}${hint}`);
+    return total.faults + total.incomplete > 0 ? exitCodes.failed : exitCodes.ok;
+  });
+}
+
+async function targetsOf(client: Client, names: readonly string[]): Promise<Target[]> {
+  if (names.length > 0) return [...new Set(names)].map((name) => ({ name, id: undefined, bytes: 0n }));
+  const targets: Target[] = [];
+  for await (const { streams } of pagesOf((pageToken) => client.listArchivedStreams({ pageToken })))
+    targets.push(...streams);
+  return targets;
+}
+
+/** @throws {RequestError} The node is unreachable, or rejects the caller or a name that the user gave. */
+async function checkStream(client: Client, { name, id, bytes }: Target): Promise<Checked> {
+  const checked: Checked = { name, objects: 0, bytes: 0, faults: [] };
+  const bar = await openBar(bytes === 0n ? Number.NaN : Number(bytes), false, { hasRecords: false });
+  let streamId = id;
+  try {
+    for (let startIndex: bigint | undefined = 0n; startIndex !== undefined; ) {
+      const request = { name, streamId, startIndex };
+      const response: CheckArchiveResponse = await retried(() => client.checkArchive(request));
+      checked.objects += Number(response.objects);
+      checked.bytes += Number(response.bytes);
+      checked.faults.push(...response.faults.map(faultOf));
+      bar.update(checked.bytes, 0);
+      ({ streamId, nextIndex: startIndex } = response);
+    }
+    return checked;
+  } catch (thrown) {
+    const error = toRequestError(thrown);
+    if (streamId !== undefined && isDeletion(error)) return { ...checked, faults: [], deleted: true };
+    const isAboutStream = error.kind === "refused" && (error.isPassing || error.reason === "CLUSTER_REFUSED");
+    if (!isAboutStream) throw error;
+    return { ...checked, error: requestMessage(error) };
+  } finally {
+    bar.stop();
+  }
+}
+
+async function retried<T>(call: () => Promise<T>): Promise<T> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await call();
+    } catch (error) {
+      if (tries === triesMax || !toRequestError(error).isPassing) throw error;
+      await pause(backoffMs(tries));
+    }
+  }
+}
+
+function faultOf({ key, startOffset, endOffset, why }: ArchiveFault): Checked["faults"][number] {
+  return { key: key || undefined, startOffset: Number(startOffset), endOffset: Number(endOffset), why };
+}
+
+function textOf({ name, objects, bytes, faults, error, deleted }: Checked): string {
+  const lines = faults.map(({ key, startOffset, endOffset, why }) => {
+    const records =
+      endOffset > startOffset ? `offsets ${startOffset} to ${endOffset - 1}` : `before offset ${endOffset}`;
+    return key === undefined ? `${records} are ${why}` : `${records}: ${key} is ${why}`;
+  });
+  if (deleted) lines.push("deleted during the check");
+  else if (error !== undefined) lines.push(`not checked completely. ${error}`);
+  else if (faults.length === 0) lines.push(`${counted(objects, "object")} verified, ${formatBytes(bytes)}`);
+  return lines.map((line) => onOneLine(`${name}: ${line}`)).join("\n");
+}

@@ -1,0 +1,119 @@
+/**
+ * `tailrace archive status`.
+ * @module
+ */
+import { counted, formatBytes, formatDuration } from "../../base/units.ts";
+import {
+  type ArchiveNode,
+  ArchiveStanding,
+  type GetArchiveStatusResponse,
+} from "../../wire/gen/tailrace/v1/archive_pb.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { exitCodes } from "../common/exit.ts";
+import { sentences } from "../common/failure.ts";
+import { isoOf } from "../common/iso-of.ts";
+import { onOneLine } from "../common/one-line.ts";
+import { printResult } from "../common/output.ts";
+import { columns } from "../common/table.ts";
+import { withArchive } from "./call.ts";
+
+/** A node answers within 5 s. */
+const statusMaxMs = 10_000;
+
+const standings: Readonly<Record<ArchiveStanding, string>> = {
+  [ArchiveStanding.UNSPECIFIED]: "unknown",
+  [ArchiveStanding.OWNED]: "owned",
+  [ArchiveStanding.ADOPTABLE]: "adoptable",
+  [ArchiveStanding.FOREIGN]: "foreign",
+  [ArchiveStanding.ABSENT]: "absent",
+};
+
+type Report = ReturnType<typeof reportOf>;
+
+/** Resolves with the exit code. */
+export async function archiveStatus(options: ClientOptions): Promise<number> {
+  const status = await withArchive(options.server, (archive) =>
+    archive.getArchiveStatus({}, { timeoutMs: statusMaxMs }),
+  );
+  const report = reportOf(status);
+  await printResult(options, report, textOf(report));
+  return report.problems.length > 0 ? exitCodes.failed : exitCodes.ok;
+}
+
+function reportOf(status: GetArchiveStatusResponse) {
+  const nodes = status.nodes.map(nodeReportOf);
+  return {
+    clusterId: status.clusterId,
+    inUse: status.inUse,
+    problems: problemsOf(status),
+    archivedBytes: nodes.reduce((sum, { archivedBytes }) => sum + archivedBytes, 0),
+    lastSweep: nodes
+      .flatMap(({ lastSweep }) => lastSweep ?? [])
+      .sort()
+      .at(-1),
+    nodes,
+  };
+}
+
+function nodeReportOf(node: ArchiveNode) {
+  return {
+    id: node.nodeId,
+    answered: node.failure === "",
+    location: node.location || undefined,
+    standing: standings[node.standing] ?? "unknown",
+    owner: node.ownerClusterId || undefined,
+    archivedBytes: Number(node.archivedBytes),
+    backlogStreams: Number(node.backlogStreams),
+    backlogBytes: Number(node.backlogBytes),
+    lagMs: Number(node.lagMs),
+    errors: node.problems.map(({ activity, message, time }) => ({ activity, message, time: time && isoOf(time) })),
+    lastSweep: node.lastSweep && isoOf(node.lastSweep),
+    cachedBytes: Number(node.cachedBytes),
+    cacheMaxBytes: Number(node.cacheMaxBytes),
+  };
+}
+
+/** Nodes with the same problem share an entry. */
+function problemsOf({ nodes, inUse }: GetArchiveStatusResponse): { nodes: string[]; message: string }[] {
+  const isWanted = inUse || nodes.some(({ location }) => location !== "");
+  const messagesOf = ({ failure, location, obstacle, problems }: ArchiveNode): string[] => {
+    if (failure !== "") return [sentences(`No answer: ${failure}`, 'See "tailrace cluster status"')];
+    if (location === "") return isWanted ? ["There is no --archive. Restart with the same one on all nodes."] : [];
+    // An obstacle explains the errors of all activities.
+    return obstacle === "" ? problems.map(({ message }) => message) : [obstacle];
+  };
+  const byMessage = new Map<string, string[]>();
+  for (const node of nodes)
+    for (const message of messagesOf(node)) byMessage.set(message, [...(byMessage.get(message) ?? []), node.nodeId]);
+  return [...byMessage].map(([message, ids]) => ({ nodes: ids, message }));
+}
+
+function textOf({ clusterId, inUse, problems, archivedBytes, lastSweep, nodes }: Report): string {
+  const problemLines = problems.map(({ nodes: ids, message }) => onOneLine(`problem on ${ids.join(", ")}: ${message}`));
+  const locations = new Set(nodes.flatMap(({ location }) => location ?? []));
+  if (locations.size === 0) return [...problemLines, 'no archive: "tailrace serve --archive" gives one'].join("\n");
+  const owners = [...new Set(nodes.flatMap(({ owner }) => owner ?? []))];
+  const ownerText = owners.map((id) => `${id} (${id === clusterId ? "this" : "another"} cluster)`).join(", ");
+  const isComplete = nodes.every(({ answered, location }) => answered && location !== undefined);
+  const facts = columns([
+    ["location", [...locations].join(", ")],
+    ["owner", ownerText || (inUse ? "unknown" : "none: no stream has had a local retention")],
+    ["archived", `${isComplete ? "" : "at least "}${formatBytes(archivedBytes)}`],
+    ["last sweep", lastSweep ?? "-"],
+  ]);
+  const table = columns([["NODE", "STANDING", "BACKLOG", "LAG", "CACHE", "LAST ERROR"], ...nodes.map(rowOf)]);
+  return [problemLines.join("\n"), facts, table].filter((part) => part !== "").join("\n\n");
+}
+
+function rowOf(node: Report["nodes"][number]): string[] {
+  if (node.location === undefined) return [node.id, node.answered ? "no archive" : "no answer", "-", "-", "-", "-"];
+  const isIdle = node.backlogStreams === 0;
+  return [
+    node.id,
+    node.standing,
+    isIdle ? "-" : `${formatBytes(node.backlogBytes)} in ${counted(node.backlogStreams, "stream")}`,
+    isIdle ? "-" : formatDuration(node.lagMs),
+    `${formatBytes(node.cachedBytes)} of ${formatBytes(node.cacheMaxBytes)}`,
+    node.errors.map(({ activity, time }) => `${activity} at ${time}`).join(", ") || "-",
+  ];
+}

@@ -1,0 +1,138 @@
+/** The gate `archive` and the archive's commands, on three nodes and in a rolling upgrade from release 1e7a800. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { test } from "node:test";
+import { withClient } from "../../src/cli/common/connection.ts";
+import { connect } from "../../src/client/index.ts";
+import { ServerHealth } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
+import {
+  archiveArgs,
+  archiveSegments,
+  fillSegments,
+  localRetention,
+  piecesIn,
+  untilEvicted,
+} from "../support/archived-streams.ts";
+import { filesIn, run, runOk, valuesOf } from "../support/backups.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { cliCommand } from "../support/node-process.ts";
+import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { unless } from "../support/skip.ts";
+import { until } from "../support/until.ts";
+import { LoopbackCluster } from "./support/loopback-cluster.ts";
+import { lead } from "./support/servers.ts";
+
+const folder = temporaryFolder();
+const timeout = 240_000;
+const released = unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`);
+const ids = ["a", "b", "c"];
+const newFolder = () => fs.mkdtempSync(path.join(folder, "f-"));
+
+async function restart(cluster: LoopbackCluster, id: string, changed: Parameters<LoopbackCluster["start"]>[1]) {
+  await cluster.process(id).end("SIGTERM");
+  await cluster.start(id, changed);
+  for (const other of ids) {
+    await withClient(cluster.url(other), ({ cluster: service }) =>
+      until(async () => (await service.getServers({})).servers.every(({ health }) => health === ServerHealth.SERVING)),
+    );
+  }
+}
+
+/** Each way to give a stream a local retention. */
+async function assertAllRejected(url: string, why: RegExp): Promise<void> {
+  await withClient(url, async ({ streams, log }) => {
+    const settings = localRetention;
+    await assert.rejects(streams.createStream({ name: "new", settings }), why);
+    await assert.rejects(streams.updateStream({ name: "orders", settings }), why);
+    await assert.rejects(streams.setDefaults({ prefix: "new/", settings }), why);
+    await assert.rejects(log.append({ stream: "appended", records: [{}], settings }), why);
+    await assert.rejects(streams.forkStream({ name: "fork", source: "orders", settings }), why);
+  });
+}
+
+async function valuesAt(url: string): Promise<string[]> {
+  await using client = connect(url, { resolver: async function* () {} });
+  return await valuesOf(client, "orders");
+}
+
+test("the gate opens once all nodes share one archive, and the commands cover them all", { timeout }, async (t) => {
+  const [shared, own] = [newFolder(), newFolder()];
+  const nodes = ids.map((id) => ({ id, region: "one", args: id === "c" ? [] : archiveArgs(shared) }));
+  const cluster = await LoopbackCluster.start(newFolder(), nodes);
+  t.after(() => cluster.close());
+  const [a = "", b = "", c = ""] = ids.map((id) => cluster.url(id));
+  await fillSegments(a, "orders");
+
+  await assertAllRejected(a, /there is no --archive on node c|node "c" has no archive/);
+  assert.deepEqual(filesIn(shared), []);
+
+  await restart(cluster, "c", { args: archiveArgs(own) });
+  await lead({ id: "a", url: a }, "_meta");
+  await assertAllRejected(b, /claim to it is not visible to node c\b/);
+  // A second claim, in the folder of c, would make all nodes find one.
+  await lead({ id: "c", url: c }, "_meta");
+  await assertAllRejected(c, /claim to it is not visible to node c\b/);
+  assert.deepEqual(filesIn(own), []);
+
+  await restart(cluster, "c", { args: archiveArgs(shared) });
+  await archiveSegments(b, "orders");
+  for (const url of [a, b, c]) await untilEvicted(url, "orders");
+  const status = JSON.parse(await runOk(c, ["archive", "status", "--json"]));
+  const bytes = piecesIn(shared).reduce((sum, file) => sum + fs.statSync(file).size, 0);
+  const standings = status.nodes.map(({ id, standing }: Record<string, string>) => `${id} ${standing}`);
+  assert.deepEqual([status.archivedBytes, standings], [bytes, ["a owned", "b owned", "c owned"]]);
+  await lead({ id: "a", url: a }, "orders");
+  assert.match(await runOk(b, ["archive", "check"]), /^orders: \d+ objects verified/);
+
+  await restart(cluster, "c", { args: [] });
+  assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, archived records can't be read/);
+  cluster.process("b").pause();
+  const { code, stdout } = await run(a, ["archive", "status"]);
+  assert.equal(code, 1);
+  assert.match(stdout, /^problem on b: No answer.*\nproblem on c: There is no --archive/);
+});
+
+test("a rolling upgrade archives nothing until its end, then what the release wrote", {
+  timeout,
+  ...released,
+}, async (t) => {
+  const [sources, archive] = [newFolder(), newFolder()];
+  unpackReleased(sources, secondReleasedCommit);
+  const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")], args: [] };
+  const upgraded = { program: cliCommand, args: archiveArgs(archive) };
+  const cluster = await LoopbackCluster.start(
+    newFolder(),
+    ids.map((id) => ({ id, region: "one", ...old })),
+  );
+  t.after(() => cluster.close());
+  const [a = "", b = "", c = ""] = ids.map((id) => cluster.url(id));
+  await fillSegments(a, "orders");
+  const written = await valuesAt(a);
+  assert.equal(written.length, 14);
+
+  for (const id of ["a", "b"]) await restart(cluster, id, upgraded);
+  for (const leader of ["c", "a"]) {
+    for (const stream of ["_meta", "orders"]) await lead({ id: leader, url: cluster.url(leader) }, stream);
+    await assertAllRejected(b, /these nodes can't: c \(version /);
+  }
+  // The old node forwards the fields that it doesn't know.
+  const set = ["streams", "set", "orders", "--local-retention-bytes", "1MiB", "--retention-age", "365d"];
+  assert.match((await run(c, set)).stderr, /these nodes can't: c \(version /);
+  // As the leader, it ignores them.
+  await lead({ id: "c", url: c }, "orders");
+  assert.match((await run(c, set)).stderr, /a local retention: the node is too old/);
+  assert.deepEqual(filesIn(archive), []);
+  await restart(cluster, "a", old);
+  assert.deepEqual(await valuesAt(a), written);
+
+  for (const id of ["a", "c"]) await restart(cluster, id, upgraded);
+  await archiveSegments(c, "orders");
+  for (const url of [a, b, c]) {
+    await untilEvicted(url, "orders");
+    assert.deepEqual(await valuesAt(url), written);
+  }
+  assert.match(await runOk(a, ["archive", "check"]), /^orders: \d+ objects verified/);
+  await cluster.process("a").end("SIGTERM");
+  await assert.rejects(cluster.start("a", old), /before it was ready/);
+});

@@ -1,0 +1,40 @@
+/**
+ * Helpers for the tests of the archive's commands and gate.
+ * @module
+ */
+import { withClient } from "../../src/cli/common/connection.ts";
+import { connect, text } from "../../src/client/index.ts";
+import { filesIn } from "./backups.ts";
+import { until } from "./until.ts";
+
+/** Arguments of `serve` for an archive that acts within seconds. */
+export function archiveArgs(location: string): string[] {
+  return ["--archive", location, "--retention-interval", "1s", "--archive-sweep-interval", "1s"];
+}
+
+export const localRetention = { localRetentionBytes: 1n << 20n };
+
+/** Appends `records` records of 300 KB to a new stream whose segments hold four of them. */
+export async function fillSegments(url: string, name: string, records = 14): Promise<void> {
+  await using client = connect(url);
+  await client.services.streams.createStream({ name, settings: { segmentMaxBytes: 1n << 20n } });
+  for (let i = 0; i < records; i++) await client.stream(name, { codec: text }).append(`${name} ${i}`.padEnd(300_000));
+}
+
+/** Gives a stream of `fillSegments` a local retention, and waits until it has left the node's disk as far as it will. */
+export async function archiveSegments(url: string, name: string): Promise<void> {
+  await withClient(url, ({ streams }) => streams.updateStream({ name, settings: localRetention }));
+  await untilEvicted(url, name);
+}
+
+export async function untilEvicted(url: string, name: string): Promise<void> {
+  await withClient(url, ({ streams }) =>
+    until(async () => ((await streams.getStream({ name })).stream?.archive?.localStart ?? 0n) >= 8n),
+  );
+}
+
+/** The files of the pieces in an archive's folder, in the order of the log. */
+export function piecesIn(folder: string): string[] {
+  const pieces = filesIn(folder).filter((file) => /\/archive\/\d+\/\d/.test(file));
+  return pieces.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+}

@@ -107,7 +107,7 @@ test("commands and the client set a local retention, and show the archived part"
   const archivedBytes = piecesIn(archive).reduce((sum, file) => sum + fs.statSync(file).size, 0);
   const status = JSON.parse(await runOk(url, ["archive", "status", "--json"]));
   assert.deepEqual([status.problems, status.archivedBytes, status.nodes[0].standing], [[], archivedBytes, "owned"]);
-  assert.match(await runOk(url, ["streams", "list"]), / orders \(3\.6 MB archived\)$/m);
+  assert.match(await runOk(url, ["streams", "ls"]), / orders \(3\.6 MB archived\)$/m);
   assert.match(
     await runOk(url, ["streams", "describe", "orders"]),
     /^local start +8\narchived +3\.6 MB, below offset 12\ntotal size +4\.2 MB$/m,

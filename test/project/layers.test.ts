@@ -367,7 +367,7 @@ const layers: readonly Layer[] = [
   },
   { part: "sim", imports: "all", packages: ["commander", "pino", "node:*"], touchesWorld: true },
   { part: "sim/history", imports: ["base"] },
-  { part: "node", imports: "all", packages: ["hono", "pino", "prom-client", "node:*"] },
+  { part: "node", imports: "all", packages: ["@bufbuild/protobuf", "hono", "pino", "prom-client", "node:*"] },
   { part: "node.ts", imports: ["node"] },
 ];
 

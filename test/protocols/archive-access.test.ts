@@ -43,7 +43,7 @@ test("the location and its errors are only for those who observe the cluster", {
   const settings = { localRetentionBytes: 1 << 20, segmentMaxBytes: 1 << 20 };
 
   const rejected = await ana(StreamService.method.createStream, { name, settings });
-  assert.match(rejected, /CLUSTER_REFUSED/);
+  assert.match(rejected, /location can't be read by node/);
   assert.doesNotMatch(rejected, /secret-place/);
   assert.match(await monitor(getArchiveStatus, {}), /secret-place.*ENOTDIR/);
 
@@ -64,6 +64,6 @@ test("the location and its errors are only for those who observe the cluster", {
 
   fs.renameSync(location, `${location}-unmounted`);
   const failed = await ana(LogService.method.read, { stream: name, start: { offset: "0" } });
-  assert.match(failed, /NOT_READY/);
+  assert.match(failed, /Cannot read the archived records/);
   assert.doesNotMatch(failed, /secret-place/);
 });

@@ -455,7 +455,7 @@ describe("conditions", () => {
     await append("before");
     const fenced = await run(["streams", "fence", "fenced", "writer-1"]);
     assert.match(fenced.stdout, /^fenced fenced \(id \d+\): from offset 1 on\n$/);
-    assert.match((await run(["streams", "describe", "fenced"])).stdout, /^fence {14}"writer-1"$/m);
+    assert.match((await run(["streams", "describe", "fenced"])).stdout, /^fence +"writer-1"$/m);
     assert.equal(JSON.parse((await run(["streams", "describe", "fenced", "--json"])).stdout).fence, "writer-1");
     const without = await append("none");
     assert.deepEqual([without.code, without.stdout], [1, ""]);
@@ -475,7 +475,7 @@ describe("conditions", () => {
     );
     assert.equal((await append("second", "--fence", "writer-2")).code, 0);
     assert.match((await run(["streams", "fence", "fenced", "--clear"])).stdout, /^cleared the fence of fenced /);
-    assert.match((await run(["streams", "describe", "fenced"])).stdout, /^fence {14}none$/m);
+    assert.match((await run(["streams", "describe", "fenced"])).stdout, /^fence +none$/m);
     assert.match(
       (await append("late", "--fence", "writer-2")).stderr,
       /no fence token is in force\. Leave out --fence, /,

@@ -33,6 +33,8 @@ const defaults = {
   segmentMaxAgeS: 7 * 86_400,
   retentionBytes: 0,
   retentionAgeS: 0,
+  localRetentionBytes: 0,
+  localRetentionAgeS: 0,
   recordMaxBytes: 0,
   batchMaxBytes: 0,
   replicationFactor: 0,
@@ -74,7 +76,7 @@ test("describe shows the state of a stream", { timeout }, async () => {
     stdout
       .trimEnd()
       .split("\n")
-      .map((line) => line.slice(0, 18).trim()),
+      .map((line) => line.slice(0, 21).trim()),
     [
       "name",
       "id",
@@ -94,6 +96,8 @@ test("describe shows the state of a stream", { timeout }, async () => {
       "segment max age",
       "retention bytes",
       "retention age",
+      "local retention bytes",
+      "local retention age",
       "record max bytes",
       "batch max bytes",
       "replication factor",
@@ -102,7 +106,7 @@ test("describe shows the state of a stream", { timeout }, async () => {
       "idle ttl",
     ],
   );
-  assert.match(stdout, /^high watermark {5}3$/m);
+  assert.match(stdout, /^high watermark {8}3$/m);
   const described = JSON.parse((await streams("describe", "orders", "--json")).stdout);
   const { name, records, logStart, highWatermark, digest, settings } = described;
   assert.deepEqual(
@@ -123,18 +127,20 @@ test("set changes the given settings, and prints the version", { timeout }, asyn
   const expected = { ...defaults, retentionAgeS: 30 * 86_400, recordMaxBytes: 65_536, batchMaxBytes: 1 << 20 };
   assert.deepEqual({ settings, settingsVersion, name }, { settings: expected, settingsVersion: 3, name: "kept" });
   const { stdout } = await streams("describe", "kept");
-  assert.deepEqual(stdout.trimEnd().split("\n").slice(-11), [
-    "settings version   3",
-    "segment max bytes  67108864",
-    "segment max age    604800 s",
-    "retention bytes    none",
-    "retention age      2592000 s",
-    "record max bytes   65536",
-    "batch max bytes    1048576",
-    "replication factor default",
-    "content type       none",
-    "expires at         none",
-    "idle ttl           none",
+  assert.deepEqual(stdout.trimEnd().split("\n").slice(-13), [
+    "settings version      3",
+    "segment max bytes     67108864",
+    "segment max age       604800 s",
+    "retention bytes       none",
+    "retention age         2592000 s",
+    "local retention bytes none",
+    "local retention age   none",
+    "record max bytes      65536",
+    "batch max bytes       1048576",
+    "replication factor    default",
+    "content type          none",
+    "expires at            none",
+    "idle ttl              none",
   ]);
 });
 

@@ -443,6 +443,8 @@ describe("REST: settings", () => {
       replicationFactor: "0",
       contentType: "",
       idleTtlS: "0",
+      localRetentionBytes: "0",
+      localRetentionAgeS: "0",
     };
     assert.deepEqual([shown.name, shown.settings], ["set/records", settings]);
     const response = await patch("set/records", '{"retentionAgeS": 60, "retention_bytes": "1073741824"}');

@@ -150,6 +150,8 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
             replicationFactor: "0",
             contentType: "",
             idleTtlS: "0",
+            localRetentionBytes: "0",
+            localRetentionAgeS: "0",
           },
           settingsVersion: "2",
           nextIndex: "",

@@ -45,6 +45,8 @@ const helps = [
   { command: ["top"], says: ["--once", "--json", "--interval <time>"] },
   { command: ["debug", "bundle"], says: ["--output <file>", "--cpu-profile <time>", "--heap"] },
   { command: ["debug", "log-level"], says: ["--for <time>", "--node <id>", "trace"] },
+  { command: ["archive"], says: ["status", "check", "adopt"] },
+  { command: ["archive", "adopt"], says: ["--force", "--json"] },
   { command: ["completion"], says: ["bash", "zsh", "fish"] },
   { command: ["inspect"], says: ["--stream <name>", "--batch <index>", "--frames", "--json"] },
   { command: ["verify"], says: ["--receipt <file>", "--server <url>", "--quiet", "--json", "base64"] },

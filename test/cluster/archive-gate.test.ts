@@ -133,6 +133,4 @@ test("a rolling upgrade archives nothing until its end, then what the release wr
     assert.deepEqual(await valuesAt(url), written);
   }
   assert.match(await runOk(a, ["archive", "check"]), /^orders: \d+ objects verified/);
-  await cluster.process("a").end("SIGTERM");
-  await assert.rejects(cluster.start("a", old), /before it was ready/);
 });

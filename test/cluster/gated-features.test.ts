@@ -6,6 +6,7 @@ import { before, test } from "node:test";
 import type { Operation } from "../../src/access/operations.ts";
 import { formatPolicy } from "../../src/access/policy.ts";
 import { encodeCatalogue, encodeMetaChange, noneChosen } from "../../src/wire/catalogue.ts";
+import { gatedFeatures } from "../../src/wire/features.ts";
 import { bearer, type Credential } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
@@ -36,7 +37,7 @@ test("the release rejects a catalogue that has used a gated feature, also a rest
   };
   assert.notEqual(withPolicy("read"), undefined);
   assert.equal(withPolicy("view"), undefined);
-  for (const feature of ["view", "route_setters", "key_backlogs", "forks", "push", "many_streams"] as const) {
+  for (const feature of gatedFeatures) {
     assert.equal(old.decodeMetaChange(encodeMetaChange({ kind: "featureUsed", feature })), undefined);
     assert.equal(old.decodeCatalogue(encodeCatalogue({ ...catalogue, features: [feature] })), undefined);
   }

@@ -8,6 +8,7 @@ import * as http from "node:http";
 import * as https from "node:https";
 import { Readable } from "node:stream";
 import { rootCertificates } from "node:tls";
+import { borrowBytes } from "../base/buffer-pool.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { lookupToConnect } from "../host/name-lookup.ts";
 import { codeOf } from "../host/system-errors.ts";
@@ -128,7 +129,7 @@ function bodyOf(
 ): Promise<Uint8Array | undefined> {
   const declaredBytes = isHead ? 0 : Number(response.headers["content-length"] ?? Number.NaN);
   if (declaredBytes > maxBytes) return Promise.resolve(undefined);
-  const whole = declaredBytes > 0 ? new Uint8Array(Buffer.allocUnsafeSlow(declaredBytes).buffer) : undefined;
+  const whole = declaredBytes > 0 ? borrowBytes(declaredBytes) : undefined;
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   let pauseAtBytes = turnBytes;
@@ -145,7 +146,7 @@ function bodyOf(
       void takeTurn().then(() => response.resume());
     });
     response.on("end", () => {
-      // The rest of `whole` is uninitialized memory.
+      // The rest of `whole` may hold old data.
       if (whole && bytes < whole.length) reject(new Error("the response ended early"));
       else resolve(whole ?? joinBytes(chunks));
     });

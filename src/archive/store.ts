@@ -19,7 +19,7 @@ export interface Store {
   get(key: string): Promise<Uint8Array | undefined>;
   /** An object's size in bytes. Undefined if there is no such object. */
   sizeOf(key: string): Promise<number | undefined>;
-  /** Durable when it resolves. If it is interrupted, the object is complete or absent. */
+  /** Durable when it resolves, and `bytes` may be reused then. If it is interrupted, the object is complete or absent. */
   put(key: string, bytes: Uint8Array): Promise<void>;
   remove(key: string): Promise<void>;
 }

@@ -10,7 +10,7 @@
 /** Sizes are rounded up to a multiple of this, and smaller buffers are not pooled. */
 const stepBytes = 64 << 10;
 /** Larger buffers are not pooled. */
-const bufferMaxBytes = 2 << 20;
+const bufferMaxBytes = 8 << 20;
 const spareMaxBytes = 24 << 20;
 
 interface Spare {

@@ -83,7 +83,11 @@ export class SimStore {
       get: (key) => call("GET", key, () => this.#served(this.#found(key))),
       sizeOf: (key) => call("HEAD", key, () => this.#found(key)?.length),
       put: (key, bytes) =>
-        call("PUT", key, () => void this.objects.set(key, { bytes, modifiedMs: clock.nowMicros() / 1000 })),
+        call(
+          "PUT",
+          key,
+          () => void this.objects.set(key, { bytes: bytes.slice(), modifiedMs: clock.nowMicros() / 1000 }),
+        ),
       remove: (key) =>
         call("DELETE", key, () => {
           const object = this.objects.get(key);

@@ -272,6 +272,17 @@ describe("evictions", () => {
     await cluster.readEverywhere(ledger);
   });
 
+  directed("records with a time far in the future leave the disks too", async (cluster) => {
+    const ledger = await cluster.create({ localRetentionAgeS: 60 });
+    for (const errorMs of [86_400_000, 0]) {
+      for (const node of cluster.world.nodes) node.setClockError(errorMs);
+      await cluster.wait(10_000);
+      await cluster.fill(ledger, 1);
+    }
+    await cluster.fill(ledger, 30);
+    await cluster.until("records are evicted", () => cluster.base(ledger).offset > 20);
+  });
+
   directed("a read that an eviction overtakes skips nothing", async (cluster) => {
     const ledger = await cluster.create({ localRetentionBytes: 1e6 });
     await cluster.fill(ledger, 30);

@@ -210,9 +210,11 @@ export class ArchivePass {
     if (ageS === 0) return false;
     const localOffset = Math.max(this.#replica.base.offset, this.#stream.logStart);
     if (offset < localOffset) return true;
-    const dueMicros = (await this.#stream.log.times.of(offset)) + ageS * 1e6;
-    if (dueMicros <= (this.#context.time.now()?.earliestMicros ?? 0)) return true;
-    this.#wakeAt(dueMicros);
+    const [micros, ageMicros] = [await this.#stream.log.times.of(offset), ageS * 1e6];
+    const now = this.#context.time.now();
+    // After a wrong clock, append times may stay in the future for months. An early eviction loses nothing.
+    if (now && (micros + ageMicros <= now.earliestMicros || micros - ageMicros > now.latestMicros)) return true;
+    this.#wakeAt(now ? micros + ageMicros : 0);
     return false;
   }
 

@@ -5,6 +5,7 @@
  */
 
 import { setNewest } from "../../base/bounded-map.ts";
+import { recycle } from "../../base/buffer-pool.ts";
 import { Semaphore } from "../../base/semaphore.ts";
 import { sleep, waitAtMost } from "../../base/sleep.ts";
 import type { ArchiveObject, ArchivePage } from "../../model/archive-list.ts";
@@ -67,7 +68,11 @@ export class ObjectCache {
     return this.#bytes;
   }
 
-  /** @param deadlineMs On the monotonic clock. @throws {TailraceError} `not_ready`, `damaged` */
+  /**
+   * The bytes are valid only until the next turn of the event loop.
+   * @param deadlineMs On the monotonic clock.
+   * @throws {TailraceError} `not_ready`, `damaged`
+   */
   async piece(stream: StreamRef, piece: ArchiveObject, deadlineMs: number): Promise<CachedPiece> {
     return (await this.#get(stream, piece, deadlineMs)) as CachedPiece;
   }
@@ -186,6 +191,8 @@ export class ObjectCache {
       if (this.#bytes <= this.#maxBytes) break;
       this.#objects.delete(oldKey);
       this.#bytes -= memoryOf(old);
+      // The collector would let hundreds of megabytes pile up. A reader that has just got the piece needs it in this turn.
+      if ("bytes" in old) this.#context.clock.after(0, () => recycle(old.bytes));
     }
   }
 }

@@ -5,6 +5,7 @@
  */
 
 import { present } from "../../base/assert.ts";
+import { borrowBytes, recycle } from "../../base/buffer-pool.ts";
 import { joinBytes, sameBytes } from "../../base/bytes.ts";
 import { systemHash } from "../../host/hash.ts";
 import { predecessorOf, whyNotAfter } from "../../log/format/batch-chain.ts";
@@ -53,7 +54,9 @@ export async function upload(
     for (let start = endOf(list); start.index < endIndex; ) {
       const piece = await cutPiece(context, replica, start, endIndex);
       if (puts.length === putsAtOnce) await puts.shift();
-      const stored = put(context, objectKeyOf(replica.group, piece.object), piece.bytes);
+      const stored = put(context, objectKeyOf(replica.group, piece.object), piece.bytes).then(() =>
+        recycle(piece.bytes),
+      );
       // It is awaited later. This only prevents an unhandled rejection.
       stored.catch(() => {});
       puts.push(stored);
@@ -111,7 +114,9 @@ async function cutPiece(
     }
   }
   const object = { start, end: { ...end, digest: end.digest.slice() }, level: 0, hash: noHash };
-  return { object, bytes: joinBytes(parts), firstMicros };
+  const bytes = joinBytes(parts, borrowBytes(end.bytes - start.bytes).buffer);
+  for (const part of parts) recycle(part);
+  return { object, bytes, firstMicros };
 }
 
 async function batchesFrom(

@@ -22,7 +22,7 @@ import type { ArchiveLedger } from "./archive-ledger.ts";
 import { founder } from "./founding.ts";
 import { endFaults, injectFaults } from "./lifecycle-faults.ts";
 import type { CatalogueWorld } from "./node.ts";
-import { type Episodes, outcomeOf, runWorld, wait } from "./world.ts";
+import { type Episodes, outcomeOf, progressMs, runWorld, wait } from "./world.ts";
 
 export const archiveEvents = {
   ...storeEvents,
@@ -177,8 +177,11 @@ class Run {
         count(world, archiveEvents.deleted);
         continue;
       }
-      const isDone = () => cluster.leaderOf(id) && cluster.replicasOf(id).every((one) => this.#isTidy(ledger, one));
-      await cluster.until(`stream ${id} has few segments, and no unneeded object`, isDone);
+      const untilMs = world.timeline.nowMs + progressMs;
+      for (let problem = this.#problem(ledger); problem !== undefined; problem = this.#problem(ledger)) {
+        must(world.timeline.nowMs < untilMs, `stream ${id} ${problem}, ${progressMs} ms after all faults ended`);
+        await wait(world, 250);
+      }
       for (const stream of cluster.replicasOf(id)) await this.#readAll(ledger, stream);
       const [stream] = cluster.replicasOf(id);
       const list = stream?.log.machine.facts.archive;
@@ -188,14 +191,21 @@ class Run {
     if (cluster.running.some(({ archive }) => archive?.counts.deletedObjects)) count(world, archiveEvents.swept);
   }
 
-  #isTidy(ledger: ArchiveLedger, { log, highWatermark }: LocalStream): boolean {
-    const replica = present(log.replica, "the stream has a replica");
-    void replica.ready();
-    const { archive: list, logStart } = log.machine.facts;
-    if (!replica.isLoaded || replica.isIncomplete || highWatermark < ledger.end) return false;
-    if (replica.segmentSizes().length > localSegmentsMax || logStart > (list?.first?.offset ?? logStart)) return false;
-    const keptIndex = list === undefined ? Number.POSITIVE_INFINITY : keptStartOf(list).index;
-    return this.#cluster.keysOf(ledger).every((key) => (rangeOfKey(key)?.endIndex ?? 0) > keptIndex);
+  #problem(ledger: ArchiveLedger): string | undefined {
+    if (this.#cluster.leaderOf(ledger.id) === undefined) return "has no leader";
+    for (const { log, highWatermark } of this.#cluster.replicasOf(ledger.id)) {
+      const replica = present(log.replica, "the stream has a replica");
+      void replica.ready();
+      const { archive: list, logStart } = log.machine.facts;
+      if (!replica.isLoaded || replica.isIncomplete || highWatermark < ledger.end) return "has a replica that lags";
+      const segments = replica.segmentSizes().length;
+      if (segments > localSegmentsMax) return `has ${segments} segments on a disk`;
+      if (logStart > (list?.first?.offset ?? logStart)) return "lists trimmed records";
+      const keptIndex = list === undefined ? Number.POSITIVE_INFINITY : keptStartOf(list).index;
+      const unneeded = this.#cluster.keysOf(ledger).find((key) => (rangeOfKey(key)?.endIndex ?? 0) <= keptIndex);
+      if (unneeded !== undefined) return `still has ${unneeded}`;
+    }
+    return undefined;
   }
 
   /** Retention may overtake the reader, and the replica may move away. Any other error means that a record is unreadable. */

@@ -11,6 +11,7 @@ import { rootCertificates } from "node:tls";
 import { borrowBytes } from "../base/buffer-pool.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { lookupToConnect } from "../host/name-lookup.ts";
+import { collectAfterEach } from "../host/garbage.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { variableIn } from "./bucket-address.ts";
@@ -41,6 +42,9 @@ interface ConnectionOptions {
   readonly limits: StoreLimits;
   readonly notify: (message: string) => void;
 }
+
+/** The runtime allocates each received chunk. Bun would collect them only once they are as large as the node's cache. */
+const receivedTurn = collectAfterEach((16 << 20) / turnBytes);
 
 export class BucketConnection {
   readonly agents: { readonly httpAgent: http.Agent; readonly httpsAgent: https.Agent };
@@ -142,6 +146,7 @@ function bodyOf(
       if (bytes < pauseAtBytes) return;
       // A runtime would read megabytes from each socket in one turn.
       pauseAtBytes = bytes + turnBytes;
+      receivedTurn();
       response.pause();
       void takeTurn().then(() => response.resume());
     });

@@ -6,6 +6,8 @@ import * as path from "node:path";
 import { create } from "@bufbuild/protobuf";
 import type { Logger } from "pino";
 import { ArchiveError } from "../archive/archive-error.ts";
+import { hasLocalRetention } from "../archive/live/archive-pass.ts";
+import type { CheckedObjects, ObjectFault } from "../archive/live/check.ts";
 import { defaultCacheBytes, defaultSweepIntervalMs, NodeArchive, type Problem } from "../archive/live/node-archive.ts";
 import type { Standing } from "../archive/live/ownership.ts";
 import { openStore } from "../archive/open-store.ts";
@@ -72,6 +74,9 @@ const failures = {
   sweep: { severity: "warning", what: "deleted records can't be removed from the archive" },
 } as const;
 
+const nothingChecked: CheckedObjects = { objects: 0, bytes: 0, faults: [], nextIndex: undefined };
+
+const loadingMaxMs = 1_000;
 const obstacleMaxAgeMs = 5_000;
 const readErrorMaxAgeMs = 300_000;
 /** An adoption reads the owner object, then writes it. */
@@ -144,15 +149,11 @@ export class ServedArchive implements ArchiveView {
     });
   }
 
-  /** The archived bytes of the streams whose preferred leader is this node. So each stream counts on one node. */
+  /** Of the streams whose state is loaded. After a start, retention loads them all by and by. */
   get archivedBytes(): number {
-    const { options, status } = this.#dependencies;
-    const streams = this.#streams;
     let bytes = 0;
-    for (const { id, nodes } of streams.stored()) {
-      if (options.cluster !== undefined && nodes.length > 0 && nodes[0] !== status.nodeId) continue;
-      const stream = streams.byId(id);
-      const list = stream?.isLoaded ? stream.log.machine.facts.archive : undefined;
+    for (const { isLoaded, log } of this.#countedStreams()) {
+      const list = isLoaded ? log.machine.facts.archive : undefined;
       if (list !== undefined) bytes += keptBytesOf(list);
     }
     return bytes;
@@ -174,7 +175,7 @@ export class ServedArchive implements ArchiveView {
   }
 
   async status(): Promise<ArchiveNode> {
-    const ownership = await this.#ownership();
+    const [ownership, isLoaded] = await Promise.all([this.#ownership(), this.#loadStreams()]);
     const { backlog, lastSweepMicros, cachedBytes } = this.live;
     const failedClaim = this.#isInUse ? undefined : this.#failedClaim;
     return create(ArchiveNodeSchema, {
@@ -182,6 +183,7 @@ export class ServedArchive implements ArchiveView {
       location: this.#location,
       ...ownership,
       archivedBytes: fromPosition(this.archivedBytes),
+      isCounting: !isLoaded,
       backlogStreams: fromPosition(backlog.streams),
       backlogBytes: fromPosition(backlog.bytes),
       lagMs: fromPosition(Math.round(backlog.lagMs)),
@@ -226,21 +228,22 @@ export class ServedArchive implements ArchiveView {
     if (stream === undefined) throw notReady("Cannot check the archive", "the stream is being deleted");
     await stream.confirm();
     const list = stream.log.machine.facts.archive;
-    if (list === undefined) return create(CheckArchiveResponseSchema, { streamId: fromPosition(streamId) });
     const what = `Cannot check the archive of stream "${stream.name}"`;
-    const { objects, bytes, faults, nextIndex } = await explained(what, this.live.check(streamId, list, startIndex));
+    const { objects, bytes, faults, nextIndex } =
+      list === undefined ? nothingChecked : await explained(what, this.live.check(streamId, list, startIndex));
     // The sweep may have followed a trim or a deletion in the meantime.
     await stream.confirm();
+    const { logStart } = stream.log.machine.facts;
     const all = [...faults, ...(nextIndex === undefined ? gapOf(stream) : [])];
     return create(CheckArchiveResponseSchema, {
       streamId: fromPosition(streamId),
       objects: fromPosition(objects),
       bytes: fromPosition(bytes),
       faults: all
-        .filter(({ endOffset }) => endOffset > stream.logStart)
+        .filter(({ endOffset }) => endOffset > logStart)
         .map(({ key, startOffset, endOffset, why }) => ({
           key,
-          startOffset: fromPosition(Math.max(startOffset, stream.logStart)),
+          startOffset: fromPosition(Math.max(startOffset, logStart)),
           endOffset: fromPosition(endOffset),
           why,
         })),
@@ -254,6 +257,28 @@ export class ServedArchive implements ArchiveView {
 
   get #isInUse(): boolean {
     return this.#streams.catalogue.archiveId !== undefined;
+  }
+
+  /** The streams whose preferred leader is this node. So each stream counts on one node. */
+  *#countedStreams(): Generator<LocalStream> {
+    const { options, status } = this.#dependencies;
+    if (!this.#isInUse) return;
+    for (const { id, nodes } of this.#streams.stored()) {
+      if (options.cluster !== undefined && nodes.length > 0 && nodes[0] !== status.nodeId) continue;
+      const stream = this.#streams.byId(id);
+      if (stream?.log.replica !== undefined) yield stream;
+    }
+  }
+
+  /** Resolves with whether `archivedBytes` is complete. */
+  async #loadStreams(): Promise<boolean> {
+    const endMs = systemClock.monotonicMs() + loadingMaxMs;
+    for (const stream of this.#countedStreams()) {
+      if (stream.isLoaded) continue;
+      const leftMs = endMs - systemClock.monotonicMs();
+      if (leftMs <= 0 || !(await settlesWithin(systemClock, stream.ready(), leftMs))) return false;
+    }
+    return true;
   }
 
   /** Nothing repeats a failed read, so its error ages. */
@@ -319,11 +344,12 @@ function isBucket(location: string): boolean {
 }
 
 /** The records below a leader's base that are neither trimmed nor listed. */
-function gapOf({ log: { replica, machine } }: LocalStream) {
-  const { archive } = machine.facts;
-  if (replica === undefined || archive === undefined || isBaseExplained(machine.latestFacts, replica.base)) return [];
+function gapOf({ log: { replica, machine } }: LocalStream): ObjectFault[] {
+  const { archive, settings } = machine.facts;
+  if (archive === undefined && !hasLocalRetention(settings)) return [];
+  if (replica === undefined || isBaseExplained(machine.latestFacts, replica.base)) return [];
   const why = "neither on the disk nor in the stream's list of archived objects";
-  return [{ key: "", startOffset: endOf(archive).offset, endOffset: replica.base.offset, why }];
+  return [{ key: "", startOffset: archive ? endOf(archive).offset : 0, endOffset: replica.base.offset, why }];
 }
 
 /**

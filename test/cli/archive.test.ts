@@ -8,7 +8,7 @@ import { writeOwner } from "../../src/archive/owner.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { connect } from "../../src/client/index.ts";
 import { archiveArgs, archiveSegments, fillSegments, localRetention, piecesIn } from "../support/archived-streams.ts";
-import { backupScene, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
+import { backupScene, filesIn, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -147,6 +147,22 @@ test("check names each bad object with its offsets, until a trim passes it", opt
   assert.deepEqual(JSON.parse(await runOk(url, ["archive", "check", "--json"])).faults, []);
 });
 
+test("check names the records that a repair has dropped from the list", options, async () => {
+  const { node, data, archive } = await startArchived();
+  await node.end("SIGTERM");
+  // The list and the eviction follow the first local segment.
+  const segments = filesIn(data).filter((file) => file.endsWith(".log") && fs.statSync(file).size > 1e6);
+  flipBit(segments.sort()[0] ?? "");
+  await runOk("", ["repair", data, "--accept-loss"]);
+  const { url } = await start(data, archiveArgs(archive));
+  await withClient(url, ({ streams }) => streams.updateStream({ name: "orders", settings: localRetention }));
+  const { code, stdout } = await run(url, ["archive", "check"]);
+  assert.deepEqual(
+    [code, stdout],
+    [1, "orders: offsets 0 to 7 are neither on the disk nor in the stream's list of archived objects\n"],
+  );
+});
+
 test("a trim or a deletion during a check is no fault", options, async () => {
   const bucket = await MemoryBucket.start();
   const node = await startNode({ data: newPath(), args: archiveArgs(bucket.place), program: bucket.program() });
@@ -177,7 +193,8 @@ test("a cluster that doesn't own its archive says so, until it adopts it", optio
   await node.end("SIGTERM");
   const other = "ab".repeat(16);
   await writeOwner(openStore(archive, { usedBy: "command" }), { archiveId: clusterId, clusterId: other });
-  const { url } = await start(data, archiveArgs(archive));
+  const { url } = await start(data, ["--archive", archive]);
+  assert.match((await run(url, ["archive", "status"])).stdout, /^archived +3\.6 MB$/m);
   await until(async () => (await noticesAt(url)).includes("archive_unusable"));
   assert.match(await runOk(url, ["cluster", "status"]), new RegExp(`Cluster ${other} owns the archive`));
   assert.equal((await run(url, ["archive", "status"])).code, 1);

@@ -154,7 +154,7 @@ describe("the console's streams", ifChromium, () => {
       await page.keyboard.press("Enter");
       await dialog.getByText('Retention by age: "7" is not valid. Give a duration with its unit').waitFor();
       await checkLooks(page, "streams-create");
-      await dialog.getByLabel("Retention by age").fill("7 days");
+      await dialog.getByLabel("Retention by age", { exact: true }).fill("7 days");
       await page.keyboard.press("Enter");
       await page.getByRole("heading", { name: "made/one" }).waitFor();
       const { contentType, replicationFactor, retentionAgeS, retentionBytes, idleTtlS } =
@@ -185,11 +185,11 @@ describe("the console's streams", ifChromium, () => {
       await page.getByText(/^1(\.0)? ?MiB$/).waitFor();
 
       await openDialog(page, "Configure");
-      await dialog.getByLabel("Retention by age").fill("1h");
+      await dialog.getByLabel("Retention by age", { exact: true }).fill("1h");
       await dialog.getByText("No record is beyond it yet").waitFor();
       const appendedMs = Number((await get(name)).lastAppendTime?.seconds) * 1_000;
       await until(() => Date.now() > appendedMs + 2_000);
-      await dialog.getByLabel("Retention by age").fill("1s");
+      await dialog.getByLabel("Retention by age", { exact: true }).fill("1s");
       await dialog.getByText("up to 40 records (offsets 0 to 39;").waitFor();
       await dialog.getByText("Not yet processed by: 1 cursor (billing).").waitFor();
       await checkLooks(page, "stream-configure");

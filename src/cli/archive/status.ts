@@ -63,6 +63,7 @@ function nodeReportOf(node: ArchiveNode) {
     standing: standings[node.standing] ?? "unknown",
     owner: node.ownerClusterId || undefined,
     archivedBytes: Number(node.archivedBytes),
+    isCounting: node.isCounting,
     backlogStreams: Number(node.backlogStreams),
     backlogBytes: Number(node.backlogBytes),
     lagMs: Number(node.lagMs),
@@ -94,7 +95,7 @@ function textOf({ clusterId, inUse, problems, archivedBytes, lastSweep, nodes }:
   if (locations.size === 0) return [...problemLines, 'no archive: "tailrace serve --archive" gives one'].join("\n");
   const owners = [...new Set(nodes.flatMap(({ owner }) => owner ?? []))];
   const ownerText = owners.map((id) => `${id} (${id === clusterId ? "this" : "another"} cluster)`).join(", ");
-  const isComplete = nodes.every(({ answered, location }) => answered && location !== undefined);
+  const isComplete = nodes.every(({ location, isCounting }) => location !== undefined && !isCounting);
   const facts = columns([
     ["location", [...locations].join(", ")],
     ["owner", ownerText || (inUse ? "unknown" : "none: no stream has had a local retention")],

@@ -20,7 +20,9 @@ export const publicServices = [
   "grpc.health.v1.Health",
   "grpc.reflection.v1.ServerReflection",
   "grpc.reflection.v1alpha.ServerReflection",
-  ...["Access", "Cluster", "Consumer", "Debug", "Log", "Push", "Stream"].map((name) => `tailrace.v1.${name}Service`),
+  ...["Access", "Archive", "Cluster", "Consumer", "Debug", "Log", "Push", "Stream"].map(
+    (name) => `tailrace.v1.${name}Service`,
+  ),
 ];
 
 export const protocols = [

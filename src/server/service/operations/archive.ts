@@ -80,8 +80,10 @@ async function ifArchived(stream: ServedStream): Promise<ArchivedStream[]> {
     create(ArchivedStreamSchema, { name: stream.name, id: fromPosition(stream.id), bytes }),
   ];
   try {
-    const { archive } = await describe(stream);
-    return archive === undefined ? [] : listed(archive.bytes);
+    const { archive, settings, logStart } = await describe(stream);
+    if (archive !== undefined) return listed(archive.bytes);
+    const mayHaveLostList = logStart > 0n && (settings?.localRetentionBytes || settings?.localRetentionAgeS);
+    return mayHaveLostList ? listed(0n) : [];
   } catch (error) {
     if (!(error instanceof TailraceError)) throw error;
     // Its check will tell why.

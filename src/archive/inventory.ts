@@ -4,7 +4,7 @@
  * @module
  */
 import { ArchiveError } from "./archive-error.ts";
-import { keyOf, type Piece, pieceOf, piecesFolder } from "./pieces.ts";
+import { type Piece, pieceOf, piecesFolder } from "./pieces.ts";
 import { isDraft, type Listed, type Store } from "./store.ts";
 
 export interface Inventory {
@@ -54,13 +54,13 @@ export async function keysIn(store: Store, removals: readonly Listed[]): Promise
   return keys;
 }
 
-export function noteDamage(store: Store, piece: Piece, fault: string): Promise<void> {
-  return store.put(damagedFolder + keyOf(piece), new TextEncoder().encode(`${fault}\n`));
+export function noteDamage(store: Store, key: string, fault: string): Promise<void> {
+  return store.put(damagedFolder + key, new TextEncoder().encode(`${fault}\n`));
 }
 
-export async function forgetDamage(store: Store, piece: Piece): Promise<void> {
+export async function forgetDamage(store: Store, key: string): Promise<void> {
   try {
-    await store.remove(damagedFolder + keyOf(piece));
+    await store.remove(damagedFolder + key);
   } catch (error) {
     // A backup needs no permission to delete. A note that stays only makes the next backup copy the piece again.
     if (!(error instanceof ArchiveError)) throw error;

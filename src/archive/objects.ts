@@ -16,8 +16,6 @@ import { keyOf, pieceBetween, piecesFolder } from "./pieces.ts";
 
 /** Apart from `piecesFolder`, in which `backup --keep` removes whatever no manifest lists. */
 export const archiveFolder = "archive/";
-/** A piece ends with its segment, or with the batch that brings it to this size or more. */
-export const wholePieceBytes = 4 << 20;
 export const pageEntries = 128;
 /** Verification lets other work run after this many bytes. */
 export const verifiedAtOnceBytes = 256 << 10;

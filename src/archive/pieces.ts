@@ -11,7 +11,7 @@ import { predecessorOf } from "../log/format/batch-chain.ts";
 import { readBatch } from "../log/format/batch-reader.ts";
 import { verifyStored } from "../log/format/stored-batch.ts";
 import type { LogPosition } from "../log/state/types.ts";
-import type { StoredBatch } from "../model/batch.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import type { Store } from "./store.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
@@ -37,9 +37,17 @@ export interface Verified {
 }
 
 export const piecesFolder = "logs/";
-/** A piece ends with the batch that brings it to this size or more. A whole piece is held in memory. */
-export const pieceBytes = 16 << 20;
+export const wholePieceBytes = 4 << 20;
 const startDigestDigits = 16;
+
+/**
+ * How backups and the archive cut a segment from its start, so that the same batches get the same name: a piece ends
+ * with its segment, or with the batch that brings it to `maxBytes`.
+ * @param next The batch after the piece, if it is known.
+ */
+export function isWhole(bytes: number, next?: StoredBatch, maxBytes: number = wholePieceBytes): boolean {
+  return bytes >= maxBytes || (bytes > 0 && next?.kind === BatchKind.checkpoint);
+}
 
 export function keyOf({ streamId, startIndex, endIndex, startDigest, endDigest, bytes, copy }: Piece): string {
   const suffix = copy === undefined ? "" : `.${copy}`;

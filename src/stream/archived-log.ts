@@ -6,14 +6,22 @@
  * @module
  */
 
-import { type ArchiveList, endOf, keptBytesOf, keptStartOf } from "../model/archive-list.ts";
+import {
+  type ArchiveList,
+  type ArchiveObject,
+  type ArchivePage,
+  endOf,
+  keptBytesOf,
+  keptStartOf,
+  objectsIn,
+} from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { LogReadRequest } from "../replica/types.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import { bytesOf } from "./retention.ts";
 import { belowLogStart, leftTheDisk, lostBeforeBase, noArchiveHere } from "./stream-errors.ts";
-import type { ArchivedPart } from "./types.ts";
+import type { ArchivedPart, PageRange } from "./types.ts";
 
 /** A stream with the list of its archived pieces. */
 export interface ListedStream {
@@ -37,12 +45,14 @@ export interface HistoryLog {
   ready(): Promise<void>;
 }
 
-/** Both methods throw `not_ready`, or `damaged`. */
+/** All methods throw `not_ready`, or `damaged`. */
 export interface ArchiveReads {
   /** Like `Replica.read`, for a position before the end of the list. Returns batches of one piece. */
   read(stream: ListedStream, request: LogReadRequest): Promise<StoredBatch[]>;
   /** The position of the first listed record that was appended at or after `micros`. The list must have one. */
   findTime(stream: ListedStream, micros: number): Promise<{ index: number; offset: number }>;
+  /** @param page An entry of the list, or of one of its pages. */
+  page(stream: ListedStream, page: ArchiveObject): Promise<ArchivePage>;
 }
 
 export class ArchivedLog {
@@ -98,6 +108,19 @@ export class ArchivedLog {
       return isBaseExplained(log.machine.facts, base) ? found : { index: base.index, offset: log.logStart };
     if (micros <= list.first.appendTimeMicros) return { index: keptStartOf(list).index, offset: list.first.offset };
     return await this.#archive.findTime(this.#listed(list), micros);
+  }
+
+  /** Descends from the list, so that only a verified page of this stream is returned. Undefined if it is not kept. */
+  async page({ startIndex, endIndex, level }: PageRange): Promise<ArchivePage | undefined> {
+    const list = this.#log.machine.facts.archive;
+    if (list === undefined || endIndex <= keptStartOf(list).index) return undefined;
+    for (let page: ArchivePage = list; ; ) {
+      const found = objectsIn(page).find(({ start, end }) => start.index <= startIndex && endIndex <= end.index);
+      if (found === undefined || found.level < level) return undefined;
+      page = await this.#archive.page(this.#listed(list), found);
+      if (found.level === level)
+        return found.start.index === startIndex && found.end.index === endIndex ? page : undefined;
+    }
   }
 
   #listed(list: ArchiveList): ListedStream {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { endOf, keptStartOf } from "../model/archive-list.ts";
+import { type ArchivePage, endOf, keptStartOf } from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import { keptUntilOf } from "../model/lifetime.ts";
@@ -25,6 +25,7 @@ import type {
   BatchRange,
   LocalRequest,
   LogExtent,
+  PageRange,
   ReadRequest,
   ReadResult,
   Receipt,
@@ -256,11 +257,22 @@ export class LocalStream implements Stream, RetainedStream {
     // that set this base.
     const baseIndex = replica?.base.index ?? 0;
     checkBaseExplained(this.log);
-    const { archive } = this.log.machine.facts;
+    const { archive, logStart } = this.log.machine.facts;
     if (archive !== undefined) await replica?.commitApplied();
     const end = (await replica?.commitPosition()) ?? emptyPosition;
     if (this.log.machine.facts.archive !== archive) return await this.extent();
-    return { baseIndex, storedBytes: replica?.storedBytes ?? 0, archive, ...end };
+    const segments = replica?.segmentSizes().filter(({ firstIndex }) => firstIndex < end.index) ?? [];
+    const kept = archive?.first !== undefined && endOf(archive).offset > logStart ? archive : undefined;
+    return { baseIndex, storedBytes: replica?.storedBytes ?? 0, segments, archive: kept, ...end };
+  }
+
+  async readPage(range: PageRange): Promise<ArchivePage> {
+    await this.log.ready();
+    const { replica } = this.log;
+    const page = replica && (await this.log.unlessDeleted(new ArchivedLog(this.log, replica).page(range)));
+    const { logStart, highWatermark: nextOffset } = this;
+    if (page === undefined) throw notStored(this.name, range.startIndex, { logStart, nextOffset });
+    return page;
   }
 
   async readLog({ startIndex, endIndex, maxBytes }: BatchRange): Promise<readonly StoredBatch[]> {

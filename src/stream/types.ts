@@ -7,11 +7,12 @@
  * @module
  */
 
-import type { ArchiveList } from "../model/archive-list.ts";
+import type { ArchiveList, ArchivePage } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
 import type { Fork } from "../model/fork.ts";
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Span, WriteTrace } from "../model/trace.ts";
+import type { SegmentSize } from "../replica/types.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
 import type { CatalogueEvent } from "./catalogue.ts";
 
@@ -231,6 +232,8 @@ export interface Stream {
    * longer on the disk or in the archive.
    */
   readLog(range: BatchRange): Promise<readonly StoredBatch[]>;
+  /** Reads a page of the list of archived pieces. Throws `below_log_start` if the list no longer has it. */
+  readPage(range: PageRange): Promise<ArchivePage>;
 }
 
 export interface LocalRequest<T> {
@@ -248,8 +251,16 @@ export interface LogExtent {
   /** Offset after the last committed record. */
   readonly offset: number;
   readonly storedBytes: number;
-  /** The list of archived pieces at `index`. Undefined if there is none. */
+  /** Those that begin below `index`. */
+  readonly segments: readonly SegmentSize[];
+  /** The list of archived pieces at `index`. Undefined if it has no record from the log start on. */
   readonly archive: ArchiveList | undefined;
+}
+
+export interface PageRange {
+  readonly startIndex: number;
+  readonly endIndex: number;
+  readonly level: number;
 }
 
 export interface BatchRange {

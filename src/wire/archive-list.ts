@@ -41,6 +41,15 @@ export function fromStoredList({ version, root, first }: StoredList): ArchiveLis
   };
 }
 
+export function encodeList(list: ArchiveList): Uint8Array {
+  return toBinary(ArchiveListSchema, toStoredList(list));
+}
+
+/** Throws on invalid bytes. */
+export function decodeList(bytes: Uint8Array): ArchiveList {
+  return fromStoredList(fromBinary(ArchiveListSchema, bytes));
+}
+
 export function encodePage(page: ArchivePage): Uint8Array {
   return toBinary(ArchivePageSchema, toStoredPage(page));
 }

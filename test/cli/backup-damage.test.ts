@@ -129,6 +129,21 @@ test("the next backup replaces what a check has found damaged, which repairs the
   assert.equal((await backUp(node, location)).copiedBytes, 0);
 });
 
+test("a backup repairs a small piece that only earlier backups use", async () => {
+  const [own, location] = [await start(), newPath()];
+  const client = connect(own.url);
+  await fill(client, "s", 1);
+  const first = await backUp(own, location);
+  const [small = ""] = filesIn(location).filter((file) => fs.statSync(file).size > 300_000);
+  await fill(client, "s", 4);
+  await backUp(own, location);
+  flipBit(small);
+  const check = async (name: string) => (await run("", ["restore", location, "--check", "--backup", name])).code;
+  assert.equal(await check(first.name), 1);
+  assert.deepEqual((await backUp(own, location)).replaced, [path.relative(location, small)]);
+  assert.equal(await check(first.name), 0);
+});
+
 test("a backup replaces a damaged copy of the catalogue without a check", async () => {
   const { location, piece } = copyOfPlace();
   flipBit(piece("_meta", 0));

@@ -105,6 +105,25 @@ test("a backup copies only what is new or missing, and --keep removes what no ba
   assert.deepEqual(await valuesOf(await restored(location), "s"), ["8:s 8", "9:s 0"]);
 });
 
+test("whole pieces replace the small ones of earlier backups, and get the names that a first backup gives them", async () => {
+  const node = await start();
+  const client = connect(node.url);
+  await client.services.streams.createStream({ name: "s", settings: { segmentMaxBytes: 6n << 20n } });
+  const [location, fresh] = [newPath(), newPath()];
+  const pieces = (at: string) =>
+    filesIn(path.join(at, "logs")).flatMap((file) => (file.includes("/logs/0/") ? [] : [path.basename(file)]));
+  const counts: number[] = [];
+  for (const records of [2, 2, 2, 1, 2]) {
+    for (let i = 0; i < records; i++) await client.stream("s", { codec: text }).append(`${i}`.padEnd(900_000));
+    await backUp(node, location, "--keep", "1");
+    counts.push(pieces(location).length);
+  }
+  await backUp(node, fresh);
+  // The fifth record fills a piece, and the seventh its segment.
+  assert.deepEqual([counts, pieces(location).sort()], [[1, 2, 2, 3, 3], pieces(fresh).sort()]);
+  assert.deepEqual(await valuesOf(await restored(location), "s"), await valuesOf(client, "s"));
+});
+
 test("a follower that has read beyond the backup fails at the restored node, instead of skipping new records", async () => {
   const node = await start();
   const stream = connect(node.url).stream("s", { codec: text });

@@ -8,7 +8,7 @@ import { borrowBytes } from "../../base/buffer-pool.ts";
 import { RecentValues } from "../../base/recent-values.ts";
 import { batchIn, readHeaderInFrame } from "../../log/format/batch-reader.ts";
 import type { LogReadRequest } from "../../log/state/types.ts";
-import { type ArchiveObject, findPiece, type IsPast, objectsOf } from "../../model/archive-list.ts";
+import { type ArchiveObject, type ArchivePage, findPiece, type IsPast, objectsOf } from "../../model/archive-list.ts";
 import type { BatchHeader, StoredBatch } from "../../model/batch.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { ListedStream } from "../../stream/archived-log.ts";
@@ -56,6 +56,10 @@ export class ArchiveReader {
     const number = firstBatch(stream.id, piece, ({ appendTimeMicros }) => appendTimeMicros >= micros);
     const { index, baseOffset: offset } = headerAt(stream.id, piece.bytes, piece.positions[number] ?? 0);
     return { index, offset };
+  }
+
+  page(stream: ListedStream, page: ArchiveObject): Promise<ArchivePage> {
+    return this.#cache.page(stream, page, this.#deadlineMs);
   }
 
   /** The first kept piece whose end satisfies `isPast`. The end of the list must satisfy it. */

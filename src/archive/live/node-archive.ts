@@ -6,14 +6,15 @@
 
 import { present } from "../../base/assert.ts";
 import type { LogReadRequest } from "../../log/state/types.ts";
-import type { ArchiveList } from "../../model/archive-list.ts";
+import type { ArchiveList, ArchiveObject, ArchivePage } from "../../model/archive-list.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { ListedStream } from "../../stream/archived-log.ts";
 import type { LocalStream, StreamArchive } from "../../stream/local-stream.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaName } from "../../stream/meta-log.ts";
-import { pageEntries, wholePieceBytes } from "../objects.ts";
+import { pageEntries } from "../objects.ts";
+import { wholePieceBytes } from "../pieces.ts";
 import { ArchiveReader } from "./archive-reader.ts";
 import { Archiver, type Backlog } from "./archiver.ts";
 import { type CheckedObjects, checkObjects } from "./check.ts";
@@ -140,6 +141,10 @@ export class NodeArchive implements StreamArchive {
 
   findTime(stream: ListedStream, micros: number): Promise<{ index: number; offset: number }> {
     return this.#reader.findTime(stream, micros);
+  }
+
+  page(stream: ListedStream, page: ArchiveObject): Promise<ArchivePage> {
+    return this.#reader.page(stream, page);
   }
 
   isDue(stream: LocalStream, nowMicros: number | undefined): boolean {

@@ -20,11 +20,12 @@ import {
   shortened,
   withPage,
 } from "../../model/archive-list.ts";
-import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { RejectedError } from "../../replica/replica-errors.ts";
 import { ArchiveError } from "../archive-error.ts";
 import { objectKeyOf, pageObjectOf, verifiedAtOnceBytes } from "../objects.ts";
+import { isWhole } from "../pieces.ts";
 import type { ArchiveContext } from "./context.ts";
 
 /** For one stream. The next piece is read meanwhile. */
@@ -101,16 +102,16 @@ async function cutPiece(
   const parts: Uint8Array[] = [];
   let end = start;
   let firstMicros: number | undefined;
-  for (let isWhole = false; !isWhole && end.index < belowIndex; await pause()) {
+  const endsBefore = (next?: StoredBatch) => isWhole(end.bytes - start.bytes, next, sizes.pieceBytes);
+  for (let isOver = false; !isOver && !endsBefore() && end.index < belowIndex; await pause()) {
     for (const batch of await batchesFrom(replica, end.index, { belowIndex, maxBytes: verifiedAtOnceBytes })) {
-      isWhole ||= batch.kind === BatchKind.checkpoint && end !== start;
-      if (isWhole) break;
+      isOver = endsBefore(batch);
+      if (isOver) break;
       const why = whyNotAfter(end, batch, systemHash);
       if (why !== undefined) throw new ArchiveError(`Its copy on this node is corrupt: ${why}. Check the node's disk.`);
       parts.push(batch.header, batch.payload);
       if (batch.recordCount > 0) firstMicros ??= batch.appendTimeMicros;
       end = positionAfter(end, batch);
-      isWhole = end.bytes - start.bytes >= sizes.pieceBytes;
     }
   }
   const object = { start, end: { ...end, digest: end.digest.slice() }, level: 0, hash: noHash };

@@ -36,17 +36,25 @@ import { openBar } from "../common/progress.ts";
 import { columns } from "../common/table.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { noBackup } from "./choice.ts";
-import { LogCopier, type LogRange, NoLeaderError } from "./log-copier.ts";
+import { LogCopier } from "./log-copier.ts";
+import { type LogRange, LogSource, NoLeaderError } from "./log-source.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { recordStart, recordSuccess } from "./metrics-file.ts";
 import { openStore } from "./open-store.ts";
 import { prune } from "./prune.ts";
 import { checkMatches, consumersName, flagsOf, isChosen, metaName, selectionOf } from "./selection.ts";
+import { Tally } from "./tally.ts";
 
 interface BackupOptions extends ClientOptions, Partial<Selection> {
   /** Number of the cluster's backups to keep; by default all. */
   readonly keep?: number;
   readonly metricsFile?: string;
+}
+
+interface Context {
+  readonly source: LogSource;
+  readonly store: Store;
+  readonly tally: Tally;
 }
 
 /** A backup that has no name yet. */
@@ -72,10 +80,10 @@ export async function backUp(place: string, options: BackupOptions): Promise<voi
   const earlier = await backupNames(store);
   const copy = async (client: NodeClient) => {
     const progress = await openBar(Number.NaN, json === true);
-    const copier = new LogCopier(client, store, () => progress.update(copier.copiedBytes, copier.copiedRecords));
+    const tally = new Tally((bytes, records) => progress.update(bytes, records));
     try {
-      const manifest = await createBackup(copier, store, selection);
-      return { manifest, copiedBytes: copier.copiedBytes, replaced: [...copier.replaced] };
+      const manifest = await createBackup({ source: new LogSource(client), store, tally }, selection);
+      return { manifest, copiedBytes: tally.bytes, replaced: [...tally.replaced] };
     } finally {
       progress.stop();
     }
@@ -119,15 +127,15 @@ export async function listBackups(place: string, options: BackupOptions): Promis
 }
 
 /** Copies the logs, and writes the manifest. `prune.ts` explains why the pieces are checked after that. */
-async function createBackup(copier: LogCopier, store: Store, selection: Selection | undefined): Promise<Manifest> {
+async function createBackup(context: Context, selection: Selection | undefined): Promise<Manifest> {
+  const { store, tally } = context;
   const hasPieces = async (copied: Copied) => {
-    const { usable } = await takeInventory(store, copier.replaced);
+    const { usable } = await takeInventory(store, tally.replaced);
     return piecesOf(copied).every((piece) => usable.has(keyOf(piece)));
   };
   for (let pass = 0; pass < passesMax; pass++) {
     const name = nameAt(new Date());
-    copier.use(await takeInventory(store, copier.replaced));
-    const copied = await copyLogs(copier, store, selection);
+    const copied = await copyLogs(context, selection);
     // The first check only keeps a manifest that is bound to be withdrawn from ever being visible.
     if (copied === undefined || !(await hasPieces(copied)) || (await backupNames(store)).includes(name)) continue;
     const manifest = { name, ...copied };
@@ -142,24 +150,24 @@ async function createBackup(copier: LogCopier, store: Store, selection: Selectio
 
 /** Undefined if the store's copy of the catalogue is damaged. The next pass replaces it. */
 async function copyLogs(
-  copier: LogCopier,
-  store: Store,
+  { source, store, tally }: Context,
   selection: Selection | undefined,
 ): Promise<Copied | undefined> {
+  const copier = new LogCopier(source, store, await takeInventory(store, tally.replaced), tally);
   const consumers = isChosen(selection, consumersName)
-    ? await copier.copy(await copier.rangeOf(consumersName))
+    ? await copier.copy(await source.rangeOf(consumersName))
     : undefined;
-  const meta = present(await copier.copy(await copier.rangeOf(metaName)), "the cluster has no catalogue");
+  const meta = present(await copier.copy(await source.rangeOf(metaName)), "the cluster has no catalogue");
   // Take the list of streams from the copied catalogue. ListStreams could be answered by a lagging node, and the backup
   // would then silently omit streams.
   const { seen, damage } = await readCatalogue(store, meta);
-  for (const { piece, fault } of damage) await noteDamage(store, piece, fault);
+  for (const { key, fault } of damage) await noteDamage(store, key, fault);
   if (damage.length > 0) return undefined;
   const all = [...seen.catalogue.values()].filter(({ isDeleting, fork }) => !isDeleting && !fork?.isDraft);
   const names = all.map(({ creation }) => creation.name);
   checkMatches(selection, names, "the cluster");
   const streams = all.filter(({ creation: { name } }) => name !== consumersName && isChosen(selection, name));
-  const ranges = await rangesOf(copier, streams);
+  const ranges = await rangesOf(source, streams);
   const copies = await forEachLog(
     ranges,
     (range) => range?.bytes ?? 0,
@@ -174,11 +182,11 @@ async function copyLogs(
 }
 
 /** @throws {NoLeaderError} Names all streams without a leader, so that one `--exclude` is enough. */
-async function rangesOf(copier: LogCopier, streams: readonly StoredStream[]): Promise<(LogRange | undefined)[]> {
+async function rangesOf(source: LogSource, streams: readonly StoredStream[]): Promise<(LogRange | undefined)[]> {
   const leaderless: string[] = [];
   const ranges = await concurrently(streams, rangesAtOnce, async ({ id, creation: { name } }) => {
     try {
-      return await copier.rangeOf(name, id, leaderless.length === 0);
+      return await source.rangeOf(name, id, leaderless.length === 0);
     } catch (error) {
       if (!(error instanceof NoLeaderError)) throw error;
       leaderless.push(name);

@@ -5,7 +5,6 @@
 
 import { noteDamage } from "../../archive/inventory.ts";
 import { backupNames, type Manifest } from "../../archive/manifest.ts";
-import { keyOf } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
@@ -26,9 +25,9 @@ export async function reportFiles(store: Store, { name }: Manifest, surveys: rea
     throw new CommandError(message, exitCodes.notFound);
   }
   const damage = surveys.flatMap((survey) => survey.damage);
-  for (const { piece, fault } of damage) notice(`${keyOf(piece)} in ${store.name} is ${fault}.`);
+  for (const { key, fault } of damage) notice(`${key} in ${store.name} is ${fault}.`);
   try {
-    for (const { piece, fault } of damage) await noteDamage(store, piece, fault);
+    for (const { key, fault } of damage) await noteDamage(store, key, fault);
     return "If the cluster still has these records, the next backup replaces the damaged files";
   } catch (error) {
     if (!isExplained(error)) throw error;
@@ -51,7 +50,7 @@ export function damageLines(surveys: readonly Survey[], choice: PartChoice): str
 export function damageJson(surveys: readonly Survey[], choice: PartChoice): object[] {
   return surveys.map((survey) => {
     const { log, damage } = survey;
-    const files = damage.map(({ piece, ...facts }) => ({ file: keyOf(piece), ...facts }));
+    const files = damage.map(({ key, ...facts }) => ({ file: key, ...facts }));
     const offsets =
       log.id === metaGroup ? {} : { kept: keptOffsets(survey, choice), lost: lostOffsets(survey, choice) };
     return { name: log.name, streamId: log.id, files, ...offsets };

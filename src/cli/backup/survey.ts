@@ -4,7 +4,7 @@
  */
 
 import type { CopiedLog } from "../../archive/manifest.ts";
-import { type Before, type Piece, readPiece, type Verified } from "../../archive/pieces.ts";
+import { type Before, keyOf, type Piece, readPiece, type Verified } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import type { LogPosition } from "../../log/state/types.ts";
 import { BatchKind } from "../../model/batch.ts";
@@ -18,7 +18,7 @@ export interface Offsets {
 
 /** A damaged piece, and the offsets from its first bad batch to the next readable one. */
 export interface Damage extends Offsets {
-  readonly piece: Piece;
+  readonly key: string;
   readonly fault: string;
 }
 
@@ -75,7 +75,7 @@ export async function surveyLog(
       reachedOffset = end.offset;
       visit(intact, part !== undefined);
     }
-    if (fault !== undefined) open.push({ piece, fault, firstOffset: reachedOffset });
+    if (fault !== undefined) open.push({ key: keyOf(piece), fault, firstOffset: reachedOffset });
     // A file with surplus bytes is damaged, but has lost no batch.
     const isWhole = intact?.end.index === piece.endIndex;
     if (!isWhole) part = undefined;

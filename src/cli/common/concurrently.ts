@@ -1,4 +1,4 @@
-/** Each large log has a piece of 16 MiB in memory. */
+/** Each large log has up to 16 MiB of pieces in memory. */
 const largeLogsAtOnce = 4;
 /** Small logs spend their time waiting for requests and syncs. */
 const smallLogsAtOnce = 16;

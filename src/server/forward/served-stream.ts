@@ -14,7 +14,7 @@ import { pathOf, type UnaryMethod } from "./peers.ts";
  * only a local log has are reached through `atLeader` and `atHolder`.
  */
 export interface ServedStream
-  extends Omit<Stream, "fence" | "change" | "trim" | "update" | "describe" | "extent" | "readLog"> {
+  extends Omit<Stream, "fence" | "change" | "trim" | "update" | "describe" | "extent" | "readLog" | "readPage"> {
   /** Serves a request at the stream's leader. @throws {TailraceError} */
   atLeader<T>(request: LeaderRequest<T>): Promise<T>;
   /** Serves a request at a node that has a copy of the stream, preferably at this node. @throws {TailraceError} */

@@ -8,6 +8,7 @@ import { joinBytes } from "../../../base/bytes.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
 import type { Stream } from "../../../stream/types.ts";
+import { encodeList, encodePage } from "../../../wire/archive-list.ts";
 import {
   type ReadLogRequest,
   type ReadLogResponse,
@@ -32,8 +33,11 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   const endIndex = toPosition(request.endIndex, "end_index");
   if (startIndex > endIndex)
     throw invalidField("end_index", "it is below start_index", "Use start_index or a higher index");
+  const { pageLevel: level } = request;
+  if (level > 0 && startIndex === endIndex)
+    throw invalidField("page_level", "the range is empty", "Give the page's start_index and end_index");
   const extentOf = async (stream: Stream) => {
-    const { baseIndex, index, digest, offset, storedBytes } = await stream.extent();
+    const { baseIndex, index, digest, offset, storedBytes, segments, archive } = await stream.extent();
     return create(ReadLogResponseSchema, {
       streamId: fromPosition(stream.id),
       baseIndex: fromPosition(baseIndex),
@@ -41,6 +45,9 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
       digest,
       nextOffset: fromPosition(offset),
       storedBytes: fromPosition(storedBytes),
+      segmentIndexes: segments.map(({ firstIndex }) => fromPosition(firstIndex)),
+      lastSegmentBytes: fromPosition(segments.at(-1)?.sizeBytes ?? 0),
+      ...(archive && { archiveList: encodeList(archive) }),
     });
   };
   const batchesOf = async (stream: Stream) => {
@@ -50,16 +57,21 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
       batches: joinBytes(batches.flatMap(({ header, payload }) => [header, payload])),
     });
   };
+  const pageOf = async (stream: Stream) => {
+    const page = encodePage(await stream.readPage({ startIndex, endIndex, level }));
+    return create(ReadLogResponseSchema, { streamId: fromPosition(stream.id), page });
+  };
+  const contentOf = level > 0 ? pageOf : batchesOf;
   const here = async (stream: Stream) => {
     // rule backup-renews-nothing: this is no `use`, or a nightly backup would keep every stream for ever
-    if (endIndex > 0) return await batchesOf(stream);
+    if (endIndex > 0) return await contentOf(stream);
     await stream.confirm();
     return await extentOf(stream);
   };
   // Committed batches are the same on every replica, and a closed stream gets no more records.
   const withoutLeader = async (stream: Stream) => {
     const { index } = await stream.extent();
-    if (endIndex > 0) return endIndex <= index ? await batchesOf(stream) : undefined;
+    if (endIndex > 0) return endIndex <= index ? await contentOf(stream) : undefined;
     return stream.closed ? await extentOf(stream) : undefined;
   };
   const there = forwarded(StreamService.method.readLog, request);

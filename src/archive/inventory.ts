@@ -12,6 +12,8 @@ export interface Inventory {
   readonly usable: ReadonlyMap<string, Piece>;
   /** By key. They have the wrong size, or a restore or check has found them corrupt or missing. */
   readonly damaged: ReadonlyMap<string, Piece>;
+  /** The keys that have a note of damage, also those below `archive/`. */
+  readonly noted: ReadonlySet<string>;
   /** Keys that may be removed at any time. */
   readonly removing: ReadonlySet<string>;
 }
@@ -24,10 +26,11 @@ export async function takeInventory(store: Store, replaced: ReadonlySet<string>)
   // Read the removals first: if one ends before it is read, the later listing shows its result.
   const removing = await keysIn(store, await store.list(removalsFolder));
   const [usable, damaged] = [new Map<string, Piece>(), new Map<string, Piece>()];
-  for (const note of await store.list(damagedFolder)) {
-    const key = note.key.slice(damagedFolder.length);
+  const notes = (await store.list(damagedFolder)).map(({ key }) => key.slice(damagedFolder.length));
+  const noted = new Set(notes.filter((key) => !replaced.has(key)));
+  for (const key of noted) {
     const piece = pieceOf(key);
-    if (piece !== undefined && !replaced.has(key)) damaged.set(key, piece);
+    if (piece !== undefined) damaged.set(key, piece);
   }
   for (const { key, bytes } of await store.list(piecesFolder)) {
     const piece = pieceOf(key);
@@ -35,7 +38,7 @@ export async function takeInventory(store: Store, replaced: ReadonlySet<string>)
     if (piece.bytes !== bytes) damaged.set(key, piece);
     else if (!damaged.has(key) && !removing.has(key)) usable.set(key, piece);
   }
-  return { usable, damaged, removing };
+  return { usable, damaged, noted, removing };
 }
 
 /** Notes that pieces are about to be removed. Returns the key of the note. */

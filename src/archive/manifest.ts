@@ -7,7 +7,9 @@
 import { createHash } from "node:crypto";
 import { sameBytes } from "../base/bytes.ts";
 import { counted } from "../base/units.ts";
+import type { ArchiveList } from "../model/archive-list.ts";
 import { isSystemName } from "../model/stream-name.ts";
+import { decodeList, encodeList } from "../wire/archive-list.ts";
 import type { StoredPolicy } from "../wire/catalogue.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { keyOf, type Piece, pieceOf } from "./pieces.ts";
@@ -17,6 +19,8 @@ export interface Manifest {
   /** When the backup began, such as `20261225T190102.345Z`. Names sort by time. */
   readonly name: string;
   readonly clusterId: string;
+  /** Set if the cluster uses an archive. Hexadecimal, like `clusterId`. */
+  readonly archiveId?: string | undefined;
   /** Includes `_meta`. */
   readonly logs: readonly CopiedLog[];
   /** Set if the backup has only chosen streams. */
@@ -35,10 +39,12 @@ export interface CopiedLog {
   readonly nextOffset: number;
   /** In order; the first piece begins at the start of a segment. Empty if nothing was ever written to the log. */
   readonly pieces: readonly Piece[];
+  /** The list of the objects below `archive/` that precede the pieces. It is the one at the end of the log. */
+  readonly archived?: ArchiveList | undefined;
 }
 
 const folder = "backups/";
-const newestFormat = 2;
+const newestFormat = 3;
 
 export function nameAt(time: Date): string {
   return time.toISOString().replace(/[-:]/g, "");
@@ -84,12 +90,23 @@ export async function isStored(store: Store, manifest: Manifest): Promise<boolea
 }
 
 function encoded(manifest: Manifest): Uint8Array {
-  const { clusterId, selection, policy } = manifest;
-  const logs = manifest.logs.map((log) => ({ ...log, pieces: log.pieces.map(keyOf) }));
-  const content = { clusterId, logs, selection, policy };
-  // Earlier versions read only format 1. They would take chosen streams for all, and don't know numbered copies.
-  const format = selection !== undefined || piecesOf(manifest).some(({ copy }) => copy !== undefined) ? 2 : 1;
-  return new TextEncoder().encode(`${JSON.stringify({ format, sha256: digestOf(content), content })}\n`);
+  const { clusterId, archiveId, selection, policy } = manifest;
+  const logs = manifest.logs.map((log) => ({
+    ...log,
+    pieces: log.pieces.map(keyOf),
+    archived: log.archived && Buffer.from(encodeList(log.archived)).toString("base64"),
+  }));
+  const content = { clusterId, archiveId, logs, selection, policy };
+  const file = { format: formatOf(manifest), sha256: digestOf(content), content };
+  return new TextEncoder().encode(`${JSON.stringify(file)}\n`);
+}
+
+/** The lowest format that no earlier version would misread. */
+function formatOf(manifest: Manifest): number {
+  // They would restore streams without their archived records, and remove a backup without its hold.
+  if (manifest.archiveId !== undefined) return 3;
+  // They would take chosen streams for all, and don't know numbered copies.
+  return manifest.selection !== undefined || piecesOf(manifest).some(({ copy }) => copy !== undefined) ? 2 : 1;
 }
 
 export function removeManifest(store: Store, name: string): Promise<void> {
@@ -117,16 +134,20 @@ export async function readManifest(store: Store, name: string): Promise<Manifest
       if (piece === undefined || piece.streamId !== log.id) throw corrupt();
       return piece;
     }),
+    archived: log.archived === undefined ? undefined : decodeList(Buffer.from(log.archived, "base64")),
   }));
-  const { clusterId, selection, policy } = file.content;
-  return { name, clusterId, logs, selection, policy };
+  const { clusterId, archiveId, selection, policy } = file.content;
+  return { name, clusterId, archiveId, logs, selection, policy };
 }
 
 interface ManifestFile {
   readonly format?: unknown;
   readonly sha256?: unknown;
   readonly content?: Omit<Manifest, "name" | "logs"> & {
-    readonly logs: readonly (Omit<CopiedLog, "pieces"> & { readonly pieces: readonly string[] })[];
+    readonly logs: readonly (Omit<CopiedLog, "pieces" | "archived"> & {
+      readonly pieces: readonly string[];
+      readonly archived?: string;
+    })[];
   };
 }
 

@@ -10,9 +10,9 @@
 import type { Timer } from "../../host/clock.ts";
 import { ArchiveError } from "../archive-error.ts";
 import { readHolds } from "../holds.ts";
-import { readNote, writeNote } from "../notes.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
 import { isDraft, type Listed } from "../store.ts";
+import { readSweepNote, type SweepNote, writeSweepNote } from "../sweep-note.ts";
 import type { ArchiveContext } from "./context.ts";
 
 export interface SweptCluster {
@@ -25,16 +25,6 @@ export interface SweptCluster {
   readonly keptIndexOf: (streamId: number) => Promise<number | undefined>;
 }
 
-/** The content of `sweepKey`. */
-interface Noted {
-  readonly clusterId: string;
-  /** No earlier than the end of the sweep. */
-  readonly atMicros: number;
-  /** Stream id and bound, for the streams that have objects below their bound. */
-  readonly bounds: readonly (readonly [number, number])[];
-}
-
-export const sweepKey = `${archiveFolder}sweep`;
 export const wholeStream = Number.MAX_SAFE_INTEGER;
 
 const checkMaxIntervalMs = 60_000;
@@ -83,7 +73,7 @@ export class Sweep {
     if (!this.#cluster.isSweeper() || !this.#isDue()) return;
     await ownership.check();
     const { clusterId } = ownership.self;
-    const stored = await readNote<Noted>(store, sweepKey, "Remove it: that only delays the next deletions");
+    const stored = await readSweepNote(store);
     // rule bounds-belong-to-their-cluster: a restored cluster gets its own full interval, in which backups can write holds
     const noted = stored?.clusterId === clusterId ? stored : undefined;
     this.lastAtMicros = noted?.atMicros;
@@ -92,7 +82,7 @@ export class Sweep {
     const atMicros = time.now()?.latestMicros;
     if (bounds === undefined || atMicros === undefined) return;
     await ownership.check();
-    await writeNote(store, sweepKey, { clusterId, atMicros, bounds } satisfies Noted);
+    await writeSweepNote(store, { clusterId, atMicros, bounds });
     this.lastAtMicros = atMicros;
   }
 
@@ -102,7 +92,7 @@ export class Sweep {
   }
 
   /** Returns the bounds for the next sweep. Undefined if this node has stopped being the sweeper. */
-  async #sweep(noted: Noted | undefined): Promise<Noted["bounds"] | undefined> {
+  async #sweep(noted: SweepNote | undefined): Promise<SweepNote["bounds"] | undefined> {
     const { store } = this.#context;
     const earlier = new Map(noted?.bounds);
     const [current, next] = [new Map<number, number | undefined>(), new Map<number, number>()];

@@ -6,7 +6,7 @@
  */
 
 import { existsSync } from "node:fs";
-import { noteDamage, takeInventory } from "../../archive/inventory.ts";
+import { type Inventory, noteDamage, takeInventory } from "../../archive/inventory.ts";
 import {
   backupNames,
   countOf,
@@ -21,7 +21,6 @@ import {
   writeManifest,
 } from "../../archive/manifest.ts";
 import { keyOf } from "../../archive/pieces.ts";
-import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
 import { counted, formatBytes, hex } from "../../base/units.ts";
 import type { NodeClient } from "../../client/client.ts";
@@ -34,8 +33,10 @@ import { notice } from "../common/notice.ts";
 import { printResults, standardOutput } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
 import { columns } from "../common/table.ts";
+import { Hold, hasArchived } from "./archive-copier.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { noBackup } from "./choice.ts";
+import { type CopyContext, Tally } from "./copy-context.ts";
 import { LogCopier } from "./log-copier.ts";
 import { type LogRange, LogSource, NoLeaderError } from "./log-source.ts";
 import { jsonOf } from "./manifest-json.ts";
@@ -43,7 +44,6 @@ import { recordStart, recordSuccess } from "./metrics-file.ts";
 import { openStore } from "./open-store.ts";
 import { prune } from "./prune.ts";
 import { checkMatches, consumersName, flagsOf, isChosen, metaName, selectionOf } from "./selection.ts";
-import { Tally } from "./tally.ts";
 
 interface BackupOptions extends ClientOptions, Partial<Selection> {
   /** Number of the cluster's backups to keep; by default all. */
@@ -51,14 +51,11 @@ interface BackupOptions extends ClientOptions, Partial<Selection> {
   readonly metricsFile?: string;
 }
 
-interface Context {
-  readonly source: LogSource;
-  readonly store: Store;
-  readonly tally: Tally;
+interface Copied {
+  readonly manifest: Manifest;
+  /** The ids in the copied catalogue, also those of the streams that were not chosen. */
+  readonly streamIds: ReadonlySet<number>;
 }
-
-/** A backup that has no name yet. */
-type Copied = Omit<Manifest, "name">;
 
 const rangesAtOnce = 32;
 /** Maximum number of passes over the logs. A further pass is needed if a piece is removed or found damaged meanwhile. */
@@ -82,13 +79,13 @@ export async function backUp(place: string, options: BackupOptions): Promise<voi
     const progress = await openBar(Number.NaN, json === true);
     const tally = new Tally((bytes, records) => progress.update(bytes, records));
     try {
-      const manifest = await createBackup({ source: new LogSource(client), store, tally }, selection);
-      return { manifest, copiedBytes: tally.bytes, replaced: [...tally.replaced] };
+      const copied = await createBackup({ source: new LogSource(client), store, tally }, selection);
+      return { ...copied, copiedBytes: tally.bytes, replaced: [...tally.replaced] };
     } finally {
       progress.stop();
     }
   };
-  const { manifest, copiedBytes, replaced } = await withCluster(server, copy, { discovers: true });
+  const { manifest, streamIds, copiedBytes, replaced } = await withCluster(server, copy, { discovers: true });
   if (metricsFile !== undefined) await recordSuccess(metricsFile, labels, new Date());
   const print = (line: string) => standardOutput().write(`${line}\n`);
   if (!json) {
@@ -97,7 +94,7 @@ export async function backUp(place: string, options: BackupOptions): Promise<voi
     );
     if (replaced.length > 0) await print(`replaced ${counted(replaced.length, "damaged file")}`);
   }
-  const removed = keep === undefined ? [] : await prune(store, { newest: manifest, earlier, keep });
+  const removed = keep === undefined ? [] : await prune(store, { newest: manifest, streamIds, earlier, keep });
   if (json) await print(JSON.stringify({ ...jsonOf(manifest), copiedBytes, replaced, removed }));
   else for (const old of removed) await print(`removed backup ${old}`);
 }
@@ -126,34 +123,48 @@ export async function listBackups(place: string, options: BackupOptions): Promis
   return exitCode;
 }
 
-/** Copies the logs, and writes the manifest. `prune.ts` explains why the pieces are checked after that. */
-async function createBackup(context: Context, selection: Selection | undefined): Promise<Manifest> {
-  const { store, tally } = context;
-  const hasPieces = async (copied: Copied) => {
-    const { usable } = await takeInventory(store, tally.replaced);
-    return piecesOf(copied).every((piece) => usable.has(keyOf(piece)));
-  };
+async function createBackup(context: CopyContext, selection: Selection | undefined): Promise<Copied> {
+  const { store } = context;
   for (let pass = 0; pass < passesMax; pass++) {
     const name = nameAt(new Date());
-    const copied = await copyLogs(context, selection);
-    // The first check only keeps a manifest that is bound to be withdrawn from ever being visible.
-    if (copied === undefined || !(await hasPieces(copied)) || (await backupNames(store)).includes(name)) continue;
-    const manifest = { name, ...copied };
-    await writeManifest(store, manifest);
-    if (!(await hasPieces(manifest))) await removeManifest(store, name);
-    else if (await isStored(store, manifest)) return manifest;
+    const hold = new Hold(store, name);
+    let copied: Copied | undefined;
+    try {
+      const candidate = await copyLogs(context, { name, selection }, hold);
+      if (candidate !== undefined && (await publish(context, candidate.manifest))) copied = candidate;
+    } finally {
+      if (copied === undefined) await hold.release();
+    }
+    if (copied !== undefined) return copied;
   }
-  const why = `files that it had written were missing or damaged afterwards, ${passesMax} times in a row`;
+  const why = `files that it needs were missing, damaged or being removed afterwards, ${passesMax} times in a row`;
   const hint = "Check the destination's disk, and that nothing else deletes files there. Then run the command again";
   throw new CommandError(`Cannot complete a backup in ${store.name}: ${why}. ${hint}.`);
 }
 
-/** Undefined if the store's copy of the catalogue is damaged. The next pass replaces it. */
+/** Writes the manifest, and returns whether it stays. `prune.ts` explains why the pieces are checked after that. */
+async function publish({ store, tally }: CopyContext, manifest: Manifest): Promise<boolean> {
+  const { name, logs } = manifest;
+  const hasPieces = ({ usable }: Inventory) => piecesOf(manifest).every((piece) => usable.has(keyOf(piece)));
+  // For pieces, the first check only keeps a manifest that is bound to be withdrawn from ever being visible. For
+  // archived objects it is enough, because it follows their hold.
+  const inventory = await takeInventory(store, tally.replaced);
+  const isComplete = hasPieces(inventory) && (await hasArchived(store, logs, inventory.removing));
+  if (!isComplete || (await backupNames(store)).includes(name)) return false;
+  await writeManifest(store, manifest);
+  if (hasPieces(await takeInventory(store, tally.replaced))) return await isStored(store, manifest);
+  await removeManifest(store, name);
+  return false;
+}
+
+/** Undefined if another pass is needed: the store's copy of the catalogue is damaged, or the hold came too late. */
 async function copyLogs(
-  { source, store, tally }: Context,
-  selection: Selection | undefined,
+  context: CopyContext,
+  { name, selection }: Pick<Manifest, "name" | "selection">,
+  hold: Hold,
 ): Promise<Copied | undefined> {
-  const copier = new LogCopier(source, store, await takeInventory(store, tally.replaced), tally);
+  const { source, store, tally } = context;
+  const copier = new LogCopier(context, await takeInventory(store, tally.replaced));
   const consumers = isChosen(selection, consumersName)
     ? await copier.copy(await source.rangeOf(consumersName))
     : undefined;
@@ -168,17 +179,21 @@ async function copyLogs(
   checkMatches(selection, names, "the cluster");
   const streams = all.filter(({ creation: { name } }) => name !== consumersName && isChosen(selection, name));
   const ranges = await rangesOf(source, streams);
+  const clusterId = hex(present(seen.clusterId, "the catalogue has no cluster id"));
+  // The cluster may have begun to use its archive after the catalogue was copied.
+  const ids = { clusterId, archiveId: seen.archiveId ? hex(seen.archiveId) : clusterId };
+  if (!(await hold.set(ranges, ids))) return undefined;
   const copies = await forEachLog(
     ranges,
-    (range) => range?.bytes ?? 0,
+    (range) => (range?.archived ? Number.POSITIVE_INFINITY : (range?.bytes ?? 0)),
     (range) => copier.copy(range),
   );
-  return {
-    clusterId: hex(present(seen.clusterId, "the catalogue has no cluster id")),
-    logs: [meta, consumers, ...copies].filter((log) => log !== undefined),
-    selection,
-    policy: seen.policy ?? null,
-  };
+  // A copy that a trim has overtaken has a later range.
+  if (!(await hold.set(copies, ids))) return undefined;
+  const logs = [meta, consumers, ...copies].filter((log) => log !== undefined);
+  const archiveId = seen.archiveId || logs.some(({ archived }) => archived) ? ids.archiveId : undefined;
+  const manifest = { name, clusterId, archiveId, logs, selection, policy: seen.policy ?? null };
+  return { manifest, streamIds: new Set(seen.catalogue.keys()) };
 }
 
 /** @throws {NoLeaderError} Names all streams without a leader, so that one `--exclude` is enough. */

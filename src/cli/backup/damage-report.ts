@@ -7,10 +7,11 @@ import { noteDamage } from "../../archive/inventory.ts";
 import { backupNames, type Manifest } from "../../archive/manifest.ts";
 import type { Store } from "../../archive/store.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
+import { endOf } from "../../model/archive-list.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { consumersName } from "./selection.ts";
-import { keptPart, type Offsets, type PartChoice, type Survey } from "./survey.ts";
+import { allDamageOf, continuesArchive, keptPart, type Offsets, type PartChoice, type Survey } from "./survey.ts";
 
 export const salvageHint =
   'Some of the lost offsets may be intact: "tailrace restore PLACE --salvage" prints their records';
@@ -24,7 +25,7 @@ export async function reportFiles(store: Store, { name }: Manifest, surveys: rea
     const message = `Backup ${name} was removed from ${store.name} while it was read. Run the command again.`;
     throw new CommandError(message, exitCodes.notFound);
   }
-  const damage = surveys.flatMap((survey) => survey.damage);
+  const damage = surveys.flatMap(allDamageOf);
   for (const { key, fault } of damage) notice(`${key} in ${store.name} is ${fault}.`);
   try {
     for (const { key, fault } of damage) await noteDamage(store, key, fault);
@@ -38,23 +39,41 @@ export async function reportFiles(store: Store, { name }: Manifest, surveys: rea
 
 /** A line for each damaged log: what is damaged, and what a restore keeps of it. */
 export function damageLines(surveys: readonly Survey[], choice: PartChoice): string[] {
-  return surveys.map((survey) => {
-    const { log, damage } = survey;
-    const ranges = [...new Set(damage.filter(hasRecords).map(rangeText))];
-    const damaged = `stream "${log.name}": ${ranges.length === 0 ? "no records" : ranges.join(" and ")} are damaged`;
-    return `${damaged}. ${outcomeOf(survey, choice)}`;
+  return surveys.flatMap((survey) => {
+    const { log, damage, archiveDamage } = survey;
+    const archived = `in the archive, ${damagedText(archiveDamage)}. After a restore, reads fail there until the files are put back or the stream is trimmed beyond them`;
+    const lines = [
+      ...(archiveDamage.length === 0 ? [] : [archived]),
+      ...(damage.length === 0
+        ? []
+        : [`${damagedText(damage)}. ${outcomeOf(survey, choice)}${gapText(survey, choice)}`]),
+    ];
+    return lines.map((line) => `stream "${log.name}": ${line}`);
   });
 }
 
 /** The facts that `--json` prints for each damaged log. */
 export function damageJson(surveys: readonly Survey[], choice: PartChoice): object[] {
   return surveys.map((survey) => {
-    const { log, damage } = survey;
-    const files = damage.map(({ key, ...facts }) => ({ file: key, ...facts }));
+    const { log } = survey;
+    const files = allDamageOf(survey).map(({ key, ...facts }) => ({ file: key, ...facts }));
     const offsets =
       log.id === metaGroup ? {} : { kept: keptOffsets(survey, choice), lost: lostOffsets(survey, choice) };
     return { name: log.name, streamId: log.id, files, ...offsets };
   });
+}
+
+function damagedText(damage: readonly Offsets[]): string {
+  const ranges = [...new Set(damage.filter(hasRecords).map(rangeText))];
+  return `${ranges.length === 0 ? "no records" : ranges.join(" and ")} are damaged`;
+}
+
+/** Empty unless lost records lie between the archived ones and the kept part. */
+function gapText(survey: Survey, choice: PartChoice): string {
+  const [part, { log }] = [keptPart(survey, choice), survey];
+  if (log.archived === undefined || part === undefined || continuesArchive(log, part)) return "";
+  const archived = rangeText({ firstOffset: log.archived.first?.offset, endOffset: endOf(log.archived).offset });
+  return `. The archived ${archived} stay readable, but reads fail after them, and the stream is not archived further, until you trim it to offset ${part.start.offset}`;
 }
 
 function outcomeOf(survey: Survey, choice: PartChoice): string {
@@ -70,13 +89,17 @@ function outcomeOf(survey: Survey, choice: PartChoice): string {
 }
 
 function keptOffsets(survey: Survey, choice: PartChoice): Offsets {
-  const [part, { nextOffset }] = [keptPart(survey, choice), survey.log];
-  return { firstOffset: part?.start.offset ?? nextOffset, endOffset: part?.end.offset ?? nextOffset };
+  const [part, { log }] = [keptPart(survey, choice), survey];
+  if (part === undefined) return { firstOffset: log.nextOffset, endOffset: log.nextOffset };
+  const firstOffset = continuesArchive(log, part) ? log.archived?.first?.offset : part.start.offset;
+  return { firstOffset, endOffset: part.end.offset };
 }
 
 function lostOffsets(survey: Survey, choice: PartChoice): Offsets[] {
   const { firstOffset = 0, endOffset } = keptOffsets(survey, choice);
-  const earlier = { firstOffset: survey.firstOffset, endOffset: firstOffset };
+  // The list of archived pieces is in the log, so it is lost with the last part.
+  const archivedStart = keptPart(survey, choice) ? undefined : survey.log.archived?.first?.offset;
+  const earlier = { firstOffset: archivedStart ?? survey.firstOffset, endOffset: firstOffset };
   return [earlier, { firstOffset: endOffset, endOffset: survey.log.nextOffset }].filter(hasRecords);
 }
 

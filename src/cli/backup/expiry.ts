@@ -5,6 +5,7 @@
  */
 
 import { counted, formatDuration } from "../../base/units.ts";
+import type { ArchiveObject } from "../../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import type { VersionedSettings } from "../../model/stream-settings.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
@@ -27,9 +28,18 @@ export interface Expiring {
 export class ExpirySeen {
   settings: VersionedSettings | undefined;
   #logStart = 0;
+  /** The first offset of the log, or of its archived part. */
+  #firstOffset: number | undefined;
   /** The newest record of each segment that has one, by the segment's first index. */
   readonly #newest = new Map<number, { readonly endOffset: number; readonly micros: number }>();
   #segment = 0;
+  /** Of the last checkpoint. */
+  #baseOffset = 0;
+
+  /** @param archivedOffset The first archived offset, if the log has an archived part. */
+  constructor(archivedOffset?: number) {
+    this.#firstOffset = archivedOffset;
+  }
 
   /** The batches must be visited in order. */
   visit({ kind, index, payload, baseOffset, recordCount, appendTimeMicros }: StoredBatch): void {
@@ -37,9 +47,11 @@ export class ExpirySeen {
       this.#newest.set(this.#segment, { endOffset: baseOffset + recordCount, micros: appendTimeMicros });
     } else if (kind === BatchKind.checkpoint) {
       const { settings, logStart } = decodeCheckpoint(payload.subarray(checkpointPrefixBytes));
-      this.#logStart = Math.max(this.#logStart, logStart, this.settings === undefined ? baseOffset : 0);
+      this.#firstOffset ??= baseOffset;
+      this.#logStart = Math.max(this.#logStart, logStart, this.#firstOffset);
       this.settings = settings;
       this.#segment = index;
+      this.#baseOffset = baseOffset;
     } else if (kind === BatchKind.settings) {
       const settings = controlKinds.settings.decode(payload);
       if (settings.version > (this.settings?.version ?? 0)) this.settings = settings;
@@ -47,19 +59,30 @@ export class ExpirySeen {
       this.#logStart = Math.max(this.#logStart, controlKinds.trim.decode(payload).logStart);
   }
 
-  /** Retention deletes a segment when its newest record has expired. */
-  expiring(name: string, nowMicros: number): Expiring | undefined {
+  /**
+   * Retention deletes a segment or an archived piece when its newest record has expired.
+   * @param archived The log's archived pieces, in order. Only the expired ones are read.
+   */
+  async expiring(
+    name: string,
+    nowMicros: number,
+    archived: AsyncIterable<ArchiveObject>,
+  ): Promise<Expiring | undefined> {
     const retentionAgeS = this.settings?.retentionAgeS ?? 0;
     const expiresAtMicros = this.settings?.expiresAt ?? 0;
     if (expiresAtMicros > 0 && expiresAtMicros < nowMicros + warningMicros) {
-      const endOffset = [...this.#newest.values()].at(-1)?.endOffset ?? this.#logStart;
+      const endOffset = [...this.#newest.values()].at(-1)?.endOffset ?? this.#baseOffset;
       const expiresAt = new Date(expiresAtMicros / 1000).toISOString();
       return { name, retentionAgeS, expiresAt, firstOffset: this.#logStart, endOffset };
     }
     const cutoffMicros = nowMicros + warningMicros - retentionAgeS * 1e6;
-    const endOffset = [...this.#newest.values()].findLast(({ micros }) => micros < cutoffMicros)?.endOffset ?? 0;
-    const isAffected = retentionAgeS > 0 && endOffset > this.#logStart;
-    return isAffected ? { name, retentionAgeS, firstOffset: this.#logStart, endOffset } : undefined;
+    if (retentionAgeS === 0) return undefined;
+    let endOffset = [...this.#newest.values()].findLast(({ micros }) => micros < cutoffMicros)?.endOffset ?? 0;
+    for await (const { end } of endOffset === 0 ? archived : []) {
+      if (end.appendTimeMicros >= cutoffMicros) break;
+      endOffset = end.offset;
+    }
+    return endOffset > this.#logStart ? { name, retentionAgeS, firstOffset: this.#logStart, endOffset } : undefined;
   }
 }
 

@@ -15,9 +15,10 @@ import { toRequestError } from "../../client/index.ts";
 import { positionAfter } from "../../log/format/stored-batch.ts";
 import type { LogPosition } from "../../log/state/types.ts";
 import { CommandError, isExplained } from "../common/exit.ts";
+import { ArchiveCopier } from "./archive-copier.ts";
+import type { CopyContext, Tally } from "./copy-context.ts";
 import { planCopy } from "./copy-plan.ts";
 import { changed, type LogRange, type LogSource, unlessDeleted } from "./log-source.ts";
-import type { Tally } from "./tally.ts";
 
 /** Maximum number of times that a copy restarts because the oldest segments were trimmed before they were copied. */
 const overtakenMax = 10;
@@ -26,11 +27,15 @@ export class LogCopier {
   readonly #source: LogSource;
   readonly #store: Store;
   readonly #tally: Tally;
+  readonly #archive: ArchiveCopier;
   readonly #stored: PiecesByStart;
   readonly #damaged: PiecesByStart;
   readonly #removing: ReadonlySet<string>;
 
-  constructor(source: LogSource, store: Store, { usable, damaged, removing }: Inventory, tally: Tally) {
+  constructor(context: CopyContext, inventory: Inventory) {
+    const { source, store, tally } = context;
+    const { usable, damaged, removing } = inventory;
+    this.#archive = new ArchiveCopier(context, inventory);
     this.#source = source;
     this.#store = store;
     this.#tally = tally;
@@ -48,6 +53,7 @@ export class LogCopier {
     for (let overtaken = 0; range !== undefined; overtaken++) {
       try {
         await this.#repair(range);
+        await this.#archive.copy(range);
         return await this.#copy(range);
       } catch (error) {
         if (isExplained(error)) throw error;
@@ -83,7 +89,7 @@ export class LogCopier {
   }
 
   async #copy(range: LogRange): Promise<CopiedLog> {
-    const { id, name, startIndex, endIndex } = range;
+    const { id, name, startIndex, endIndex, archived } = range;
     const pieces: Piece[] = [];
     /** The last position that was read from the cluster. */
     let known: LogPosition | undefined;
@@ -109,7 +115,7 @@ export class LogCopier {
     }
     if (pieces.length > 0 && pieces.at(-1)?.endDigest !== hex(range.digest))
       throw changed(range, "its last digest has changed");
-    return { id, name, nextOffset: range.nextOffset ?? known?.offset ?? 0, pieces };
+    return { id, name, nextOffset: range.nextOffset ?? known?.offset ?? 0, pieces, archived };
   }
 
   /**

@@ -3,12 +3,26 @@
  * @module
  */
 import { type Manifest, streamsOf } from "../../archive/manifest.ts";
+import { endOf, keptBytesOf } from "../../model/archive-list.ts";
 
 /** The facts that `--json` prints about a backup. */
 export function jsonOf(manifest: Manifest): object {
-  const streams = streamsOf(manifest).map(({ name, id, nextOffset, pieces }) => {
+  const streams = streamsOf(manifest).map(({ name, id, nextOffset, pieces, archived }) => {
     const last = pieces.at(-1);
-    return { name, streamId: id, nextOffset, ...(last && { index: last.endIndex - 1, digest: last.endDigest }) };
+    return {
+      name,
+      streamId: id,
+      nextOffset,
+      ...(last && { index: last.endIndex - 1, digest: last.endDigest }),
+      ...(archived && {
+        archived: {
+          firstOffset: archived.first?.offset,
+          endOffset: endOf(archived).offset,
+          bytes: keptBytesOf(archived),
+        },
+      }),
+    };
   });
-  return { name: manifest.name, clusterId: manifest.clusterId, selection: manifest.selection, streams };
+  const { name, clusterId, archiveId, selection } = manifest;
+  return { name, clusterId, archiveId, selection, streams };
 }

@@ -5,10 +5,11 @@
  * - A backup writes its manifest, then reads the announcements and lists the pieces. If one of its pieces is announced
  *   or gone, it withdraws the manifest and copies those batches again, under a name that is not announced.
  *
- * So at least one of the two sees the other.
+ * So at least one of the two sees the other. For archived objects, a backup's hold has the role of its manifest.
  * @module
  */
 
+import { HeldRanges, holdsFolder, readHolds, removeHold } from "../../archive/holds.ts";
 import { announceRemoval, damagedFolder, keysIn, removalsFolder } from "../../archive/inventory.ts";
 import {
   backupNames,
@@ -18,10 +19,15 @@ import {
   removeManifest,
   writtenAtMs,
 } from "../../archive/manifest.ts";
+import { archiveFolder, type ObjectRange, rangeOfKey } from "../../archive/objects.ts";
+import { readOwner } from "../../archive/owner.ts";
 import { keyOf, pieceOf, piecesFolder } from "../../archive/pieces.ts";
 import { isDraft, type Listed, type Store } from "../../archive/store.ts";
+import { metaGroup } from "../../log/check/streams-seen.ts";
+import { keptStartOf } from "../../model/archive-list.ts";
 import { concurrently } from "../common/concurrently.ts";
 import { CommandError } from "../common/exit.ts";
+import { archivedRangesOf } from "./archived-part.ts";
 import { flagsOf } from "./selection.ts";
 
 const dayMs = 86_400_000;
@@ -34,6 +40,8 @@ const removalsAtOnce = 4;
 interface PruneOptions {
   /** The backup that this process has just made. It is always kept, even if a wrong clock gave it an early name. */
   readonly newest: Manifest;
+  /** The ids of all streams in the catalogue of `newest`. */
+  readonly streamIds: ReadonlySet<number>;
   /**
    * Names of the backups that were complete before `newest` began, the oldest first. Only they may be removed.
    * Otherwise two concurrent backups could remove each other.
@@ -43,8 +51,15 @@ interface PruneOptions {
 }
 
 /** Removes the oldest backups of the same cluster and streams, and unused pieces. Returns the removed backups' names. */
-export async function prune(store: Store, { newest, earlier, keep }: PruneOptions): Promise<string[]> {
+export async function prune(store: Store, options: PruneOptions): Promise<string[]> {
+  const { newest, earlier, keep } = options;
   const deadlineMs = Date.now() + pruneMaxMs;
+  const removeAll = (keys: Iterable<string>) =>
+    concurrently([...keys], removalsAtOnce, async (key) => {
+      if (Date.now() > deadlineMs) throw tooSlow(store);
+      await store.remove(key);
+    });
+  const [keptNames, archived] = [new Set<string>(), new HeldRanges()];
   const removed: string[] = [];
   const [needed, released] = [new Set<string>(), new Set<string>()];
   let kept = 1;
@@ -53,6 +68,8 @@ export async function prune(store: Store, { newest, earlier, keep }: PruneOption
       manifest.clusterId === newest.clusterId && flagsOf(manifest.selection) === flagsOf(newest.selection);
     const isOld = isAlike && manifest.name !== newest.name && earlier.includes(manifest.name) && ++kept > keep;
     if (isOld) removed.unshift(manifest.name);
+    else keptNames.add(manifest.name);
+    for (const range of isOld ? [] : archivedRangesOf(manifest.logs)) archived.add(range);
     for (const piece of piecesOf(manifest)) (isOld ? released : needed).add(keyOf(piece));
   }
 
@@ -75,19 +92,68 @@ export async function prune(store: Store, { newest, earlier, keep }: PruneOption
   if (announcement !== undefined) {
     for await (const manifest of manifestsIn(store))
       for (const piece of piecesOf(manifest)) unneeded.delete(keyOf(piece));
-    await concurrently([...unneeded], removalsAtOnce, async (key) => {
-      if (Date.now() > deadlineMs) throw tooSlow(store);
-      await store.remove(key);
-    });
+    await removeAll(unneeded);
     await store.remove(announcement);
   }
+  for (const hold of await store.list(holdsFolder)) {
+    const name = hold.key.slice(holdsFolder.length);
+    if (removed.includes(name) || (!keptNames.has(name) && isAbandoned(hold))) await removeHold(store, name);
+  }
+  const isObsolete = obsoleteFor(options);
+  await pruneCopy(store, newest, removeAll, (object) => {
+    const range = rangeOfKey(object.key);
+    return range ? isObsolete(range) && !archived.has(range) : isDraft(object.key) && isAbandoned(object);
+  });
   // The note of a damaged piece stays as long as the piece does, or a later backup would use the piece.
   const remaining = new Set([...needed, ...objects.map(({ key }) => key).filter((key) => !unneeded.has(key))]);
+  const remains = (key: string, range = rangeOfKey(key)) =>
+    range ? archived.has(range) || !isObsolete(range) : remaining.has(key);
   const notes = (await store.list(damagedFolder)).filter(
-    ({ key }) => !isDraft(key) && !remaining.has(key.slice(damagedFolder.length)),
+    ({ key }) => !isDraft(key) && !remains(key.slice(damagedFolder.length)),
   );
   await concurrently([...notes, ...removals.filter(isAbandoned)], removalsAtOnce, ({ key }) => store.remove(key));
   return removed;
+}
+
+/**
+ * Whether an archived object is of a deleted stream, or was trimmed. No later backup of the cluster needs such an object.
+ * That matters because an archived object has only one name, which an announcement blocks.
+ */
+function obsoleteFor({ newest, streamIds }: PruneOptions): (range: ObjectRange) => boolean {
+  const logs = new Map(newest.logs.map((log) => [log.id, log]));
+  const catalogueEnd = logs.get(metaGroup)?.pieces.at(-1)?.endIndex ?? 0;
+  return ({ streamId, endIndex }) => {
+    const log = logs.get(streamId);
+    if (log === undefined) return streamId < catalogueEnd && !streamIds.has(streamId);
+    return endIndex <= (log.archived ? keptStartOf(log.archived).index : (log.pieces[0]?.startIndex ?? 0));
+  };
+}
+
+/** Removes objects from a backup's copy of the cluster's archive, one page of the listing at a time. */
+async function pruneCopy(
+  store: Store,
+  { archiveId }: Manifest,
+  removeAll: (keys: Iterable<string>) => Promise<unknown>,
+  isUnneeded: (object: Listed) => boolean,
+): Promise<void> {
+  // Only its sweep deletes from an archive that a cluster owns. A cluster may adopt this copy at any time.
+  const isCopy = async () => {
+    const owner = await readOwner(store);
+    return owner !== undefined && owner.archiveId === archiveId && owner.clusterId === undefined;
+  };
+  if (archiveId === undefined || !(await isCopy())) return;
+  let held = await readHolds(store);
+  const isHeld = (key: string, range = rangeOfKey(key)) => range !== undefined && held.has(range);
+  for await (const page of store.scan(archiveFolder)) {
+    const keys = page.flatMap((object) => (isUnneeded(object) && !isHeld(object.key) ? object.key : []));
+    if (keys.length === 0) continue;
+    const announcement = await announceRemoval(store, keys);
+    held = await readHolds(store);
+    const isStillCopy = await isCopy();
+    if (isStillCopy) await removeAll(keys.filter((key) => !isHeld(key)));
+    await store.remove(announcement);
+    if (!isStillCopy) return;
+  }
 }
 
 /** All manifests, the newest first. */

@@ -5,30 +5,34 @@
  */
 
 import { bytesOf, type CopiedLog, type Manifest } from "../../archive/manifest.ts";
-import { pieceBetween, type Verified } from "../../archive/pieces.ts";
+import { pieceBetween } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
+import { ArchiveSeen } from "../../log/check/archive-seen.ts";
 import { metaGroup, type StreamsSeen } from "../../log/check/streams-seen.ts";
 import type { SnapshotLog } from "../../log/recovery/new-journal.ts";
 import type { LogPosition } from "../../log/state/types.ts";
+import type { ArchiveList } from "../../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import { controlKinds } from "../../wire/control-kinds.ts";
-import type { GatedFeature } from "../../wire/features.ts";
+import { archiveFeature, type GatedFeature } from "../../wire/features.ts";
 import { SplitCreation, splitCreation } from "../../wire/split-creation.ts";
 import { forEachLog } from "../common/concurrently.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
+import { archivedRangesOf, ListedPieces, missingObjectsOf, piecesOf } from "./archived-part.ts";
 import { readCatalogue } from "./catalogue.ts";
+import type { Count } from "./check.ts";
 import { damageLines, reportFiles } from "./damage-report.ts";
 import { type Expiring, ExpirySeen } from "./expiry.ts";
 import { type NewBatch, writeLog } from "./log-writer.ts";
 import { ConsumersSeen } from "./rewind.ts";
 import { consumersName } from "./selection.ts";
-import { keptPart, type Part, type PartChoice, type Survey, surveyLog } from "./survey.ts";
+import { allDamageOf, keptPart, type Part, type PartChoice, type Survey, surveyLog } from "./survey.ts";
 
 export interface Source {
   readonly store: Store;
@@ -51,6 +55,7 @@ export interface RestoredLogs {
   readonly policy: StoredPolicy | undefined;
   readonly defaults: PrefixDefaults;
   readonly features: readonly GatedFeature[];
+  readonly archiveId: Uint8Array | undefined;
   readonly catalogueEnd: Omit<LogPosition, "digest">;
   readonly damaged: readonly Survey[];
   readonly expiring: readonly Expiring[];
@@ -60,7 +65,9 @@ interface Context extends Source {
   readonly disk: Disk;
   readonly folder: string;
   readonly seen: StreamsSeen;
-  readonly count: (run: Verified) => void;
+  readonly count: Count;
+  /** Undefined if no log has an archived part. */
+  readonly listed: ListedPieces | undefined;
 }
 
 interface RestoredLog {
@@ -74,12 +81,7 @@ interface RestoredLog {
   readonly expiring?: Expiring | undefined;
 }
 
-export async function restoreLogs(
-  disk: Disk,
-  folder: string,
-  source: Source,
-  count: (run: Verified) => void,
-): Promise<RestoredLogs> {
+export async function restoreLogs(disk: Disk, folder: string, source: Source, count: Count): Promise<RestoredLogs> {
   const { store, manifest } = source;
   const meta = present(
     manifest.logs.find(({ id }) => id === metaGroup),
@@ -101,7 +103,9 @@ export async function restoreLogs(
     logs.map(({ id }) => id),
   );
 
-  const context = { ...source, disk, folder, seen, count };
+  if (manifest.archiveId !== undefined) seen.features.add(archiveFeature);
+  const listedPieces = archivedRangesOf(logs).length === 0 ? undefined : await ListedPieces.in(store);
+  const context = { ...source, disk, folder, seen, count, listed: listedPieces };
   const others = logs.filter(({ name }) => name !== consumersName);
   const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()));
   // `_consumers` comes last, because its cursors depend on where the other streams end.
@@ -127,6 +131,7 @@ export async function restoreLogs(
     policy,
     defaults: seen.defaults,
     features: [...seen.features],
+    archiveId: manifest.archiveId === undefined ? seen.archiveId : Buffer.from(manifest.archiveId, "hex"),
     catalogueEnd: { term: 0, appendTimeMicros: 0, ...last, index: endIndex, offset: meta.nextOffset },
     damaged,
     expiring: results.flatMap((result) => result.expiring ?? []),
@@ -136,13 +141,16 @@ export async function restoreLogs(
 /** @param ends The next offsets of the streams whose consumers must be moved back, by id. */
 async function restoreLog(context: Context, log: CopiedLog, ends: ReadonlyMap<number, number>): Promise<RestoredLog> {
   if (log.pieces.length === 0) return { log };
-  const whole = await writePart(context, log, undefined, ends);
+  const { store, listed, seen } = context;
+  // The archived part stays where it is. Only `--check` reads its pieces.
+  const archiveDamage = listed === undefined ? [] : await missingObjectsOf(store, log, listed);
+  const whole = archiveDamage.length === 0 ? await writePart(context, log, undefined, ends) : undefined;
   if (whole !== undefined) return whole;
-  const survey = await surveyLog(context.store, log, ({ batches }) => learnCreation(context.seen, batches));
-  const isDamaged = survey.damage.length > 0;
+  const survey = { ...(await surveyLog(store, log, ({ batches }) => learn(seen, batches))), archiveDamage };
+  const isDamaged = allDamageOf(survey).length > 0;
   if (isDamaged && !context.acceptLoss) throw await rejection(context, survey);
   const part = keptPart(survey, context.part);
-  if (part === undefined) return { log: { ...log, pieces: [] }, damaged: survey };
+  if (part === undefined) return { log: { ...log, pieces: [], archived: undefined }, damaged: survey };
   const kept = await writePart(context, log, part, ends);
   if (kept !== undefined) return isDamaged ? { ...kept, damaged: survey } : kept;
   const why = `its files in ${context.store.name} differ from one read to the next`;
@@ -156,7 +164,8 @@ async function writePart(
   part: Part | undefined,
   ends: ReadonlyMap<number, number>,
 ): Promise<RestoredLog | undefined> {
-  const [expiry, consumers] = [new ExpirySeen(), new ConsumersSeen(ends)];
+  const expiry = new ExpirySeen(log.archived?.first?.offset);
+  const [consumers, archive] = [new ConsumersSeen(ends), new ArchiveSeen()];
   let restored = log;
   const placed = await writeLog(disk, folder, {
     store,
@@ -164,24 +173,45 @@ async function writePart(
     pieces: (part ?? log).pieces,
     endIndex: part?.end.index,
     visit(run) {
-      learnCreation(seen, run.batches);
+      learn(seen, run.batches);
       for (const batch of run.batches) {
         expiry.visit(batch);
         consumers.visit(batch);
+        archive.visit(batch);
       }
       const { start, end, bytes } = run;
       restored = { ...log, nextOffset: end.offset, pieces: [pieceBetween(log.id, start, end, bytes.length)] };
-      count(run);
+      count(bytes.length, end.offset - start.offset);
     },
-    additions: () => [...consumers.rewinds(), ...(retention ? [] : withoutRetention(expiry.settings))],
+    additions: () => [
+      ...consumers.rewinds(),
+      ...withList(archive, log.archived),
+      ...(retention ? [] : withoutRetention(expiry.settings)),
+    ],
   });
-  const expiring = retention ? expiry.expiring(log.name, systemClock.nowMicros()) : undefined;
+  const expiring = retention
+    ? await expiry.expiring(log.name, systemClock.nowMicros(), piecesOf(store, log))
+    : undefined;
   return placed && { log: restored, placed, expiring, factor: expiry.settings?.replicationFactor };
 }
 
-/** If the catalogue has lost a stream's creation, a checkpoint of the stream stands in for it. */
-function learnCreation(seen: StreamsSeen, [first]: readonly StoredBatch[]): void {
+/** Takes from a stream's batches what the copy of the catalogue lacks, because it is damaged or older. */
+function learn(seen: StreamsSeen, batches: readonly StoredBatch[]): void {
+  const [first] = batches;
+  // A checkpoint of the stream stands in for its creation.
   if (first !== undefined && seen.stream(first.group) === undefined) seen.visit(first, false);
+  if (batches.some(({ kind }) => kind === BatchKind.archived)) seen.features.add(archiveFeature);
+}
+
+/** If a log has lost the batch with its last list, the manifest's list replaces it. So the archived records stay. */
+function withList({ list, logStart }: ArchiveSeen, archived: ArchiveList | undefined): NewBatch[] {
+  if (archived?.first === undefined || list?.version === archived.version) return [];
+  const trim = controlKinds.trim.encode({ logStart: Math.max(logStart, archived.first.offset), baseIndex: 0 });
+  const next = controlKinds.archived.encode({ ...archived, version: (list?.version ?? 0) + 1 });
+  return [
+    { kind: BatchKind.trim, recordCount: 0, payload: trim },
+    { kind: BatchKind.archived, recordCount: 0, payload: next },
+  ];
 }
 
 function withoutRetention(settings: VersionedSettings | undefined): NewBatch[] {

@@ -7,7 +7,10 @@
  * @module
  */
 import * as path from "node:path";
-import { countOf, streamsOf } from "../../archive/manifest.ts";
+import { countOf, type Manifest, streamsOf } from "../../archive/manifest.ts";
+import { readOwner } from "../../archive/owner.ts";
+import type { Store } from "../../archive/store.ts";
+import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
@@ -60,6 +63,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     policy,
     damaged,
     expiring,
+    archiveId,
   } = await withDiskHints(async () => {
     await checkEmpty(disk, folder);
     await disk.makeFolder(folder, { isPrivate: true });
@@ -94,8 +98,19 @@ export async function restore(place: string, dataFolder: string, options: Restor
     `${start}. For a cluster, let nodes with empty folders join that node`,
   ];
   const facts = { ...jsonOf(restored), folder: dataFolder, damaged: damageJson(damaged, options.part), expiring };
-  await printResult(options, facts, [...lines, purgeHint].join("\n"));
-  if (options.json) notice(`${purgeHint}.`);
+  const hints = [...(archiveId === undefined ? [] : await archiveHints(store, restored)), purgeHint];
+  await printResult(options, facts, [...lines, ...hints].join("\n"));
+  for (const hint of options.json ? hints : []) notice(`${hint}.`);
+}
+
+async function archiveHints(store: Store, { logs }: Manifest): Promise<string[]> {
+  const adopt =
+    'The new cluster only reads the archive, and its disks fill up, until you run "tailrace archive adopt". Adopt the archive of the old cluster only if that cluster is gone for good';
+  if (!logs.some(({ archived }) => archived))
+    return ["The old cluster has an archive: start every node with --archive and its location", adopt];
+  const isCopy = (await readOwner(store))?.clusterId === undefined;
+  const place = `${shellWord(store.name)}${isCopy ? ", which has a copy of them, or with the location of the old cluster's archive" : ""}`;
+  return [`Archived records are not in the folder. Start every node with --archive ${place}`, adopt];
 }
 
 async function checkEmpty(disk: Disk, folder: string): Promise<void> {
@@ -146,7 +161,7 @@ async function writeFolder(
   nodeId: string | undefined,
 ): Promise<RestoredLogs> {
   const { result: restored } = await withProgress((count) => restoreLogs(disk, folder, source, count));
-  const { placed, streams, emptied, settings, policy, defaults, features, catalogueEnd } = restored;
+  const { placed, streams, emptied, settings, policy, defaults, features, archiveId, catalogueEnd } = restored;
   const id = makeId(systemRandom, nodeId);
   const catalogue = {
     old: undefined,
@@ -159,6 +174,7 @@ async function writeFolder(
     streams,
     emptied,
     clusterId: undefined,
+    archiveId,
     settings,
     policy,
     defaults,

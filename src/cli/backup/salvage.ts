@@ -4,7 +4,9 @@
  * @module
  */
 
-import { keyOf, type Piece } from "../../archive/pieces.ts";
+import type { CopiedLog } from "../../archive/manifest.ts";
+import { type ObjectRange, objectKeyOf } from "../../archive/objects.ts";
+import { keyOf } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import { UnreadableError } from "../../archive/unreadable-error.ts";
 import { counted } from "../../base/units.ts";
@@ -17,11 +19,12 @@ import { fromMicros } from "../../wire/timestamp.ts";
 import { notice } from "../common/notice.ts";
 import { standardOutput } from "../common/output.ts";
 import { jsonLines } from "../read/json-printer.ts";
+import { piecesOf, readArchivedPiece } from "./archived-part.ts";
 import type { CheckOptions } from "./check.ts";
 import { chooseBackup } from "./choice.ts";
 import { openStore } from "./open-store.ts";
 import { consumersName } from "./selection.ts";
-import { keptPart, surveyLog } from "./survey.ts";
+import { keptPart, type PartChoice, surveyLog } from "./survey.ts";
 
 export async function salvage(place: string, options: CheckOptions): Promise<void> {
   const store = openStore(place);
@@ -29,29 +32,40 @@ export async function salvage(place: string, options: CheckOptions): Promise<voi
   const output = standardOutput();
   let total = 0;
   for (const log of manifest.logs.filter(({ id, name }) => id !== metaGroup && name !== consumersName)) {
-    const kept = keptPart(await surveyLog(store, log, () => {}), options.part);
-    const isKept = (start: number, end: number) => kept && kept.start.index <= start && end <= kept.end.index;
-    for (const piece of log.pieces.filter(({ startIndex, endIndex }) => !isKept(startIndex, endIndex))) {
-      for (const batch of validBatches(piece, await bytesOf(store, piece))) {
-        if (batch.kind !== BatchKind.records || isKept(batch.index, batch.index + 1)) continue;
-        await output.write(linesOf(batch, log.name));
-        total += batch.recordCount;
-      }
+    for await (const batch of lostBatches(store, log, options.part)) {
+      if (batch.kind !== BatchKind.records) continue;
+      await output.write(linesOf(batch, log.name));
+      total += batch.recordCount;
     }
   }
   notice(`Salvaged ${counted(total, "record")} that a restore of backup ${manifest.name} loses.`);
 }
 
+/** The intact batches of a log that can't be read after a restore, in order. */
+async function* lostBatches(store: Store, log: CopiedLog, choice: PartChoice): AsyncGenerator<StoredBatch> {
+  const kept = keptPart(await surveyLog(store, log, () => {}), choice);
+  for await (const piece of piecesOf(store, log)) {
+    if (kept !== undefined && typeof (await readArchivedPiece(store, log.id, piece)) !== "string") continue;
+    const range = { streamId: log.id, startIndex: piece.start.index, endIndex: piece.end.index };
+    yield* validBatches(range, await bytesOf(store, objectKeyOf(log.id, piece)));
+  }
+  const isKept = (start: number, end: number) => kept && kept.start.index <= start && end <= kept.end.index;
+  for (const piece of log.pieces.filter(({ startIndex, endIndex }) => !isKept(startIndex, endIndex))) {
+    for (const batch of validBatches(piece, await bytesOf(store, keyOf(piece))))
+      if (!isKept(batch.index, batch.index + 1)) yield batch;
+  }
+}
+
 /** Empty if the piece is missing or unreadable. */
-async function bytesOf(store: Store, piece: Piece): Promise<Uint8Array> {
-  const bytes = await store.get(keyOf(piece)).catch((error: unknown) => {
+async function bytesOf(store: Store, key: string): Promise<Uint8Array> {
+  const bytes = await store.get(key).catch((error: unknown) => {
     if (!(error instanceof UnreadableError)) throw error;
   });
   return bytes ?? new Uint8Array();
 }
 
 /** The batches of a piece whose checksums match, also those after corrupt bytes. */
-function* validBatches({ streamId, startIndex, endIndex }: Piece, bytes: Uint8Array): Generator<StoredBatch> {
+function* validBatches({ streamId, startIndex, endIndex }: ObjectRange, bytes: Uint8Array): Generator<StoredBatch> {
   let nextIndex = startIndex;
   for (let at = 0; at < bytes.length; ) {
     const rest = bytes.subarray(at);

@@ -7,6 +7,7 @@ import type { CopiedLog } from "../../archive/manifest.ts";
 import { type Before, keyOf, type Piece, readPiece, type Verified } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import type { LogPosition } from "../../log/state/types.ts";
+import { endOf } from "../../model/archive-list.ts";
 import { BatchKind } from "../../model/batch.ts";
 import { consumersName } from "./selection.ts";
 
@@ -35,6 +36,8 @@ export interface Part {
 export interface Survey {
   readonly log: CopiedLog;
   readonly damage: readonly Damage[];
+  /** The damaged objects of its archived part. They don't affect `parts`. */
+  readonly archiveDamage: readonly Damage[];
   /** In order. An intact log has one, unless it has no piece. */
   readonly parts: readonly Part[];
   /** The offset at which the log begins, if that is known. */
@@ -44,7 +47,10 @@ export interface Survey {
 /** Offsets have no gaps, so a damaged stream can keep only one of its parts. */
 export type PartChoice = "largest" | "first" | "last";
 
-/** @param visit Gets all intact batches, in order. `isConnected` says that they belong to a part. */
+/**
+ * Reads the pieces of a log, but not its archived part.
+ * @param visit Gets all intact batches, in order. `isConnected` says that they belong to a part.
+ */
 export async function surveyLog(
   store: Store,
   log: CopiedLog,
@@ -55,7 +61,8 @@ export async function surveyLog(
   /** Damage whose end is not known yet. */
   const open: Omit<Damage, "endOffset">[] = [];
   const closeAt = (endOffset: number) => damage.push(...open.splice(0).map((each) => ({ ...each, endOffset })));
-  let [firstOffset, reachedOffset]: (number | undefined)[] = [];
+  let firstOffset = log.archived && endOf(log.archived).offset;
+  let reachedOffset: number | undefined = firstOffset;
   let part: Part | undefined;
   let before: Before;
   for (const piece of log.pieces) {
@@ -82,12 +89,22 @@ export async function surveyLog(
     before = isWhole ? intact.end : piece;
   }
   closeAt(log.nextOffset);
-  return { log, damage, parts, firstOffset };
+  return { log, damage, archiveDamage: [], parts, firstOffset };
+}
+
+export function allDamageOf({ archiveDamage, damage }: Survey): Damage[] {
+  return [...archiveDamage, ...damage];
+}
+
+/** Whether a part begins where the archived records end. */
+export function continuesArchive({ archived }: CopiedLog, { start }: Part): boolean {
+  return archived !== undefined && start.index === endOf(archived).index;
 }
 
 /** The part that a restore keeps. Undefined if no part has a record. */
 export function keptPart({ log, parts }: Survey, choice: PartChoice): Part | undefined {
-  const sizeOf = ({ start, end }: Part) => end.offset - start.offset;
+  const sizeOf = (part: Part) =>
+    part.end.offset - ((continuesArchive(log, part) ? log.archived?.first?.offset : undefined) ?? part.start.offset);
   const useful = parts.filter((part) => sizeOf(part) > 0 || part.end.offset === log.nextOffset);
   // The last part of `_consumers` has the newest positions.
   if (choice === "last" || log.name === consumersName) return useful.at(-1);

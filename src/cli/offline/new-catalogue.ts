@@ -11,6 +11,7 @@ import {
   type StoredReplica,
 } from "../../wire/checkpoint.ts";
 import { initialFacts } from "../../wire/control-kinds.ts";
+import { archiveFeature } from "../../wire/features.ts";
 import type { NewCatalogue } from "./repair-plan.ts";
 
 /** Used if no checkpoint of the catalogue has survived. */
@@ -27,6 +28,7 @@ export function catalogueCheckpoint(
 ): Uint8Array {
   const { index, offset, term } = plan;
   const made = new Set(plan.emptied);
+  const clusterId = plan.clusterId ?? options.clusterId;
   const state = encodeCheckpoint({
     name: "_meta",
     voters: [voter],
@@ -36,7 +38,8 @@ export function catalogueCheckpoint(
     termStarts: [],
     producers: [],
     catalogue: {
-      clusterId: plan.clusterId ?? options.clusterId,
+      clusterId,
+      archiveId: plan.archiveId ?? (plan.features.includes(archiveFeature) ? clusterId : undefined),
       streams: plan.streams
         .map(withoutRenewal)
         .map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),

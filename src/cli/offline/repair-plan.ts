@@ -45,6 +45,8 @@ export interface NewCatalogue {
   /** Ids of the streams whose logs are lost completely. */
   readonly emptied: readonly number[];
   readonly clusterId: Uint8Array | undefined;
+  /** It stays when the cluster gets a new id, so that the new cluster can adopt the archive. */
+  readonly archiveId?: Uint8Array | undefined;
   readonly settings: VersionedSettings | undefined;
   readonly policy: StoredPolicy | undefined;
   readonly defaults: PrefixDefaults;
@@ -201,6 +203,7 @@ function newCatalogue(
     sinceMicros: meta?.end?.appendTimeMicros ?? 0,
     streams: [...ids, ...emptied].sort((a, b) => a - b).flatMap((group) => names.stream(group) ?? []),
     clusterId: names.clusterId,
+    archiveId: names.archiveId,
     settings: names.settings,
     policy: names.policy,
     defaults: names.defaults,

@@ -5,7 +5,7 @@ import { settingsInUse, withPrefix } from "../../model/stream-settings.ts";
 import { decodeMetaChange, marked, type StoredPolicy, type StoredStream } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
 import type { GatedFeature } from "../../wire/features.ts";
-import { featuresOf, lifecycle } from "../../wire/features.ts";
+import { archiveFeature, featuresOf, lifecycle } from "../../wire/features.ts";
 import { withNewLifetimes } from "../../wire/lifetime-changes.ts";
 
 /** The id of `_meta`, the catalogue of streams. A stream's id is also the number of its Raft group. */
@@ -38,6 +38,13 @@ export class StreamsSeen {
   defaults: PrefixDefaults = new Map();
   /** The gated features that the catalogue lists, or that a batch needs. */
   readonly features = new Set<GatedFeature>();
+  #archiveId: Uint8Array | undefined;
+
+  /** Undefined if the cluster has never used an archive, or if its id is lost. */
+  get archiveId(): Uint8Array | undefined {
+    // If no checkpoint has an id, the first use came later, and gave the archive the cluster's id.
+    return this.#archiveId ?? (this.features.has(archiveFeature) ? this.clusterId : undefined);
+  }
 
   /**
    * The batches of each stream must be visited in order.
@@ -45,6 +52,7 @@ export class StreamsSeen {
    */
   visit(batch: StoredBatch, isConnected: boolean): void {
     if (batch.flags !== undefined || batch.kind === BatchKind.final) this.features.add(lifecycle);
+    if (batch.kind === BatchKind.archived) this.features.add(archiveFeature);
     try {
       if (batch.kind === BatchKind.checkpoint) this.#checkpoint(batch, isConnected);
       else if (batch.group !== metaGroup) return;
@@ -70,7 +78,9 @@ export class StreamsSeen {
     const { group, appendTimeMicros: createdMicros, baseOffset: startOffset } = batch;
     const state = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
     const { name, catalogue, settings, voters } = state;
-    const needed = state.isClosed || state.writerSequence ? [lifecycle] : featuresOf(settingsInUse(settings));
+    const needed = featuresOf(settingsInUse(settings));
+    if (state.isClosed || state.writerSequence) needed.push(lifecycle);
+    if (state.archive !== undefined) needed.push(archiveFeature);
     for (const feature of [...needed, ...(catalogue?.features ?? [])]) this.features.add(feature);
     if (!this.#seen.has(group) && name !== "") {
       // A creation record holds the checkpoint of batch 0. Batch 0 has no predecessor, so the checkpoint's prefix (the
@@ -89,6 +99,7 @@ export class StreamsSeen {
     if (group === metaGroup) this.voters = voters;
     if (group !== metaGroup || catalogue === undefined) return;
     this.clusterId = catalogue.clusterId.slice();
+    this.#archiveId = catalogue.archiveId ?? this.#archiveId;
     this.settings = settings;
     this.defaults = catalogue.defaults ?? new Map();
     this.#notePolicy(catalogue.policy);

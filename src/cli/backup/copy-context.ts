@@ -1,3 +1,13 @@
+import type { Store } from "../../archive/store.ts";
+import type { LogSource } from "./log-source.ts";
+
+/** The dependencies that the parts of a backup share. */
+export interface CopyContext {
+  readonly source: LogSource;
+  readonly store: Store;
+  readonly tally: Tally;
+}
+
 /** What a backup has written to the store. */
 export class Tally {
   bytes = 0;

@@ -33,13 +33,18 @@ export interface ReadByPage {
     readonly producers: number;
     readonly fences: number;
     readonly closed: number;
+    readonly pages: number;
+    readonly archived_batches: number;
   };
 }
 
 /** Runs reader.py. */
-export function readByPage(folder: string): ReadByPage {
+export function readByPage(folder: string, archive?: string): ReadByPage {
   const reader = fileURLToPath(new URL("./reader.py", import.meta.url));
-  const { status, stdout, stderr } = spawnSync("python3", [reader, folder], { encoding: "utf8", maxBuffer: 1 << 28 });
+  const { status, stdout, stderr } = spawnSync("python3", [reader, folder, ...(archive ? [archive] : [])], {
+    encoding: "utf8",
+    maxBuffer: 1 << 28,
+  });
   const errors = stderr.trim().split("\n");
   const summary = JSON.parse(errors.pop() ?? "");
   const lines = stdout.split("\n").filter((line) => line !== "");

@@ -1,11 +1,12 @@
 """Reads a data folder that no node has open, by docs/internals/format.md and nothing else: Python's standard library, none of our code.
 
-    python3 reader.py FOLDER
+    python3 reader.py FOLDER [ARCHIVE]
 
 Prints a line of JSON for each batch: all groups in order, each log from its base on. Checks every CRC and the chain of
 digests, each index file that is whole, that batch 0 of each stream is what its creation in `_meta` determines, and that
 each checkpoint of a stream says of producers and fence what the batches before it make of them. The last line on stderr is
-a summary. Exits with 1 if something is corrupt, and with 2 if something is of a newer version.
+a summary. With the folder of an archive, each log begins with its first archived piece instead of its base.
+Exits with 1 if something is corrupt, and with 2 if something is of a newer version.
 """
 
 import hashlib
@@ -17,7 +18,7 @@ import zlib
 
 BORDER = 4096
 ZERO_DIGEST = bytes(32)
-RECORDS, CHECKPOINT, FENCE, FINAL = 0, 1, 6, 8
+RECORDS, CHECKPOINT, FENCE, FINAL, ARCHIVED = 0, 1, 6, 8, 9
 HAS_WRITER_SEQUENCE, IS_FINAL = 1, 256
 PRODUCERS_MAX = 10000
 FORGET_AFTER_US = 7 * 86400 * 1000000
@@ -67,7 +68,7 @@ class Batch:
     def __init__(self, data, at):
         self.header = data[at : at + 128]
         header = self.header
-        if header[6] != 1 or header[7] > FINAL or header[8] != 0 or header[9] != 0 or number(header, 10, 2) & 0xFE00:
+        if header[6] != 1 or header[7] > ARCHIVED or header[8] != 0 or header[9] != 0 or number(header, 10, 2) & 0xFE00:
             raise Newer("a batch of version %d, kind %d, codec %d" % (header[6], header[7], header[8]))
         self.kind = header[7]
         self.flags = number(header, 10, 2)
@@ -635,9 +636,85 @@ def check_ending(batches, summary):
     summary["closed"] += closed
 
 
-def main(folder):
+# --- the archive ---
+
+
+class Position:
+    """An `ArchivePosition`."""
+
+    def __init__(self, message):
+        said = dict(fields(message))
+        self.place = Place(said.get(1, 0), said.get(2, 0), said.get(3, 0), said.get(5, 0), said.get(4, b""))
+        self.index, self.digest, self.bytes = self.place.index, self.place.digest, said.get(6, 0)
+
+
+def list_of(batches):
+    """The fields of the log's current `ArchiveList`."""
+    current = {}
+    for batch in batches:
+        if batch.kind == CHECKPOINT:
+            current = dict(fields(dict(fields(batch.payload[40:])).get(13, b"")))
+        elif batch.kind == ARCHIVED and dict(fields(batch.payload)).get(1) == current.get(1, 0) + 1:
+            current = dict(fields(batch.payload))
+    return current
+
+
+def read_object(folder, name):
+    path = os.path.join(folder, name)
+    if not os.path.exists(path):
+        raise Corruption("%s is missing" % path)
+    return read_file(path)
+
+
+def pieces_of(folder, page, wanted, summary):
+    """Start and end of each piece below an `ArchivePage` that has a batch with a wanted index."""
+    end = Position(dict(fields(page))[1])
+    for entry in (dict(fields(value)) for field, value in fields(page) if field == 2):
+        start, end = end, Position(entry[1])
+        if end.index <= wanted.start or start.index >= wanted.stop:
+            continue
+        if entry.get(2, 0) == 0:
+            yield start, end
+            continue
+        name = "%d-%d-%s.page" % (start.index, end.index, entry[3].hex())
+        inner = read_object(folder, name)
+        if hashlib.sha256(inner).digest() != entry[3]:
+            raise Corruption("the page %s does not match its hash" % name)
+        summary["pages"] += 1
+        yield from pieces_of(folder, inner, wanted, summary)
+
+
+def archived_batches(archive, group, local, summary):
+    """The kept batches before the log's base."""
+    current = list_of(local)
+    if 3 not in current:
+        return []
+    folder = os.path.join(archive, "archive", str(group))
+    wanted = range(Position(dict(fields(current[3]))[1]).index, local[0].index)
+    batches = []
+    for start, end in pieces_of(folder, current[2], wanted, summary):
+        name = "%d-%d-%d-%s-%s" % (start.index, end.index, end.bytes - start.bytes, start.digest[:8].hex(), end.digest.hex())
+        data, at, place = read_object(folder, name), 0, start.place
+        while at < len(data):
+            batch = batch_at(data, at, group)
+            if batch is None or not place.is_followed_by(batch):
+                raise Corruption("the piece %s is bad at %d" % (name, at))
+            batches.append(batch)
+            at, place = at + batch.length, Place.after(batch)
+        if place.digest != end.digest:
+            raise Corruption("the piece %s is truncated" % name)
+    # If the list ends before the base, a trim has removed all listed records.
+    if not batches or batches[-1].index + 1 < local[0].index:
+        return []
+    if not Place.after(batches[-1]).is_followed_by(local[0]):
+        raise Corruption("the base of group %d does not follow its archive" % group)
+    summary["archived_batches"] += len(batches)
+    return batches
+
+
+def main(folder, archive=None):
     summary = {"frames": 0, "clean": False, "groups": 0, "segment_batches": 0, "tail_batches": 0, "index_entries": 0}
-    summary.update(creations=0, compact_entries=0, producers=0, fences=0, closed=0)
+    summary.update(creations=0, compact_entries=0, producers=0, fences=0, closed=0, pages=0, archived_batches=0)
     status = 0
     try:
         folder_id = Id(read_file(os.path.join(folder, "id")))
@@ -651,6 +728,8 @@ def main(folder):
             log = LogReader(folder, group, groups[group], summary)
             try:
                 log.read()
+                if archive is not None:
+                    log.batches[:0] = archived_batches(archive, group, log.batches, summary)
             except Corruption as corruption:
                 print(corruption, file=sys.stderr)
                 status = 1
@@ -678,4 +757,4 @@ def main(folder):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    sys.exit(main(*sys.argv[1:3]))

@@ -4,6 +4,7 @@
  */
 
 import { type Command, Option } from "commander";
+import { CommandError, exitCodes } from "../common/exit.ts";
 import { type Addresses, type Ended, exitCodeHelp, parseName, parseOffset, serverOption } from "../common/options.ts";
 import type { VerifyReceiptsOptions } from "../receipts/verify-receipts.ts";
 import type { InspectOptions } from "./inspect.ts";
@@ -13,6 +14,7 @@ import type { VerifyOptions } from "./verify.ts";
 interface VerifyFlags extends VerifyOptions {
   readonly server: Addresses;
   readonly receipt?: string;
+  readonly from?: number;
 }
 
 export function addVerify(program: Command, ended: Ended): void {
@@ -33,6 +35,11 @@ export function addVerify(program: Command, ended: Ended): void {
     )
     .argument("<what>", "a data folder; with --receipt, a stream")
     .option("--receipt <file>", "file with receipts of appends, one JSON object per line; - is standard input")
+    .option(
+      "--from <offset>",
+      "with --receipt, recompute only from this offset on (default: the whole stream, with its archive)",
+      parseOffset,
+    )
     .addOption(serverOption())
     .option("-q, --quiet", "print only corruption, and receipts that don't match")
     .option("--json", "print JSON")
@@ -51,6 +58,7 @@ ${exitCodeHelp}`,
     .action(async (what: string, options: VerifyFlags) => {
       const { receipt } = options;
       if (receipt === undefined) {
+        if (options.from !== undefined) throw new CommandError("--from needs --receipt.", exitCodes.usage);
         const { verifyFolder } = await import("./verify.ts");
         ended(await verifyFolder(what, options));
         return;

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ArchiveSeen } from "../../log/check/archive-seen.ts";
 import type { CheckedFolder } from "../../log/check/folder-check.ts";
 import type { CheckedJournal } from "../../log/check/journal-check.ts";
 import type { PlacedFrame } from "../../log/check/journal-frames.ts";
@@ -13,6 +14,7 @@ import type { StreamsSeen } from "../../log/check/streams-seen.ts";
 import { votersIn } from "../../log/check/voters.ts";
 import { formatVersion } from "../../log/format/format.ts";
 import type { ReplayedGroup } from "../../log/journal/journal-replay.ts";
+import { keptBytesOf } from "../../model/archive-list.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
@@ -150,6 +152,7 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: StreamFacts)
     records,
     bytes,
     base,
+    ...archiveView(checked.names.archives.get(group)),
     end: end && { index: end.index, offset: end.offset, term: end.term, digest: hex(end.digest) },
     mark: {
       index: flushed.end.index,
@@ -175,6 +178,13 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: StreamFacts)
     lastCheckpoint: facts.checkpoint,
     controlBatchesAfter: facts.later,
   };
+}
+
+/** The archived records, as the log lists them. */
+function archiveView(seen: ArchiveSeen | undefined): object {
+  if (seen?.list === undefined) return {};
+  const { list, logStart, offsets } = seen;
+  return { logStart, archive: { version: list.version, ...offsets, bytes: keptBytesOf(list) } };
 }
 
 /** The replica's hard state in the journal. */

@@ -13,7 +13,7 @@ import { DataFolderError } from "../../model/disk-errors.ts";
 import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import type { StoredReplica } from "../../wire/checkpoint.ts";
-import type { GatedFeature } from "../../wire/features.ts";
+import { archiveFeature, type GatedFeature } from "../../wire/features.ts";
 import { describeStream } from "./report.ts";
 
 /** The plan for one log. */
@@ -270,11 +270,50 @@ export function planLines(plan: RepairPlan): string[] {
   for (const { group, base, recordedBase } of logs.map(({ log }) => log.known)) {
     if (recordedBase === undefined || recordedBase.offset === base.offset) continue;
     const offsets = `offsets ${recordedBase.offset} to ${base.offset - 1}`;
-    lines.push(`${describeStream(checked, group)}: ${offsets} were trimmed, or are lost`);
+    const outcome = checked.names.archives.get(group)?.reaches(base.offset)
+      ? "are in the archive"
+      : "were trimmed, or are lost";
+    lines.push(`${describeStream(checked, group)}: ${offsets} ${outcome}`);
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(checked, log));
   for (const group of [...emptied, ...bare])
     lines.push(`${describeStream(checked, group)}: will be empty when the node starts`);
+  return checked.names.features.has(archiveFeature) ? [...lines, ...archiveLines(plan)] : lines;
+}
+
+/** Describes what a repair means for archived records. Only a stream's log lists them. */
+function archiveLines({ checked, logs, catalogue, emptied, bare, isAlone }: RepairPlan): string[] {
+  const lines: string[] = [];
+  for (const plan of logs) {
+    const { group, base, recordedBase } = plan.log.known;
+    if (group === metaGroup || !(isChanged(plan) || isAlone || recordedBase !== undefined)) continue;
+    const seen = checked.names.archives.get(group);
+    const listedEnd = plan.end && seen?.offsets?.endOffset;
+    const firstOffset = listedEnd ?? seen?.logStart ?? 0;
+    const endOffset = Math.max(base.offset, plan.end ? 0 : (seen?.offsets?.endOffset ?? 0));
+    if (firstOffset >= endOffset) continue;
+    const next =
+      plan.end && seen?.list ? `, and reads fail there until you trim the stream to offset ${endOffset}` : "";
+    lines.push(
+      `${describeStream(checked, group)}: the repaired log doesn't list offsets ${firstOffset} to ${endOffset - 1}. If ` +
+        `they are archived, they become unreachable${next}. Prefer another replica, or a backup`,
+    );
+  }
+  if (catalogue !== undefined || emptied.length + bare.length > 0) {
+    lines.push(
+      "archive: archived records of a stream that is missing or empty after the repair become unreachable, and the " +
+        "sweep may delete them",
+    );
+  }
+  if (catalogue !== undefined && catalogue.archiveId === undefined) {
+    lines.push(
+      'archive: its id is lost. To archive again, remove the object archive/owner, and run "tailrace archive adopt --force"',
+    );
+  } else if (isAlone) {
+    lines.push(
+      'archive: the new cluster only reads it. Once the old cluster is gone for good, run "tailrace archive adopt"',
+    );
+  }
   return lines;
 }
 

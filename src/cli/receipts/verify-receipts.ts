@@ -19,6 +19,8 @@ import { type Receipt, readReceipts } from "./receipts.ts";
 
 export interface VerifyReceiptsOptions extends ClientOptions {
   readonly receipt: string;
+  /** Earlier records are not recomputed. */
+  readonly from?: number | undefined;
   readonly quiet?: boolean;
 }
 
@@ -37,25 +39,40 @@ interface Served {
   readonly nextIndex: number;
 }
 
+/** Where a read of the stream with this id begins. */
+interface Start {
+  readonly id: number;
+  readonly offset: number;
+}
+
 /** Runs the command. Resolves with the exit code, which is 0 if all receipts are proven. */
 export async function verifyReceipts(stream: string, options: VerifyReceiptsOptions): Promise<number> {
   const receipts = readReceipts(options.receipt);
   exitOnSignals();
-  const verdicts = await withCluster(options.server, (client) => judge(client, stream, receipts));
+  const verdicts = await withCluster(options.server, (client) => judge(client, stream, receipts, options.from ?? 0));
   await printVerdicts(stream, verdicts, options);
   return verdicts.every(({ isProven }) => isProven) ? exitCodes.ok : exitCodes.failed;
 }
 
-async function judge(client: TailraceClient, stream: string, receipts: readonly Receipt[]): Promise<Verdict[]> {
+async function judge(
+  client: TailraceClient,
+  stream: string,
+  receipts: readonly Receipt[],
+  from: number,
+): Promise<Verdict[]> {
   const served = await describe(client, stream);
   const verdicts: Verdict[] = [];
   const stored: Receipt[] = [];
   for (const receipt of receipts) {
-    const what = whyNotServed(stream, receipt, served);
+    const isBefore = from > 0 && receipt.nextOffset <= from;
+    const what =
+      whyNotServed(stream, receipt, served) ?? (isBefore ? `its records are before --from ${from}` : undefined);
     if (what === undefined) stored.push(receipt);
     else verdicts.push({ receipt, isProven: false, what });
   }
-  if (stored.length > 0) verdicts.push(...(await recompute(client, stream, served, stored)));
+  // The batch before `from` has the digest with which the recomputation starts.
+  const start = { id: served.id, offset: Math.max(served.logStart, from - 1) };
+  if (stored.length > 0) verdicts.push(...(await recompute(client, stream, start, stored)));
   return verdicts.sort((a, b) => a.receipt.index - b.receipt.index);
 }
 
@@ -86,18 +103,18 @@ function whyNotServed(stream: string, receipt: Receipt, served: Served): string 
   return undefined;
 }
 
-/** Reads from the log start to the last receipt's batch, and compares each receipt with the recomputed chain. */
+/** Reads from `start` to the last receipt's batch, and compares each receipt with the recomputed chain. */
 async function recompute(
   client: TailraceClient,
   stream: string,
-  served: Served,
+  start: Start,
   receipts: readonly Receipt[],
 ): Promise<Verdict[]> {
-  const chain = new DigestChain(served.id);
+  const chain = new DigestChain(start.id);
   const waiting = [...receipts];
   const verdicts: Verdict[] = [];
   const endOffset = Math.max(...receipts.map(({ nextOffset }) => nextOffset));
-  for await (const batch of storedBatches(client, stream, served, endOffset)) {
+  for await (const batch of storedBatches(client, stream, start, endOffset)) {
     const why = chain.add(batch);
     if (why !== undefined) return [...verdicts, ...waiting.map((receipt) => ({ receipt, isProven: false, what: why }))];
     for (let next = waiting[0]; next && chain.last && next.index <= chain.last.index; next = waiting[0]) {
@@ -132,14 +149,14 @@ function compare(receipt: Receipt, { last, firstIndex }: DigestChain): Verdict {
   return { receipt, isProven: true, what: `batches ${firstIndex} to ${index} recomputed${from}: the digest matches` };
 }
 
-/** All batches from the log start up to an offset, including control batches. */
+/** All batches from a start up to an offset, including control batches. */
 async function* storedBatches(
   client: TailraceClient,
   stream: string,
-  { id, logStart }: Served,
+  { id, offset }: Start,
   endOffset: number,
 ): AsyncGenerator<Batch> {
-  const start = create(PositionSchema, { at: { case: "offset", value: fromPosition(logStart) } });
+  const start = create(PositionSchema, { at: { case: "offset", value: fromPosition(offset) } });
   const follow = { stream, start, streamId: fromPosition(id), endOffset: fromPosition(endOffset) };
   for await (const { frame } of client.log.tail({ streams: [follow], form: Form.STORED })) {
     if (frame.case === "batch") yield frame.value;

@@ -17,9 +17,14 @@ export class ArchiveSeen {
       this.logStart = Math.max(this.logStart, logStart);
     } else if (kind === BatchKind.archived) {
       const list = controlKinds.archived.decode(payload);
-      if (list.version === (this.list?.version ?? 0) + 1) this.list = list;
+      if (list.version > (this.list?.version ?? 0)) this.list = list;
     } else if (kind === BatchKind.trim)
       this.logStart = Math.max(this.logStart, controlKinds.trim.decode(payload).logStart);
+  }
+
+  /** Whether the list has all records below this offset that are not trimmed, and at least one. */
+  reaches(offset: number): boolean {
+    return (this.offsets?.endOffset ?? -1) >= offset;
   }
 
   /** The offsets of the archived records that are not trimmed. Undefined if there are none. */

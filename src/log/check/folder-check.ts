@@ -98,7 +98,7 @@ export async function checkFolder<T>(
     const findings = [
       ...(id.finding ? [id.finding] : []),
       ...journal.findings,
-      ...known.flatMap(missingPrefix),
+      ...known.flatMap((log) => missingPrefix(log, names)),
       ...misplaced.map(findingOf),
       ...logs.flatMap((log) => log.findings),
       ...(await leftovers(disk, path, logs, moved)),
@@ -210,10 +210,12 @@ function withLaterBase(recorded: KnownLog, { logNumber, base, flushed }: KnownLo
 }
 
 /** Reports the segments that `withLaterBase` has skipped. */
-function missingPrefix(log: KnownLog): Finding[] {
+function missingPrefix(log: KnownLog, { archives }: StreamsSeen): Finding[] {
   const { group, base, recordedBase } = log;
   if (recordedBase === undefined) return [];
-  const what = `the file is missing, so the stream begins at offset ${base.offset}. Earlier records were trimmed, or are lost`;
+  const what = archives.get(group)?.reaches(base.offset)
+    ? `the file is missing, so this disk has the stream from offset ${base.offset} on. Earlier records are in the archive`
+    : `the file is missing, so the stream begins at offset ${base.offset}. Earlier records were trimmed, or are lost`;
   return [{ kind: "damage", file: segmentPath(log, recordedBase.index), position: 0, group, what }];
 }
 

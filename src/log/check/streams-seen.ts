@@ -7,6 +7,7 @@ import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredRepli
 import type { GatedFeature } from "../../wire/features.ts";
 import { archiveFeature, featuresOf, lifecycle } from "../../wire/features.ts";
 import { withNewLifetimes } from "../../wire/lifetime-changes.ts";
+import { ArchiveSeen } from "./archive-seen.ts";
 
 /** The id of `_meta`, the catalogue of streams. A stream's id is also the number of its Raft group. */
 export const metaGroup = 0;
@@ -38,6 +39,8 @@ export class StreamsSeen {
   defaults: PrefixDefaults = new Map();
   /** The gated features that the catalogue lists, or that a batch needs. */
   readonly features = new Set<GatedFeature>();
+  /** What the intact prefix of each stream's log says about its archive. */
+  readonly archives = new Map<number, ArchiveSeen>();
   #archiveId: Uint8Array | undefined;
 
   /** Undefined if the cluster has never used an archive, or if its id is lost. */
@@ -54,6 +57,8 @@ export class StreamsSeen {
     if (batch.flags !== undefined || batch.kind === BatchKind.final) this.features.add(lifecycle);
     if (batch.kind === BatchKind.archived) this.features.add(archiveFeature);
     try {
+      if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup)
+        this.#archiveOf(batch.group).visit(batch);
       if (batch.kind === BatchKind.checkpoint) this.#checkpoint(batch, isConnected);
       else if (batch.group !== metaGroup) return;
       else if (batch.kind === BatchKind.records) this.#change(batch, isConnected);
@@ -72,6 +77,12 @@ export class StreamsSeen {
   /** The name of a stream. */
   of(group: number): string | undefined {
     return this.stream(group)?.creation.name;
+  }
+
+  #archiveOf(group: number): ArchiveSeen {
+    const seen = this.archives.get(group) ?? new ArchiveSeen();
+    this.archives.set(group, seen);
+    return seen;
   }
 
   #checkpoint(batch: StoredBatch, isConnected: boolean): void {

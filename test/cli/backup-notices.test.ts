@@ -2,24 +2,16 @@
 
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
-import * as path from "node:path";
 import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { backUp, backupScene, fill, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
 import { startNode } from "../support/node-process.ts";
-import { hasReleased, releasedCommit, repository, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { hasReleased, releasedCommit, secondReleasedCommit } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
-const { newPath, start, restored, running } = backupScene();
+const { newPath, start, restored, releasedProgram, running } = backupScene();
 const needsReleased = unless(hasReleased(), "this clone lacks the released commits");
-
-function releasedProgram(commit: string): string[] {
-  const folder = newPath();
-  fs.mkdirSync(folder);
-  unpackReleased(folder, commit);
-  return [path.join(repository, "node_modules/.bin/bun"), path.join(folder, "src/cli/main.ts")];
-}
 
 test("a backup of chosen streams says so, and displaces no backup of all", async () => {
   const [node, location] = [await start(), newPath()];

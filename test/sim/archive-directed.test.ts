@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { removeHold, writeHold } from "../../src/archive/holds.ts";
-import { sweepKey, wholeStream } from "../../src/archive/live/sweep.ts";
+import { wholeStream } from "../../src/archive/live/sweep.ts";
 import { writeNote } from "../../src/archive/notes.ts";
 import { objectKeyOf, rangeOfKey } from "../../src/archive/objects.ts";
 import { ownerKey, writeOwner } from "../../src/archive/owner.ts";
+import { sweepKey } from "../../src/archive/sweep-note.ts";
 import { endOf, keptStartOf, objectsOf } from "../../src/model/archive-list.ts";
 import type { TailraceError } from "../../src/model/errors.ts";
 import type { StreamSettings } from "../../src/model/stream-settings.ts";

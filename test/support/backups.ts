@@ -10,6 +10,8 @@ import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { runCli } from "./cli.ts";
 import { temporaryFolder } from "./data-folder.ts";
 import { cliCommand, type NodeProcess, type ServerProcess, startNode } from "./node-process.ts";
+import { repository, unpackReleased } from "./released.ts";
+import { until } from "./until.ts";
 
 /** Folders and nodes that are removed after the tests of the calling file. */
 export function backupScene() {
@@ -35,7 +37,22 @@ export function backupScene() {
     return Object.assign(connect(url), { url, stdout, stderr });
   }
 
-  return { newPath, start, restored, running };
+  /** Starts a node whose archive is in a folder, and is swept every second. */
+  async function startWithArchive(archive: string, data = newPath()) {
+    fs.mkdirSync(archive, { recursive: true });
+    const node = await start(data, ["--archive", archive, "--archive-sweep-interval", "1s"]);
+    return Object.assign(node, { data, client: connect(node.url) });
+  }
+
+  /** The command line of a released version. */
+  function releasedProgram(commit: string): string[] {
+    const sources = newPath();
+    fs.mkdirSync(sources);
+    unpackReleased(sources, commit);
+    return [path.join(repository, "node_modules/.bin/bun"), path.join(sources, "src/cli/main.ts")];
+  }
+
+  return { newPath, start, startWithArchive, restored, releasedProgram, running };
 }
 
 export function filesIn(folder: string): string[] {
@@ -84,4 +101,18 @@ export async function namesOf({ services }: Tailrace): Promise<string[]> {
 export async function fill(client: Tailrace, name: string, records: number): Promise<void> {
   await client.services.streams.createStream({ name, settings: { segmentMaxBytes: 1n << 20n } });
   for (let i = 0; i < records; i++) await client.stream(name, { codec: text }).append(`${name} ${i}`.padEnd(300_000));
+}
+
+/** Like `fill`, and then waits until all but the last one or two segments are only in the archive. */
+export async function fillArchived(client: Tailrace, name: string, records: number): Promise<void> {
+  await fill(client, name, records);
+  await archiveAll(client, name);
+}
+
+export async function archiveAll({ services: { streams } }: Tailrace, name: string): Promise<void> {
+  await streams.updateStream({ name, settings: { localRetentionBytes: 1n << 20n } });
+  await until(async () => {
+    const { archive, highWatermark = 0n } = (await streams.getStream({ name })).stream ?? {};
+    return archive !== undefined && archive.localStart >= highWatermark - 7n && archive.endOffset >= highWatermark - 3n;
+  });
 }

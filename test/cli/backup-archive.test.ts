@@ -1,0 +1,292 @@
+/** Backups of archived streams, at the archive's own location and elsewhere, and the clusters restored from them. */
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { test } from "node:test";
+import { openStore } from "../../src/archive/open-store.ts";
+import { writeSweepNote } from "../../src/archive/sweep-note.ts";
+import { connect } from "../../src/client/index.ts";
+import {
+  archiveAll,
+  backUp,
+  backupScene,
+  filesIn,
+  fill,
+  fillArchived,
+  flipBit,
+  run,
+  runOk,
+  valuesOf,
+} from "../support/backups.ts";
+import { MemoryBucket } from "../support/memory-bucket.ts";
+import { hasReleased, secondReleasedCommit } from "../support/released.ts";
+import { unless } from "../support/skip.ts";
+import { until } from "../support/until.ts";
+
+const { newPath, start, startWithArchive, releasedProgram } = backupScene();
+
+/** A node with the stream "s": offsets 0 to 11 are archived, and 0 to 7 have left the disk. */
+async function original() {
+  const archive = newPath();
+  const node = await startWithArchive(archive);
+  await fillArchived(node.client, "s", 14);
+  return { archive, node, streams: node.client.services.streams, values: await valuesOf(node.client, "s") };
+}
+
+async function restoredAt(archive: string, place: string, ...args: string[]) {
+  const data = newPath();
+  const { code, stdout, stderr } = await run("", ["restore", place, data, ...args]);
+  assert.equal(code, 0, stderr);
+  return Object.assign(await startWithArchive(archive, data), { stdout, stderr });
+}
+
+/** The keys of the archived pieces, in the order of the streams and their logs. */
+function piecesIn(place: string): string[] {
+  const names = fs.readdirSync(path.join(place, "archive"), { recursive: true, encoding: "utf8" });
+  const pieces = names.filter((name) => /^\d+\/\d+-/.test(name)).map((name) => `archive/${name}`);
+  return pieces.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+}
+
+function holdsIn(place: string): string[] {
+  const folder = path.join(place, "archive/holds");
+  return fs.existsSync(folder) ? fs.readdirSync(folder).sort() : [];
+}
+
+/** Waits until a sweep has applied bounds that were noted after this call. */
+async function sweeps(archive: string): Promise<void> {
+  const file = path.join(archive, "archive/sweep");
+  const notes = new Set<string>();
+  await until(() => notes.add(fs.existsSync(file) ? fs.readFileSync(file, "utf8") : "").size > 3);
+}
+
+function makeOld(file: string): void {
+  const time = new Date(Date.now() - 8 * 86_400_000);
+  fs.utimesSync(file, time, time);
+}
+
+test("a restored node reads its whole history at once, from the archive or from a backup's copy of it", async () => {
+  const { archive, node, values } = await original();
+  const elsewhere = newPath();
+  const recordsCopied = async (place: string) => Math.floor((await backUp(node, place)).copiedBytes / 300_000);
+  assert.deepEqual([await recordsCopied(archive), await recordsCopied(elsewhere)], [2, 14]);
+  assert.equal((await backUp(node, elsewhere)).copiedBytes, 0);
+  assert.deepEqual(piecesIn(elsewhere), piecesIn(archive));
+  for (const [place, location] of [
+    [archive, archive],
+    [elsewhere, elsewhere],
+    [elsewhere, archive],
+  ] as const) {
+    const copy = await restoredAt(location, place);
+    assert.ok(copy.stdout.includes(`Start every node with --archive ${place}`), copy.stdout);
+    assert.deepEqual(await valuesOf(copy.client, "s"), values);
+    assert.equal((await copy.client.services.streams.getStream({ name: "s" })).stream?.archive?.localStart, 12n);
+  }
+});
+
+test("a restored cluster can't harm the archive of its original, and uses the archive once it has adopted it", async () => {
+  const { archive, node } = await original();
+  await fillArchived(node.client, "deleted", 9);
+  await backUp(node, archive);
+  const data = newPath();
+  await runOk("", ["restore", archive, data]);
+  await node.end("SIGTERM");
+  // Without the hold, only the owner protects the objects.
+  fs.rmSync(path.join(archive, "archive/holds"), { recursive: true });
+  const contents = () =>
+    filesIn(path.join(archive, "archive")).map((file) => [
+      file,
+      createHash("sha256").update(fs.readFileSync(file)).digest("hex"),
+    ]);
+  const [before, pieces] = [contents(), piecesIn(archive)];
+
+  const copy = await startWithArchive(archive, data);
+  const { streams } = copy.client.services;
+  await streams.trimStream({ name: "s", logStart: 9n });
+  await streams.deleteStream({ name: "deleted" });
+  await fill(copy.client, "s", 12);
+  const errors = async (activity: string) => {
+    const metrics = await (await fetch(`${copy.url}/metrics`)).text();
+    return Number(new RegExp(`^tailrace_archive_errors_total\\{.*"${activity}".*\\} (\\d+)`, "m").exec(metrics)?.[1]);
+  };
+  const sweepErrors = await errors("sweep");
+  await until(async () => (await errors("upload")) > 0 && (await errors("sweep")) > sweepErrors + 20);
+  assert.deepEqual(contents(), before);
+  const values = await valuesOf(copy.client, "s");
+  assert.equal(values.length, 17);
+
+  await runOk(copy.url, ["archive", "adopt"]);
+  await archiveAll(copy.client, "s");
+  await until(() => pieces.filter((key) => fs.existsSync(path.join(archive, key))).join() === pieces[2]);
+  assert.deepEqual(await valuesOf(copy.client, "s"), values);
+});
+
+test("a hold keeps trimmed and deleted records restorable, until --keep removes it with its backup", async () => {
+  const { archive, node, streams, values } = await original();
+  await fillArchived(node.client, "deleted", 9);
+  const first = await backUp(node, archive);
+  const pieces = piecesIn(archive);
+  await streams.deleteStream({ name: "deleted" });
+  await streams.trimStream({ name: "s", logStart: 9n });
+  await until(async () => ((await streams.getStream({ name: "s" })).stream?.archive?.bytes ?? 0n) < 2n << 20n);
+  await sweeps(archive);
+  const copy = await restoredAt(archive, archive);
+  assert.deepEqual([await valuesOf(copy.client, "s"), (await valuesOf(copy.client, "deleted")).length], [values, 9]);
+
+  const [abandoned, running] = ["20200101T000000.000Z", "20200102T000000.000Z"];
+  const holdOf = (name: string) => path.join(archive, "archive/holds", name);
+  for (const name of [abandoned, running]) fs.copyFileSync(holdOf(first.name), holdOf(name));
+  for (const name of [abandoned, first.name]) makeOld(holdOf(name));
+  const second = await backUp(node, archive, "--keep", "2");
+  assert.deepEqual(holdsIn(archive), [running, first.name, second.name]);
+  fs.rmSync(holdOf(running));
+  const third = await backUp(node, archive, "--keep", "1");
+  assert.deepEqual(holdsIn(archive), [third.name]);
+  await until(() => piecesIn(archive).join() === pieces[2]);
+});
+
+test("--keep prunes a copy of the archive, but not the archive itself, nor a copy that a cluster has adopted", async () => {
+  const archive = newPath();
+  fs.mkdirSync(archive);
+  // Its sweep deletes nothing for a day.
+  const node = await start(newPath(), ["--archive", archive]);
+  const client = connect(node.url);
+  for (const name of ["s", "deleted", "excluded"]) await fillArchived(client, name, 10);
+  const [copy, adopted] = [newPath(), newPath()];
+  for (const place of [archive, copy, adopted]) await backUp(node, place);
+  const adopter = await restoredAt(adopted, adopted);
+  await runOk(adopter.url, ["archive", "adopt"]);
+  await adopter.end("SIGTERM");
+  const pieces = piecesIn(archive);
+  const { streams } = client.services;
+  await streams.deleteStream({ name: "deleted" });
+  await streams.trimStream({ name: "s", logStart: 5n });
+  await until(async () => ((await streams.getStream({ name: "s" })).stream?.archive?.bytes ?? 0n) < 2n << 20n);
+  for (const place of [archive, copy, adopted]) {
+    for (const key of pieces) makeOld(path.join(place, key));
+    await backUp(node, place, "--keep", "1");
+    await runOk("", ["restore", place, "--check"]);
+  }
+  assert.deepEqual([archive, copy, adopted].map(piecesIn), [pieces, [pieces[1], pieces[4], pieces[5]], pieces]);
+});
+
+test(
+  "the second release removes nothing at the archive's location",
+  unless(hasReleased(), "this clone lacks the released commits"),
+  async () => {
+    const program = releasedProgram(secondReleasedCommit);
+    const { archive, node } = await original();
+    const [other, pieces] = [await start(), piecesIn(archive)];
+    for (const key of pieces) makeOld(path.join(archive, key));
+    for (const _ of [1, 2]) await runOk(other.url, ["backup", archive, "--keep", "1"], program);
+    await backUp(node, archive);
+    assert.match((await run("", ["restore", archive, newPath()], program)).stderr, /written by a newer version/);
+    assert.deepEqual(piecesIn(archive), pieces);
+  },
+);
+
+test("a backup beside --keep gets all its archived objects, although they are trimmed before it holds them", async () => {
+  const { node, streams } = await original();
+  const bucket = await MemoryBucket.start();
+  const backup = async (...args: string[]) =>
+    JSON.parse(await runOk(node.url, ["backup", bucket.place, "--json", ...args], bucket.program()));
+  await backup();
+  const holding = bucket.hold(/^PUT archive\/holds\//);
+  const slow = backup();
+  const releaseHold = await holding;
+  await streams.trimStream({ name: "s", logStart: 5n });
+  await until(async () => ((await streams.getStream({ name: "s" })).stream?.archive?.bytes ?? 0n) < 3n << 20n);
+  const removing = bucket.hold(/^DELETE archive\/\d/);
+  const pruning = backup("--keep", "1");
+  const releaseRemoval = await removing;
+  releaseHold();
+  const { name } = await slow;
+  releaseRemoval();
+  const names = [name, (await pruning).name].sort();
+  for (const each of names) await runOk("", ["restore", bucket.place, "--check", "--backup", each], bucket.program());
+  const holds = [...bucket.objects.keys()].flatMap((key) => /^archive\/holds\/(.*)/.exec(key)?.[1] ?? []);
+  assert.deepEqual(holds.sort(), names);
+});
+
+test("a backup doesn't share objects that a running sweep may delete", async () => {
+  const { archive, node } = await original();
+  await node.end("SIGTERM");
+  const calm = await start(node.data, ["--archive", archive]);
+  const { clusterId, streams } = await backUp(calm, archive);
+  const store = openStore(archive, { usedBy: "command" });
+  await writeSweepNote(store, { clusterId, atMicros: Date.now() * 1000, bounds: [[streams[0].streamId, 6]] });
+  const { code, stderr } = await run(calm.url, ["backup", archive]);
+  assert.deepEqual([code, /being removed/.test(stderr), holdsIn(archive).length], [1, true, 1], stderr);
+});
+
+test("a backup restores whole although its range is uploaded and evicted while it runs", async () => {
+  const { archive, node } = await original();
+  await fill(node.client, "s", 1);
+  const values = await valuesOf(node.client, "s");
+  const bucket = await MemoryBucket.start();
+  const holding = bucket.hold(/^PUT archive\/holds\//);
+  const backup = runOk(node.url, ["backup", bucket.place], bucket.program());
+  const release = await holding;
+  await fillArchived(node.client, "s", 12);
+  const appends = fill(node.client, "s", 12);
+  release();
+  await Promise.all([backup, appends]);
+  await runOk("", ["restore", bucket.place, "--check"], bucket.program());
+  const data = newPath();
+  await runOk("", ["restore", bucket.place, data], bucket.program());
+  assert.deepEqual(await valuesOf((await startWithArchive(archive, data)).client, "s"), values);
+});
+
+test("a place with another archive, or with objects but no owner, is rejected", async () => {
+  const [{ archive }, { node }] = await Promise.all([original(), original()]);
+  assert.match((await run(node.url, ["backup", archive])).stderr, /archive of another cluster.*prefix of its own/);
+  const unowned = newPath();
+  await backUp(node, unowned);
+  fs.rmSync(path.join(unowned, "archive/owner"));
+  assert.match((await run(node.url, ["backup", unowned])).stderr, /has archived objects, but no archive\/owner/);
+  assert.deepEqual(holdsIn(archive), []);
+});
+
+test("damage of archived objects is reported, salvaged, and repaired by the next backup", async () => {
+  const { node, values } = await original();
+  const place = newPath();
+  await backUp(node, place);
+  const [first = "", second = ""] = piecesIn(place);
+  flipBit(path.join(place, first));
+  fs.rmSync(path.join(place, second));
+  const check = await run("", ["restore", place, "--check"]);
+  assert.match(check.stdout, /^stream "s": in the archive, offsets 0 to 3 and offsets 4 to 7 are damaged\./);
+  assert.match((await run("", ["restore", place, newPath()])).stderr, /offsets 4 to 7 are damaged.*--accept-loss/s);
+  const salvaged = (await runOk("", ["restore", place, "--salvage"])).trimEnd().split("\n");
+  assert.deepEqual(
+    salvaged.map((line) => JSON.parse(line).offset),
+    [0, 2, 3],
+  );
+  const copy = await restoredAt(place, place, "--accept-loss");
+  assert.deepEqual((await backUp(node, place)).replaced.sort(), [first, second].sort());
+  assert.deepEqual(await valuesOf(copy.client, "s"), values);
+});
+
+test("a restore that loses the end of a log and the catalogue keeps the archived records", async () => {
+  const { archive, node, values } = await original();
+  const place = newPath();
+  await backUp(node, place);
+  fs.rmSync(path.join(place, "logs/0"), { recursive: true });
+  for (const file of filesIn(path.join(place, "logs"))) fs.truncateSync(file, 400_000);
+  const copy = await restoredAt(archive, place, "--accept-loss");
+  assert.match(copy.stdout, /A restore keeps offsets 0 to 12, and loses offsets 13 to 13/);
+  assert.deepEqual(await valuesOf(copy.client, "s"), values.slice(0, 13));
+  await runOk(copy.url, ["archive", "adopt"]);
+});
+
+test("restore warns of archived records that expire, and --no-retention keeps them", async () => {
+  const archive = newPath();
+  const node = await startWithArchive(archive);
+  await fillArchived(node.client, "s", 12);
+  await node.client.services.streams.updateStream({ name: "s", settings: { retentionAgeS: 600n } });
+  await backUp(node, archive);
+  assert.match((await run("", ["restore", archive, newPath()])).stderr, /"s": offsets 0 to 11 expire/);
+  const { client } = await restoredAt(archive, archive, "--no-retention");
+  const { stream } = await client.services.streams.getStream({ name: "s" });
+  assert.deepEqual([stream?.settings?.retentionAgeS ?? 0n, (await valuesOf(client, "s")).length], [0n, 12]);
+});

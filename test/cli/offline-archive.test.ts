@@ -1,0 +1,82 @@
+/** The offline tools and receipts, for a stream whose first records have left the disk. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { before, test } from "node:test";
+import { backupScene, filesIn, fillArchived, run, runOk, valuesOf } from "../support/backups.ts";
+
+const { newPath, startWithArchive } = backupScene();
+const stopped = newPath();
+const receipts = newPath();
+let values: string[];
+
+before(async () => {
+  const node = await startWithArchive(path.join(stopped, "store"), path.join(stopped, "data"));
+  const input = newPath();
+  fs.writeFileSync(input, "record\n");
+  await node.client.services.streams.createStream({ name: "s", settings: { segmentMaxBytes: 1n << 20n } });
+  const append = async () => fs.appendFileSync(receipts, await runOk(node.url, ["append", "s", input, "--json"]));
+  await append();
+  await fillArchived(node.client, "s", 13);
+  await append();
+  values = await valuesOf(node.client, "s");
+  await node.end("SIGTERM");
+});
+
+/** Offsets 0 to 12 are archived, and 0 to 8 have left the disk. */
+function copyOfNode() {
+  const folder = newPath();
+  fs.cpSync(stopped, folder, { recursive: true });
+  const data = path.join(folder, "data");
+  const segments = filesIn(path.join(data, "groups")).filter((file) => /groups\/[1-9].*\.log$/.test(file));
+  return { data, archive: path.join(folder, "store"), segments: segments.sort() };
+}
+
+test("verify and inspect know that evicted records are archived", async () => {
+  const { data } = copyOfNode();
+  assert.match(await runOk("", ["verify", data]), /^intact: /);
+  const { base, logStart, archive, kinds } = JSON.parse(await runOk("", ["inspect", data, "--stream", "s", "--json"]));
+  assert.deepEqual([base.offset, logStart, archive.firstOffset, archive.endOffset], [9, 0, 0, 13]);
+  assert.ok(kinds.archived > 0);
+});
+
+test("after repair --alone, twice, the new cluster reads the archive and can adopt it", async () => {
+  const { data, archive } = copyOfNode();
+  for (const _ of [1, 2]) assert.match(await runOk("", ["repair", data, "--alone"]), /the new cluster only reads it/);
+  const node = await startWithArchive(archive, data);
+  assert.deepEqual(await valuesOf(node.client, "s"), values);
+  await runOk(node.url, ["archive", "adopt"]);
+});
+
+test("a repair warns if it drops the list of archived records", async () => {
+  const { data, segments } = copyOfNode();
+  fs.truncateSync(segments.at(-1) ?? "", 100_000);
+  const { stdout } = await run("", ["repair", data]);
+  assert.match(stdout, /doesn't list offsets 0 to 8\. If they are archived, they become unreachable/);
+});
+
+test("a repair doesn't call a missing segment lost if the archive has it", async () => {
+  const { data, archive, segments } = copyOfNode();
+  fs.rmSync(segments[0] ?? "");
+  fs.rmSync(path.join(data, "journal/1"), { force: true });
+  const journal = path.join(data, "journal/0");
+  fs.writeFileSync(journal, fs.readFileSync(journal).fill(1, 4096 + 100, 4096 + 101));
+  const { stdout } = await run("", ["repair", data]);
+  assert.match(stdout, /Earlier records are in the archive.*offsets 9 to 12 are in the archive/s);
+  await runOk("", ["repair", data, "--accept-loss"]);
+  assert.deepEqual(await valuesOf((await startWithArchive(archive, data)).client, "s"), values);
+});
+
+test("receipts are verified through the archive, and with --from without it", async () => {
+  const { data, archive } = copyOfNode();
+  const node = await startWithArchive(archive, data);
+  assert.equal(
+    (await runOk(node.url, ["verify", "s", "--receipt", receipts])).match(/^proven.* batches 0 to/gm)?.length,
+    2,
+  );
+  await node.end("SIGTERM");
+  for (const file of filesIn(archive)) if (/archive\/\d/.test(file)) fs.rmSync(file);
+  const { url } = await startWithArchive(archive, data);
+  const { stdout } = await run(url, ["verify", "s", "--receipt", receipts, "--from", "14"]);
+  assert.match(stdout, /^not proven: .* before --from 14\nproven: .* starting with the digest of batch \d+: .*\n$/);
+});

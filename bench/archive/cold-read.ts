@@ -3,7 +3,8 @@
  * @module
  */
 import { NodeArchive } from "../../src/archive/live/node-archive.ts";
-import { objectKeyOf, pageEntries, pageObjectOf, wholePieceBytes } from "../../src/archive/objects.ts";
+import { objectKeyOf, pageEntries, pageObjectOf } from "../../src/archive/objects.ts";
+import { wholePieceBytes } from "../../src/archive/pieces.ts";
 import type { Store } from "../../src/archive/store.ts";
 import { present } from "../../src/base/assert.ts";
 import { joinBytes } from "../../src/base/bytes.ts";

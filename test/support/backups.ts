@@ -99,7 +99,8 @@ export async function namesOf({ services }: Tailrace): Promise<string[]> {
 
 /** Appends records of 300 KB to a stream whose segments hold four of them. */
 export async function fill(client: Tailrace, name: string, records: number): Promise<void> {
-  await client.services.streams.createStream({ name, settings: { segmentMaxBytes: 1n << 20n } });
+  if (!(await namesOf(client)).includes(name))
+    await client.services.streams.createStream({ name, settings: { segmentMaxBytes: 1n << 20n } });
   for (let i = 0; i < records; i++) await client.stream(name, { codec: text }).append(`${name} ${i}`.padEnd(300_000));
 }
 

@@ -56,6 +56,7 @@ export const long = [
   ...names("test/observability/", ["alerts", "dashboard", "limits", "runtimes", "series"]),
   ...names("test/cli/", ["backup-silent-bucket", "debug-runtimes", "top-many-streams"]),
   "test/offline/repair-flips.test.ts",
+  "test/format/archive.test.ts",
   ...names("test/trace/", ["collector", "mixed-cluster"]),
   ...names("test/project/", ["install"]),
   // `npm test` has the first half of these random runs.

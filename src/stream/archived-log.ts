@@ -20,8 +20,9 @@ import type { Replica } from "../replica/replica.ts";
 import type { LogReadRequest } from "../replica/types.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import { bytesOf } from "./retention.ts";
+import { readSlices } from "./slices.ts";
 import { belowLogStart, leftTheDisk, lostBeforeBase, noArchiveHere } from "./stream-errors.ts";
-import type { ArchivedPart, PageRange } from "./types.ts";
+import type { ArchivedPart, PageRange, ReadRequest, ReadResult } from "./types.ts";
 
 /** A stream with the list of its archived pieces. */
 export interface ListedStream {
@@ -66,6 +67,26 @@ export class ArchivedLog {
 
   get commit(): Replica["commit"] {
     return this.#replica.commit;
+  }
+
+  /** Like `readSlices`. The control batches at an offset may begin in the piece before that of its record. */
+  async slices(request: ReadRequest): Promise<ReadResult> {
+    if (!request.controlBatches || request.startIndex !== undefined) return await readSlices(this, request);
+    const baseIndex = this.#replica.base.index;
+    const result = await readSlices(this, { ...request, startIndex: await this.#archivedIndexAt(request) });
+    return this.#replica.base.index === baseIndex ? result : await this.slices(request);
+  }
+
+  /** The index of the first batch of a read. Undefined if a search by offset finds that batch. */
+  async #archivedIndexAt({ startOffset, endOffset }: ReadRequest): Promise<number | undefined> {
+    if (startOffset > this.#replica.base.offset || startOffset === endOffset) return undefined;
+    const list = this.#log.machine.facts.archive;
+    if (startOffset <= this.#log.logStart) {
+      const start = list?.first && keptStartOf(list);
+      return start?.offset === startOffset ? start.index : undefined;
+    }
+    const [before] = await this.read({ from: { offset: startOffset - 1 }, belowIndex: this.commit.index, maxBytes: 1 });
+    return before && (before.baseOffset + before.recordCount > startOffset ? before.index : before.index + 1);
   }
 
   async read(request: LogReadRequest): Promise<StoredBatch[]> {

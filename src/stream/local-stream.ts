@@ -153,9 +153,12 @@ export class LocalStream implements Stream, RetainedStream {
     }
   }
 
-  readPatienceMs(offset: number): number | undefined {
+  readPatienceMs(offset: number, read?: Pick<ReadRequest, "startIndex" | "controlBatches">): number | undefined {
     const { replica, context } = this.log;
-    return offset < (replica?.base.offset ?? 0) && context.mayBeArchived() ? cachedReadMaxMs : undefined;
+    if (replica === undefined || !context.mayBeArchived()) return undefined;
+    const { base } = replica;
+    const needsControls = read?.controlBatches && offset === base.offset && (read.startIndex ?? 0) < base.index;
+    return offset < base.offset || needsControls ? cachedReadMaxMs : undefined;
   }
 
   async read(request: ReadRequest): Promise<ReadResult> {
@@ -314,7 +317,10 @@ export class LocalStream implements Stream, RetainedStream {
     const { replica } = this.log;
     if (replica === undefined) return { batches: [], nextOffset: request.startOffset };
     try {
-      return await this.log.unlessDeleted(readSlices(this.#whole(replica), request));
+      const read = this.log.context.mayBeArchived()
+        ? new ArchivedLog(this.log, replica).slices(request)
+        : readSlices(replica, request);
+      return await this.log.unlessDeleted(read);
     } finally {
       // A trim may have dropped files during the read. The read's result or error is then replaced by
       // `below_log_start`.

@@ -212,7 +212,7 @@ export interface Stream {
    * Defined if a read from `offset` may wait for the archive. After this time, the caller should release whatever other
    * readers may be waiting for, such as its share of memory.
    */
-  readPatienceMs(offset: number): number | undefined;
+  readPatienceMs(offset: number, read?: Pick<ReadRequest, "startIndex" | "controlBatches">): number | undefined;
   /** The offset at which reading from `start` begins. Throws `below_log_start` and `past_end`. */
   resolve(start: Start): Promise<number>;
   /** Calls `listener` after each commit and at deletion, until the returned function is called. */

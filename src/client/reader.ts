@@ -10,7 +10,7 @@ import type { Batch } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import type { TailraceClient } from "./client.ts";
 import { RequestError, toRequestError } from "./errors.ts";
-import { either, responseMaxMs, whenAdmitted, whenAnswered } from "./retry.ts";
+import { either, pause, responseMaxMs, whenAdmitted, whenAnswered } from "./retry.ts";
 
 /** Where to start reading: one case of the protobuf oneof `Position.at`. */
 export type StartPosition = NonNullable<MessageInitShape<typeof PositionSchema>["at"]>;
@@ -35,7 +35,10 @@ export interface ReadOptions extends Freshness {
   readonly previousDigest?: Uint8Array | undefined;
   /** At most this many records. */
   readonly maxRecords?: number | undefined;
-  /** After the first response, retry requests for about a minute while the connection fails or nodes aren't ready. */
+  /**
+   * After the first response, retry requests for about a minute while the connection fails or nodes aren't ready. Wait
+   * as long for the archive, even before the first response.
+   */
   readonly isPatient?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
 }
@@ -105,7 +108,7 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
         return await send();
       }
     };
-    const repeat = endOffset === undefined ? whenAdmitted : whenAnswered;
+    const repeat = endOffset === undefined ? whenBegun : whenAnswered;
     const response = options.isPatient ? repeat(send, signal) : send();
     response.catch(() => {}); // Avoids an unhandled rejection if the caller stops before this is awaited.
     return response;
@@ -142,6 +145,18 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
     throw toRequestError(error, options.signal);
   } finally {
     abort.abort();
+  }
+}
+
+/** Sends the first request of a read. It is retried only if the node serves the stream, and waits for the archive. */
+async function whenBegun(send: () => Promise<ReadResponse>, signal: AbortSignal): Promise<ReadResponse> {
+  try {
+    return await whenAdmitted(send, signal);
+  } catch (error) {
+    const { detail, retryAfterMs } = toRequestError(error, signal);
+    if (!detail?.needsArchive) throw error;
+    await pause(retryAfterMs, signal);
+    return await whenAnswered(send, signal);
   }
 }
 

@@ -101,6 +101,16 @@ export async function readLeased(
   return undefined;
 }
 
+/** `Stream.readPatienceMs` for `readLeased`. */
+export function leasedPatienceMs(
+  stream: Pick<Stream, "readPatienceMs">,
+  offsets: readonly number[],
+  records: StoredRecords,
+): number | undefined {
+  const missing = offsets.find((offset) => !records.has(offset));
+  return missing === undefined ? undefined : stream.readPatienceMs(missing);
+}
+
 /** The serialized `Record`. */
 export function bytesOf({ payload, start, end }: StoredRecord): Uint8Array {
   return payload.subarray(start, end);

@@ -114,6 +114,8 @@ export interface ErrorFacts {
   /** The last writer sequence of the stream. */
   readonly writerSequence?: Uint8Array;
   readonly retryAfterMs?: number;
+  /** The archive has not delivered the requested records. */
+  readonly needsArchive?: true;
   /** The node that leads the stream. */
   readonly leader?: NodeAddress;
   /**

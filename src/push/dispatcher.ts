@@ -220,6 +220,7 @@ export class Dispatcher {
       pendingOffset,
       allow,
       authorize,
+      wake: () => this.#wake(worker),
     });
     hold(-1);
     this.#open -= held.open;
@@ -260,6 +261,10 @@ export class Dispatcher {
       : courier.send(route, worker, delivery, isProbe);
     await work.catch(this.#context.failed);
     hold(-1);
+    this.#wake(worker);
+  }
+
+  #wake(worker: GroupWorker): void {
     if (this.#has(worker)) this.#update(worker);
     this.dispatch();
   }

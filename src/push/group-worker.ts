@@ -1,11 +1,16 @@
 /**
  * The node as the worker of one group: one subscription's progress in one stream. It works in rounds, one at a time. A
  * round stores the outcomes of finished deliveries and leases the next records, usually in the same commit.
+ *
+ * A round holds one of the subscription's requests, so it doesn't wait for the archive. It ends early, its read
+ * continues and fills the archive's cache, and the next round repeats the read.
  * @module
  */
+import { none } from "../base/lists.ts";
+import { settlesWithin } from "../base/sleep.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import { groupOpenMax, hasFailed, rescanOffset } from "../consumer/backlogs.ts";
-import { readLeased, readWindow, type StoredRecord, type Window } from "../consumer/group-reads.ts";
+import { leasedPatienceMs, readLeased, readWindow, type StoredRecord, type Window } from "../consumer/group-reads.ts";
 import type { ConsumerGroupName, Granted } from "../consumer/groups.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
@@ -60,6 +65,21 @@ export interface Round {
   readonly allow: (newRecords: number) => Allowance;
   /** Precedes the read. @throws {TailraceError} The owner may not have the records delivered. */
   readonly authorize: () => Promise<void>;
+  /** Called when a read that has outlasted the round ends. */
+  readonly wake: () => void;
+}
+
+type ReadKind = "start" | "window" | "leased";
+
+/** Ends a round whose read is waiting for the archive. */
+class LateReadError extends Error {}
+
+interface Lease {
+  readonly granted: Granted;
+  /** The offsets of each request. */
+  readonly batches: readonly (readonly number[])[];
+  /** The records that were read so far. */
+  readonly records: Window["records"];
 }
 
 interface Outcome {
@@ -116,6 +136,10 @@ export class GroupWorker implements Scheduled {
   #probeOffset = 0;
   /** The last round has used up its window, and leased less than half of it. */
   #wasPassedOver = false;
+  /** A read that has outlasted its round is still running. */
+  #isReadLate = false;
+  /** The late reads that have succeeded since the last lease. A round waits for their repetition, however slow. */
+  #arrived: readonly ReadKind[] = none;
   #isStopped = false;
 
   /** @param group The stored state, if the group exists. */
@@ -138,6 +162,7 @@ export class GroupWorker implements Scheduled {
 
   get leaseAtMs(): number {
     const setback = this.#setback;
+    if (this.#isReadLate) return never;
     if (setback?.error !== undefined) return setback.untilMs;
     // An outcome may free the next record of a key.
     if (this.#outcomes !== undefined) return 0;
@@ -147,7 +172,7 @@ export class GroupWorker implements Scheduled {
 
   get storeAtMs(): number {
     if (this.#outcomes !== undefined || this.#endsDelays) return 0;
-    return this.#isStale ? (this.#setback?.untilMs ?? 0) : never;
+    return this.#isStale && !this.#isReadLate ? (this.#setback?.untilMs ?? 0) : never;
   }
 
   /** Why the stream can't be served, if that is worth reporting. */
@@ -208,8 +233,7 @@ export class GroupWorker implements Scheduled {
     try {
       return await this.#round(round);
     } catch (error) {
-      this.#context.failed(error);
-      this.#setBack(error);
+      if (!(error instanceof LateReadError)) this.#fail(error);
       return [];
     } finally {
       this.isInRound = false;
@@ -244,11 +268,37 @@ export class GroupWorker implements Scheduled {
     const hasWrapped = round.isProbe && this.#probeOffset > 0 && offsets.length === 0;
     if (isLeasing) this.#probeOffset = round.isProbe ? (offsets[0]?.[0] ?? -1) + 1 : 0;
     const hasNews = this.#endOffset > before.endOffset || this.progress?.windowOffset !== before.windowOffset;
-    const deliveries = await this.#load(stream, granted, offsets, window);
+    const deliveries = await this.#load(stream, round, { granted, batches: offsets, records: window.records });
+    if (isLeasing) this.#arrived = none;
     if (isLeasing && offsets.length === 0 && !hasWrapped && !hasNews) this.#stall();
     // Only a lease shows that the cause of a failure is gone.
     else if (isLeasing || this.#setback?.error === undefined) this.#setback = undefined;
     return deliveries;
+  }
+
+  /** @param patienceMs See `Stream.readPatienceMs`. @throws {LateReadError} */
+  async #unlessLate<T>({ wake }: Round, kind: ReadKind, patienceMs: number | undefined, read: Promise<T>): Promise<T> {
+    if (patienceMs === undefined || this.#arrived.includes(kind)) return await read;
+    if (await settlesWithin(this.#context.clock, read, patienceMs)) return await read;
+    this.#isReadLate = true;
+    const finish = async () => {
+      try {
+        await read;
+        this.#arrived = [...this.#arrived, kind];
+      } catch (error) {
+        this.#fail(error);
+      }
+      this.#isReadLate = false;
+      wake();
+    };
+    void finish();
+    throw new LateReadError();
+  }
+
+  #fail(error: unknown): void {
+    this.#arrived = none;
+    this.#context.failed(error);
+    this.#setBack(error);
   }
 
   #stall(): void {
@@ -267,7 +317,8 @@ export class GroupWorker implements Scheduled {
   }
 
   /** Finds the stream, and brings the group's settings up to date. */
-  async #open({ subscription, wantedRecords, pendingOffset }: Round): Promise<PushedStream> {
+  async #open(round: Round): Promise<PushedStream> {
+    const { subscription, wantedRecords, pendingOffset } = round;
     const { streams, groups, log } = this.#context;
     const stream = await streams.find(this.name.stream, this.name.streamId);
     // Another node may have reported the end before this one has it.
@@ -279,7 +330,8 @@ export class GroupWorker implements Scheduled {
     }
     let startOffset = this.progress?.nextOffset;
     if (startOffset === undefined) {
-      this.#fromOffset = await stream.resolve(this.isReplay ? { at: "earliest" } : { at: "time", micros });
+      const from = stream.resolve(this.isReplay ? { at: "earliest" } : { at: "time", micros });
+      this.#fromOffset = await this.#unlessLate(round, "start", stream.readPatienceMs(stream.logStart), from);
       const searchOffset =
         pendingOffset === undefined ? never : Math.max(pendingOffset, await stream.resolve({ at: "earliest" }));
       startOffset = Math.min(this.#fromOffset, searchOffset);
@@ -290,14 +342,17 @@ export class GroupWorker implements Scheduled {
     return stream;
   }
 
-  async #window(stream: PushedStream, { subscription, wantedRecords, maxBytes }: Round): Promise<Window> {
+  async #window(stream: PushedStream, round: Round): Promise<Window> {
+    const { subscription, wantedRecords, maxBytes } = round;
     const { windowOffset: startOffset = 0, nextOffset = 0 } = this.progress ?? {};
     // Each window costs a write, so a search through many records uses large ones.
     const isSearch = startOffset < nextOffset || this.#wasPassedOver;
     const maxRecords = isSearch ? groupOpenMax : Math.min(wantedRecords + windowSpareRecords, groupOpenMax);
     this.logStart = Math.max(this.logStart, stream.logStart);
     const endOffset = wantedRecords === 0 ? 0 : this.#endOffset;
-    const window = await readWindow(stream, this, { startOffset, endOffset, maxRecords, maxBytes });
+    const reading = readWindow(stream, this, { startOffset, endOffset, maxRecords, maxBytes });
+    const patienceMs = stream.readPatienceMs(Math.max(startOffset, this.logStart));
+    const window = await this.#unlessLate(round, "window", patienceMs, reading);
     const { facts, records } = window;
     const fromMicros = this.isReplay ? 0 : subscription.fromMicros;
     const excluded = new Set<number>();
@@ -377,12 +432,8 @@ export class GroupWorker implements Scheduled {
   }
 
   /** Reads the leased records. The delivery of those that can't be read is undone. */
-  async #load(
-    stream: PushedStream,
-    { group, records: leased, dead }: Granted,
-    batches: readonly (readonly number[])[],
-    { records }: Window,
-  ): Promise<Delivery[]> {
+  async #load(stream: PushedStream, round: Round, { granted, batches, records }: Lease): Promise<Delivery[]> {
+    const { group, records: leased, dead } = granted;
     const leaseId = group.lastLeaseId;
     // A lease of a dead record counts no delivery, so there is none to undo.
     const undo = (unread: typeof leased) => {
@@ -391,7 +442,10 @@ export class GroupWorker implements Scheduled {
     };
     try {
       const offsets = leased.map(({ offset }) => offset);
-      if ((await readLeased(stream, this, offsets, records)) !== undefined) throw this.#notReady("this node lags");
+      // The lease of a dead record can't be undone, so the next round would not get it.
+      const patienceMs = dead.size > 0 ? undefined : leasedPatienceMs(stream, offsets, records);
+      const lacked = await this.#unlessLate(round, "leased", patienceMs, readLeased(stream, this, offsets, records));
+      if (lacked !== undefined) throw this.#notReady("this node lags");
     } catch (error) {
       undo(leased);
       throw error;

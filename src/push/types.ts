@@ -94,4 +94,4 @@ export interface SenderContext {
   readonly failed: (error: unknown) => void;
 }
 
-export type PushedStream = ConsumedStream & Pick<Stream, "logStart" | "resolve" | "append">;
+export type PushedStream = ConsumedStream & Pick<Stream, "logStart" | "readPatienceMs" | "resolve" | "append">;

@@ -230,7 +230,7 @@ function whereOf({ start, end }: ArchiveObject): string {
 function notReady({ name }: StreamRef, why: string): TailraceError {
   const todo = 'Try again. If that doesn\'t help, run "tailrace archive status" to see the cause';
   const words = { what: `Cannot read the archived records of stream "${name}"`, why, todo };
-  return new TailraceError("not_ready", words, { stream: name, retryAfterMs: retryPauseMs });
+  return new TailraceError("not_ready", words, { stream: name, retryAfterMs: retryPauseMs, needsArchive: true });
 }
 
 function damaged({ name }: StreamRef, object: ArchiveObject, why: string): TailraceError {

@@ -93,8 +93,8 @@ function withNotices(client: TailraceClient): TailraceClient {
     } catch (error) {
       const failure = toRequestError(error, options?.signal);
       if (failure.isThrottled) notices.onThrottled(failure);
-      else if (state !== "new" && failure.isPassing) {
-        state = "lost";
+      else if (failure.isPassing && (state !== "new" || failure.detail?.needsArchive)) {
+        if (state !== "new") state = "lost";
         notices.onDisconnected(failure);
       }
       throw error;

@@ -50,8 +50,6 @@ const repairMaxWaitMs = 1_000;
 const repairPollMs = 50;
 /** How long a read waits for the election in a group that was dormant, before it tries other nodes. */
 const wakeMaxWaitMs = 2_000;
-/** A read at another node that takes longer than this is probably waiting for the archive. */
-const remoteReadMaxMs = 1_000;
 
 export class ClusterStream implements ServedStream {
   readonly #context: RouteContext;
@@ -179,9 +177,9 @@ export class ClusterStream implements ServedStream {
     );
   }
 
-  readPatienceMs(offset: number): number | undefined {
-    if (this.#replica) return this.#local.readPatienceMs(offset);
-    return this.#local.log.context.mayBeArchived() && !this.#view().follows(offset) ? remoteReadMaxMs : undefined;
+  readPatienceMs(offset: number, read?: Pick<ServedRead, "startIndex" | "controlBatches">): number | undefined {
+    if (this.#replica) return this.#local.readPatienceMs(offset, read);
+    return this.#local.log.context.mayBeArchived() ? this.#view().readPatienceMs(offset) : undefined;
   }
 
   async resolve(start: Start): Promise<number> {

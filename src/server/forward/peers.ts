@@ -55,12 +55,14 @@ export interface ServedRead extends ReadRequest {
    * original request. A response larger than `responseMaxBytes` is decoded anyway.
    */
   readonly forClient?: { readonly request: ReadMessage; readonly responseMaxBytes: number };
+  /** Asks the other node for `ServedReadResult.digest`. */
+  readonly wantsDigest?: true;
 }
 
 export interface ServedReadResult extends ReadResult {
   /** A serialized ReadResponse for the client. If it is present, it holds the batches and `batches` is empty. */
   readonly response?: Uint8Array;
-  /** The digest of `nextOffset`, if the other node has checked the client's `previous_digest`. */
+  /** The digest of `nextOffset`, if the other node has checked the client's `previous_digest`, or for `wantsDigest`. */
   readonly digest?: Uint8Array | undefined;
 }
 

@@ -37,6 +37,7 @@ export function readRequest({ name, id }: StreamRef, read: PeerRead): Uint8Array
     ...(startIndex === undefined ? {} : { startIndex: fromPosition(startIndex) }),
     ...(maxRecords === undefined ? {} : { maxRecords }),
     ...(atLeastOffset === undefined ? {} : { atLeastOffset: fromPosition(atLeastOffset) }),
+    ...(read.wantsDigest && { previousDigest: new Uint8Array(0) }),
     waitMs: read.waitMs ?? 0,
     consistency: read.linearizable ? Consistency.LINEARIZABLE : Consistency.UNSPECIFIED,
   };

@@ -32,11 +32,16 @@ const seenMaxWaitMs = 1_000;
 const newestMaxBytes = 64 << 10;
 /** Pause after a long poll that failed. */
 const pollRetryMs = 500;
+/** A read that takes longer than this is probably waiting for the archive. So will the stream's other reads, then. */
+const readMaxMs = 1_000;
+const stalledReadMaxMs = 5;
 
 export class RemoteView {
   readonly #context: RouteContext;
   readonly #stream: StreamRef;
   readonly #listeners = new Set<() => void>();
+  /** The running reads, the oldest first. */
+  readonly #reads = new Set<{ readonly sinceMs: number }>();
   /** The node that responded last. It is asked first. */
   #node: string | undefined;
   #logStart = 0;
@@ -97,6 +102,14 @@ export class RemoteView {
     return this.#isPolling && isLive && offset >= this.#logStart;
   }
 
+  /** See `Stream.readPatienceMs`. This node doesn't know which records are only in the archive. */
+  readPatienceMs(offset: number): number | undefined {
+    if (this.follows(offset)) return undefined;
+    const [oldest] = this.#reads;
+    const isStalled = oldest !== undefined && this.#context.clock.monotonicMs() - oldest.sinceMs >= readMaxMs;
+    return isStalled && offset < this.#highWatermark ? stalledReadMaxMs : readMaxMs;
+  }
+
   /** Reads at a node that has a copy. */
   async read(label: RequestLabel, read: PeerRead, requester: Requester): Promise<PeerReadResponse> {
     const newest = requester.routing === "forwarded" ? undefined : this.#takeNewest(read);
@@ -104,11 +117,17 @@ export class RemoteView {
     // Wait for a lagging node only if there are known records to read. A read at the end of the stream returns at once.
     const hasMore = read.start.at === "offset" && read.start.offset < this.#highWatermark;
     const seen = { atLeastOffset: this.#highWatermark, waitMs: hasMore ? seenMaxWaitMs : 0 };
-    return await this.ask(
-      label,
-      (node, callOptions) => this.readAt(node, { ...seen, ...read }, callOptions),
-      requester,
-    );
+    const running = { sinceMs: this.#context.clock.monotonicMs() };
+    this.#reads.add(running);
+    try {
+      return await this.ask(
+        label,
+        (node, callOptions) => this.readAt(node, { ...seen, ...read }, callOptions),
+        requester,
+      );
+    } finally {
+      this.#reads.delete(running);
+    }
   }
 
   /**

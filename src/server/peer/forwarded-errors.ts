@@ -59,6 +59,7 @@ function factsOf(detail: ErrorDetail): ErrorFacts {
     ...(leader === undefined ? {} : { leader: { nodeId: leader.nodeId, url: leader.url } }),
     ...(fence === undefined ? {} : { fence }),
     ...(detail.writerSequence === undefined ? {} : { writerSequence: detail.writerSequence }),
+    ...(detail.needsArchive && { needsArchive: true }),
     ...(producer === undefined
       ? {}
       : { producer: { ...producer, sequence: toPosition(producer.sequence, "producer.sequence") } }),

@@ -219,6 +219,7 @@ function fromFacts(facts: ErrorFacts) {
     leader: facts.leader,
     fence: facts.fence,
     writerSequence: facts.writerSequence,
+    needsArchive: facts.needsArchive ?? false,
     producer: producer && { ...producer, sequence: fromPosition(producer.sequence) },
     settings: settings && settingsMessage(settings),
     settingsVersion: uint64(settings?.version),

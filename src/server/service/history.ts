@@ -9,6 +9,7 @@ import { RecentValues } from "../../base/recent-values.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
+import type { ServedReadResult } from "../forward/peers.ts";
 import { nodeLags } from "../forward/rejections.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 
@@ -26,7 +27,7 @@ const knownMaxAgeMs = 1_000;
 /** A position's digest, and the place in the log of the batch that it belongs to. */
 export interface CheckedPosition {
   readonly digest: Uint8Array;
-  /** Undefined if the record before the position can't be read. */
+  /** Undefined if this node has not read the record before the position. */
   readonly batch?: Pick<StoredBatch, "term" | "index">;
 }
 
@@ -84,8 +85,6 @@ export class History {
 
   async #positionAt(stream: ServedStream, offset: number): Promise<CheckedPosition> {
     if (offset <= stream.logStart) return unknown;
-    // A read of local records must not wait for the archive, which has the record before them.
-    if (stream.readPatienceMs(offset) === undefined && stream.readPatienceMs(offset - 1) !== undefined) return unknown;
     const [key, atMs] = [`${stream.id} ${offset}`, this.#clock.monotonicMs()];
     const known = this.#known.get(key);
     // Another caller's read may have failed for reasons of its own, such as its deadline.
@@ -100,6 +99,14 @@ export class History {
 async function readPosition(stream: ServedStream, offset: number): Promise<CheckedPosition> {
   const read = () => stream.read({ startOffset: offset - 1, maxRecords: 1, maxBytes: 1, controlBatches: false });
   try {
+    if (stream.readPatienceMs(offset - 1) !== undefined) {
+      // A read of local records must not wait for the archive, which may have the record before them. Only a node with
+      // a replica knows whether that is so.
+      const asked = { startOffset: offset, endOffset: offset, maxBytes: 1, controlBatches: false, wantsDigest: true };
+      const { digest }: ServedReadResult = await stream.read(asked);
+      if (digest !== undefined) return { digest: new Uint8Array(digest) };
+      if (stream.readPatienceMs(offset) === undefined) return unknown;
+    }
     // If this node lags, the first read finds nothing.
     const slice = (await read()).batches[0] ?? (await stream.confirm().then(read)).batches[0];
     if (slice !== undefined) return positionAfter(slice.batch);

@@ -40,6 +40,7 @@ import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { appendToFork } from "./fork-steps.ts";
+import { readReserved } from "./read-memory.ts";
 
 /** Soft limit on one read of the source. */
 const copyMaxBytes = 1 << 20;
@@ -123,8 +124,8 @@ async function planDraft(api: ApiContext, command: ForkCommand, call: Call): Pro
   if (fork.endOffset < logStart || copyEndOf(fork) > nextOffset)
     throw outsideSource(source, fork, logStart, nextOffset);
   if (partialBytes > 0) {
-    await reserveMemory(api, call);
-    const partial = await readPartial(source, fork, call);
+    const patienceMs = source.readPatienceMs(fork.endOffset);
+    const partial = await withMemory(api, call, () => readPartial(source, fork, call), patienceMs);
     checkedRecords(partial, { field: "partial_bytes" }, limitsOf(settings, api.limits), settings);
   }
   return { name, settings, fork };
@@ -183,10 +184,10 @@ async function copy(api: ApiContext, draft: ServedStream, fork: Fork, call: Call
   const release = source.hold();
   try {
     for (let offset = fork.startOffset; offset < copyEndOf(fork); ) {
-      await reserveMemory(api, call);
-      const records = await (offset < fork.endOffset
-        ? readBatch(source, { startOffset: offset, endOffset: fork.endOffset }, limits, call)
-        : readPartial(source, fork, call));
+      const range = { startOffset: offset, endOffset: fork.endOffset };
+      const read = () =>
+        range.startOffset < fork.endOffset ? readBatch(source, range, limits, call) : readPartial(source, fork, call);
+      const records = await withMemory(api, call, read, source.readPatienceMs(offset));
       api.responseMemory.correct(call.channel, records.length);
       await withinRate(api, records.length, call);
       call.authorize();
@@ -199,10 +200,17 @@ async function copy(api: ApiContext, draft: ServedStream, fork: Fork, call: Call
   }
 }
 
-/** Replaces the call's reservation with one for a batch of any size. The end of the call releases it. */
-async function reserveMemory({ responseMemory, limits }: ApiContext, call: Call): Promise<void> {
-  responseMemory.correct(call.channel, 0);
-  await responseMemory.take(call.channel, limits.batchMaxBytes, call);
+/** Replaces the call's reservation with one for a batch of any size, and reads. The end of the call releases it. */
+async function withMemory(
+  api: ApiContext,
+  call: Call,
+  read: () => Promise<Uint8Array>,
+  patienceMs: number | undefined,
+): Promise<Uint8Array> {
+  const reservedBytes = api.limits.batchMaxBytes;
+  api.responseMemory.correct(call.channel, 0);
+  await api.responseMemory.take(call.channel, reservedBytes, call);
+  return await readReserved(api, call, { read, reservedBytes, patienceMs });
 }
 
 /** The next records of the source, as the payload of one batch. */

@@ -20,7 +20,7 @@ import { forwarded } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { withStream } from "../stream-by-name.ts";
-import { reserveMemory } from "./read.ts";
+import { readReserved, reserveMemory } from "./read-memory.ts";
 import { requestedStreamId } from "./requests.ts";
 
 /** Soft limit: a larger first batch is returned alone. */
@@ -77,9 +77,10 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   const there = forwarded(StreamService.method.readLog, request);
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
     if (endIndex > 0) await reserveMemory(api, call, responseMaxBytes);
-    const response = await call.race(
-      stream.atLeader({ verb: "read the log of stream", here, there, withoutLeader, repeats: true, isRead: true }),
-    );
+    const verb = "read the log of stream";
+    const read = () => call.race(stream.atLeader({ verb, here, there, withoutLeader, repeats: true, isRead: true }));
+    const patienceMs = endIndex > 0 ? stream.readPatienceMs(stream.logStart) : undefined;
+    const response = await readReserved(api, call, { read, reservedBytes: responseMaxBytes, patienceMs });
     call.authorize();
     return response;
   });

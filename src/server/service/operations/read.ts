@@ -1,4 +1,3 @@
-import { settlesWithin } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
@@ -11,6 +10,7 @@ import { type ApiContext, openStreams } from "../context.ts";
 import { isWithin, type SharedRead } from "../feeds.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
+import { readReserved, reserveMemory } from "./read-memory.ts";
 import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
 
@@ -71,10 +71,9 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const reservedBytes = copies * (shared?.bytes ?? Math.min(query.maxBytes, fits));
   await reserveMemory(api, call, reservedBytes);
   const readNow = () => call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
-  const patienceMs = shared ? undefined : stream.readPatienceMs(startOffset);
-  const answer = await (patienceMs === undefined
-    ? readNow()
-    : readArchived(api, call, readNow, { reservedBytes, patienceMs }));
+  const controls = { startIndex: query.startIndex, controlBatches: query.form === "stored" };
+  const patienceMs = shared ? undefined : stream.readPatienceMs(startOffset, controls);
+  const answer = await readReserved(api, call, { read: readNow, reservedBytes, patienceMs });
   const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
   api.responseMemory.correct(call.channel, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
   if (sending === "encoded" && shared === undefined) countEncoded(api, bytes);
@@ -87,32 +86,6 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const turn = api.turns.take(bytes);
   if (turn !== undefined) await turn;
   return answer;
-}
-
-/** Holds no memory while the archive is slow, because reads of local records may be waiting for that memory. */
-async function readArchived(
-  api: ApiContext,
-  call: Call,
-  readNow: () => Promise<ReadOutput>,
-  { reservedBytes, patienceMs }: { readonly reservedBytes: number; readonly patienceMs: number },
-): Promise<ReadOutput> {
-  let reading: Promise<ReadOutput> | undefined = readNow();
-  if (await settlesWithin(api.clock, reading, patienceMs)) return await reading;
-  api.responseMemory.correct(call.channel, 0);
-  await reading;
-  const reserved =
-    call.routing === "forwarded" ? undefined : api.responseMemory.take(call.channel, reservedBytes, call);
-  // The batches can't wait without a reservation. Their piece is in the cache now.
-  if (reserved !== undefined) reading = undefined;
-  await reserved;
-  return await (reading ?? readNow());
-}
-
-/** Reserves memory for the response. A forwarded read doesn't wait: the node that forwarded it has waited already. */
-export async function reserveMemory({ responseMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
-  const { channel, routing } = call;
-  if (routing === "forwarded") responseMemory.correct(channel, bytes);
-  else await responseMemory.take(channel, bytes, call);
 }
 
 /** The memory that a response retains. Payloads are not copied, so a slow client keeps whole read buffers alive. */

@@ -41,7 +41,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   await stream.append(payloadOf(...values));
   const dead = await streams.getForAppend("dead");
   const { name, id, logStart, highWatermark } = stream;
-  const here: Here & Pick<Stream, "name" | "id" | "deleted" | "use" | "hold" | "watch"> = {
+  const here: Here & Pick<Stream, "name" | "id" | "deleted" | "readPatienceMs" | "use" | "hold" | "watch"> = {
     name,
     id,
     logStart,
@@ -50,6 +50,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     read: (request) => stream.read(request),
     resolve: (start) => stream.resolve(start),
     confirm: async () => {},
+    readPatienceMs: () => undefined,
     use: () => stream.use(),
     hold: () => stream.hold(),
     watch: (listener) => stream.watch(listener),

@@ -7,11 +7,14 @@
  */
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { settlesWithin } from "../../../base/sleep.ts";
 import { groupOpenMax, type RecordFacts, rescanOffset } from "../../../consumer/backlogs.ts";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
 import { appendDead } from "../../../consumer/dead-letters.ts";
 import {
   bytesOf,
+  type ConsumedStream,
+  leasedPatienceMs,
   readLeased,
   readWindow,
   type StoredRecord,
@@ -47,7 +50,7 @@ import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { atConsumersLeader, type ConsumerRequest, ownerOf, withNamedStream } from "./consumer-requests.ts";
 import { isRouteStopped, moveError } from "./dead-letter-routes.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
-import { reserveMemory } from "./read.ts";
+import { readReserved, reserveMemory } from "./read-memory.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
 import { responseMaxBytes } from "./response-size.ts";
 
@@ -83,6 +86,8 @@ const contentionRetryMs = 1_000;
 const pollMs = 250;
 /** How often a call with `must_exist` checks whether its idle group was deleted through another node. */
 const existencePollMs = 5_000;
+/** The part of a lease that may pass while its records come from the archive. */
+const loadLeaseFraction = 1 / 2;
 
 export async function receiveRecords(
   api: ApiContext,
@@ -134,9 +139,24 @@ class Receiver {
   readonly #options: ReceiverOptions;
   #idle: Idle = { open: 0, retryMs: undefined };
   #groupId = 0n;
+  /** The stream, read within the call's reservation. */
+  readonly #consumed: ConsumedStream;
 
   constructor(options: ReceiverOptions) {
+    const { api, call, stream, query } = options;
     this.#options = options;
+    this.#consumed = {
+      get highWatermark() {
+        return stream.highWatermark;
+      },
+      confirm: () => stream.confirm(),
+      read: (request) =>
+        readReserved(api, call, {
+          read: () => call.race(stream.read(request)),
+          reservedBytes: query.maxBytes,
+          patienceMs: stream.readPatienceMs(request.startOffset),
+        }),
+    };
   }
 
   /** A response without records. */
@@ -239,6 +259,8 @@ class Receiver {
     const { api, stream, receivers, query } = this.#options;
     const giveUpMs = Math.max(query.endMs, api.clock.monotonicMs() + contentionRetryMs);
     let isSkipping = false;
+    /** The records of a lease that was undone, because they came too late. */
+    let late: StoredRecords | undefined;
     for (;;) {
       if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
       const { facts, records } = await this.#window(isSkipping);
@@ -255,7 +277,13 @@ class Receiver {
       receivers.rescanOffset = optionalPosition(granted.rescanOffset, "rescan_offset");
       const wanted = receivers.rescanOffset ?? receivers.nextOffset;
       if (granted.leaseId > 0n) {
-        const received = await this.#load(granted, records);
+        for (const offset of granted.offsets.map(Number)) {
+          const stored = late?.get(offset);
+          if (stored !== undefined) records.set(offset, stored);
+        }
+        const isLeased = await this.#load(granted, records);
+        late = isLeased ? undefined : records;
+        const received = await this.#deliver(granted, records, isLeased);
         if (received.length > 0) {
           const { leaseId, leaseMs, alone } = granted;
           return { ...this.response(), records: received, leaseId, leaseMs, alone };
@@ -291,7 +319,7 @@ class Receiver {
     const earliest = next === undefined ? await call.race(stream.resolve({ at: "earliest" })) : stream.logStart;
     receivers.logStart = Math.max(receivers.logStart, earliest);
     return await call.race(
-      readWindow(stream, receivers, { startOffset: next ?? 0, maxRecords, maxBytes: query.maxBytes }),
+      readWindow(this.#consumed, receivers, { startOffset: next ?? 0, maxRecords, maxBytes: query.maxBytes }),
     );
   }
 
@@ -315,23 +343,37 @@ class Receiver {
     return atConsumersLeader(api, call, leasing(api, request, call));
   }
 
-  /** Loads the leased records. Omits those that were trimmed meanwhile. */
-  async #load(granted: LeaseRecordsResponse, records: StoredRecords): Promise<ReceivedRecord[]> {
+  /**
+   * Reads the leased records into `records`, except those that were trimmed meanwhile.
+   * @returns False if the archive was so slow that the lease was undone. An expired lease would count as a delivery.
+   */
+  async #load(granted: LeaseRecordsResponse, records: StoredRecords): Promise<boolean> {
     const { api, call, stream, name, receivers } = this.#options;
     const offsets = granted.offsets.map(Number);
+    const mayWait = leasedPatienceMs(stream, offsets, records) !== undefined;
+    const loading = call.race(readLeased(this.#consumed, receivers, offsets, records));
+    const isLate = mayWait && !(await settlesWithin(api.clock, loading, granted.leaseMs * loadLeaseFraction));
+    if (isLate) releaseUnread(api, name, granted);
     try {
-      const lacked = await call.race(readLeased(stream, receivers, offsets, records));
+      const lacked = await loading;
       if (lacked !== undefined) {
         throw nodeLags(stream.name, lacked + 1, { nextOffset: stream.highWatermark, logStart: stream.logStart });
       }
     } catch (error) {
-      releaseUnread(api, name, granted);
+      if (!isLate) releaseUnread(api, name, granted);
       throw error;
     }
     // A trimmed record that stays leased would block later records with the same key. Release it, so that the next
     // lease request drops it from the group.
     const trimmed = granted.offsets.filter((offset) => !records.has(Number(offset)));
     releaseUnread(api, name, { ...granted, offsets: trimmed });
+    return !isLate;
+  }
+
+  /** Moves the dead records. Returns the other ones, if they are still leased. */
+  async #deliver(granted: LeaseRecordsResponse, records: StoredRecords, isLeased: boolean): Promise<ReceivedRecord[]> {
+    const { api, call, receivers } = this.#options;
+    const offsets = isLeased ? granted.offsets.map(Number) : [];
     const dead = new Set(granted.deadOffsets.map(Number));
     const received: ReceivedRecord[] = [];
     let sumBytes = 0;

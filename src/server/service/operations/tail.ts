@@ -15,7 +15,7 @@ import { settlesWithin, sleep } from "../../../base/sleep.ts";
 import type { Timer } from "../../../host/clock.ts";
 import { atField, TailraceError } from "../../../model/errors.ts";
 import type { CatalogueEvent } from "../../../stream/catalogue.ts";
-import type { BatchSlice, ReadResult } from "../../../stream/types.ts";
+import type { BatchSlice, ReadRequest, ReadResult } from "../../../stream/types.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
@@ -370,12 +370,18 @@ class FollowedStream implements FeedReader {
     if (stream.closed || this.#nextOffset === this.#request.endOffset) tail.wake();
   }
 
-  /** Checks that the position belongs to the stream's history. @throws {TailraceError} `history_changed` */
-  async checkHistory(): Promise<void> {
+  /**
+   * Checks that the position belongs to the stream's history.
+   * @param maxMs After this time, the check is left to the next read of batches.
+   * @throws {TailraceError} `history_changed`
+   */
+  async checkHistory(maxMs?: number): Promise<void> {
     const { api, call } = this.#tail;
     const expected = this.#digest ?? this.#request.previousDigest;
     if (!expected) return;
-    const { digest, batch } = await call.race(api.history.check(this.stream, this.#nextOffset, expected));
+    const checking = call.race(api.history.check(this.stream, this.#nextOffset, expected));
+    const isLate = maxMs !== undefined && !(await settlesWithin(api.clock, checking, maxMs));
+    const { digest, batch } = isLate ? { digest: expected, batch: undefined } : await checking;
     this.#digest = digest;
     this.#lastTerm = batch?.term;
     this.#lastIndex = batch?.index;
@@ -458,7 +464,7 @@ class FollowedStream implements FeedReader {
     }
     if (slices.length === 0) return 0;
     if (slices.some(({ take }) => take > 0)) this.stream.use();
-    if (this.#needsCheck(slices)) await this.checkHistory();
+    if (offer !== undefined && this.#needsCheck(slices)) await this.checkHistory();
     const bytes = payloadBytes(slices);
     this.#isBulk = onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
     memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
@@ -513,17 +519,16 @@ class FollowedStream implements FeedReader {
     const { endOffset } = this.#request;
     const isStored = form === "stored";
     const startOffset = this.#nextOffset;
-    const patienceMs = this.stream.readPatienceMs(startOffset);
+    const request = {
+      startOffset,
+      endOffset,
+      startIndex: this.#nextIndex,
+      maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
+      controlBatches: isStored,
+    };
+    const patienceMs = this.stream.readPatienceMs(startOffset, request);
     try {
-      const read =
-        this.#takeLate() ??
-        this.stream.read({
-          startOffset,
-          endOffset,
-          startIndex: this.#nextIndex,
-          maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
-          controlBatches: isStored,
-        });
+      const read = this.#takeLate() ?? this.#readChecked(request);
       if (patienceMs !== undefined && !(await settlesWithin(api.clock, read, patienceMs))) return this.#passOver(read);
       const { batches } = await call.race(read);
       this.#isDrained ||= batches.length === 0;
@@ -541,6 +546,13 @@ class FollowedStream implements FeedReader {
       this.#digest &&= noDigest;
       return this.#frame({ kind: "gap", stream: this.#number, startOffset, nextOffset: logStart });
     }
+  }
+
+  /** The check is part of the read, because it may need the archive too. */
+  async #readChecked(request: ReadRequest): Promise<ReadResult> {
+    const result = await this.stream.read(request);
+    if (this.#needsCheck(result.batches)) await this.checkHistory();
+    return result;
   }
 
   /** Ends the turn without batches. The stream reads nothing until `late` has settled. */
@@ -662,7 +674,9 @@ async function find(tail: Tail, number: number, request: TailedStream): Promise<
       });
       const followed = new FollowedStream(tail, number, request, stream, startOffset);
       try {
-        await followed.checkHistory();
+        // The tail's other streams must not wait for the archive.
+        const mayDefer = tail.query.streams.length > 1 && startOffset < stream.highWatermark;
+        await followed.checkHistory(mayDefer ? stream.readPatienceMs(startOffset) : undefined);
         return followed;
       } catch (error) {
         followed.stop();

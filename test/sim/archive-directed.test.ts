@@ -13,7 +13,7 @@ import type { StreamSettings } from "../../src/model/stream-settings.ts";
 import { ArchiveCluster, smallArchive } from "../../src/sim/catalogue/archive-cluster.ts";
 import type { ArchiveLedger } from "../../src/sim/catalogue/archive-ledger.ts";
 import { founder } from "../../src/sim/catalogue/founding.ts";
-import type { CatalogueNode } from "../../src/sim/catalogue/node.ts";
+import type { ArchiveSettings, CatalogueNode } from "../../src/sim/catalogue/node.ts";
 import { runWorld, wait } from "../../src/sim/catalogue/world.ts";
 import { SimClock } from "../../src/sim/timeline.ts";
 import type { LocalStream } from "../../src/stream/local-stream.ts";
@@ -22,6 +22,7 @@ import { decodePage } from "../../src/wire/archive-list.ts";
 import { controlKinds } from "../../src/wire/control-kinds.ts";
 
 const { sweepIntervalMs } = smallArchive;
+const withoutPages = { ...smallArchive, sizes: { ...smallArchive.sizes, pageEntries: 1_000 } };
 
 class Directed extends ArchiveCluster {
   /** The store as a backup or another cluster uses it. */
@@ -110,7 +111,11 @@ class Directed extends ArchiveCluster {
   }
 }
 
-function directed(name: string, play: (cluster: Directed) => Promise<void>): void {
+function directed(
+  name: string,
+  play: (cluster: Directed) => Promise<void>,
+  archive: ArchiveSettings = smallArchive,
+): void {
   test(name, { timeout: 120_000 }, async () => {
     const { failure } = await runWorld(
       1,
@@ -119,7 +124,7 @@ function directed(name: string, play: (cluster: Directed) => Promise<void>): voi
         network: () => ({ lost: 0, doubled: 0, late: 0 }),
         founder: (count, random) => founder(count, [], random.fork()),
         retentionIntervalMs: 500,
-        archive: smallArchive,
+        archive,
         async play(world) {
           const cluster = new Directed(world);
           await cluster.start();
@@ -380,17 +385,45 @@ describe("reads", () => {
     assert.ok(cluster.running.every(({ archive }) => (archive?.cachedBytes ?? 0) <= smallArchive.cacheBytes));
   });
 
-  directed("a sequential reader gets pieces ahead", async (cluster) => {
-    const ledger = await cluster.archived();
-    const stream = cluster.node(ledger, "follower").process?.streams.byId(ledger.id) ?? assert.fail();
-    const pieces = () => cluster.requests("GET").filter((key) => !key.endsWith(".page")).length;
-    const { nextOffset } = await stream.read({ startOffset: 0, maxBytes: 1e6, controlBatches: false });
-    await cluster.wait(100);
-    const cold = pieces();
-    await cluster.outcomeAt(stream, nextOffset);
-    await cluster.wait(100);
-    assert.deepEqual([cold, pieces()], [1, 8]);
-  });
+  directed(
+    "a sequential reader gets pieces ahead",
+    async (cluster) => {
+      const ledger = await cluster.archived();
+      const stream = cluster.node(ledger, "follower").process?.streams.byId(ledger.id) ?? assert.fail();
+      const pieces = () => cluster.requests("GET").filter((key) => !key.endsWith(".page")).length;
+      const { nextOffset } = await stream.read({ startOffset: 0, maxBytes: 1e6, controlBatches: false });
+      await cluster.wait(100);
+      const cold = pieces();
+      await cluster.outcomeAt(stream, nextOffset);
+      await cluster.wait(100);
+      assert.deepEqual([cold, pieces()], [1, 8]);
+    },
+    { ...smallArchive, cacheBytes: 1e6 },
+  );
+
+  directed(
+    "several sequential readers download each piece once, with a cache that holds few",
+    async (cluster) => {
+      const ledger = await cluster.create({});
+      await cluster.fill(ledger, 110);
+      await cluster.set(ledger, { localRetentionBytes: 1 });
+      await cluster.wait(3_000);
+      const stream = cluster.node(ledger, "follower").process?.streams.byId(ledger.id) ?? assert.fail();
+      cluster.store.requests.length = 0;
+      const readPart = async (first: number) => {
+        for (let offset = first; offset < first + 25; offset++, await cluster.wait(10))
+          await cluster.outcomeAt(stream, offset);
+      };
+      await Promise.all([0, 35, 70].map(readPart));
+      const pieces = cluster.requests("GET").filter((key) => !key.endsWith(".page"));
+      assert.ok(
+        pieces.length > 20 && pieces.length <= 1.1 * new Set(pieces).size,
+        `${pieces.length} downloads of ${new Set(pieces).size} pieces`,
+      );
+      assert.ok(cluster.running.every(({ archive }) => (archive?.cachedBytes ?? 0) <= smallArchive.cacheBytes));
+    },
+    withoutPages,
+  );
 
   directed(
     "a missing object is not ready for a minute, then damaged, and readable once it appears",
@@ -501,6 +534,14 @@ describe("the sweep", () => {
     await writeNote(cluster.outside, sweepKey, { clusterId, atMicros: 0, bounds: [[ledger.id, wholeStream]] });
     await cluster.wait(2 * sweepIntervalMs);
     assert.deepEqual(cluster.requests("DELETE"), []);
+  });
+
+  directed("goes on after a wrong clock has dated the last one", async (cluster) => {
+    const ledger = await cluster.archived();
+    const { clusterId } = cluster.running[0]?.archive?.ownership.self ?? assert.fail();
+    await writeNote(cluster.outside, sweepKey, { clusterId, atMicros: 4e15, bounds: [] });
+    await cluster.trim(ledger, ledger.end);
+    await cluster.until("the store is empty", () => cluster.keysOf(ledger).length === 0);
   });
 
   directed("ignores the bounds that another cluster has noted", async (cluster) => {

@@ -4,11 +4,10 @@
  * @module
  */
 
-import { present } from "../../base/assert.ts";
+import { isBug, present } from "../../base/assert.ts";
 import type { LogReadRequest } from "../../log/state/types.ts";
 import type { ArchiveList, ArchiveObject, ArchivePage } from "../../model/archive-list.ts";
 import type { StoredBatch } from "../../model/batch.ts";
-import { TailraceError } from "../../model/errors.ts";
 import type { ListedStream } from "../../stream/archived-log.ts";
 import type { LocalStream, StreamArchive } from "../../stream/local-stream.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
@@ -86,7 +85,7 @@ export class NodeArchive implements StreamArchive {
     this.#archiver = new Archiver(this.#context, this.#reader);
   }
 
-  /** Must be called as soon as the streams are open. @param askStartIndex Throws `TailraceError` if no replica answers. */
+  /** Must be called as soon as the streams are open. @param askStartIndex Rejects if no replica answers. */
   follow(streams: LocalStreams, askStartIndex: AskStartIndex): void {
     this.#streams = streams;
     const catalogue = streams.get(metaName).log;
@@ -97,7 +96,7 @@ export class NodeArchive implements StreamArchive {
       try {
         return stream && (await askStartIndex(stream));
       } catch (error) {
-        if (!(error instanceof TailraceError)) throw error;
+        if (isBug(error)) throw error;
         return undefined;
       }
     };

@@ -55,7 +55,10 @@ export class ObjectCache {
   readonly #objects = new Map<string, Content>();
   readonly #downloads = new Map<string, Download>();
   readonly #failures = new Map<string, Failure>();
+  /** The sizes of the pieces that were fetched ahead, and that no reader has asked for yet. */
+  readonly #unread = new Map<string, number>();
   readonly #slots = new Semaphore(downloadsMax);
+  /** Of cached objects and of running downloads. */
   #bytes = 0;
   #waiters = 0;
 
@@ -82,20 +85,31 @@ export class ObjectCache {
     return (await this.#get(stream, page, deadlineMs)) as ArchivePage;
   }
 
-  /** Starts a download for a later read, unless the node is busy with others. */
+  /** Keeps a piece for a later read, or starts its download unless the node is busy with others. */
   readAhead(streamId: number, object: ArchiveObject): void {
     const key = objectKeyOf(streamId, object);
-    const isKnown = this.#objects.has(key) || this.#downloads.has(key) || this.#failures.has(key);
-    if (!isKnown && this.#downloads.size < readAheadDownloadsMax) this.#start(key, streamId, object).waiters += 1;
+    if (this.#use(key) !== undefined || this.#downloads.has(key) || this.#failures.has(key)) return;
+    const bytes = object.end.bytes - object.start.bytes;
+    const unreadBytes = [...this.#unread.values()].reduce((sum, each) => sum + each, bytes);
+    // Without the first limit, many readers would evict each other's pieces before they have read them.
+    if (unreadBytes > this.#maxBytes / 3 || this.#downloads.size >= readAheadDownloadsMax) return;
+    this.#unread.set(key, bytes);
+    this.#start(key, streamId, object).waiters += 1;
+  }
+
+  #use(key: string): Content | undefined {
+    const cached = this.#objects.get(key);
+    if (cached !== undefined) setNewest(this.#objects, key, cached, Number.POSITIVE_INFINITY);
+    return cached;
   }
 
   async #get(stream: StreamRef, object: ArchiveObject, deadlineMs: number): Promise<Content> {
     const { clock, counts } = this.#context;
     const key = objectKeyOf(stream.id, object);
-    const cached = this.#objects.get(key);
+    this.#unread.delete(key);
+    const cached = this.#use(key);
     if (cached !== undefined) {
       counts.cacheHits += 1;
-      setNewest(this.#objects, key, cached, Number.POSITIVE_INFINITY);
       return cached;
     }
     if (this.#waiters >= waitersMax) throw notReady(stream, `${waitersMax} reads are already waiting for the archive`);
@@ -141,6 +155,7 @@ export class ObjectCache {
         return undefined;
       } finally {
         this.#downloads.delete(key);
+        if (!this.#objects.has(key)) this.#unread.delete(key);
         this.#slots.release();
       }
     };
@@ -152,11 +167,16 @@ export class ObjectCache {
   /** Returns undefined after a failure, which it records. */
   async #download(key: string, streamId: number, object: ArchiveObject): Promise<Content | undefined> {
     const { clock, store, ownership, counts, report } = this.#context;
+    const pieceBytes = object.level === 0 ? object.end.bytes - object.start.bytes : 0;
     try {
-      const content = await fetchObject(this.#context, streamId, object);
+      this.#makeRoom(pieceBytes);
+      const content = await fetchObject(this.#context, streamId, object).finally(() => {
+        this.#bytes -= pieceBytes;
+      });
       if (typeof content !== "string") {
         this.#failures.delete(key);
-        this.#add(key, content);
+        this.#makeRoom(memoryOf(content));
+        this.#objects.set(key, content);
         if (this.#isHealthy()) report("read", undefined);
         return content;
       }
@@ -184,12 +204,13 @@ export class ObjectCache {
     return ![...this.#failures.values()].some(({ atMs, bad }) => bad !== undefined && atMs > sinceMs);
   }
 
-  #add(key: string, content: Content): void {
-    this.#objects.set(key, content);
-    this.#bytes += memoryOf(content);
+  /** Counts `bytes`, and evicts objects to make up for them. */
+  #makeRoom(bytes: number): void {
+    this.#bytes += bytes;
     for (const [oldKey, old] of this.#objects) {
       if (this.#bytes <= this.#maxBytes) break;
       this.#objects.delete(oldKey);
+      this.#unread.delete(oldKey);
       this.#bytes -= memoryOf(old);
       // The collector would let hundreds of megabytes pile up. A reader that has just got the piece needs it in this turn.
       if ("bytes" in old) this.#context.clock.after(0, () => recycle(old.bytes));

@@ -75,7 +75,7 @@ export class Sweep {
     const { clusterId } = ownership.self;
     const stored = await readSweepNote(store);
     // rule bounds-belong-to-their-cluster: a restored cluster gets its own full interval, in which backups can write holds
-    const noted = stored?.clusterId === clusterId ? stored : undefined;
+    const noted = stored?.clusterId === clusterId && !this.#isInFuture(stored.atMicros) ? stored : undefined;
     this.lastAtMicros = noted?.atMicros;
     if (!this.#isDue()) return;
     const bounds = await this.#sweep(noted);
@@ -88,7 +88,14 @@ export class Sweep {
 
   #isDue(): boolean {
     const nowMicros = this.#context.time.now()?.earliestMicros;
-    return nowMicros !== undefined && nowMicros >= (this.lastAtMicros ?? 0) + this.#intervalMs * 1000;
+    const { lastAtMicros = 0 } = this;
+    if (nowMicros === undefined) return false;
+    return nowMicros >= lastAtMicros + this.#intervalMs * 1000 || this.#isInFuture(lastAtMicros);
+  }
+
+  /** A time that a wrong clock has noted must not stop the sweeps until it has come. */
+  #isInFuture(micros: number): boolean {
+    return micros > (this.#context.time.now()?.latestMicros ?? micros) + this.#intervalMs * 1000;
   }
 
   /** Returns the bounds for the next sweep. Undefined if this node has stopped being the sweeper. */

@@ -20,7 +20,7 @@ import { outcomeOf, progressMs, wait } from "./world.ts";
 /** Far below the real sizes, so that a few hundred records make pages of several levels. */
 export const smallArchive = {
   sizes: { pieceBytes: 700, pageEntries: 3, sealedMinBytes: 1_200 },
-  cacheBytes: 4_000,
+  cacheBytes: 12_000,
   sweepIntervalMs: 4_000,
 } as const;
 

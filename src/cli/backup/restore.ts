@@ -8,8 +8,6 @@
  */
 import * as path from "node:path";
 import { countOf, type Manifest, streamsOf } from "../../archive/manifest.ts";
-import { readOwner } from "../../archive/owner.ts";
-import type { Store } from "../../archive/store.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
@@ -98,19 +96,19 @@ export async function restore(place: string, dataFolder: string, options: Restor
     `${start}. For a cluster, let nodes with empty folders join that node`,
   ];
   const facts = { ...jsonOf(restored), folder: dataFolder, damaged: damageJson(damaged, options.part), expiring };
-  const hints = [...(archiveId === undefined ? [] : await archiveHints(store, restored)), purgeHint];
+  const hints = [...(archiveId === undefined ? [] : archiveHints(place, restored)), purgeHint];
   await printResult(options, facts, [...lines, ...hints].join("\n"));
   for (const hint of options.json ? hints : []) notice(`${hint}.`);
 }
 
-async function archiveHints(store: Store, { logs }: Manifest): Promise<string[]> {
-  const adopt =
-    'The new cluster only reads the archive, and its disks fill up, until you run "tailrace archive adopt". Adopt the archive of the old cluster only if that cluster is gone for good';
-  if (!logs.some(({ archived }) => archived))
-    return ["The old cluster has an archive: start every node with --archive and its location", adopt];
-  const isCopy = (await readOwner(store))?.clusterId === undefined;
-  const place = `${shellWord(store.name)}${isCopy ? ", which has a copy of them, or with the location of the old cluster's archive" : ""}`;
-  return [`Archived records are not in the folder. Start every node with --archive ${place}`, adopt];
+function archiveHints(place: string, { logs }: Manifest): string[] {
+  const start = logs.some(({ archived }) => archived)
+    ? `Archived records are not in the folder. Start every node with --archive ${shellWord(place)}, or with the location of the old cluster's archive if that is another`
+    : "The old cluster has an archive. Start every node with --archive and its location";
+  return [
+    start,
+    'The new cluster only reads the archive, and its disks fill up, until you run "tailrace archive adopt". Adopt the archive of the old cluster only if that cluster is gone for good',
+  ];
 }
 
 async function checkEmpty(disk: Disk, folder: string): Promise<void> {

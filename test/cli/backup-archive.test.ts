@@ -110,7 +110,9 @@ test("a restored cluster can't harm the archive of its original, and uses the ar
     return Number(new RegExp(`^tailrace_archive_errors_total\\{.*"${activity}".*\\} (\\d+)`, "m").exec(metrics)?.[1]);
   };
   const sweepErrors = await errors("sweep");
-  await until(async () => (await errors("upload")) > 0 && (await errors("sweep")) > sweepErrors + 20);
+  // A sweep is tried ten times in each interval.
+  const hasTried = async () => (await errors("upload")) > 0 && (await errors("sweep")) > sweepErrors + 20;
+  await until(async () => piecesIn(archive).join() !== pieces.join() || (await hasTried()));
   assert.deepEqual(contents(), before);
   const values = await valuesOf(copy.client, "s");
   assert.equal(values.length, 17);
@@ -180,7 +182,10 @@ test(
     for (const key of pieces) makeOld(path.join(archive, key));
     for (const _ of [1, 2]) await runOk(other.url, ["backup", archive, "--keep", "1"], program);
     await backUp(node, archive);
-    assert.match((await run("", ["restore", archive, newPath()], program)).stderr, /written by a newer version/);
+    assert.match(
+      (await run("", ["restore", archive, newPath()], program)).stderr,
+      /\.json in .* written by a newer version/,
+    );
     assert.deepEqual(piecesIn(archive), pieces);
   },
 );
@@ -277,6 +282,31 @@ test("a restore that loses the end of a log and the catalogue keeps the archived
   assert.match(copy.stdout, /A restore keeps offsets 0 to 12, and loses offsets 13 to 13/);
   assert.deepEqual(await valuesOf(copy.client, "s"), values.slice(0, 13));
   await runOk(copy.url, ["archive", "adopt"]);
+});
+
+test("a restore that loses the records after the archived ones reports the gap, and no reader skips it", async () => {
+  const { archive, node, streams, values } = await original();
+  await streams.updateStream({ name: "s", settings: { localRetentionBytes: 0n } });
+  await fill(node.client, "s", 4);
+  await backUp(node, archive);
+  const [lost = "", last = ""] = filesIn(path.join(archive, "logs"))
+    .filter((file) => !file.includes("/logs/0/"))
+    .sort((a, b) => fs.statSync(b).size - fs.statSync(a).size);
+  fs.rmSync(lost);
+  const { client, stdout } = await restoredAt(archive, archive, "--accept-loss");
+  assert.match(stdout, /keeps offsets 16 to 17, and loses offsets 12 to 15.* archived offsets 0 to 11 stay readable/);
+  const offsets: number[] = [];
+  await assert.rejects(async () => {
+    for await (const { offset } of client.stream("s").read()) offsets.push(offset);
+  }, /offsets 12 to 15 are neither on the disk nor in the list/);
+  assert.equal(offsets.length, 12);
+  await client.services.streams.trimStream({ name: "s", logStart: 16n });
+  assert.deepEqual(await valuesOf(client, "s"), ["16:s 2", "17:s 3"]);
+
+  fs.rmSync(last);
+  const salvaged = (await runOk("", ["restore", archive, "--salvage"])).trimEnd().split("\n");
+  const records = salvaged.map((line) => JSON.parse(line)).map(({ offset, value }) => `${offset}:${value.trimEnd()}`);
+  assert.deepEqual(records, values.slice(0, 12));
 });
 
 test("restore warns of archived records that expire, and --no-retention keeps them", async () => {

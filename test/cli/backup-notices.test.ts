@@ -105,3 +105,13 @@ test("this version and the second release restore and extend each other's backup
   await backUp(copy, location, "--exclude", "s");
   assert.match((await run("", ["restore", location, "--check"], program)).stderr, /written by a newer version/);
 });
+
+test("the pieces of 16 MiB that the second release has written are not copied again", needsReleased, async () => {
+  const [node, location] = [await start(), newPath()];
+  const stream = connect(node.url).stream("s");
+  for (let i = 0; i < 34; i++) await stream.append(new Uint8Array(1 << 19));
+  await runOk(node.url, ["backup", location], releasedProgram(secondReleasedCommit));
+  await stream.append(new Uint8Array(1 << 19));
+  assert.equal((await backUp(node, location, "--keep", "1")).copiedBytes >> 19, 1);
+  await runOk("", ["restore", location, "--check"]);
+});

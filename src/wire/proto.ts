@@ -3,6 +3,7 @@
  * @module
  */
 export * from "./gen/tailrace/v1/access_pb.ts";
+export * from "./gen/tailrace/v1/archive_pb.ts";
 export * from "./gen/tailrace/v1/cluster_pb.ts";
 export * from "./gen/tailrace/v1/consumer_pb.ts";
 export * from "./gen/tailrace/v1/debug_pb.ts";

@@ -147,7 +147,7 @@ describe("the console's streams", ifChromium, () => {
       const dialog = page.getByRole("dialog");
       await page.keyboard.press("End");
       await page.keyboard.type("one");
-      for (const text of ["application/json", "1", "7", "1.5 GB", "", "", "", "30 min"]) {
+      for (const text of ["application/json", "1", "7", "1.5 GB", "", "30 min"]) {
         await page.keyboard.press("Tab");
         await page.keyboard.type(text);
       }

@@ -59,7 +59,7 @@ function CreateDialog({ proposed, onClose }: { readonly proposed: string; readon
       />
       <SettingFields rows={shownRows.slice(0, commonRows)} {...fields} />
       <details class="streams-details">
-        <summary>Limits and segments</summary>
+        <summary>Limits, segments and archive</summary>
         <SettingFields rows={shownRows.slice(commonRows)} {...fields} />
       </details>
       <p class="muted">The content type, the expiry time and the idle lifetime can't be changed later.</p>

@@ -22,14 +22,14 @@ export const settingWords: Readonly<Record<SettingName, { readonly label: string
   replicationFactor: { label: "Replication factor", hint: "1 to 7 replicas. The default is usually 3." },
   retentionAgeS: { label: "Retention by age", hint: "Older records are deleted (12h, 7 days, none)." },
   retentionBytes: { label: "Retention by size", hint: "At least this much is kept (1.5 GB, 500 MiB, none)." },
-  localRetentionAgeS: { label: "Local retention by age", hint: "Older records move to the archive (1 day, none)." },
-  localRetentionBytes: { label: "Local retention by size", hint: "The rest moves to the archive (10 GiB, none)." },
   expiresAt: { label: "Expiry time", hint: "Deletes the stream then (2030-01-31 12:00, +2h)." },
   idleTtlS: { label: "Idle lifetime", hint: "Deletes the stream if unused this long (30 min)." },
   recordMaxBytes: { label: "Largest record", hint: "Up to the node's limit (64 KiB)." },
   batchMaxBytes: { label: "Largest batch", hint: "Up to the node's limit (1 MiB)." },
   segmentMaxBytes: { label: "Segment size", hint: "Retention deletes whole segments (64 MiB)." },
   segmentMaxAgeS: { label: "Segment age", hint: "A new segment begins after this time (1 day)." },
+  localRetentionAgeS: { label: "Local retention by age", hint: "Older records move to the archive (1 day, none)." },
+  localRetentionBytes: { label: "Local retention by size", hint: "The rest moves to the archive (10 GiB, none)." },
 };
 
 /** The settings that have a text. @throws {Error} A text is invalid. The message names its field. */

@@ -167,23 +167,25 @@ test("a trim or a deletion during a check is no fault", options, async () => {
   const bucket = await MemoryBucket.start();
   const node = await startNode({ data: newPath(), args: archiveArgs(bucket.place), program: bucket.program() });
   running.push(node);
-  await fillSegments(node.url, "orders");
-  await archiveSegments(node.url, "orders");
-  /** Changes the stream, and removes objects as the sweep would, while the check waits for the first piece. */
-  const checkDuring = async (change: () => Promise<unknown>, piece: RegExp) => {
-    const held = bucket.hold(new RegExp(`^GET ${piece.source}`));
-    const checked = runOk(node.url, ["archive", "check"]);
-    const release = await held;
-    await change();
-    for (const key of bucket.objects.keys()) if (piece.test(key)) bucket.objects.delete(key);
-    release();
-    return await checked;
-  };
   await withClient(node.url, async ({ streams }) => {
+    /** Changes a new stream, and removes its first piece as the sweep would, while the check waits for that piece. */
+    const checkDuring = async (name: string, change: () => Promise<unknown>) => {
+      await fillSegments(node.url, name);
+      await archiveSegments(node.url, name);
+      const { stream } = await streams.getStream({ name });
+      const key = [...bucket.objects.keys()].find((each) => each.startsWith(`archive/${stream?.id}/0-`)) ?? "";
+      const held = bucket.hold(new RegExp(`^GET ${key}`));
+      const checked = runOk(node.url, ["archive", "check"]);
+      const release = await held;
+      await change();
+      bucket.objects.delete(key);
+      release();
+      return await checked;
+    };
+    const remove = () => streams.deleteStream({ name: "gone" });
+    assert.equal(await checkDuring("gone", remove), "gone: deleted during the check\n");
     const trim = () => streams.trimStream({ name: "orders", logStart: 4n });
-    assert.match(await checkDuring(trim, /archive\/\d+\/0-/), /3 objects verified/);
-    const remove = () => streams.deleteStream({ name: "orders" });
-    assert.equal(await checkDuring(remove, /archive\/\d/), "orders: deleted during the check\n");
+    assert.match(await checkDuring("orders", trim), /^orders: 3 objects verified/);
   });
 });
 

@@ -245,6 +245,11 @@ export function settingsInUse(settings: Partial<StreamSettings>): Setting[] {
   return settingRows.filter(({ name }) => Boolean(settings[name])).map(({ setting }) => setting);
 }
 
+/** Whether the stream's leader moves its segments to the archive. */
+export function hasLocalRetention({ localRetentionBytes, localRetentionAgeS }: StreamSettings): boolean {
+  return localRetentionBytes > 0 || localRetentionAgeS > 0;
+}
+
 /** Settings for new streams, by the prefix of their names. Immutable: a change creates a new map. */
 export type PrefixDefaults = ReadonlyMap<string, Partial<StreamSettings>>;
 

@@ -80,6 +80,8 @@ export interface GroupDriver {
 
 /** Enough for a wake that waits behind hundreds of others, or has to repeat its election. */
 const justWokenMs = 5_000;
+/** After it has left because of a full disk, a leader of an archived stream doesn't do so again for this time. */
+const archivingLeaderMinMs = 60_000;
 
 export class ReplicaGroup implements StateMachine, Consensus {
   readonly driver: GroupDriver;
@@ -125,6 +127,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** A bit for each of `voters` whose log has ended where this dormant one does. */
   #sameEnds = 0;
   #wokeAtMs = 0;
+  /** When this replica last transferred leadership because its disk was full. */
+  #leftFullAtMs: number | undefined;
   /** Caches `voters` while the group is not open. */
   #storedVoters: readonly ReplicaId[] | undefined;
   #change: Pending<void> | undefined;
@@ -627,8 +631,15 @@ export class ReplicaGroup implements StateMachine, Consensus {
   transferAway(): void {
     const { state } = this;
     if (this.#transfer || state?.role.kind !== "leader" || state.log.voters.length === 1) return;
+    const nowMs = this.driver.options.clock.monotonicMs();
+    // If all disks are full, each rejected append would move the leader, and no upload could finish and free them.
+    const hasJustLeft = this.#leftFullAtMs !== undefined && nowMs - this.#leftFullAtMs < archivingLeaderMinMs;
+    if (hasJustLeft && this.#replica?.isArchiving) return;
+    const left = () => {
+      this.#leftFullAtMs = nowMs;
+    };
     // The transfer fails if no voter has caught up. The next append that finds the disk full tries again.
-    this.transfer().catch(() => {});
+    this.transfer().then(left, () => {});
   }
 
   /** @param uncommitted The number of uncommitted batches. */

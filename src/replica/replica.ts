@@ -23,6 +23,7 @@ import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts
 import { limitExceeded } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import { hasLocalRetention } from "../model/stream-settings.ts";
 import type { CheckpointState } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { decodeStoredCheckpoint, segmentLimitsOf } from "./checkpoints.ts";
@@ -337,6 +338,10 @@ export class Replica implements ReplicaMachine {
   }
 
   // Callbacks from `Consensus`.
+
+  get isArchiving(): boolean {
+    return hasLocalRetention(this.#machine.settings);
+  }
 
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
     if (this.#loadedTerm !== this.#consensus.leadingTerm) return this.#consensus.notLeader();

@@ -120,6 +120,8 @@ export interface Consensus {
 /** The callbacks that a replica gets from its `Consensus`, in log order. */
 export interface ReplicaMachine {
   readonly isClosed: boolean;
+  /** Whether the leader moves the log's segments to the archive. */
+  readonly isArchiving: boolean;
   admit(proposal: Proposal, at: LogPosition): Error | undefined;
   apply(batch: BatchHeader, payload: Uint8Array): void;
   truncate(index: number): void;

@@ -5,7 +5,7 @@
  */
 
 import { type ArchiveList, endOf, type IsPast, shortened } from "../../model/archive-list.ts";
-import type { StreamSettings } from "../../model/stream-settings.ts";
+import { hasLocalRetention } from "../../model/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { RejectedError } from "../../replica/replica-errors.ts";
 import type { SegmentSize } from "../../replica/types.ts";
@@ -26,10 +26,6 @@ export type Step = () => Promise<Work | undefined>;
 /** An upload or an eviction ends with the segment that brings it to this size, so that other streams get their turn. */
 const stepBytes = 64 << 20;
 const headsAtOnce = 4;
-
-export function hasLocalRetention({ localRetentionBytes, localRetentionAgeS }: StreamSettings): boolean {
-  return localRetentionBytes > 0 || localRetentionAgeS > 0;
-}
 
 export class ArchivePass {
   /** The earliest time at which a step that found no work will have some. */

@@ -6,12 +6,13 @@
 
 import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
 import { TailraceError } from "../../model/errors.ts";
+import { hasLocalRetention } from "../../model/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { isLeadershipError } from "../../replica/replica-errors.ts";
 import { unarchivedBytesOf } from "../../stream/archived-log.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import { ArchiveError } from "../archive-error.ts";
-import { ArchivePass, hasLocalRetention } from "./archive-pass.ts";
+import { ArchivePass } from "./archive-pass.ts";
 import type { ArchiveReader } from "./archive-reader.ts";
 import type { ArchiveContext } from "./context.ts";
 

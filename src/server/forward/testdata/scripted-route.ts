@@ -185,6 +185,7 @@ export class ScriptedGroup {
         return leadership();
       },
       leadingTerm: undefined,
+      isArchiving: false,
       requestLeader: () => {
         this.leaderRequests += 1;
       },

@@ -25,6 +25,7 @@ export const long = [
     ],
     ...["kills", "lag", "lagging-names", "leader-kill", "lost-meta", "majority-lost", "moved-away", "moves", "pauses"],
     ...["random-faults", "replication-factor", "restarts", "retention", "slow", "slow-streams", "stops"],
+    ...["archive-dormant", "archive-small-disks"],
     ...["strange-folders", "tls", "trimmed", "twenty", "voters", "bad-network"],
     ...[
       "backup-leaderless",
@@ -50,6 +51,7 @@ export const long = [
     "syncs",
   ]),
   ...names("test/deploy/", ["image-build", "image-runtimes", "release-build"]),
+  "test/archive/real-servers.test.ts",
   "test/browser/protocols.test.ts",
   "test/cluster/deadlines.test.ts",
   "test/protocols/declared-length.test.ts",
@@ -90,6 +92,7 @@ export const longer = [
  */
 export const heavy = [
   "test/cluster/",
+  ...names("test/archive/", ["outage", "real-servers"]),
   ...names("test/client/", ["cluster", "leader-changes", "restored", "workerd"]),
   "test/protocols/withdrawn-trust.test.ts",
   ...names("test/durable-streams/", ["failover", "lagging-nodes"]),

@@ -42,7 +42,7 @@ export async function untilReported(
 }
 
 /** Whether a node's replica of a stream votes. If so, the node has caught up, and serves reads from its own copy. */
-export async function votesIn({ url, tls }: ClusterNode, stream: string): Promise<boolean> {
+export async function votesIn({ url, tls }: Pick<ClusterNode, "url" | "tls">, stream: string): Promise<boolean> {
   const page = `${url}/metrics`;
   const reported = tls.ca === undefined ? await getText(page, undefined) : (await getSecurely(page, tls)).body;
   const roles = [...reported.matchAll(/^tailrace_group_role\{(.*)\} 1$/gm)].map(([, labels = ""]) => labels);

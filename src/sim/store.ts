@@ -6,7 +6,6 @@
 import { ArchiveError } from "../archive/archive-error.ts";
 import { joinPages, type Listed, type Store } from "../archive/store.ts";
 import type { Clock } from "../host/clock.ts";
-import { count } from "./cluster/world.ts";
 import type { Tally } from "./disk.ts";
 import type { SimRandom } from "./random.ts";
 import type { Timeline } from "./timeline.ts";
@@ -144,7 +143,8 @@ export class SimStore {
 
   #happens(fault: Exclude<keyof StoreFaults, "delayMaxMs">, event: string): boolean {
     const happens = this.faults[fault] > 0 && this.#random.chance(this.faults[fault]);
-    if (happens) count(this.#world, event);
+    const { tally } = this.#world;
+    if (happens) tally.set(event, (tally.get(event) ?? 0) + 1);
     return happens;
   }
 }

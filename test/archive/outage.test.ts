@@ -132,13 +132,15 @@ test("leases that wait for the archive use up no deliveries", options, async () 
   // Two leases would expire in this time.
   await delay(2_500);
   release();
-  const { records } = await Promise.race(workers);
+  const { records, leaseId: lastId } = await Promise.race(workers);
   done.abort();
   await Promise.allSettled(workers);
   assert.deepEqual(
     records.map(({ offset, deliveries }) => [offset, deliveries]),
     [[0n, 2]],
   );
+  const { lostOffsets } = await consumers.acknowledgeRecords({ ...group, leaseId: lastId, offsets: [0n] });
+  assert.deepEqual(lostOffsets, []);
   assert.equal((await client.streams.getStream({ name: "dead" })).stream?.highWatermark, 0n);
 });
 

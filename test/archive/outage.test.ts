@@ -164,6 +164,22 @@ test("a subscription's archived stream leaves its only request to the other stre
   await client.push.deleteSubscription({ name: "both" });
 });
 
+test("a fork is archived while it is still being copied", options, async () => {
+  for (const start of [0, segmentRecords]) {
+    await fill(client, "source", start);
+    await evict(client, "source");
+  }
+  const { stream } = await client.streams.getStream({ name: "source" });
+  const secondPiece = bucket.hold(new RegExp(`^GET archive/${stream?.id}/(?!0-)`));
+  bucket.requests.length = 0;
+  const fork = client.streams.forkStream({ name: "draft", source: "source", settings: { localRetentionAgeS: 1n } });
+  const release = await secondPiece;
+  await until(() => bucket.requests.some(({ line }) => /^HEAD archive\/\d/.test(line)));
+  release();
+  await fork;
+  assert.deepEqual(await readOffsets(client, "draft"), range(0, 2 * segmentRecords));
+});
+
 test("all readers continue without a gap after an outage that outlasts their reads", options, async () => {
   const release = holdDownloads(bucket);
   const stream = "long";

@@ -48,7 +48,8 @@ export async function benchArchive(parent: string, { megabytes }: { readonly meg
   try {
     const slowUrl = String(await once(proxy.stdout, "data")).trim();
     const run = new Run(folder, server, 10 * megabytes);
-    const localBytes = await run.withNode(server.url, (node, client) => run.fill(node, client));
+    await run.withNode(server.url, (_, client) => run.fill(client));
+    const localBytes = await run.withNode(server.url, (node) => run.readLocally(node));
     const uploadBytes = await run.withNode(server.url, (node, client) => run.upload(node, client));
     await run.withNode(server.url, (node, client) => run.append(node, client));
     const readBytes = await run.withNode(slowUrl, (node) => run.read(node, slowUrl));
@@ -91,12 +92,15 @@ class Run {
     }
   }
 
-  async fill(node: BenchNode, { log }: CommandClient): Promise<void> {
+  async fill({ log }: CommandClient): Promise<void> {
     const batch = batchOf(recordsPerBatch);
     const appendTo = async (stream: string) => {
       for (let count = 0; count < this.#batches; count++) await log.append({ stream, batch });
     };
     await Promise.all(["large", "second", "third"].map(appendTo));
+  }
+
+  async readLocally(node: BenchNode): Promise<void> {
     say("sequential read from the disk", `${Math.round(await this.#tail(node, 0, this.#batches))} MB/s`);
     await this.#tailConcurrently(node);
   }

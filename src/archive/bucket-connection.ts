@@ -10,7 +10,7 @@ import { Readable } from "node:stream";
 import { rootCertificates } from "node:tls";
 import { borrowBytes } from "../base/buffer-pool.ts";
 import { joinBytes } from "../base/bytes.ts";
-import { collectAfterEach } from "../host/garbage.ts";
+import { collectAfterBytes } from "../host/garbage.ts";
 import { lookupToConnect } from "../host/name-lookup.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
@@ -43,8 +43,9 @@ interface ConnectionOptions {
   readonly notify: (message: string) => void;
 }
 
-/** The runtime allocates each received chunk. Bun would collect them only once they are as large as the node's cache. */
-const receivedTurn = collectAfterEach((16 << 20) / turnBytes);
+/** Bun allocates a received chunk for the socket, for the parser, and for a paused response. */
+const copiesPerChunk = 3;
+const discarded = collectAfterBytes(64 << 20);
 
 export class BucketConnection {
   readonly agents: { readonly httpAgent: http.Agent; readonly httpsAgent: https.Agent };
@@ -146,7 +147,7 @@ function bodyOf(
       if (bytes < pauseAtBytes) return;
       // A runtime would read megabytes from each socket in one turn.
       pauseAtBytes = bytes + turnBytes;
-      receivedTurn();
+      discarded(copiesPerChunk * turnBytes);
       response.pause();
       void takeTurn().then(() => response.resume());
     });

@@ -40,7 +40,7 @@ export interface Problem {
 /** Returns `StreamArchive.start_index` according to any replica; undefined if the stream has no list. */
 export type AskStartIndex = (stream: LocalStream) => Promise<number | undefined>;
 
-export const defaultCacheBytes = 128 << 20;
+export const defaultCacheBytes = 64 << 20;
 export const defaultSweepIntervalMs = 86_400_000;
 
 const defaultSizes = { pieceBytes: wholePieceBytes, pageEntries, sealedMinBytes: 1 << 20 };

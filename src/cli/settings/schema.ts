@@ -289,7 +289,7 @@ const entries = {
   archiveCacheBytes: {
     group: "archive",
     kind: "size",
-    default: "128MiB",
+    default: "64MiB",
     min: 16 << 20,
     help: "memory for objects that were read from the archive",
   },

@@ -104,6 +104,7 @@ export class ServedArchive implements ArchiveView {
   readonly #location: string;
   readonly #cacheBytes: number;
   readonly #readOwner = shared(() => this.#created.then(() => this.live.ownership.read()));
+  readonly #retryBadObjects = shared(() => this.live.retryBadObjects());
   readonly #claim = shared(() => this.live.ownership.claim());
   /** The result of the last read of the owner object. Undefined before the first. */
   #known: { readonly obstacle: string; readonly atMs: number } | undefined;
@@ -175,7 +176,8 @@ export class ServedArchive implements ArchiveView {
   }
 
   async status(): Promise<ArchiveNode> {
-    const [ownership, isLoaded] = await Promise.all([this.#ownership(), this.#loadStreams()]);
+    const retried = settlesWithin(systemClock, this.#retryBadObjects(), archiveProbeMaxMs);
+    const [ownership, isLoaded] = await Promise.all([this.#ownership(), this.#loadStreams(), retried]);
     const { backlog, lastSweepMicros, cachedBytes } = this.live;
     const failedClaim = this.#isInUse ? undefined : this.#failedClaim;
     return create(ArchiveNodeSchema, {

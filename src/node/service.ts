@@ -13,7 +13,7 @@ import { Scrubber } from "../log/scrubber.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { StandaloneCluster } from "../server/api/standalone-cluster.ts";
 import type { ClusterView } from "../server/forward/cluster-view.ts";
-import { registerArchiveMetrics } from "../server/service/metrics/archive-metrics.ts";
+import { registerArchiveMetrics, registerMissingArchive } from "../server/service/metrics/archive-metrics.ts";
 import { registerConsumerMetrics } from "../server/service/metrics/consumer-metrics.ts";
 import { registerLifecycleMetrics } from "../server/service/metrics/lifecycle-metrics.ts";
 import { registerLogMetrics } from "../server/service/metrics/log-metrics.ts";
@@ -48,6 +48,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   registerLogMetrics(registry, { folder, streams, limits, syncSeconds, scrubber });
   registerLifecycleMetrics(registry, { streams, time: context.time });
   if (context.archive !== undefined) registerArchiveMetrics(registry, context.archive);
+  else registerMissingArchive(registry, streams);
   registerConsumerMetrics(registry, { ...api.consumers, local: streams, served, clock: systemClock, logger });
   disposal.defer("background", registerRuntimeMetrics(registry, systemClock, memoryLimitBytes));
   warnOfFileSystem(context.dataFolder, logger);

@@ -85,7 +85,16 @@ test("the gate opens once all nodes share one archive, and the commands cover th
   await lead({ id: "a", url: a }, "orders");
   assert.match(await runOk(b, ["archive", "check"]), /^orders: \d+ objects verified/);
 
+  // Each leader would evict into its own copy.
+  fs.cpSync(shared, own, { recursive: true });
+  await restart(cluster, "c", { args: archiveArgs(own) });
+  assert.match((await run(a, ["archive", "status"])).stdout, /^problem on c: --archive is .*, but not on all nodes/m);
+  fs.rmSync(path.join(own, "archive/owner"));
+  assert.match((await run(c, ["archive", "adopt", "--force"])).stderr, /node c has another location than nodes a, b/);
+  assert.equal(fs.existsSync(path.join(own, "archive/owner")), false);
+
   await restart(cluster, "c", { args: [] });
+  assert.match(await (await fetch(`${c}/metrics`)).text(), /^tailrace_archive_lag_seconds\S* \d+$/m);
   assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, archived records can't be read/);
   cluster.process("b").pause();
   const { code, stdout } = await run(a, ["archive", "status"]);

@@ -444,6 +444,23 @@ describe("reads", () => {
     },
   );
 
+  directed("a bad object that a check finds is a problem until it is put back, or trimmed", async (cluster) => {
+    const ledger = await cluster.archived();
+    const archive = cluster.leaderOf(ledger.id)?.archive ?? assert.fail();
+    const key = cluster.firstKey(ledger);
+    const object = cluster.store.objects.get(key) ?? assert.fail();
+    for (const repair of [() => cluster.store.objects.set(key, object), () => cluster.trim(ledger, 30)]) {
+      cluster.store.objects.delete(key);
+      await archive.check(ledger.id, cluster.list(ledger), 0);
+      await archive.retryBadObjects();
+      assert.match(cluster.problems(ledger), /is missing/);
+      await repair();
+      await archive.retryBadObjects();
+      assert.equal(cluster.problems(ledger), "");
+    }
+    assert.equal(archive.counts.badObjects, 4);
+  });
+
   directed("a flipped byte in a piece or a page is never served, wherever it is", async (cluster) => {
     const ledger = await cluster.archived(30);
     const { archive } = cluster.leaderOf(ledger.id) ?? assert.fail();
@@ -597,6 +614,8 @@ describe("ownership", () => {
     assert.equal(cluster.store.objects.size, 0);
     assert.match(cluster.problems(ledger), /that a shared folder is mounted/);
     const { ownership } = cluster.leaderOf(ledger.id)?.archive ?? assert.fail();
+    const checked = cluster.leaderOf(ledger.id)?.archive?.check(ledger.id, cluster.list(ledger), 0);
+    await assert.rejects(checked ?? assert.fail(), /that a shared folder is mounted/);
     await assert.rejects(ownership.claim(), new RegExp(`has no object ${ownerKey}`));
     await assert.rejects(ownership.adopt({ force: false }), /--force/);
   });

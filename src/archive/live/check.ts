@@ -1,13 +1,12 @@
 /**
- * Downloads and verifies a stream's objects, without the cache.
+ * Downloads and verifies a stream's objects, whether or not they are cached.
  * @module
  */
 
 import { type ArchiveList, type ArchiveObject, type ArchivePage, endOf, objectsOf } from "../../model/archive-list.ts";
 import { objectKeyOf } from "../objects.ts";
 import { UnreadableError } from "../unreadable-error.ts";
-import type { ArchiveContext } from "./context.ts";
-import { fetchObject } from "./object-cache.ts";
+import type { ObjectCache } from "./object-cache.ts";
 
 export interface CheckedObjects {
   readonly objects: number;
@@ -30,7 +29,7 @@ const piecesPerCall = 4;
 
 /** Checks the next few pieces from `startIndex` on, and the pages that lead to them. @throws {ArchiveError} */
 export async function checkObjects(
-  context: ArchiveContext,
+  cache: Pick<ObjectCache, "fetch">,
   streamId: number,
   list: ArchiveList,
   startIndex: number,
@@ -38,7 +37,7 @@ export async function checkObjects(
   const faults: ObjectFault[] = [];
   let objects = 0;
   const check = async (object: ArchiveObject) => {
-    const content = await fetchObject(context, streamId, object).catch((error: unknown) => {
+    const content = await cache.fetch(streamId, object).catch((error: unknown) => {
       if (!(error instanceof UnreadableError)) throw error;
       return `unreadable (${error.why})`;
     });

@@ -122,7 +122,15 @@ export class NodeArchive implements StreamArchive {
 
   /** Verifies the next few objects of a stream. Begin with index 0. @throws {ArchiveError} */
   check(streamId: number, list: ArchiveList, startIndex: number): Promise<CheckedObjects> {
-    return checkObjects(this.#context, streamId, list, startIndex);
+    return checkObjects(this.#cache, streamId, list, startIndex);
+  }
+
+  /** Brings `problems` up to date with objects that were bad. @throws {ArchiveError} */
+  retryBadObjects(): Promise<void> {
+    return this.#cache.retryBad((id, { end }) => {
+      const stream = this.#streams?.byId(id);
+      return stream?.log.replica !== undefined && end.offset > stream.logStart;
+    });
   }
 
   /** Starts no more work. The caller closes the store, which ends the running work. */

@@ -22,14 +22,19 @@ export interface CachedPiece {
   readonly positions: Uint32Array;
 }
 
-type Content = CachedPiece | ArchivePage;
+export type Content = CachedPiece | ArchivePage;
 type StreamRef = Pick<ListedStream, "id" | "name">;
 
 /** A download has failed. */
 interface Failure {
   readonly atMs: number;
   /** Set if the cluster's own store has answered, but the object was missing or invalid. */
-  readonly bad?: { readonly why: string; readonly sinceMs: number };
+  readonly bad?: {
+    readonly streamId: number;
+    readonly object: ArchiveObject;
+    readonly why: string;
+    readonly sinceMs: number;
+  };
 }
 
 interface Download {
@@ -45,6 +50,7 @@ const retryPauseMs = 500;
 /** An object counts as lost after this time. Some stores show a new object only after a while in other regions. */
 export const badObjectMaxMs = 60_000;
 const failuresMax = 4096;
+const retriedAtOnce = 4;
 /** Approximate memory of a decoded entry of a page. */
 const entryBytes = 400;
 
@@ -97,6 +103,42 @@ export class ObjectCache {
     this.#start(key, streamId, object).waiters += 1;
   }
 
+  /**
+   * Downloads and verifies an object without caching it, and reports the outcome. If the object is bad, the result
+   * continues the sentence "The object is".
+   * @throws {ArchiveError}
+   */
+  async fetch(streamId: number, object: ArchiveObject): Promise<Content | string> {
+    const { clock, store, ownership, counts, report } = this.#context;
+    const key = objectKeyOf(streamId, object);
+    const content = await fetchObject(this.#context, streamId, object);
+    if (typeof content !== "string") {
+      this.#forgetFailure(key);
+      return content;
+    }
+    // A wrong location or an unmounted folder says nothing about the object.
+    const { standing, owner } = await ownership.read();
+    if (standing === "absent" || standing === "foreign") throw new ArchiveError(ownership.explain(standing, owner));
+    counts.badObjects += 1;
+    const atMs = clock.monotonicMs();
+    const last = this.#failures.get(key);
+    // Two failures far apart don't show that the object was bad all the time.
+    const sinceMs = last?.bad && atMs - last.atMs < badObjectMaxMs ? last.bad.sinceMs : atMs;
+    setNewest(this.#failures, key, { atMs, bad: { streamId, object, why: content, sinceMs } }, failuresMax);
+    report("read", `${key} in ${store.name} is ${content}. Run "tailrace archive check".`);
+    return content;
+  }
+
+  /** Fetches the last few bad objects again, because an operator may have put them back, or trimmed their records. */
+  async retryBad(isNeeded: (streamId: number, object: ArchiveObject) => boolean): Promise<void> {
+    const needed = [...this.#failures].flatMap(([key, { bad }]) => {
+      if (bad === undefined || isNeeded(bad.streamId, bad.object)) return bad ?? [];
+      this.#forgetFailure(key);
+      return [];
+    });
+    await Promise.all(needed.slice(-retriedAtOnce).map(({ streamId, object }) => this.fetch(streamId, object)));
+  }
+
   #use(key: string): Content | undefined {
     const cached = this.#objects.get(key);
     if (cached !== undefined) setNewest(this.#objects, key, cached, Number.POSITIVE_INFINITY);
@@ -129,8 +171,12 @@ export class ObjectCache {
     } finally {
       this.#waiters -= 1;
     }
-    const bad = this.#failures.get(key)?.bad;
-    throw notReady(stream, bad ? `${whereOf(object)} is ${bad.why}` : "the archive has not answered in time");
+    const failure = this.#failures.get(key);
+    if (failure?.bad) throw notReady(stream, `${whereOf(object)} is ${failure.bad.why}`);
+    throw notReady(
+      stream,
+      failure ? "the node's requests to the archive fail" : "the archive has not answered in time",
+    );
   }
 
   async #await(download: Download, maxMs: number): Promise<Content | undefined> {
@@ -164,44 +210,30 @@ export class ObjectCache {
     return download;
   }
 
-  /** Returns undefined after a failure, which it records. */
+  /** Returns undefined after a failure. */
   async #download(key: string, streamId: number, object: ArchiveObject): Promise<Content | undefined> {
-    const { clock, store, ownership, counts, report } = this.#context;
     const pieceBytes = object.level === 0 ? object.end.bytes - object.start.bytes : 0;
     try {
       this.#makeRoom(pieceBytes);
-      const content = await fetchObject(this.#context, streamId, object).finally(() => {
+      const content = await this.fetch(streamId, object).finally(() => {
         this.#bytes -= pieceBytes;
       });
-      if (typeof content !== "string") {
-        this.#failures.delete(key);
-        this.#makeRoom(memoryOf(content));
-        this.#objects.set(key, content);
-        if (this.#isHealthy()) report("read", undefined);
-        return content;
-      }
-      // A wrong location or an unmounted folder says nothing about the object.
-      const { standing, owner } = await ownership.read();
-      if (standing === "absent" || standing === "foreign") throw new ArchiveError(ownership.explain(standing, owner));
-      counts.badObjects += 1;
-      const atMs = clock.monotonicMs();
-      const last = this.#failures.get(key);
-      // Two failures far apart don't show that the object was bad all the time.
-      const sinceMs = last?.bad && atMs - last.atMs < badObjectMaxMs ? last.bad.sinceMs : atMs;
-      setNewest(this.#failures, key, { atMs, bad: { why: content, sinceMs } }, failuresMax);
-      report("read", `${key} in ${store.name} is ${content}. Run "tailrace archive check".`);
+      if (typeof content === "string") return undefined;
+      this.#makeRoom(memoryOf(content));
+      this.#objects.set(key, content);
+      return content;
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
-      setNewest(this.#failures, key, { atMs: clock.monotonicMs() }, failuresMax);
-      report("read", error.message);
+      setNewest(this.#failures, key, { atMs: this.#context.clock.monotonicMs() }, failuresMax);
+      this.#context.report("read", error.message);
+      return undefined;
     }
-    return undefined;
   }
 
-  /** The download of one object must not hide that readers keep failing on another. */
-  #isHealthy(): boolean {
-    const sinceMs = this.#context.clock.monotonicMs() - badObjectMaxMs;
-    return ![...this.#failures.values()].some(({ atMs, bad }) => bad !== undefined && atMs > sinceMs);
+  #forgetFailure(key: string): void {
+    this.#failures.delete(key);
+    // The download of one object must not hide that another one is bad.
+    if (![...this.#failures.values()].some(({ bad }) => bad)) this.#context.report("read", undefined);
   }
 
   /** Counts `bytes`, and evicts objects to make up for them. */
@@ -218,11 +250,7 @@ export class ObjectCache {
   }
 }
 
-/**
- * Downloads an object and verifies it. If it is bad, the result continues the sentence "The object is".
- * @throws {ArchiveError}
- */
-export async function fetchObject(
+async function fetchObject(
   { store, counts, pause }: ArchiveContext,
   streamId: number,
   object: ArchiveObject,

@@ -19,6 +19,7 @@ export async function adoptArchive(options: ClientOptions & { readonly force?: b
   const previous = previousClusterId === "" ? "any other cluster that uses it" : `cluster ${previousClusterId}`;
   notice(
     `${previous} must stay stopped. After one or two --archive-sweep-interval, this cluster deletes from the archive ` +
-      "all streams that it lacks, and all records that it has trimmed.",
+      "all streams that it lacks, and all records that it has trimmed. If the location is a copy, it may be " +
+      'older than the cluster: run "tailrace archive check" before you delete the original.',
   );
 }

@@ -38,6 +38,7 @@ interface Checked {
 
 /** A check takes hours, so it must outlast an election. */
 const triesMax = 6;
+const slowNoticeMs = 10_000;
 
 /** Resolves with the exit code. */
 export function checkArchive(names: readonly string[], options: ClientOptions): Promise<number> {
@@ -97,13 +98,19 @@ async function checkStream(client: Client, { name, id, bytes }: Target): Promise
 }
 
 async function retried<T>(call: () => Promise<T>): Promise<T> {
-  for (let tries = 1; ; tries++) {
-    try {
-      return await call();
-    } catch (error) {
-      if (tries === triesMax || !toRequestError(error).isPassing) throw error;
-      await pause(backoffMs(tries));
+  const slow = 'The check has made no progress for 10 s, and is still trying. "tailrace archive status" may show why.';
+  const timer = setTimeout(() => notice(slow), slowNoticeMs);
+  try {
+    for (let tries = 1; ; tries++) {
+      try {
+        return await call();
+      } catch (error) {
+        if (tries === triesMax || !toRequestError(error).isPassing) throw error;
+        await pause(backoffMs(tries));
+      }
     }
+  } finally {
+    clearTimeout(timer);
   }
 }
 

@@ -17,7 +17,7 @@ export function addArchive(program: Command, ended: Ended): void {
       Shows the problems of the archive, then its location, owner and size, then the backlog and the cache of each node.
       Each node reads the archive's owner for this command.
 
-      The exit code is 1 if there is a problem: a node doesn't answer, lacks the archive, can't read it, or has an error
+      The exit code is 1 if there is a problem: a node doesn't answer, lacks the archive, has another, can't read it, or has an error
       from which it has not recovered, or the cluster doesn't own the archive.`,
     examples: ["tailrace archive status", "tailrace archive status --json | jq .archivedBytes"],
   })
@@ -45,7 +45,8 @@ export function addArchive(program: Command, ended: Ended): void {
       cluster reads the archive, but uploads and deletes nothing.
 
       Stop the previous owner first, and for good. This cluster will delete from the archive all streams that it lacks,
-      and all records that it has trimmed. Don't adopt an archive for a restore drill.`,
+      and all records that it has trimmed. Don't adopt an archive for a restore drill. All nodes must be up, with the
+      same --archive.`,
     examples: ["tailrace archive adopt"],
   })
     .option("--force", "also adopt a location whose owner object is lost")

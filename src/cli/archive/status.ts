@@ -3,6 +3,7 @@
  * @module
  */
 import { counted, formatBytes, formatDuration } from "../../base/units.ts";
+import { plainLocation } from "../../model/archive-location.ts";
 import {
   type ArchiveNode,
   ArchiveStanding,
@@ -19,6 +20,8 @@ import { withArchive } from "./call.ts";
 
 /** A node answers within 5 s. */
 const statusMaxMs = 10_000;
+
+const splitHint = "Copy all objects to one of the locations, then restart all nodes with that one.";
 
 const standings: Readonly<Record<ArchiveStanding, string>> = {
   [ArchiveStanding.UNSPECIFIED]: "unknown",
@@ -77,9 +80,12 @@ function nodeReportOf(node: ArchiveNode) {
 /** Nodes with the same problem share an entry. */
 function problemsOf({ nodes, inUse }: GetArchiveStatusResponse): { nodes: string[]; message: string }[] {
   const isWanted = inUse || nodes.some(({ location }) => location !== "");
+  const locations = new Set(nodes.flatMap(({ location }) => (location === "" ? [] : plainLocation(location))));
+  const isSplit = inUse && locations.size > 1;
   const messagesOf = ({ failure, location, obstacle, problems }: ArchiveNode): string[] => {
     if (failure !== "") return [sentences(`No answer: ${failure}`, 'See "tailrace cluster status"')];
     if (location === "") return isWanted ? ["There is no --archive. Restart with the same one on all nodes."] : [];
+    if (isSplit) return [`--archive is ${plainLocation(location)}, but not on all nodes. ${splitHint}`];
     // An obstacle explains the errors of all activities.
     return obstacle === "" ? problems.map(({ message }) => message) : [obstacle];
   };
@@ -98,12 +104,17 @@ function textOf({ clusterId, inUse, problems, archivedBytes, lastSweep, nodes }:
   const isComplete = nodes.every(({ location, isCounting }) => location !== undefined && !isCounting);
   const facts = columns([
     ["location", [...locations].join(", ")],
-    ["owner", ownerText || (inUse ? "unknown" : "none: no stream has had a local retention")],
+    ["owner", ownerText || noOwnerText({ inUse, nodes })],
     ["archived", `${isComplete ? "" : "at least "}${formatBytes(archivedBytes)}`],
     ["last sweep", lastSweep ?? "-"],
   ]);
   const table = columns([["NODE", "STANDING", "BACKLOG", "LAG", "CACHE", "LAST ERROR"], ...nodes.map(rowOf)]);
   return [problemLines.join("\n"), facts, table].filter((part) => part !== "").join("\n\n");
+}
+
+function noOwnerText({ inUse, nodes }: Pick<Report, "inUse" | "nodes">): string {
+  if (!inUse) return "none: no stream has had a local retention";
+  return nodes.some(({ standing }) => standing === "adoptable") ? "none: it is a backup's copy" : "unknown";
 }
 
 function rowOf(node: Report["nodes"][number]): string[] {

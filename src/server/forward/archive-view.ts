@@ -1,9 +1,10 @@
 /**
- * A node's archive as the API sees it, and the check that precedes a cluster's first use of an archive.
+ * A node's archive as the API sees it, and the checks that precede its first use and its adoption.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
 import { errorMessageOf } from "../../base/thrown.ts";
+import { plainLocation } from "../../model/archive-location.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { Member } from "../../model/member.ts";
 import type { Requester } from "../../stream/types.ts";
@@ -83,14 +84,7 @@ export async function prepareArchive(
   askOthers: () => readonly Promise<ArchiveNode>[],
   action: string,
 ): Promise<void> {
-  const askAll = async () => {
-    const nodes = await Promise.all([archive.status(), ...askOthers()]);
-    for (const { applies, why, hint } of obstacles) {
-      const unable = nodes.filter(applies);
-      if (unable.length > 0) throw rejected(action, `${why} ${namesOf(unable)}`, hint);
-    }
-    return nodes;
-  };
+  const askAll = async () => checked(await Promise.all([archive.status(), ...askOthers()]), obstacles, action);
   const before = await askAll();
   if (!before.some(isOwned) && !(await archive.claim())) {
     const hint = `It must exist, be writable, and hold no other archive. ${seeStatus}`;
@@ -102,17 +96,53 @@ export async function prepareArchive(
   throw rejected(action, why, `Give all nodes the same bucket, or a folder that they all mount. ${seeStatus}`);
 }
 
+/**
+ * Checks that all nodes share the location that the first one is about to adopt. Otherwise the cluster could come to own
+ * two copies of its archive, and each leader would evict into its own.
+ * @throws {TailraceError} `cluster_refused`, naming the nodes.
+ */
+export function checkAdoptable(own: ArchiveNode, others: readonly ArchiveNode[], action: string): void {
+  checked(others, absences, action);
+  const elsewhere = others.filter((node) => !isSameLocation(node, own) || (isOwned(node) && !isOwned(own)));
+  if (elsewhere.length === 0) return;
+  const why = `all nodes must share one archive, but ${namesOf([own])} has another location than ${namesOf(elsewhere)}`;
+  throw rejected(action, why, `${startWithArchive}. ${seeStatus}`);
+}
+
+function isSameLocation(a: ArchiveNode, b: ArchiveNode): boolean {
+  return plainLocation(a.location) === plainLocation(b.location);
+}
+
+function checked(nodes: readonly ArchiveNode[], rows: readonly Obstacle[], action: string): readonly ArchiveNode[] {
+  for (const { applies, why, hint } of rows) {
+    const unable = nodes.filter(applies);
+    if (unable.length > 0) throw rejected(action, `${why} ${namesOf(unable)}`, hint);
+  }
+  return nodes;
+}
+
 const startWithArchive = "Start all nodes with the same --archive s3://BUCKET/PREFIX, or a shared folder";
 const seeStatus = 'Run "tailrace archive status" for details';
 
-/** In the order in which they are checked. Each `why` continues with the names of the nodes. */
-const obstacles: readonly { applies: (node: ArchiveNode) => boolean; why: string; hint: string }[] = [
+interface Obstacle {
+  readonly applies: (node: ArchiveNode) => boolean;
+  /** Continues with the names of the nodes. */
+  readonly why: string;
+  readonly hint: string;
+}
+
+const absences: readonly Obstacle[] = [
   {
     applies: ({ failure }) => failure !== "",
     why: "all nodes must confirm that they share the archive, but there is no answer from",
     hint: "Start them. If a node is permanently gone, run tailrace cluster remove NODE",
   },
   { applies: ({ location }) => location === "", why: "there is no --archive on", hint: startWithArchive },
+];
+
+/** In the order in which they are checked. */
+const obstacles: readonly Obstacle[] = [
+  ...absences,
   {
     applies: ({ standing }) => standing === ArchiveStanding.UNSPECIFIED,
     why: "the archive's location can't be read by",

@@ -1,14 +1,32 @@
 /**
- * Metrics of the archive. Only a node with `--archive` has them.
+ * Metrics of the archive. A node without `--archive` has only the lag, and only if its cluster uses an archive.
  * @module
  */
 import type { Registry } from "prom-client";
 import type { NodeArchive } from "../../../archive/live/node-archive.ts";
+import type { LocalStreams } from "../../../stream/local-streams.ts";
 import { scrapedMetrics } from "./scraped-metrics.ts";
 
 export interface ArchiveSources {
   readonly live: Pick<NodeArchive, "counts" | "backlog" | "cachedBytes">;
   readonly archivedBytes: number;
+}
+
+const lagName = "tailrace_archive_lag_seconds";
+const lagHelp = "The longest time for which one of those streams has had work without a break";
+
+/** Such a node archives none of the streams that it leads, so its lag grows from the start and raises the alert. */
+export function registerMissingArchive(
+  registry: Registry,
+  streams: Pick<LocalStreams, "catalogue" | "onChange">,
+): void {
+  const registerIfUsed = () => {
+    if (streams.catalogue.archiveId === undefined) return;
+    stop();
+    scrapedMetrics(registry).gauge(lagName, lagHelp, () => Math.round(process.uptime()));
+  };
+  const stop = streams.onChange(registerIfUsed);
+  registerIfUsed();
 }
 
 export function registerArchiveMetrics(registry: Registry, archive: ArchiveSources): void {
@@ -22,8 +40,7 @@ export function registerArchiveMetrics(registry: Registry, archive: ArchiveSourc
   gauge("tailrace_archive_backlog_streams", streamsHelp, () => archive.live.backlog.streams);
   const backlogHelp = "Bytes of their sealed segments that are not archived";
   gauge("tailrace_archive_backlog_bytes", backlogHelp, () => archive.live.backlog.bytes);
-  const lagHelp = "The longest time for which one of those streams has had work without a break";
-  gauge("tailrace_archive_lag_seconds", lagHelp, () => archive.live.backlog.lagMs / 1000);
+  gauge(lagName, lagHelp, () => archive.live.backlog.lagMs / 1000);
   count("tailrace_archive_uploaded_objects_total", "Objects that this node has uploaded", "uploadedObjects");
   count("tailrace_archive_uploaded_bytes_total", "Bytes that this node has uploaded", "uploadedBytes");
   count("tailrace_archive_evicted_bytes_total", "Bytes that this node has evicted as a leader", "evictedBytes");

@@ -8,11 +8,13 @@ import { present } from "../../../base/assert.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { mayBeUp } from "../../../model/member.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
+import type { Requester } from "../../../stream/types.ts";
 import {
   type AdoptArchiveRequest,
   type AdoptArchiveResponse,
   type ArchivedStream,
   ArchivedStreamSchema,
+  type ArchiveNode,
   ArchiveNodeSchema,
   ArchiveService,
   type CheckArchiveRequest,
@@ -25,7 +27,7 @@ import {
   ListArchivedStreamsResponseSchema,
 } from "../../../wire/gen/tailrace/v1/archive_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import { askArchiveStatus, requireArchive } from "../../forward/archive-view.ts";
+import { askArchiveStatus, type ClusterArchives, checkAdoptable, requireArchive } from "../../forward/archive-view.ts";
 import { describe } from "../../forward/describe.ts";
 import { itself } from "../../forward/peers.ts";
 import { forwarded, type ServedStream } from "../../forward/served-stream.ts";
@@ -52,16 +54,21 @@ async function getArchiveStatus(
   _: GetArchiveStatusRequest,
   call: Call,
 ): Promise<GetArchiveStatusResponse> {
-  const { archive, peers, clusterId, self, others, isUsed } = openCluster(api).archives();
+  const archives = openCluster(api).archives();
+  const { archive, clusterId, self, isUsed } = archives;
   const own = archive?.status() ?? create(ArchiveNodeSchema, { nodeId: self });
-  const asked = (call.routing === "forwarded" ? [] : others).map((member) =>
-    mayBeUp(member)
-      ? askArchiveStatus(present(peers, "a node that knows others has peers"), member.id, call)
-      : create(ArchiveNodeSchema, { nodeId: member.id, failure: "the node is down" }),
-  );
+  const asked = call.routing === "forwarded" ? [] : askOthers(archives, call);
   const nodes = await call.race(Promise.all([own, ...asked]));
   nodes.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
   return create(GetArchiveStatusResponseSchema, { clusterId, inUse: isUsed, nodes });
+}
+
+function askOthers({ others, peers }: ClusterArchives, requester: Requester): Promise<ArchiveNode>[] {
+  return others.map(async (member) =>
+    mayBeUp(member)
+      ? await askArchiveStatus(present(peers, "a node that knows others has peers"), member.id, requester)
+      : create(ArchiveNodeSchema, { nodeId: member.id, failure: "the node is down" }),
+  );
 }
 
 async function listArchivedStreams(
@@ -113,10 +120,12 @@ async function adoptArchive(
   { force }: AdoptArchiveRequest,
   call: Call,
 ): Promise<AdoptArchiveResponse> {
-  const { archive, self } = openCluster(api).archives();
+  const [archives, action] = [openCluster(api).archives(), "Cannot adopt the archive"];
   call.target = force ? "archive, by force" : "archive";
-  const adopting = requireArchive(archive, self, "Cannot adopt the archive");
+  const adopting = requireArchive(archives.archive, archives.self, action);
   await call.race(openStreams(api).caughtUp(call));
+  const [own, ...others] = await call.race(Promise.all([adopting.status(), ...askOthers(archives, itself)]));
+  checkAdoptable(own, others, action);
   call.authorize();
   return await call.race(adopting.adopt({ force }));
 }

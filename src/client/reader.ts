@@ -153,8 +153,8 @@ async function whenBegun(send: () => Promise<ReadResponse>, signal: AbortSignal)
   try {
     return await whenAdmitted(send, signal);
   } catch (error) {
-    const { detail, retryAfterMs } = toRequestError(error, signal);
-    if (!detail?.needsArchive) throw error;
+    const { detail, isPassing, retryAfterMs } = toRequestError(error, signal);
+    if (!isPassing || !detail?.needsArchive) throw error;
     await pause(retryAfterMs, signal);
     return await whenAnswered(send, signal);
   }

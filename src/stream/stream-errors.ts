@@ -322,5 +322,5 @@ export function lostBeforeBase(name: string, startOffset: number, baseOffset: nu
     why: `offsets ${startOffset} to ${baseOffset - 1} are neither on the disk nor in the list of its archive`,
     todo: `Restore a backup. To give up all records below offset ${baseOffset} instead, trim the stream there`,
   };
-  return new ArchiveDamageError("damaged", words, { stream: name });
+  return new ArchiveDamageError("damaged", words, { stream: name, needsArchive: true });
 }

@@ -288,5 +288,5 @@ function damaged({ name }: StreamRef, object: ArchiveObject, why: string): Tailr
     why: `${whereOf(object)} is ${why}`,
     todo: `Run "tailrace archive check", and put the object back from a backup. Or read from offset ${object.end.offset}`,
   };
-  return new ArchiveDamageError("damaged", words, { stream: name });
+  return new ArchiveDamageError("damaged", words, { stream: name, needsArchive: true });
 }

@@ -443,6 +443,7 @@ export class ClusterStream implements ServedStream {
     try {
       return await here();
     } catch (error) {
+      if (error instanceof ArchiveDamageError) throw error;
       throw isCorruption(error) && !isCorruptThere ? noIntactCopy(label, error) : this.#explain(label, error);
     }
   }

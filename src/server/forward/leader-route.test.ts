@@ -65,6 +65,19 @@ describe("a request for a leader", () => {
     await assert.rejects(single.lead({ here: corrupt }), { reason: "damaged" });
   });
 
+  test("fails with the leader's own error if the archive is the cause", { timeout }, async () => {
+    for (const reason of ["damaged", "not_ready"] as const) {
+      const words = { what: "Cannot read", why: "an object is missing", todo: "Check the archive" };
+      const error = new TailraceError(reason, words, { needsArchive: true });
+      const { group, answers, lead } = setUp(["a", "b", "c"]);
+      group.follow("a");
+      answers.of("a", fail(error));
+      await assert.rejects(lead({ isRead: true }), error);
+      group.lead();
+      await assert.rejects(lead({ isRead: true, here: fail(error) }), error);
+    }
+  });
+
   test("is served locally if this node leads", { timeout }, async () => {
     const { group, answers, lead } = setUp();
     group.lead();

@@ -26,6 +26,7 @@ import type { Requester } from "../../stream/types.ts";
 import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
 import {
   afterUnknownOutcome,
+  isArchiveFailure,
   noIntactCopy,
   noLeader,
   notLeader,
@@ -159,6 +160,8 @@ export class LeaderRoute {
 
   /** Classifies the error of an attempt at the leader. */
   failure(error: unknown, at: "here" | "there"): Failure {
+    // Another leader would read the same archive.
+    if (isArchiveFailure(error)) return { kind: "rejected" };
     // A corrupt log accepts no writes, and its leader steps down. So the next leader can do the work.
     if (isCorruption(error) && this.#context.holders(this.#group.id).length > 1) return { kind: "no effect" };
     return at === "here" ? failureHere(error) : failureThere(error);

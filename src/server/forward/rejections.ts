@@ -92,6 +92,11 @@ export function hasReason(error: unknown, ...reasons: Reason[]): boolean {
   return error instanceof TailraceError && reasons.includes(error.reason);
 }
 
+/** Whether the archive, and not a replica, is the cause of a rejection. Unlike its class, this survives forwarding. */
+export function isArchiveFailure(error: unknown): boolean {
+  return error instanceof TailraceError && error.facts.needsArchive === true;
+}
+
 function notReady({ what, stream }: RequestLabel, why: string, todo: string): TailraceError {
   return new TailraceError("not_ready", { what, why, todo }, { stream, retryAfterMs, fate: "nothing_written" });
 }

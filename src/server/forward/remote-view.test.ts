@@ -4,6 +4,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
 import { payloadOf } from "../../../test/support/streams.ts";
 import { BatchKind } from "../../model/batch.ts";
+import { TailraceError } from "../../model/errors.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import {
   Consistency,
@@ -77,6 +78,22 @@ test("a read goes to the next node when the last one stops responding", async ()
   members.fallSilent("a");
   assert.equal((await next).nextOffset, 7);
   assert.deepEqual(asked, ["a", "a", "b"]);
+});
+
+test("a read that no node can serve fails with the archive's error, if a node reports one", async () => {
+  const words = { what: "Cannot read", why: "an object is missing", todo: "Check the archive" };
+  const lost = new TailraceError("damaged", words, { needsArchive: true });
+  const late = new TailraceError("not_ready", words, { needsArchive: true });
+  const lagging = new TailraceError("not_ready", { ...words, why: "this node lags" });
+  for (const [expected, ...errors] of [
+    [lost, lost, late],
+    [lost, late, lost],
+    [late, late, lagging],
+  ]) {
+    const view = new RemoteView(routeContext({}, ["a", "b"]), { name: "s", id: 7 });
+    const asked = view.ask(label, () => Promise.reject(errors.shift()), { address: "" });
+    await assert.rejects(asked, (error) => error === expected);
+  }
 });
 
 describe("a read whose response can go to the client unchanged", () => {

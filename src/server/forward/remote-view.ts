@@ -21,7 +21,7 @@ import {
   UnreachableError,
 } from "./peers.ts";
 import { readBatches, readEnds, readRequest } from "./read-messages.ts";
-import { hasReason, noHolder, noIntactCopy, type RequestLabel } from "./rejections.ts";
+import { hasReason, isArchiveFailure, noHolder, noIntactCopy, type RequestLabel } from "./rejections.ts";
 
 const readPath = pathOf(LogService.method.read);
 /** A read that returns no records, only the stream's log start and high watermark, and whether it is closed. */
@@ -177,7 +177,7 @@ export class RemoteView {
 
   /**
    * Tries the nodes that have a copy in turn, until one responds. Gives up on a node when gossip reports it down.
-   * @throws {TailraceError} `damaged` only if all their copies are corrupt.
+   * @throws {TailraceError} `damaged` only if all their copies are corrupt, or archived records are lost.
    */
   async ask<T>(
     label: RequestLabel,
@@ -191,6 +191,7 @@ export class RemoteView {
     const nodes = new Set([...preferred, ...holders]);
     let last: unknown = noHolder(label);
     const corruptions: TailraceError[] = [];
+    const archiveFailures: unknown[] = [];
     for (const node of nodes) {
       const timeoutMs = withinDeadline(requester, limits.forwardMaxMs);
       const abort = new AbortController();
@@ -202,13 +203,16 @@ export class RemoteView {
         return await ask(node, { requester, timeoutMs, signal: abort.signal });
       } catch (error) {
         this.#checkDeleted(error);
-        if (isCorruption(error)) corruptions.push(error);
+        // The next node may still have the records on its disk.
+        if (isArchiveFailure(error)) archiveFailures.push(error);
+        else if (isCorruption(error)) corruptions.push(error);
         else if (!isWorthAnotherNode(error)) throw error;
         else if (error instanceof TailraceError) last = error;
       } finally {
         stop();
       }
     }
+    if (archiveFailures.length > 0) throw archiveFailures.find(isCorruption) ?? archiveFailures[0];
     const [corruption] = corruptions;
     if (corruption === undefined) throw last;
     throw corruptions.length === nodes.size ? corruption : noIntactCopy(label, corruption);

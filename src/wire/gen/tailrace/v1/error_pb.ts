@@ -159,7 +159,8 @@ export type ErrorDetail = Message<"tailrace.v1.ErrorDetail"> & {
   writerSequence?: Uint8Array | undefined;
 
   /**
-   * For NOT_READY: the request needs records that the archive has not delivered. The stream's newer records can be read.
+   * For NOT_READY and DAMAGED: the request needs records that the archive has not delivered. The stream's newer records
+   * can be read.
    *
    * @generated from field: bool needs_archive = 20;
    */

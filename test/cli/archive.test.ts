@@ -102,6 +102,14 @@ test("the first use is rejected without the right to write, and status says why"
   assert.match(await runOk(node.url, ["archive", "status"]), /^owner +\w{32} \(this cluster\)$/m);
 });
 
+test("doctor leaves nothing in an empty archive folder", options, async () => {
+  const archive = newPath();
+  fs.mkdirSync(archive);
+  const { stdout } = await run("", ["doctor", "--data", newPath(), ...anyPort, "--archive", archive]);
+  assert.match(stdout, /^ok +archive /m);
+  assert.deepEqual(fs.readdirSync(archive), []);
+});
+
 test("commands and the client set a local retention, and show the archived part", options, async () => {
   const { url, archive } = await startArchived();
   const archivedBytes = piecesIn(archive).reduce((sum, file) => sum + fs.statSync(file).size, 0);

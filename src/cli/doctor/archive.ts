@@ -3,6 +3,7 @@
  * @module
  */
 import * as fs from "node:fs/promises";
+import * as path from "node:path";
 import { ArchiveError } from "../../archive/archive-error.ts";
 import { archiveFolder } from "../../archive/objects.ts";
 import { readOwner } from "../../archive/owner.ts";
@@ -43,7 +44,8 @@ export async function checkArchive({ archive, dataFolder, cluster }: NodeOptions
 /** @throws {ArchiveError} */
 async function examine(store: Store, isStandalone: boolean): Promise<Finding> {
   const { name } = store;
-  if (!name.startsWith("s3://") && (await isMissing(name))) {
+  const isFolder = !name.startsWith("s3://");
+  if (isFolder && (await isMissing(name))) {
     const message = `The archive's folder ${name} doesn't exist`;
     return isStandalone
       ? { check, status: "warning", message, hint: "A node that has never archived creates it. Otherwise, mount it" }
@@ -54,6 +56,8 @@ async function examine(store: Store, isStandalone: boolean): Promise<Finding> {
   const folder = `${archiveFolder}doctor/`;
   const key = `${folder}draft-${crypto.randomUUID()}`;
   const bytes = new TextEncoder().encode(key);
+  const parent = path.join(name, archiveFolder);
+  const createsParent = isFolder && (await isMissing(parent));
   await store.put(key, bytes);
   try {
     const [read, size, listed] = [await store.get(key), await store.sizeOf(key), await store.list(folder)];
@@ -64,6 +68,8 @@ async function examine(store: Store, isStandalone: boolean): Promise<Finding> {
     }
   } finally {
     await store.remove(key);
+    // This fails harmlessly if a node has begun to use the folder.
+    if (createsParent) await fs.rmdir(parent).catch(() => {});
   }
   const ownership = owner?.clusterId === undefined ? "No cluster owns it" : `Cluster ${owner.clusterId} owns it`;
   return { check, status: "ok", message: `The node can write, read, list and delete in ${name}. ${ownership}` };

@@ -24,11 +24,17 @@ export function removeHold(store: Store, name: string): Promise<void> {
   return store.remove(holdsFolder + name);
 }
 
+/** The names of the backups that have written a hold, the oldest first. */
+export async function holdNames(store: Store): Promise<string[]> {
+  const holds = await store.list(holdsFolder);
+  return holds.flatMap(({ key }) => (isDraft(key) ? [] : key.slice(holdsFolder.length))).sort();
+}
+
 /** Reads all holds. @throws {ArchiveError} A hold can't be read, so nothing may be deleted. */
 export async function readHolds(store: Store): Promise<HeldRanges> {
   const held = new HeldRanges();
-  for (const { key } of await store.list(holdsFolder)) {
-    const hold = isDraft(key) ? undefined : await readNote<Hold>(store, key, "Remove it, and the backup of that name");
+  for (const name of await holdNames(store)) {
+    const hold = await readNote<Hold>(store, holdsFolder + name, "Remove it, and the backup of that name");
     for (const [streamId, startIndex, endIndex] of hold?.ranges ?? []) held.add({ streamId, startIndex, endIndex });
   }
   return held;

@@ -19,6 +19,7 @@ import {
   runOk,
   valuesOf,
 } from "../support/backups.ts";
+import { startCli } from "../support/cli.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
 import { hasReleased, secondReleasedCommit } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
@@ -146,6 +147,52 @@ test("a hold keeps trimmed and deleted records restorable, until --keep removes 
   assert.deepEqual(holdsIn(archive), [third.name]);
   await until(() => piecesIn(archive).join() === pieces[2]);
 });
+
+test("a backup that a signal stops releases its hold, unless its manifest is written", async () => {
+  const { node } = await original();
+  const bucket = await MemoryBucket.start();
+  const namesIn = (folder: string) => [...bucket.objects.keys()].filter((key) => key.startsWith(folder));
+  const stopAt = async (request: RegExp, signal: NodeJS.Signals, isAnswered: boolean) => {
+    const holding = bucket.hold(request);
+    const backup = startCli(node.url, ["backup", bucket.place], bucket.program());
+    const answer = await holding;
+    backup.kill(signal);
+    if (isAnswered) await until(() => backup.stderr().includes("Stopping")).then(answer);
+    return [(await backup.ended).code, namesIn("archive/holds/").length, namesIn("backups/").length];
+  };
+  assert.deepEqual(await stopAt(/^PUT archive\/\d/, "SIGTERM", false), [143, 0, 0]);
+  assert.deepEqual(await stopAt(/^PUT archive\/holds\//, "SIGINT", true), [130, 0, 0]);
+  // A bucket that doesn't answer delays the exit only for a few seconds.
+  assert.deepEqual(await stopAt(/^PUT archive\/holds\//, "SIGTERM", false), [143, 0, 0]);
+  assert.deepEqual(await stopAt(/^PUT backups\//, "SIGTERM", true), [143, 1, 1]);
+});
+
+test("--list names the holds that have no backup", async () => {
+  const { archive, node } = await original();
+  const [first, second] = [await backUp(node, archive), await backUp(node, archive)];
+  const listWithout = async ({ name }: { name: string }) => {
+    fs.rmSync(path.join(archive, `backups/${name}.json`));
+    const { code, stderr } = await run("", ["backup", archive, "--list"]);
+    return [
+      code,
+      ...[...stderr.matchAll(/archive\/holds\/(\S+) in .* has no backup.*delete/g)].map(([, hold]) => hold),
+    ];
+  };
+  assert.deepEqual(await listWithout(first), [0, first.name]);
+  assert.deepEqual(await listWithout(second), [4, first.name, second.name]);
+});
+
+test(
+  "a backup writes nothing to a folder whose archive belongs to another user",
+  unless(process.getuid?.() === 0, "only root can give a folder to another user"),
+  async () => {
+    const { archive, node } = await original();
+    fs.chownSync(path.join(archive, "archive"), 65534, 65534);
+    const { code, stderr } = await run(node.url, ["backup", archive]);
+    assert.match(stderr, /belongs to user 65534.*sudo -u '#65534'/);
+    assert.deepEqual([code, fs.readdirSync(archive), holdsIn(archive)], [2, ["archive"], []]);
+  },
+);
 
 test("--keep prunes a copy of the archive, but not the archive itself, nor a copy that a cluster has adopted", async () => {
   const archive = newPath();

@@ -31,13 +31,22 @@ import { changed, type LogRange } from "./log-source.ts";
 
 /** The hold of one backup. */
 export class Hold {
+  readonly name: string;
   readonly #store: Store;
-  readonly #name: string;
+  readonly #stopped: AbortSignal;
   #ranges = new Map<number, ObjectRange>();
+  #writing: Promise<unknown> = Promise.resolve();
 
-  constructor(store: Store, name: string) {
+  /** @param stopped Aborts if the hold is about to be released while its backup still runs. */
+  constructor(store: Store, name: string, stopped: AbortSignal) {
     this.#store = store;
-    this.#name = name;
+    this.name = name;
+    this.#stopped = stopped;
+  }
+
+  /** Whether the store may have the hold. */
+  get isSet(): boolean {
+    return this.#ranges.size > 0;
   }
 
   /** Holds the archived parts of these logs. Returns false if it is too late: a trim has overtaken the backup. */
@@ -46,7 +55,7 @@ export class Hold {
     if (ranges.length + before.size === 0) return true;
     await claim(store, archiveId);
     this.#ranges = new Map([...before, ...ranges.map((range) => [range.streamId, range] as const)]);
-    await writeHold(store, this.#name, ranges);
+    await this.beforeRelease(() => writeHold(store, this.name, ranges));
     const added = ranges.filter(({ streamId, endIndex }) => endIndex > (before.get(streamId)?.endIndex ?? 0));
     // A sweep that has read the holds already deletes only below these bounds. Later sweeps see this hold.
     const note = added.length === 0 ? undefined : await readSweepNote(store);
@@ -54,14 +63,24 @@ export class Hold {
     return added.every(({ streamId, startIndex }) => (bounds.get(streamId) ?? 0) <= startIndex);
   }
 
-  /** After a failure. A hold that stays is removed by `--keep`. */
-  async release(): Promise<void> {
+  /** Runs a write that must not follow the release: that of the hold itself, or of the manifest that relies on it. */
+  async beforeRelease(write: () => Promise<void>): Promise<void> {
+    this.#stopped.throwIfAborted();
+    const written = write();
+    this.#writing = written.catch(() => {});
+    await written;
+  }
+
+  /** Removes the hold, unless its backup is complete. Returns false if the store has failed. */
+  async release(): Promise<boolean> {
+    await this.#writing;
     try {
       // A backup that began in the same millisecond has the same hold.
-      if (this.#ranges.size > 0 && !(await backupNames(this.#store)).includes(this.#name))
-        await removeHold(this.#store, this.#name);
+      if (this.isSet && !(await backupNames(this.#store)).includes(this.name)) await removeHold(this.#store, this.name);
+      return true;
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
+      return false;
     }
   }
 }

@@ -6,6 +6,9 @@
  */
 
 import { existsSync } from "node:fs";
+import { stat } from "node:fs/promises";
+import * as path from "node:path";
+import { holdNames, holdsFolder } from "../../archive/holds.ts";
 import { type Inventory, noteDamage, takeInventory } from "../../archive/inventory.ts";
 import {
   backupNames,
@@ -20,10 +23,14 @@ import {
   streamsOf,
   writeManifest,
 } from "../../archive/manifest.ts";
+import { archiveFolder } from "../../archive/objects.ts";
 import { keyOf } from "../../archive/pieces.ts";
+import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
+import { settlesWithin } from "../../base/sleep.ts";
 import { counted, formatBytes, hex } from "../../base/units.ts";
 import type { NodeClient } from "../../client/client.ts";
+import { systemClock } from "../../host/clock.ts";
 import type { StoredStream } from "../../wire/catalogue.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { concurrently, forEachLog } from "../common/concurrently.ts";
@@ -32,6 +39,7 @@ import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResults, standardOutput } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
+import { stopSignal } from "../common/stop-signal.ts";
 import { columns } from "../common/table.ts";
 import { Hold, hasArchived } from "./archive-copier.ts";
 import { readCatalogue } from "./catalogue.ts";
@@ -60,8 +68,34 @@ interface Copied {
 const rangesAtOnce = 32;
 /** Maximum number of passes over the logs. A further pass is needed if a piece is removed or found damaged meanwhile. */
 const passesMax = 5;
+/** How long a stopped backup tries to release its hold. Docker kills a process 10 s after SIGTERM. */
+const releaseMaxMs = 5_000;
 
-export async function backUp(place: string, options: BackupOptions): Promise<void> {
+type NewHold = (store: Store, name: string) => Hold;
+
+/** Returns the exit code. SIGINT and SIGTERM abandon the copy, and release its hold. */
+export async function backUp(place: string, options: BackupOptions): Promise<number> {
+  const stop = stopSignal();
+  let hold: Hold | undefined;
+  const newHold: NewHold = (store, name) => {
+    hold = new Hold(store, name, stop.signal);
+    return hold;
+  };
+  await Promise.race([backUpAndPrune(place, options, newHold), stop.requested]);
+  if (stop.exitCode === undefined) return exitCodes.ok;
+  if (hold?.isSet) await releaseStopped(hold, place);
+  return stop.exitCode;
+}
+
+async function releaseStopped(hold: Hold, place: string): Promise<void> {
+  notice(`Stopping within ${releaseMaxMs / 1000} s.`);
+  const released = hold.release();
+  if ((await settlesWithin(systemClock, released, releaseMaxMs)) && (await released)) return;
+  const hint = `Run "tailrace backup ${place} --list" to see whether it is left without a backup`;
+  notice(`Cannot release the hold ${holdsFolder}${hold.name} in ${place}. ${hint}.`);
+}
+
+async function backUpAndPrune(place: string, options: BackupOptions, newHold: NewHold): Promise<void> {
   const { server, keep, json, metricsFile } = options;
   const selection = selectionOf(options);
   const labels = { place, server: new URL(server[0]).origin, selection: flagsOf(selection) };
@@ -74,12 +108,13 @@ export async function backUp(place: string, options: BackupOptions): Promise<voi
       exitCodes.usage,
     );
   }
+  await checkArchiveUser(place);
   const earlier = await backupNames(store);
   const copy = async (client: NodeClient) => {
     const progress = await openBar(Number.NaN, json === true);
     const tally = new Tally((bytes, records) => progress.update(bytes, records));
     try {
-      const copied = await createBackup({ source: new LogSource(client), store, tally }, selection);
+      const copied = await createBackup({ source: new LogSource(client, notice), store, tally }, selection, newHold);
       return { ...copied, copiedBytes: tally.bytes, replaced: [...tally.replaced] };
     } finally {
       progress.stop();
@@ -99,10 +134,24 @@ export async function backUp(place: string, options: BackupOptions): Promise<voi
   else for (const old of removed) await print(`removed backup ${old}`);
 }
 
+/** A folder's files are private to their owner. The nodes could not read what another user adds to their archive. */
+async function checkArchiveUser(place: string): Promise<void> {
+  const self = process.geteuid?.();
+  if (self === undefined || place.startsWith("s3://")) return;
+  const folder = path.join(place, archiveFolder);
+  // The store reports a folder that can't be accessed.
+  const { uid } = await stat(folder).catch(() => ({ uid: self }));
+  if (uid === self) return;
+  const why = `${folder} belongs to user ${uid}, who could not read the files that user ${self} adds`;
+  const hint = `Run the command as that user, such as with "sudo -u '#${uid}'", or give another place`;
+  throw new CommandError(`Cannot keep backups in ${place}: ${why}. ${hint}.`, exitCodes.usage);
+}
+
 /** `tailrace backup --list`. The exit code is `failed` if a manifest can't be read. */
 export async function listBackups(place: string, options: BackupOptions): Promise<number> {
   const store = openStore(place);
   const names = await backupNames(store);
+  await reportStrayHolds(store, names);
   if (names.length === 0) throw noBackup(store);
   const facts: object[] = [];
   const rows = [["BACKUP", "CLUSTER", "STREAMS"]];
@@ -123,15 +172,28 @@ export async function listBackups(place: string, options: BackupOptions): Promis
   return exitCode;
 }
 
-async function createBackup(context: CopyContext, selection: Selection | undefined): Promise<Copied> {
+async function reportStrayHolds(store: Store, backups: readonly string[]): Promise<void> {
+  try {
+    for (const name of await holdNames(store)) {
+      if (backups.includes(name)) continue;
+      const what = `The hold ${holdsFolder}${name} in ${store.name} has no backup, but keeps trimmed and deleted records`;
+      notice(`${what}. Unless that backup is still running, delete this file.`);
+    }
+  } catch (error) {
+    if (!isExplained(error)) throw error;
+    notice(error.message);
+  }
+}
+
+async function createBackup(context: CopyContext, selection: Selection | undefined, newHold: NewHold): Promise<Copied> {
   const { store } = context;
   for (let pass = 0; pass < passesMax; pass++) {
     const name = nameAt(new Date());
-    const hold = new Hold(store, name);
+    const hold = newHold(store, name);
     let copied: Copied | undefined;
     try {
       const candidate = await copyLogs(context, { name, selection }, hold);
-      if (candidate !== undefined && (await publish(context, candidate.manifest))) copied = candidate;
+      if (candidate !== undefined && (await publish(context, candidate.manifest, hold))) copied = candidate;
     } finally {
       if (copied === undefined) await hold.release();
     }
@@ -143,7 +205,7 @@ async function createBackup(context: CopyContext, selection: Selection | undefin
 }
 
 /** Writes the manifest, and returns whether it stays. `prune.ts` explains why the pieces are checked after that. */
-async function publish({ store, tally }: CopyContext, manifest: Manifest): Promise<boolean> {
+async function publish({ store, tally }: CopyContext, manifest: Manifest, hold: Hold): Promise<boolean> {
   const { name, logs } = manifest;
   const hasPieces = ({ usable }: Inventory) => piecesOf(manifest).every((piece) => usable.has(keyOf(piece)));
   // For pieces, the first check only keeps a manifest that is bound to be withdrawn from ever being visible. For
@@ -151,7 +213,7 @@ async function publish({ store, tally }: CopyContext, manifest: Manifest): Promi
   const inventory = await takeInventory(store, tally.replaced);
   const isComplete = hasPieces(inventory) && (await hasArchived(store, logs, inventory.removing));
   if (!isComplete || (await backupNames(store)).includes(name)) return false;
-  await writeManifest(store, manifest);
+  await hold.beforeRelease(() => writeManifest(store, manifest));
   if (hasPieces(await takeInventory(store, tally.replaced))) return await isStored(store, manifest);
   await removeManifest(store, name);
   return false;

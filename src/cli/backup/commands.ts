@@ -46,8 +46,7 @@ export function addBackup(program: Command, ended: Ended): void {
     .option("--json", jsonHelp)
     .action(async (place, options) => {
       const { backUp, listBackups } = await import("./backup.ts");
-      if (options.list) ended(await listBackups(place, options));
-      else await backUp(place, options);
+      ended(await (options.list ? listBackups : backUp)(place, options));
     });
 
   subcommand(program, "restore", {

@@ -57,9 +57,13 @@ export class NoLeaderError extends CommandError {
 
 export class LogSource {
   readonly #client: NodeClient;
+  readonly #notify: (message: string) => void;
+  /** The running requests that the archive has delayed. They share one notice. */
+  readonly #delayed = new Set<Request>();
 
-  constructor(client: NodeClient) {
+  constructor(client: NodeClient, notify: (message: string) => void) {
     this.#client = client;
+    this.#notify = notify;
   }
 
   /**
@@ -135,13 +139,14 @@ export class LogSource {
   }
 
   async #readLog(request: Request, { isPatient, isArchived }: { isPatient: boolean; isArchived?: boolean }) {
-    const call = () => this.#client.streams.readLog(request, { timeoutMs: isPatient ? answerMaxMs : probeMaxMs });
+    const call = () => this.#call(request, isPatient ? answerMaxMs : probeMaxMs);
     for (let failedTries = 0; ; failedTries++) {
       try {
         return await (isPatient ? whenAnswered(call) : whenAdmitted(call));
       } catch (error) {
-        const { reason, code, message } = toRequestError(error);
-        if (isArchived && (reason === "NOT_READY" || reason === "DAMAGED")) throw notArchived(request.name, message);
+        const { reason, code, message, detail } = toRequestError(error);
+        if (detail?.needsArchive || (isArchived && (reason === "NOT_READY" || reason === "DAMAGED")))
+          throw notArchived(request.name, message);
         // Replace the node's error, which describes only the last of many attempts.
         if (reason === "NOT_READY" || (!isPatient && code === Code.DeadlineExceeded))
           throw new NoLeaderError([request.name]);
@@ -149,8 +154,24 @@ export class LogSource {
         if (reason !== "DAMAGED") throw error;
         // Nodes of earlier versions report corruption even while they repair it from another replica.
         if (failedTries + 1 >= defaultTriesMax) throw corrupt(request.name, message);
+      } finally {
+        this.#delayed.delete(request);
       }
       await pause(backoffMs(failedTries));
+    }
+  }
+
+  async #call(request: Request, timeoutMs: number) {
+    try {
+      return await this.#client.streams.readLog(request, { timeoutMs });
+    } catch (error) {
+      const { isPassing, detail, message } = toRequestError(error);
+      if (isPassing && detail?.needsArchive) {
+        if (this.#delayed.size === 0)
+          this.#notify(`Waiting for the cluster's archive, for about a minute: ${message}.`);
+        this.#delayed.add(request);
+      }
+      throw error;
     }
   }
 }
@@ -192,7 +213,9 @@ function corrupt(name: string, rejection: string): CommandError {
 
 function notArchived(name: string, rejection: string): CommandError {
   const message = `Cannot back up the archived records of stream "${name}": the cluster can't read them (${rejection}).`;
-  return new CommandError(`${message} Run "tailrace archive status" to see why. ${excludeHint([name])}.`);
+  const hint =
+    '"tailrace archive check" lists missing and corrupt objects, and "tailrace archive status" shows whether the archive answers';
+  return new CommandError(`${message} ${hint}. ${excludeHint([name])}.`);
 }
 
 export function changed({ name }: LogRange, why: string): CommandError {

@@ -82,10 +82,13 @@ function problemsOf({ nodes, inUse }: GetArchiveStatusResponse): { nodes: string
   const isWanted = inUse || nodes.some(({ location }) => location !== "");
   const locations = new Set(nodes.flatMap(({ location }) => (location === "" ? [] : plainLocation(location))));
   const isSplit = inUse && locations.size > 1;
-  const messagesOf = ({ failure, location, obstacle, problems }: ArchiveNode): string[] => {
+  const isOwned = nodes.some(({ standing }) => standing === ArchiveStanding.OWNED);
+  const messagesOf = ({ failure, location, standing, obstacle, problems }: ArchiveNode): string[] => {
     if (failure !== "") return [sentences(`No answer: ${failure}`, 'See "tailrace cluster status"')];
     if (location === "") return isWanted ? ["There is no --archive. Restart with the same one on all nodes."] : [];
     if (isSplit) return [`--archive is ${plainLocation(location)}, but not on all nodes. ${splitHint}`];
+    if (isOwned && standing === ArchiveStanding.ADOPTABLE)
+      return [`${location} is not the archive that the other nodes own, but a copy. Check its mount or endpoint.`];
     // An obstacle explains the errors of all activities.
     return obstacle === "" ? problems.map(({ message }) => message) : [obstacle];
   };
@@ -97,7 +100,7 @@ function problemsOf({ nodes, inUse }: GetArchiveStatusResponse): { nodes: string
 
 function textOf({ clusterId, inUse, problems, archivedBytes, lastSweep, nodes }: Report): string {
   const problemLines = problems.map(({ nodes: ids, message }) => onOneLine(`problem on ${ids.join(", ")}: ${message}`));
-  const locations = new Set(nodes.flatMap(({ location }) => location ?? []));
+  const locations = new Set(nodes.flatMap(({ location }) => (location === undefined ? [] : plainLocation(location))));
   if (locations.size === 0) return [...problemLines, 'no archive: "tailrace serve --archive" gives one'].join("\n");
   const owners = [...new Set(nodes.flatMap(({ owner }) => owner ?? []))];
   const ownerText = owners.map((id) => `${id} (${id === clusterId ? "this" : "another"} cluster)`).join(", ");

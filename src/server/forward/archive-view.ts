@@ -90,7 +90,12 @@ export async function prepareArchive(
     const hint = `It must exist, be writable, and hold no other archive. ${seeStatus}`;
     throw rejected(action, `the archive's location can't be claimed by ${namesOf(before.slice(0, 1))}`, hint);
   }
-  const elsewhere = (await askAll()).filter((node) => !isOwned(node));
+  checkClaimIsShared(await askAll(), action);
+}
+
+/** @throws {TailraceError} `cluster_refused`: some of the nodes don't find the cluster's claim at their location. */
+export function checkClaimIsShared(nodes: readonly ArchiveNode[], action: string): void {
+  const elsewhere = nodes.filter((node) => !isOwned(node));
   if (elsewhere.length === 0) return;
   const why = `all nodes must share one archive, but the cluster's claim to it is not visible to ${namesOf(elsewhere)}`;
   throw rejected(action, why, `Give all nodes the same bucket, or a folder that they all mount. ${seeStatus}`);

@@ -27,7 +27,13 @@ import {
   ListArchivedStreamsResponseSchema,
 } from "../../../wire/gen/tailrace/v1/archive_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import { askArchiveStatus, type ClusterArchives, checkAdoptable, requireArchive } from "../../forward/archive-view.ts";
+import {
+  askArchiveStatus,
+  type ClusterArchives,
+  checkAdoptable,
+  checkClaimIsShared,
+  requireArchive,
+} from "../../forward/archive-view.ts";
 import { describe } from "../../forward/describe.ts";
 import { itself } from "../../forward/peers.ts";
 import { forwarded, type ServedStream } from "../../forward/served-stream.ts";
@@ -127,5 +133,8 @@ async function adoptArchive(
   const [own, ...others] = await call.race(Promise.all([adopting.status(), ...askOthers(archives, itself)]));
   checkAdoptable(own, others, action);
   call.authorize();
-  return await call.race(adopting.adopt({ force }));
+  const adopted = await call.race(adopting.adopt({ force }));
+  // The same path may be another volume on another node.
+  checkClaimIsShared(await call.race(Promise.all(askOthers(archives, itself))), "The adoption is incomplete");
+  return adopted;
 }

@@ -87,6 +87,17 @@ describe("a reader of the guide", () => {
     await restored.end("SIGTERM");
   });
 
+  test("gives it an archive, with a folder in place of Tigris", options, async () => {
+    const serve = shell.command("guide/operations.md", "tailrace serve", { ":8500": ":0" });
+    const node = shell.spawn(`env TAILRACE_ARCHIVE=archive ${serve}`);
+    const url = await node.until("it was ready", () => /Ready at (https:[^ "]+)/.exec(node.output())?.[1]);
+    const run = (start: string) => shell.sh(`${shell.command("guide/fly.md", start)} --server ${url}`);
+    shell.sh(`tailrace streams create greetings --server ${url}`);
+    run("tailrace streams set");
+    assert.match(run("tailrace archive status"), /\(this cluster\)/);
+    await node.end("SIGTERM");
+  });
+
   test("calls it as if it ran on Fly.io", options, async () => {
     const page = "guide/fly.md";
     assert.match(shell.run(page, "tailrace cluster members"), /^n1 .*\nn2 .*\nn3 /m);

@@ -184,6 +184,10 @@ describe("the reference on a standalone node", () => {
     run("reference/offline.md", "tailrace verify orders", {
       "http://127.0.0.1:8400": shell.env["TAILRACE_SERVER"] ?? "",
     });
+    run("reference/offline.md", "tailrace verify orders --receipt newest.json", {
+      "newest.json": "receipts",
+      "81000000": "0",
+    });
   });
 
   test("its data folder is examined", options, async () => {

@@ -19,8 +19,6 @@ import { defaultLimits, type StoreLimits } from "./store-limits.ts";
 import { takeTurn, turnBytes } from "./turns.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
-/** Two hashes of this much take as long as a turn of a download. */
-const hashedAtOnceBytes = turnBytes / 4;
 /** Each day and each secret has its own signing key. */
 const signingKeysMax = 4;
 const emptySha256 = createHash("sha256").digest("hex");
@@ -156,10 +154,10 @@ export class Bucket implements OpenStore {
     const [sha256, md5] = [createHash("sha256"), createHash("md5")];
     await this.#hashing.acquire();
     try {
-      for (let at = 0; at < body.length; at += hashedAtOnceBytes) {
-        if (body.length > hashedAtOnceBytes) await takeTurn();
+      for (let at = 0; at < body.length; at += turnBytes) {
+        if (body.length > turnBytes) await takeTurn();
         this.#closing.signal.throwIfAborted();
-        for (const hash of [sha256, md5]) hash.update(body.subarray(at, at + hashedAtOnceBytes));
+        for (const hash of [sha256, md5]) hash.update(body.subarray(at, at + turnBytes));
       }
     } finally {
       this.#hashing.release();

@@ -22,7 +22,8 @@ const names = Array.from({ length: 30 }, (_, i) => `s${i}`);
 async function filled(t: TestContext, more: readonly LoopbackNode[] = []): Promise<DormantCluster> {
   const cluster = await DormantCluster.start(fs.mkdtempSync(path.join(folder, "cluster-")), more);
   t.after(() => cluster.nodes.close());
-  await Promise.all(names.map((name) => cluster.append("a", name, "first")));
+  // On a starved machine, thirty elections at once can outlast the wait for a leader.
+  for (const name of names) await cluster.append("a", name, "first");
   await cluster.rpc("a", "StreamService/CreateStream", { name: "empty" });
   return cluster;
 }

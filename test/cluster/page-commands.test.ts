@@ -34,6 +34,8 @@ test("docs/reference/runbook.md and docs/reference/debugging.md: a running clust
     "config show",
     "acl show",
     "debug bundle",
+    "archive status",
+    "archive check",
   ]) {
     run("reference/runbook.md", `tailrace ${command}`);
   }

@@ -12,7 +12,7 @@ export interface BucketAddress {
   readonly region: string;
 }
 
-/** What the profile says. The environment takes precedence. */
+/** The profile's values. The environment takes precedence. */
 export interface ProfileAddress {
   readonly region?: string | undefined;
   readonly endpoint?: string | undefined;

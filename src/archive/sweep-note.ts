@@ -1,5 +1,5 @@
 /**
- * What one sweep (`live/sweep.ts`) notes for the next. A sweep deletes only below these bounds.
+ * The bounds that one sweep (`live/sweep.ts`) notes for the next. A sweep deletes only below these bounds.
  * @module
  */
 

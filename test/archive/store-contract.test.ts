@@ -1,4 +1,4 @@
-/** What every `Store` promises, in a folder and on two real S3 servers. */
+/** The contract of `Store`, in a folder and on two real S3 servers. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, before, describe, test } from "node:test";

@@ -1,4 +1,4 @@
-/** What a caller with rights on one prefix can do with the archive, and learns about it. */
+/** The archive, as a caller with rights on one prefix uses and sees it. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

@@ -8,7 +8,7 @@ export interface CopyContext {
   readonly tally: Tally;
 }
 
-/** What a backup has written to the store. */
+/** Totals of a backup's writes to the store. */
 export class Tally {
   bytes = 0;
   /** Keys of the damaged objects that it has written again. */

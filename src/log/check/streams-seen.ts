@@ -39,7 +39,7 @@ export class StreamsSeen {
   defaults: PrefixDefaults = new Map();
   /** The gated features that the catalogue lists, or that a batch needs. */
   readonly features = new Set<GatedFeature>();
-  /** What the intact prefix of each stream's log says about its archive. */
+  /** The archive of each stream, according to the intact prefix of its log. */
   readonly archives = new Map<number, ArchiveSeen>();
   #archiveId: Uint8Array | undefined;
 

@@ -33,7 +33,7 @@ export interface ClusterArchives {
 }
 
 export interface ArchiveView {
-  /** Reads the owner object anew. Never rejects, and takes at most `archiveProbeMaxMs`. */
+  /** Reads the owner object again. Never rejects, and takes at most `archiveProbeMaxMs`. */
   status(): Promise<ArchiveNode>;
   /** Makes the cluster the owner of an unused location. Resolves with false if that fails; `status` has the error. */
   claim(): Promise<boolean>;

@@ -404,7 +404,7 @@ export type ArchiveFault = Message<"tailrace.v1.ArchiveFault"> & {
   endOffset: bigint;
 
   /**
-   * What is wrong with the object, such as `missing`.
+   * The object's fault, such as `missing`.
    *
    * @generated from field: string why = 4;
    */

@@ -16,7 +16,7 @@ export function addBackup(program: Command, ended: Ended): void {
   clientCommand(program, "backup", {
     summary: "copy all streams of a running cluster to a folder or a bucket",
     description: `
-      Copies all streams of a running node or cluster, with their settings, cursors and groups, and the access policy.
+      Copies all streams of a running node or cluster, with their settings and consumers, and the access policy.
       The backup includes everything that was acknowledged before it began. Data that the folder or bucket already has
       is not copied again, so an interrupted backup resumes when you run it again. Requires the administer permission.`,
     notes,

@@ -22,10 +22,10 @@ export function addDebug(program: Command, ended: Ended): void {
   });
 
   clientCommand(debug, "bundle", {
-    summary: "write an archive for a bug report",
+    summary: "write one file for a bug report",
     description: `
       Writes a .tar.gz with the status of the cluster, the metadata of streams, and the version, settings, metrics and
-      recent log of each node. The archive contains no records or secrets. If a part is unavailable, the command lists
+      recent log of each node. The file contains no records or secrets. If a part is unavailable, the command lists
       it as missing and still succeeds. Requires the observe permission; logs and profiles require administer.`,
     examples: ["tailrace debug bundle", "tailrace debug bundle --cpu-profile 10s --output slow.tar.gz"],
   })

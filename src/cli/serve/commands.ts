@@ -10,7 +10,8 @@ export function addServe(program: Command, ended: Ended): void {
   const command = subcommand(program, "serve", {
     summary: "run a node",
     description: `
-      Runs a node. It stores streams in a data folder and serves gRPC, gRPC-Web, Connect and REST on one port.
+      Runs a node. It stores streams in a data folder and serves gRPC, gRPC-Web, Connect, REST, Durable Streams and
+      the console on one port.
 
       SIGINT or SIGTERM stops the node cleanly. Another signal, at least a second later, ends it immediately;
       acknowledged records are still safe. SIGUSR2 prepares for a stop: the node reports that it is not ready and

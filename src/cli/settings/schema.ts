@@ -366,7 +366,7 @@ const entries = {
     clientRequestsMaxPerS: { help: "maximum requests of one client per second" },
     clientAppendsMaxBytesPerS: { help: "maximum bytes that one client appends per second" },
     clientShareMaxPercent: {
-      help: "maximum share of the cursors, groups and access tokens that one authenticated client creates",
+      help: "maximum share of the cursors, groups, subscriptions and access tokens that one authenticated client creates",
     },
     storedMaxBytes: { help: "maximum size of the stored data, across all streams" },
     appendQueueMaxBytes: { help: "maximum size of the appends that wait to be written, across all streams" },

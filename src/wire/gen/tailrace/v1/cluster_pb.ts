@@ -147,7 +147,7 @@ export type Downgrade = Message<"tailrace.v1.Downgrade"> & {
   version: string;
 
   /**
-   * Features that the cluster has used, and that the previous release can't read: `policy`, `tokens` or `recover`.
+   * Features that the cluster has used, and that the previous release can't read, such as `policy` or `push`.
    * Later versions may add others. Empty if a downgrade is possible.
    *
    * @generated from field: repeated string blocked_by = 2;

@@ -276,7 +276,7 @@ export const AppendResponseSchema: GenMessage<AppendResponse> = /*@__PURE__*/
  */
 export type AppendStreamRequest = Message<"tailrace.v1.AppendStreamRequest"> & {
   /**
-   * The records, 1 to 10,000. Set either this or `batch`.
+   * The records, as in AppendRequest. Set either this or `batch`.
    *
    * @generated from field: repeated tailrace.v1.Record records = 1;
    */

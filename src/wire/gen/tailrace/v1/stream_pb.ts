@@ -126,7 +126,7 @@ export const StreamSettingsSchema: GenMessage<StreamSettings> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_stream, 0);
 
 /**
- * A stream and its state. If the caller may not `read` the stream, CreateStream and UpdateStream return only its name,
+ * A stream and its state. If the caller may not `view` the stream, CreateStream and UpdateStream return only its name,
  * its id and the settings of the request. Then `settings_version` is 0.
  *
  * @generated from message tailrace.v1.Stream
@@ -798,7 +798,7 @@ export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
 export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
   /**
    * Changes, to be applied in this order. Streams that existed before the call are reported as creations. So are
-   * streams that the caller may read after a change of the access policy.
+   * streams that the caller may view after a change of the access policy.
    *
    * @generated from field: repeated tailrace.v1.StreamChange changes = 1;
    */
@@ -954,7 +954,7 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
   streamId: bigint;
 
   /**
-   * The current log start, which may be higher than requested. Callers without the right to `read` the stream always
+   * The current log start, which may be higher than requested. Callers without the right to `view` the stream always
    * get the requested offset.
    *
    * @generated from field: uint64 log_start = 2;
@@ -1414,10 +1414,10 @@ export const StreamService: GenService<{
   },
   /**
    * Sends the existing streams, then each creation and deletion as this node learns of it, without a gap. Like
-   * ListStreams, it omits streams that the caller may not read. A watch counts toward the limits on tails, and ends
+   * ListStreams, it omits streams that the caller may not view. A watch counts toward the limits on tails, and ends
    * only with an error:
    * - UNAVAILABLE: the node is stopping. Watch again, at any node.
-   * - PERMISSION_DENIED or UNAUTHENTICATED: the caller may no longer read a stream that was sent, or its credential is
+   * - PERMISSION_DENIED or UNAUTHENTICATED: the caller may no longer view a stream that was sent, or its credential is
    *   no longer valid.
    * - RESOURCE_EXHAUSTED: the client has left 10,000 changes unread (`watch_max_changes`).
    *

@@ -11,6 +11,12 @@ export const root = fileURLToPath(new URL("..", import.meta.url));
 /** The default timeout for `bun test`. A test that takes longer is hanging, even on a slow machine. */
 export const testTimeout = "--timeout=60000";
 
+/**
+ * Processes of tests end before Bun's slowest compiler pays off: with it, they take up to half as much CPU time again.
+ * `npm run test:long` and the benchmarks keep it.
+ */
+export const shortRunEnvironment = { BUN_JSC_useFTLJIT: "0" };
+
 const path = [join(root, "node_modules", ".bin"), process.env.PATH].join(delimiter);
 
 /** The running process groups. Ctrl-C doesn't reach them, so the signal handlers below kill them. */

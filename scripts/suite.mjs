@@ -91,11 +91,13 @@ export const longer = [
  * Files that load the machine, or in which nodes wait for each other. At most two of them run at a time.
  */
 export const heavy = [
+  "test/browser/",
   "test/cluster/",
+  "test/console/",
   ...names("test/archive/", ["outage", "real-servers"]),
   ...names("test/client/", ["cluster", "leader-changes", "restored", "workerd"]),
   "test/protocols/withdrawn-trust.test.ts",
-  ...names("test/durable-streams/", ["failover", "lagging-nodes"]),
+  ...names("test/durable-streams/", ["conformance", "failover", "lagging-nodes"]),
   ...names("test/deploy/", ["image-build", "image-runtimes", "release-build"]),
   "test/durability/",
   ...names("test/trace/", ["cluster", "collector", "mixed-cluster"]),
@@ -107,16 +109,15 @@ export const heavy = [
 ];
 
 /**
- * Files that never run at the same time as heavy files. Chromium aborts its requests when another test adds or removes
- * a simulated host's network interface. The Durable Streams suite renews lifetimes half a second before they end.
- */
-export const apart = ["test/browser/", "test/console/", "test/durable-streams/conformance.test.ts"];
-
-/**
- * Files that run in their own network namespace, apart from other machines: their nodes listen on all interfaces, or
- * they replace a cloud's metadata service by a mock.
+ * Files that run in their own network namespace, apart from other machines and tests. Their nodes listen on all
+ * interfaces, or they replace a cloud's metadata service by a mock, or they run Chromium, which aborts its requests
+ * when another test adds or removes a simulated host's network interface.
  */
 export const isolated = [
+  "test/browser/",
+  "test/console/",
+  "test/durable-streams/caches.test.ts",
+  ...names("test/examples/", ["answer", "chat"]),
   "test/archive/credentials.test.ts",
   "test/cli/open-nodes.test.ts",
   "test/cluster/open-peer-ports.test.ts",

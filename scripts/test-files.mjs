@@ -6,7 +6,6 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { report, run, testTimeout } from "./run.mjs";
-import { isolated } from "./suite.mjs";
 
 /** A file that takes longer is killed and counts as failed. */
 const fileTimeoutMs = 15 * 60_000;
@@ -14,24 +13,24 @@ const longFileTimeoutMs = 90 * 60_000;
 
 /**
  * Runs several files at a time, because most of them spend half their time waiting. Half of the lanes run the heavy
- * files, after the `apart` files have finished. A repeatable file that fails runs again at the end, on its own. If it
- * then passes, `unstable` in its result holds the output of the first run.
+ * files first. A repeatable file that fails runs again at the end, on its own. If it then passes, `unstable` in its
+ * result holds the output of the first run.
  */
-export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLong }) {
+export async function runTestFiles(files, { isHeavy, isIsolated, isRepeatable, isLong }) {
   const reports = await mkdtemp(join(tmpdir(), "tailrace-test-"));
   const timeoutMs = isLong ? longFileTimeoutMs : fileTimeoutMs;
+  const runOne = (file) => runFile(file, { reports, timeoutMs, isIsolated: isIsolated(file) });
   const results = [];
   const runNext = async (queue) => {
     for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
-      const result = await runFile(file, reports, timeoutMs);
+      const result = await runOne(file);
       printResult(result);
       results.push(result);
     }
   };
   const heavy = files.filter(isHeavy);
-  const light = files.filter((file) => !isHeavy(file) && !isApart(file));
-  const apartDone = runNext(files.filter(isApart));
-  const heavyLane = () => apartDone.then(() => runNext(heavy)).then(() => runNext(light));
+  const light = files.filter((file) => !isHeavy(file));
+  const heavyLane = () => runNext(heavy).then(() => runNext(light));
   // The long suite has only two lanes, so both may run heavy files.
   const lanes = isLong
     ? [heavyLane(), runNext(light).then(heavyLane)]
@@ -40,7 +39,7 @@ export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLo
 
   for (const first of results.filter((result) => result.failed > 0 && isRepeatable(result.name))) {
     console.log(`${first.name} failed: running it again by itself`);
-    const second = await runFile(first.name, reports, timeoutMs);
+    const second = await runOne(first.name);
     printResult(second);
     results[results.indexOf(first)] = second.failed > 0 ? second : { ...second, unstable: first.output };
   }
@@ -49,20 +48,20 @@ export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLo
 }
 
 /** An isolated file gets a network namespace with only a loopback interface, if this machine can create one. */
-async function runBun(file, args, timeoutMs) {
+async function runBun(args, { timeoutMs, isIsolated }) {
   const inNamespace = ["--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
-  const isIsolated = isolated.includes(file) && (await run("unshare", [...inNamespace, "true"])).status === 0;
-  return await (isIsolated
+  const hasNamespace = isIsolated && (await run("unshare", [...inNamespace, "true"])).status === 0;
+  return await (hasNamespace
     ? run("unshare", [...inNamespace, "bun", ...args], { timeoutMs })
     : run("bun", args, { timeoutMs }));
 }
 
 /** Runs one file. The counts come from the report that `bun test` writes, never from the tests' output. */
-async function runFile(file, reports, timeoutMs) {
+async function runFile(file, { reports, ...options }) {
   const junit = join(reports, `${file.replaceAll("/", "_")}.xml`);
   await rm(junit, { force: true });
   const args = ["test", `./${file}`, testTimeout, "--reporter=junit", `--reporter-outfile=${junit}`];
-  const { status, output, seconds } = await runBun(file, args, timeoutMs);
+  const { status, output, seconds } = await runBun(args, options);
   const xml = await readFile(junit, "utf8").catch(() => "");
   const [, head = ""] = /<testsuites ([^>]*)>/.exec(xml) ?? [];
   const count = (attribute) => Number(new RegExp(`\\b${attribute}="(\\d+)"`).exec(head)?.[1] ?? 0);

@@ -10,8 +10,8 @@ import { tmpdir } from "node:os";
 import { isAbsolute, join, relative, sep } from "node:path";
 import { staticChecks } from "./checks.mjs";
 import { buildExecutable } from "./executable.mjs";
-import { buildConsole, report, root } from "./run.mjs";
-import { apart, heavy, inProcess, isolated, long, longer } from "./suite.mjs";
+import { buildConsole, report, root, shortRunEnvironment } from "./run.mjs";
+import { heavy, inProcess, isolated, long, longer } from "./suite.mjs";
 import { runTestFiles } from "./test-files.mjs";
 import { printSummary } from "./test-summary.mjs";
 import { installTools } from "./tools.mjs";
@@ -19,13 +19,14 @@ import { installTools } from "./tools.mjs";
 const paths = process.argv.slice(2);
 const isLong = paths[0] === "--long";
 if (isLong) process.env.TAILRACE_TEST_LONG = "1";
+else Object.assign(process.env, shortRunEnvironment);
 
 installTools();
 await buildConsole();
 const results = isLong || paths.length > 0 ? [] : await runStaticChecks();
 const files = isLong || paths.length === 0 ? await suiteFiles(isLong) : await filesAt(paths);
 const isRepeatable = (file) => !isIn(inProcess)(file);
-const options = { isHeavy: isIn(heavy), isApart: isIn(apart), isRepeatable, isLong };
+const options = { isHeavy: isIn(heavy), isIsolated: isIn(isolated), isRepeatable, isLong };
 results.push(...(await withExecutable(() => runTestFiles(files, options))));
 process.exitCode = printSummary(results) ? 0 : 1;
 
@@ -65,7 +66,7 @@ async function runStaticChecks() {
 
 async function suiteFiles(isLong) {
   const files = await filesAt(["src", "test"]);
-  const gone = [...long, ...longer, ...heavy, ...apart, ...inProcess, ...isolated].filter(
+  const gone = [...long, ...longer, ...heavy, ...inProcess, ...isolated].filter(
     (start) => !files.some((file) => file.startsWith(start)),
   );
   if (gone.length > 0) throw new Error(`scripts/suite.mjs lists paths that match no test file: ${gone.join(", ")}`);

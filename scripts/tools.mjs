@@ -15,6 +15,7 @@ const packages = {
   tmux: "tmux", // a terminal whose screen can be read
   busybox: "busybox", // the commands of Alpine Linux
   chromium: "chromium", // opens web pages that use the client
+  "chromium-headless-shell": "chromium-headless-shell", // the same, faster
   "mkfs.ext4": "e2fsprogs", // makes small volumes
   "update-ca-certificates": "ca-certificates", // the root certificates of the container image
   zsh: "zsh", // runs its completion script

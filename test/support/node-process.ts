@@ -6,6 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { awsIsolation } from "./aws-environment.ts";
 import { getSecurely } from "./certificates.ts";
 import { runtimeCommand } from "./runtime.ts";
+import { pauseInWait } from "./until.ts";
 
 const startMaxMs = 60_000;
 /** Limit for the retained output, in characters. The newest is kept. */
@@ -103,7 +104,7 @@ export class ServerProcess {
     while (this.#ending === undefined && performance.now() - begin < startMaxMs) {
       const found = await check();
       if (found !== undefined) return found;
-      await new Promise((resolve) => setTimeout(resolve, 10));
+      await pauseInWait(begin);
     }
     const why = this.#ending === undefined ? `took more than ${startMaxMs} ms` : `ended with ${this.#ending}`;
     throw new Error(`the process ${why} before ${what}:\n${this.#output}`);

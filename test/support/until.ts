@@ -1,5 +1,6 @@
 /** How long tests wait for an expected condition. It is enough for a busy machine at half the usual speed. */
 export const waitMaxMs = 90_000;
+const pauseMaxMs = 100;
 
 /**
  * Resolves when the condition holds.
@@ -10,6 +11,15 @@ export async function until(holds: () => boolean | Promise<boolean>, last = () =
   const beginMs = performance.now();
   while (!(await holds())) {
     if (performance.now() - beginMs > waitMaxMs) throw new Error(`timed out waiting for: ${holds}\n${last()}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
+    await pauseInWait(beginMs);
   }
+}
+
+/**
+ * The pause between two checks of a condition. It grows with the wait, because a check often costs a request or a
+ * process, and so slows down the servers that it waits for.
+ */
+export function pauseInWait(beginMs: number): Promise<void> {
+  const pauseMs = Math.min(10 + (performance.now() - beginMs) / 10, pauseMaxMs);
+  return new Promise((resolve) => setTimeout(resolve, pauseMs));
 }

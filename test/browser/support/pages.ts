@@ -6,10 +6,13 @@ import { spawnSync } from "node:child_process";
 import * as http from "node:http";
 import type { AddressInfo } from "node:net";
 import { type Browser, chromium, type Page } from "playwright-core";
+import { isLong } from "../../support/long.ts";
 import { unless } from "../../support/skip.ts";
 import { bundlePage, createWebApp } from "../../support/web-app.ts";
 
-const executablePath = spawnSync("which", ["chromium"], { encoding: "utf8" }).stdout?.trim() ?? "";
+/** The headless shell is Chromium without its user interface, and opens a page with a quarter of the CPU time. */
+const programs = isLong ? ["chromium"] : ["chromium-headless-shell", "chromium"];
+const [executablePath = ""] = spawnSync("which", programs, { encoding: "utf8" }).stdout?.split("\n") ?? [];
 export const ifChromium = unless(executablePath !== "", "Chromium is not installed");
 
 /** Only the browser resolves these names, to this machine. */

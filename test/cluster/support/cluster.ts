@@ -10,7 +10,7 @@ import { connectTo } from "../../../src/cli/common/connection.ts";
 import { toRequestError } from "../../../src/client/errors.ts";
 import { Reason } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Routing } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
-import { waitMaxMs } from "../../support/until.ts";
+import { pauseInWait, waitMaxMs } from "../../support/until.ts";
 import { client, type Hosts, type Link } from "./host.ts";
 import { between, makeHosts } from "./hosts.ts";
 import { ClusterNode, type NodeOptions, peerAddressOf } from "./node-process.ts";
@@ -120,7 +120,7 @@ export class Cluster {
     const begin = performance.now();
     while (performance.now() - begin < waitMaxMs) {
       for (const node of among) if (node.isUp && (await isLeading(node, stream))) return node;
-      await new Promise((resolve) => setTimeout(resolve, 20));
+      await pauseInWait(begin);
     }
     throw new Error(`${stream} has no leader after ${waitMaxMs} ms`);
   }

@@ -198,7 +198,7 @@ export class Membership implements MemberList, MemberService {
     if (rejection !== undefined) return `Staying out of the cluster for now: ${rejection}`;
     const clusters = this.#discovery.clusters();
     if (clusters.size > 1)
-      return `Found ${clusters.size} clusters, so this node joins none of them: ${[...clusters.keys()].join(", ")}. Set --seeds to nodes of one cluster`;
+      return `Found ${clusters.size} clusters, so this node joins none of them: ${[...clusters.keys()].join(", ")}. ${severalClustersHint}`;
     const [cluster] = clusters.keys();
     if (cluster !== undefined) return `Joining cluster ${cluster}`;
     const { wrongPort } = this.#discovery;
@@ -500,6 +500,9 @@ const recordAgainMs = 1_000;
 const namedPeersMax = 64;
 /** Maximum number of entries in `#replyAddresses`. */
 const replyAddressesMax = 64;
+/** A node that is no seed counts too if it calls this one, as the survivors of a restored cluster do. */
+const severalClustersHint =
+  "Set --seeds to nodes of one cluster, stop the other cluster's nodes that still call this address, and restart this node";
 
 /** Checks that the node's id, addresses and tags fit into a gossip message. */
 function checkLength({ nodeId, peerAddress, apiUrl, version, options, settings }: MembershipOptions): void {
@@ -542,5 +545,5 @@ function severalClustersMessage(clusters: readonly (readonly [string, readonly H
   const each = clusters.map(
     ([id, nodes]) => `${id} (${nodes.map(({ node, peerAddress }) => `${node} at ${peerAddress}`).join(", ")})`,
   );
-  return `The seeds belong to different clusters: ${each.join(" and ")}. This node joins neither. Set --seeds to nodes of one cluster`;
+  return `The seeds belong to different clusters: ${each.join(" and ")}. This node joins neither. ${severalClustersHint}`;
 }

@@ -160,7 +160,9 @@ describe("nodes that find each other", () => {
     await kill(b);
     const again = await start("b", { seeds: addresses(a, c) });
     const fresh = await start("e", { seeds: addresses(a, c) });
-    await until(() => fresh.timesLogged(/^The seeds belong to different clusters: .*This node joins neither/) === 1);
+    await until(
+      () => fresh.timesLogged(/^The seeds belong to different clusters: .*joins neither.*stop the other/) === 1,
+    );
     await until(
       () => again.timesLogged(/"c" at .* belongs to cluster .*, so they don't exchange data\. Correct --seeds/) === 1,
     );

@@ -117,12 +117,17 @@ export class Courier {
         this.counters.deadLetters++;
         worker.settle({ ...delivery, records: [record] }, { kind: "done" });
       }
-      this.moveFailure = undefined;
+      if (this.#pendingRetryMs === undefined) this.moveFailure = undefined;
     } catch (error) {
-      const earlierMs = this.moveFailure?.retryAtMs ?? 0;
-      const retryAtMs = earlierMs > this.#context.clock.monotonicMs() ? earlierMs : delivery.leaseEndMs;
+      const retryAtMs = this.#pendingRetryMs ?? delivery.leaseEndMs;
       this.moveFailure = { reason: `Dead letters can't be moved. ${errorMessageOf(error)}`, retryAtMs };
     }
+  }
+
+  /** When the lease of a record that could not be moved ends. Undefined if it has ended, or there is none. */
+  get #pendingRetryMs(): number | undefined {
+    const retryAtMs = this.moveFailure?.retryAtMs ?? 0;
+    return retryAtMs > this.#context.clock.monotonicMs() ? retryAtMs : undefined;
   }
 
   #failed({ name }: GroupWorker, { records }: Delivery, message: string, status: number): void {

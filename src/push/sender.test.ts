@@ -300,6 +300,16 @@ describe("a record that fails", () => {
       [["1"], 1, "ACTIVE"],
     );
   });
+
+  test("that can't be moved is still reported after another one was moved", async () => {
+    const world = await World.start();
+    world.reply = () => 500;
+    await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1 });
+    await world.append("orders/a", "1");
+    await world.streams.getForAppend("dead");
+    await world.append("orders/b", "2");
+    assert.deepEqual([(await world.records("dead")).length, world.status("s").state], [1, "BLOCKED"]);
+  });
 });
 
 test("dead letters may pass through other subscriptions, but not in a cycle", async () => {

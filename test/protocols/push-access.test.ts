@@ -126,8 +126,11 @@ describe("a subscription", () => {
   test("can't be taken over by naming other streams", async () => {
     await set(ana);
     await allow(rule("cert:bob", ["read", "configure"], ["bob/*"]));
-    assert.equal((await set(bob, { streams: "bob/*" })).status, 403);
-    assert.equal((await set(bob, { name: "wide", streams: "*" })).status, 403);
+    const taken = await set(bob, { streams: "bob/*" });
+    const wide = await set(bob, { name: "wide", streams: "b*" });
+    assert.deepEqual([taken.status, wide.status], [403, 403]);
+    assert.match(taken.message, /the name belongs to a subscription of other streams/);
+    assert.match(wide.message, /"wide" of "b\*": no rule/);
   });
 
   test("needs append on its dead-letter stream, whose name other readers don't see", async () => {
@@ -138,6 +141,22 @@ describe("a subscription", () => {
     assert.deepEqual([deadLetterStream, deadLetterStreamHidden], [undefined, true]);
     assert.equal((await rpc("SetSubscription", { name, deliveriesMax: 1 }, ana)).status, 403);
     assert.equal((await rpc("ReplaySubscription", { name, deadLetters: true }, ana)).status, 403);
+  });
+
+  test("tells nothing about a hidden dead-letter stream in its reason, or in the error of an earlier replay", async () => {
+    await append("x", "secret");
+    receiver.answer = () => 500;
+    await set(admin, { deadLetterStream: "secret", deliveriesMax: 1 });
+    await rpc("StreamService/CloseStream", { name: "secret" }, admin);
+    await append("1");
+    await until(async () => /"secret": it is closed/.test((await show()).reason));
+    assert.match((await show(ana)).reason, /^The dead-letter stream can't be used/);
+
+    await rpc("ReplaySubscription", { name, deadLetters: true }, admin);
+    await until(async () => (await show()).lastError?.stream === "secret");
+    await rpc("PauseSubscription", { name }, admin);
+    assert.equal((await rpc("SetSubscription", { name, deadLetterStream: "" }, admin)).status, 200);
+    assert.doesNotMatch(JSON.stringify(await show(ana)), /"secret"/);
   });
 
   test("has groups that workers can neither see nor use", async () => {

@@ -6,7 +6,7 @@
 import type { DescMethod, Message } from "@bufbuild/protobuf";
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { StreamOperation } from "../../access/operations.ts";
-import { invalidField, TailraceError } from "../../model/errors.ts";
+import { type ErrorWords, invalidField, TailraceError } from "../../model/errors.ts";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import type { Sender } from "../../push/sender.ts";
 import type { Subscription } from "../../push/subscriptions.ts";
@@ -53,6 +53,7 @@ export interface Target {
 }
 
 const nameMaxLength = 255;
+const hiddenReason = "The dead-letter stream can't be used. Ask a caller who may view that stream for the cause";
 
 export type SubscriptionRequest = Message & { readonly name: string; readonly streams?: string };
 
@@ -66,12 +67,17 @@ export async function runOnSubscription(
   const { name, streams = "" } = request;
   const what = `Cannot ${operation.verb} subscription ${JSON.stringify(name.slice(0, nameMaxLength))}`;
   const operations = [needs, ...(needs.also ?? [])].map((each) => each.operation);
+  const mayCreate = operation.prepare !== undefined && streams !== "";
   const permit = (pattern: string, checked = operations) => {
     call.authorize();
     for (const needed of checked) {
       const denial = api.permissions.whyNot(call, needed, pattern);
-      // The denial's own words would reveal the pattern.
-      if (denial !== undefined) throw new TailraceError(denial.reason, { what, why: denial.why, todo: denial.todo });
+      if (denial === undefined) continue;
+      const { reason, why, todo } = denial;
+      if (reason !== "denied") throw new TailraceError(reason, { what, why, todo });
+      // The denial's own words would reveal the pattern, which only a caller who gave it may learn.
+      if (pattern === streams) throw new TailraceError(reason, { what: `${what} of "${streams}"`, why, todo });
+      throw new TailraceError(reason, mayCreate && checked === operations ? nameTaken(what) : { what, why, todo });
     }
   };
   const missing = () => operation.ifMissing ?? Promise.reject(subscriptionNotFound(what));
@@ -83,7 +89,6 @@ export async function runOnSubscription(
   checkSubscriptionName(name);
   call.target = name;
   operation.check?.(request);
-  const mayCreate = operation.prepare !== undefined && streams !== "";
   if (mayCreate) permit(streams);
   if (mayCreate && call.routing !== "forwarded") await operation.prepare?.(api, request, call);
   const log = mayCreate ? await call.race(openStreams(api).cursors(call)) : await findSendersLog(api, call);
@@ -148,24 +153,22 @@ export function atSender<O>(
   return call.race(log.atLeader({ verb, here, there, repeats, isRead: repeats, isChange }));
 }
 
-/** Removes the name of a dead-letter stream that the caller could not find out about directly. */
+/** Removes the name and the state of a dead-letter stream that the caller could not find out about directly. */
 export function shownTo(
   { permissions }: ApiContext,
   call: Call,
   status: SubscriptionMessage | undefined,
 ): SubscriptionMessage | undefined {
-  const name = status?.deadLetterStream ?? "";
-  if (
-    status === undefined ||
-    name === "" ||
-    permissions.allows(call, "view", name) ||
-    permissions.allows(call, "append", name)
-  )
-    return status;
-  const lastError =
-    status.lastError?.stream === name ? { ...status.lastError, stream: "", offset: 0n } : status.lastError;
-  const reason = status.reason.replaceAll(`"${name}"`, "(hidden)");
-  return { ...status, deadLetterStream: "", deadLetterStreamHidden: true, lastError, reason };
+  if (status === undefined) return undefined;
+  const isHidden = (name: string) =>
+    name !== "" && !permissions.allows(call, "view", name) && !permissions.allows(call, "append", name);
+  const { deadLetterStream, lastError, reason } = status;
+  const shown = { ...status };
+  // The last error may come from the replay of an earlier dead-letter stream.
+  if (lastError && isHidden(lastError.stream)) shown.lastError = { ...lastError, stream: "", offset: 0n };
+  if (!isHidden(deadLetterStream)) return shown;
+  if (reason.includes(`"${deadLetterStream}"`)) shown.reason = hiddenReason;
+  return { ...shown, deadLetterStream: "", deadLetterStreamHidden: true };
 }
 
 /** Names appear in paths, metrics and logs. */
@@ -175,6 +178,11 @@ function checkSubscriptionName(name: string): void {
   if (name.length <= nameMaxLength && /^[a-zA-Z0-9._-]+$/.test(name) && !/^\.\.?$/.test(name)) return;
   const why = name === "" ? "the subscription's name is empty" : "it is not a valid subscription name";
   throw invalidField("name", why, `Use 1 to ${nameMaxLength} characters from a-z A-Z 0-9 . _ -`);
+}
+
+function nameTaken(what: string): ErrorWords {
+  const why = "the name belongs to a subscription of other streams, which the caller may not change";
+  return { what, why, todo: "Choose another name: all callers share the names of subscriptions" };
 }
 
 function subscriptionNotFound(what: string): TailraceError {

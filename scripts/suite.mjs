@@ -82,6 +82,7 @@ export const longer = [
   "test/cluster/push.test.ts",
   ...names("test/client/", ["cluster", "leader-changes", "positions", "restarts"]),
   "test/browser/cluster.test.ts",
+  "test/console/tail.test.ts",
   "test/durable-streams/failover.test.ts",
   "test/protocols/long-tails.test.ts",
   "test/offline/repair.test.ts",

@@ -10,6 +10,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { withCluster } from "../cluster/support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { startRoundRobinProxy } from "../support/round-robin-proxy.ts";
 import { until } from "../support/until.ts";
@@ -149,7 +150,7 @@ describe("the console's live tail", ifChromium, () => {
     });
   });
 
-  test("stays responsive, and its memory flat, at 10,000 records a second for a minute", { timeout }, async () => {
+  test("stays responsive, and its memory flat, at 10,000 records a second", { timeout }, async () => {
     const [perS, batchRecords] = [10_000, 100];
     const value = bytes(JSON.stringify({ sensor: "turbine-7", rpm: 1_480.5, note: "n".repeat(150) }));
     await append("fast", batchRecords, value);
@@ -168,7 +169,7 @@ describe("the console's live tail", ifChromium, () => {
       });
       const samples = [];
       try {
-        for (const atS of [10, 20, 30, 40, 50, 60]) {
+        for (const atS of isLong ? [10, 20, 30, 40, 50, 60] : [5, 15, 25]) {
           await until(() => appended >= atS * perS);
           const [newest = 0] = await offsetsOf(page);
           const behind = appended - newest;
@@ -189,7 +190,7 @@ describe("the console's live tail", ifChromium, () => {
       console.log(`# ${figures}`);
       const [early = assert.fail()] = samples;
       for (const { bytes, nodes, behind, clickMs } of samples) {
-        // The records of 50 seconds have 100 MB.
+        // The records of 20 seconds have 40 MB.
         assert.ok(bytes < early.bytes + 20e6 && nodes < early.nodes + 5_000, figures);
         assert.ok(behind < 15 * perS && clickMs < 8_000, figures);
       }

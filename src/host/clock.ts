@@ -18,7 +18,8 @@ export const systemClock: Clock = {
   nowMicros: () => Date.now() * 1000,
   monotonicMs: () => performance.now(),
   after(delayMs, wake) {
-    const timer = setTimeout(wake, delayMs);
+    // A deadline may have passed, and runtimes print a warning for a negative delay.
+    const timer = setTimeout(wake, Math.max(delayMs, 0));
     timer.unref();
     return { cancel: () => clearTimeout(timer) };
   },

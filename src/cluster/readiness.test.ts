@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { pino } from "pino";
 import type { Clock } from "../host/clock.ts";
 import { type Group, openGroup } from "../raft/group.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
@@ -57,6 +58,7 @@ function stream(id: number, nodes: readonly string[] = ["a", "b", "c"]): StoredS
 class Node {
   readonly groups = new Map<number, Group>();
   readonly streams: StoredStream[] = [];
+  readonly logged: string[] = [];
   readonly up = new Set(["a", "b", "c"]);
   /** Undefined until groups may be dormant. */
   sweep: { hasSwept: boolean; queue: Set<number> & { progressAtMs: number } } | undefined;
@@ -79,6 +81,7 @@ class Node {
     this.#readiness = new Readiness({
       node: "a",
       clock,
+      logger: pino({}, { write: (line) => this.logged.push(JSON.parse(line).msg) }),
       leaderlessMaxMs,
       catchUpMaxBatches: 1000,
       meta: () => this.groups.get(0),
@@ -226,4 +229,19 @@ test("a node with dormant streams is ready after its first sweep, and the work t
   assert.equal(node.reason, "the node is catching up with the stream s2", "the queue still moves");
   queue.clear();
   assert.equal(node.reason, undefined);
+});
+
+test("a node logs the start and the end of an outage once, and nothing about an election", () => {
+  const node = new Node({ 0: { follows: "b" } });
+  for (const leaderlessMs of [2_000, 30_000]) {
+    node.pass(1_000);
+    node.set(0, {});
+    node.pass(leaderlessMs);
+    node.set(0, { follows: "c" });
+  }
+  node.pass(1_000);
+  assert.deepEqual(
+    node.logged.map((line) => line.split(":")[0]),
+    ["Not ready, because the cluster has no leader", "The cluster has a leader again, after 30 s"],
+  );
 });

@@ -10,6 +10,7 @@
  * @module
  */
 
+import type { Logger } from "pino";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { Sweep } from "../placement/sweep.ts";
 import { type Group, hasUpstreamOrLeads, upstreamOf } from "../raft/group.ts";
@@ -39,6 +40,7 @@ export interface ReadinessOptions {
   /** The largest lag, in batches, at which a replica counts as caught up. */
   readonly catchUpMaxBatches: number;
   readonly clock: Clock;
+  readonly logger: Logger;
 }
 
 /** Interval at which the node checks whether the cluster has a leader. */
@@ -64,6 +66,8 @@ export class Readiness {
   #hasCaughtUp = false;
   /** The streams in which the node has yet to catch up. Undefined until it knows its streams. */
   #pending: readonly StoredStream[] | undefined;
+  /** When the cluster lost its leader, if that has made the node unready. */
+  #outageSinceMs: number | undefined;
   #timer: Timer | undefined;
 
   constructor(options: ReadinessOptions) {
@@ -110,9 +114,21 @@ export class Readiness {
   /** Checks periodically, because `/readyz` may be called too rarely to notice when the leader was lost. */
   #schedule(): void {
     this.#timer = this.#options.clock.after(checkIntervalMs, () => {
-      void this.reason;
+      this.#logOutage(this.reason);
       this.#schedule();
     });
+  }
+
+  #logOutage(reason: string | undefined): void {
+    const { clock, logger } = this.#options;
+    if (this.#outageSinceMs === undefined && this.#hasCaughtUp && reason === noLeader) {
+      this.#outageSinceMs = this.#ledAtMs;
+      logger.warn(`Not ready, because ${noLeader}. Run "tailrace cluster status"`);
+    } else if (this.#outageSinceMs !== undefined && this.#isLed()) {
+      const outageS = Math.round((clock.monotonicMs() - this.#outageSinceMs) / 1000);
+      this.#outageSinceMs = undefined;
+      logger.info({ outageS }, `The cluster has a leader again, after ${outageS} s`);
+    }
   }
 
   #isLed(): boolean {

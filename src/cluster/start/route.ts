@@ -82,6 +82,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     node,
     meta: () => driver.core.group(metaGroup),
     clock: systemClock,
+    logger,
     group: (id) => driver.core.group(id),
     streams: () => streams.stored(),
     entry: (id) => streams.catalogue.stream(id),

@@ -4,6 +4,7 @@ import { after, before, describe, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { encodeEnvelope } from "@connectrpc/connect/protocol";
 import type { Browser, Page } from "playwright-core";
+import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import {
   GetSubscriptionResponseSchema,
@@ -201,6 +202,25 @@ describe("the console's subscriptions", ifChromium, () => {
       await shows(page, "There is no such subscription");
     };
     await open("subscriptions", visit, "sam");
+  });
+
+  test("offers an access token no change that would make it the owner, or tell it the secret", {
+    timeout,
+  }, async () => {
+    await subscribe("by-token", "token/*");
+    await secured.setPolicy({
+      rules: [...rules, { subject: "cert:root", allow: ["read", "configure"], streams: ["*"] }],
+    });
+    const request = { allow: ["read", "configure"], streams: ["token/*"], expiresInS: 600 };
+    const { token } = await secured.admin(AccessService).createToken(request);
+    const visit = async (page: Page) => {
+      await shows(page, "by-token");
+      assert.equal(await button(page, "Create subscription").count(), 0);
+      await page.getByRole("link", { name: "by-token" }).click();
+      await button(page, "Pause").waitFor();
+      assert.equal(await button(page, "Edit").or(button(page, "Rotate secret")).count(), 0);
+    };
+    await withConsole(browser, secured.urlOf("#/subscriptions"), visit, { token });
   });
 
   test("shows markup as text, and explains a node without a key or without push", { timeout }, async () => {

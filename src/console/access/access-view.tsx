@@ -2,7 +2,7 @@ import { Compass, LogOut } from "lucide-preact";
 import type { VNode } from "preact";
 import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { useAction } from "../core/action.ts";
-import { caller, useMay } from "../core/caller.ts";
+import { caller, useIsAccessToken, useMay } from "../core/caller.ts";
 import { href, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
 import { hasToken, signOut } from "../shell/session.ts";
@@ -21,8 +21,9 @@ export function AccessView(): VNode | null {
   const { name } = useStore(route);
   const current = useStore(caller);
   const mayAdminister = useMay()("administer");
+  const isAccessToken = useIsAccessToken();
   if (current === undefined) return null;
-  const hasTokens = current.subject !== "anonymous" && (mayAdminister || !current.subject.startsWith("token:"));
+  const hasTokens = current.subject !== "anonymous" && (mayAdminister || !isAccessToken);
   const tabs = [
     { tab: "", text: "You", isOffered: true, content: <Identity caller={current} /> },
     { tab: "tokens", text: "Tokens", isOffered: hasTokens, content: <Tokens caller={current} /> },

@@ -30,3 +30,8 @@ export function useMay(): May {
     return patterns !== undefined && (stream === undefined || patterns.some((each) => coversStream(each, stream)));
   };
 }
+
+/** An access token may not create other tokens, nor choose a subscription's endpoint or secret. */
+export function useIsAccessToken(): boolean {
+  return useStore(caller)?.subject.startsWith("token:") ?? false;
+}

@@ -6,7 +6,7 @@ import type { Subscription } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { Lag, type LagHistory, withLag } from "../consumers/lag.tsx";
 import { api } from "../core/api.ts";
-import { useMay } from "../core/caller.ts";
+import { useIsAccessToken, useMay } from "../core/caller.ts";
 import { type Call, liveMs, useQuery } from "../core/query.ts";
 import { href, hrefWith, navigate, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
@@ -38,6 +38,7 @@ interface Listing {
 export function SubscriptionList({ stream }: { readonly stream?: Stream }): VNode {
   const name = stream?.name;
   const may = useMay();
+  const isAccessToken = useIsAccessToken();
   const query = useQuery<Listing>((call, previous) => load(name, previous, call), [name], { everyMs: liveMs });
   const dialogs = useDialogs();
   const typed = useStore(route).params.get("filter") ?? "";
@@ -58,7 +59,7 @@ export function SubscriptionList({ stream }: { readonly stream?: Stream }): VNod
               )}
               <div class="row">
                 <SearchField label="Find by name, stream or host" value={typed} onChange={search} />
-                {isEnabled && may("configure", name) && (
+                {isEnabled && !isAccessToken && may("configure", name) && (
                   <div class="push">
                     <Button kind="primary" icon={Plus} onClick={create}>
                       Create subscription

@@ -6,7 +6,7 @@ import { Lag, type LagHistory, LagLine, withLag } from "../consumers/lag.tsx";
 import { OffsetLink } from "../consumers/links.tsx";
 import { type Action, useAction } from "../core/action.ts";
 import { api } from "../core/api.ts";
-import { useMay } from "../core/caller.ts";
+import { useIsAccessToken, useMay } from "../core/caller.ts";
 import { liveMs, useQuery } from "../core/query.ts";
 import { href } from "../core/route.ts";
 import { Button } from "../ui/button.tsx";
@@ -69,6 +69,7 @@ interface ButtonsProps {
 function Buttons({ subscription, action, dialogs }: ButtonsProps): VNode {
   const { name, state, nextAttempt } = subscription;
   const isPaused = state === SubscriptionState.PAUSED;
+  const isAccessToken = useIsAccessToken();
   const run = (method: "pauseSubscription" | "resumeSubscription", done: string) => async () => {
     if (await action.run((call) => api.push[method]({ name }, call))) toast(`${done} ${name}`);
   };
@@ -87,15 +88,19 @@ function Buttons({ subscription, action, dialogs }: ButtonsProps): VNode {
       >
         {isPaused ? "Resume" : "Pause"}
       </Button>
-      <Button icon={Pencil} onClick={open(SettingsDialog)}>
-        Edit
-      </Button>
+      {!isAccessToken && (
+        <Button icon={Pencil} onClick={open(SettingsDialog)}>
+          Edit
+        </Button>
+      )}
       <Button icon={History} onClick={open(ReplayDialog)}>
         Replay
       </Button>
-      <Button icon={KeyRound} onClick={open(RotateDialog)}>
-        Rotate secret
-      </Button>
+      {!isAccessToken && (
+        <Button icon={KeyRound} onClick={open(RotateDialog)}>
+          Rotate secret
+        </Button>
+      )}
       <Button icon={Trash2} onClick={open(DeleteDialog)}>
         Delete
       </Button>

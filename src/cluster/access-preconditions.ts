@@ -3,7 +3,6 @@
  * @module
  */
 import type { Exposure } from "../model/exposure.ts";
-import { mayBeUp } from "../model/member.ts";
 import { type AdminContext, listed, rejected } from "./admin-context.ts";
 
 /** Maximum number of nodes listed in an error. */
@@ -16,8 +15,7 @@ const namesMax = 10;
  * @throws {TailraceError} `cluster_refused`, naming the nodes and the flags to change.
  */
 export async function checkPeerPorts(context: AdminContext, what: string): Promise<void> {
-  const up = context.members().filter((member) => member.id === context.self || mayBeUp(member));
-  const nodes = await Promise.all(up.map(async ({ id }) => ({ id, health: await context.healthOf(id) })));
+  const nodes = await Promise.all(context.maybeUp().map(async (id) => ({ id, health: await context.healthOf(id) })));
   const having = (exposure: Exposure) =>
     nodes.filter(({ health }) => health?.exposures?.includes(exposure)).map(({ id }) => id);
   const plain = having("peers_without_certificates");

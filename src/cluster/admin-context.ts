@@ -7,7 +7,7 @@
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
 import { invalidField, TailraceError } from "../model/errors.ts";
-import type { Member, MemberList } from "../model/member.ts";
+import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { Group } from "../raft/group.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
@@ -115,6 +115,13 @@ export class AdminContext {
 
   isUp(node: NodeId): boolean {
     return this.members().some(({ id, state }) => id === node && state === "alive");
+  }
+
+  /** The nodes that are not known to be down, including this one. Gossip may not have met all voters yet. */
+  maybeUp(): readonly NodeId[] {
+    const members = this.members();
+    const down = new Set(members.flatMap((member) => (mayBeUp(member) ? [] : member.id)));
+    return [...new Set([...members.map(({ id }) => id), ...this.voters()])].filter((node) => !down.has(node)).sort();
   }
 
   /** Waits briefly for a node to be alive, because it may have just started. */

@@ -5,8 +5,7 @@
  */
 
 import { present } from "../base/assert.ts";
-import { sleep } from "../base/sleep.ts";
-import { mayBeUp } from "../model/member.ts";
+import { waitAtMost } from "../base/sleep.ts";
 import type { NodeId } from "../raft/types.ts";
 import { type ArchiveView, askArchiveStatus, prepareArchive } from "../server/forward/archive-view.ts";
 import type { ClusterFeatures, ClusterSupport } from "../server/forward/cluster-view.ts";
@@ -73,8 +72,8 @@ export class FeatureGate implements ClusterFeatures {
       if (keys === undefined || keys.includes(fingerprint)) return [];
       return [`${node} (${keys.length === 0 ? "no key" : "another key"})`];
     };
-    const others = context.members().filter((member) => !member.isSelf && mayBeUp(member));
-    const lacking = (await Promise.all(others.map(({ id }) => obstacleAt(id)))).flat();
+    const others = context.maybeUp().filter((node) => node !== context.self);
+    const lacking = (await Promise.all(others.map(obstacleAt))).flat();
     if (lacking.length === 0) return;
     const why = `all nodes must have the same push key, and these nodes lack it: ${listed(lacking, namesMax)}`;
     throw rejected(action, why, "Restart them with --push-key and the same file as the other nodes");
@@ -107,8 +106,8 @@ class TrackedSupport implements ClusterSupport {
 
   async refresh(): Promise<void> {
     this.isOnAllNodes();
-    if (this.#ageMs < verdictMaxAgeMs) return;
-    await Promise.race([this.#round, sleep(this.#context.dependencies.clock, roundMaxWaitMs)]);
+    if (this.#round === undefined || this.#ageMs < verdictMaxAgeMs) return;
+    await waitAtMost(this.#context.dependencies.clock, this.#round, roundMaxWaitMs);
   }
 
   get #ageMs(): number {
@@ -128,7 +127,7 @@ class TrackedSupport implements ClusterSupport {
   async #askAll(): Promise<void> {
     const context = this.#context;
     const others = otherReaders(context);
-    const up = new Set(context.members().flatMap((member) => (mayBeUp(member) ? member.id : [])));
+    const up = new Set(context.maybeUp());
     await Promise.all(others.filter((node) => up.has(node)).map((node) => this.#ask(node)));
     const supports = others.map((node) => this.#supports.get(node));
     if (supports.includes(false)) this.#verdict = false;

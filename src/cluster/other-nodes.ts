@@ -5,7 +5,8 @@
 import type { Transport } from "@connectrpc/connect";
 import type { Caller } from "../access/caller.ts";
 import { randomFraction } from "../host/random.ts";
-import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
+import type { Membership } from "../membership/membership.ts";
+import { type Member, mayBeUp } from "../model/member.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { EndsPage, EndsRequest } from "../replica/log-ends.ts";
 import type { ServerHealth } from "../server/forward/cluster-view.ts";
@@ -18,7 +19,7 @@ import type { Transports } from "../server/peer/transports.ts";
 import { canLead } from "./peer-health.ts";
 
 export interface OtherNodesOptions {
-  readonly membership: Pick<MemberList, "members">;
+  readonly membership: Pick<Membership, "members" | "peerAddressOf">;
   readonly transports: Transports;
   /** Undefined without TLS. */
   readonly certificates: CertificateWatch | undefined;
@@ -46,13 +47,13 @@ export class OtherNodes {
 
   /** Sends a request to the peer port of another node. Undefined if the node's address isn't known. */
   async ask<T>(node: NodeId, request: (transport: Transport) => Promise<T>): Promise<T | undefined> {
-    const address = this.member(node)?.peerAddress;
+    const address = this.#options.membership.peerAddressOf(node);
     return address === undefined ? undefined : await request(this.#options.transports.to(address, node));
   }
 
   /** @throws {Error} The node doesn't respond, or its address isn't known. */
   async logEnds(clusterId: string, node: NodeId, request: EndsRequest): Promise<EndsPage> {
-    const address = this.member(node)?.peerAddress;
+    const address = this.#options.membership.peerAddressOf(node);
     if (address === undefined) throw new Error(`The address of node ${node} is unknown`);
     return await askLogEnds(this.#options.transports.to(address, node), { clusterId, node }, request);
   }

@@ -223,9 +223,14 @@ export class Membership implements MemberList, MemberService {
     return this.#gossip?.isAlive(node) ?? false;
   }
 
+  /** `HOST:PORT` of a node's peer port. After a start, handshakes know it seconds before gossip lists the node. */
+  peerAddressOf(node: NodeId): string | undefined {
+    return this.#gossip?.addressOf(node) ?? this.#discovery.addressOf(node);
+  }
+
   /** URL of a node's peer port, such as `http://10.0.0.1:8500`. Undefined if unknown. */
   addressOf(node: NodeId): string | undefined {
-    const address = this.#gossip?.addressOf(node) ?? this.#discovery.addressOf(node);
+    const address = this.peerAddressOf(node);
     return address === undefined ? undefined : `http://${address}`;
   }
 

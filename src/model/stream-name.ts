@@ -3,6 +3,10 @@ import { withoutTokenSecrets } from "./token-secrets.ts";
 
 export const streamNameMaxBytes = 255;
 
+/** Name and id of the catalogue's stream. A stream's id is also the number of its Raft group. */
+export const metaName = "_meta";
+export const metaGroup = 0;
+
 export const streamNameHint =
   `Use a name of 1 to ${streamNameMaxBytes} characters (a-z A-Z 0-9 . _ / -). ` +
   'Slashes separate path segments, which must not be empty, "." or ".."';

@@ -8,7 +8,7 @@
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import type { DataFolder, GroupLog, NewGroup } from "../log/state/types.ts";
-import { isSystemName } from "../model/stream-name.ts";
+import { isSystemName, metaGroup } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
@@ -48,8 +48,6 @@ export interface ClusterReplicasOptions {
 
 /** Delay between the creation of a group and the campaign of its first voter, if other nodes may drop early votes. */
 const firstElectionMs = 25;
-/** The group of `_meta`, whose voters are the voters of the cluster. */
-const metaGroup = 0;
 
 export class ClusterReplicas implements Replicas {
   readonly isStandalone = false;

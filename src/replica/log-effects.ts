@@ -10,6 +10,7 @@ import type { GroupLog } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import type { Effect } from "../raft/effects.ts";
 import { type LogFloor, upstreamOf } from "../raft/group.ts";
 import type { GroupInput } from "../raft/inputs.ts";
@@ -151,8 +152,10 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
     const changes = batch.kind === BatchKind.voters ? batch.voters : undefined;
     const note = changes ? { note: encodeVoters(changes.map(replicaOf)) } : {};
     const trace = driver.options.traces?.take(group, batch.index);
+    // Elections and trims are control batches, and the catalogue has the deletions. Without them a full disk stays full.
+    const freesSpace = batch.verified.batch.recordCount === 0 || group === metaGroup;
     log
-      .appendStored(batch.verified, trace ? { ...note, trace } : note)
+      .appendStored(batch.verified, { ...note, trace, freesSpace })
       .catch((error: unknown) => batchRejected(replica, error, { kind: "writeRejected", generation }));
   }
 }

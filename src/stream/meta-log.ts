@@ -7,6 +7,7 @@
 import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
+import { metaGroup, metaName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { Replicas } from "../replica/replicas.ts";
@@ -17,9 +18,7 @@ import { factsIn } from "../wire/control-kinds.ts";
 import { Catalogue, type CatalogueEvent, differences, unreadable } from "./catalogue.ts";
 import { builtInSettings } from "./settings.ts";
 
-/** Name and group id of the catalogue's stream. */
-export const metaName = "_meta";
-export const metaGroup = 0;
+export { metaGroup, metaName };
 
 /** The size at which a segment of `_meta` rolls is a multiple of this. */
 const segmentStepBytes = 4 << 20;

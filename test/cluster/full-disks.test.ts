@@ -1,9 +1,11 @@
-/** When the disks of all voters are full, every append fails promptly with a disk-full error. */
+/** When the disks of all voters are full, every append fails promptly, and trims and deletions still work. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { test } from "node:test";
 import { present } from "../../src/base/assert.ts";
+import { nodeDisk } from "../../src/host/node-disk.ts";
 import { payloadOf } from "../support/streams.ts";
+import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support/node.ts";
 import { newCluster, ServedNode } from "./support/served-node.ts";
 
@@ -34,6 +36,33 @@ test("a producer learns that the disks are full, without repeated elections", {
   }
   assert.ok(termNow() - term < 1.5 * appends, `${termNow() - term} elections`);
   assert.deepEqual(await stream.append(payloadOf("a"), producer(0)), { ...first, duplicate: true });
+  for (const node of nodes) await node.kill();
+  await fs.rm(cluster.path, { recursive: true });
+});
+
+test("trims and deletions reach followers that have used their share of the reserve", { timeout: 60_000 }, async () => {
+  const cluster = await newCluster(await temporaryFolder(), ids);
+  let nodes = await Promise.all(ids.map((id) => ServedNode.start(cluster, id)));
+  const streams = () => present(nodes[0], "there are three").streams;
+  const created = await streams().getForAppend("s", undefined, client);
+  await created.append(payloadOf("a"), {});
+  await until(() => nodes.every(({ local }) => local.byId(created.id)?.highWatermark === 1));
+  for (const node of nodes) await node.kill();
+  const disk = nodeDisk();
+  cluster.disk = { ...disk, space: async (path) => ({ ...(await disk.space(path)), freeBytes: 4096 }) };
+  nodes = await Promise.all(ids.map((id) => ServedNode.start(cluster, id, 2)));
+  const stream = await streams().find("s", undefined, client);
+  await assert.rejects(stream.append(payloadOf("b"), {}), { reason: "disk_full" });
+  await until(() => nodes.some((node) => node.leads("s")));
+  assert.equal(
+    await nodes
+      .find((node) => node.leads("s"))
+      ?.local.get("s")
+      .trim(1),
+    1,
+  );
+  await streams().delete("s", undefined, client);
+  await until(() => nodes.every((node) => !node.holds(stream.id)));
   for (const node of nodes) await node.kill();
   await fs.rm(cluster.path, { recursive: true });
 });

@@ -1,5 +1,6 @@
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { lifetimeOf } from "../../model/lifetime.ts";
+import { metaGroup } from "../../model/stream-name.ts";
 import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
 import { settingsInUse, withPrefix } from "../../model/stream-settings.ts";
 import { decodeMetaChange, marked, type StoredPolicy, type StoredStream } from "../../wire/catalogue.ts";
@@ -9,8 +10,7 @@ import { archiveFeature, featuresOf, lifecycle } from "../../wire/features.ts";
 import { withNewLifetimes } from "../../wire/lifetime-changes.ts";
 import { ArchiveSeen } from "./archive-seen.ts";
 
-/** The id of `_meta`, the catalogue of streams. A stream's id is also the number of its Raft group. */
-export const metaGroup = 0;
+export { metaGroup };
 
 /** Defaults for the fields that only the catalogue stores. Used for a stream that is known only from its own log. */
 const catalogueOnly = { nodes: [], isDeleting: false } as const;

@@ -103,6 +103,7 @@ export interface StateMachine {
 export interface StoredAppendOptions {
   /** See `Proposal`. */
   readonly note?: Uint8Array;
+  readonly freesSpace?: boolean;
   readonly trace?: WriteTrace | undefined;
 }
 

@@ -102,9 +102,9 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   /** Appends a batch that was replicated from the leader and already has its position. */
-  appendStored(stored: VerifiedBatch, { note, trace }: StoredAppendOptions): Promise<AppendedBatch> {
+  appendStored(stored: VerifiedBatch, options: StoredAppendOptions): Promise<AppendedBatch> {
     const { kind, payload, recordCount } = stored.batch;
-    const pending = new PendingAppend({ kind, payload, recordCount, trace, ...(note ? { note } : {}) }, stored);
+    const pending = new PendingAppend({ kind, payload, recordCount, ...options }, stored);
     const mismatch = this.#queued.allPositioned ? this.#positions.mismatch(stored, this.end) : undefined;
     const rejection = this.#errorOf(pending) ?? mismatch;
     return rejection ? Promise.reject(rejection) : this.#enqueue(pending);

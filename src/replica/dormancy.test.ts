@@ -148,3 +148,16 @@ test("a current replica stays current while it sleeps", async () => {
   await until(() => node.log.commit.index === 2 && node.replica.sleep());
   assert.equal(replicaOn(node).isIncomplete, false);
 });
+
+test("the wait for a leader ends even if uncommitted batches keep the replica awake", async () => {
+  const node = await awake();
+  let hasEnded = false;
+  void replicaOn(node)
+    .wake()
+    .then(() => {
+      hasEnded = true;
+    });
+  node.clock.passes();
+  await until(() => hasEnded);
+  assert.deepEqual([node.replica.isDormant, node.replica.leadership.kind], [false, "unknown"]);
+});

@@ -9,6 +9,8 @@ import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
+import { sleepAtMost } from "../base/sleep.ts";
+import { Waker } from "../base/waker.ts";
 import { noteMaxBytes } from "../log/format/format.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
 import { RolledBackError } from "../log/write/rolled-back.ts";
@@ -80,6 +82,8 @@ export interface GroupDriver {
 
 /** Enough for a wake that waits behind hundreds of others, or has to repeat its election. */
 const justWokenMs = 5_000;
+/** A replica with uncommitted batches seeks a leader for ever, and would hold up retention and the archive. */
+const findLeaderMaxMs = 30_000;
 /** After it has left because of a full disk, a leader of an archived stream doesn't do so again for this time. */
 const archivingLeaderMinMs = 60_000;
 
@@ -263,6 +267,17 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Like `requestLeader`, but a leader doesn't begin its term, so a read writes no batch. */
   seekLeader(): void {
     if (this.isOnDemand && this.leadingTerm === undefined) this.requestLeader();
+  }
+
+  async findLeader(): Promise<void> {
+    this.seekLeader();
+    if (this.leadership.kind !== "unknown" || this.hasEnded) return;
+    const waker = new Waker();
+    const stop = this.onRole(() => {
+      if (this.leadership.kind !== "unknown" || this.isDormant || this.hasEnded) waker.wake();
+    });
+    await sleepAtMost(this.driver.options.clock, waker, findLeaderMaxMs);
+    stop();
   }
 
   /**

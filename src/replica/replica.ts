@@ -127,17 +127,9 @@ export class Replica implements ReplicaMachine {
     this.#consensus.seekLeader?.();
   }
 
-  /** Like `seekLeader`. Resolves when a leader is known, or the replica has given up and is dormant again. */
+  /** See `Consensus.findLeader`. */
   async wake(): Promise<void> {
-    this.seekLeader();
-    if (this.leadership.kind !== "unknown") return;
-    await new Promise<void>((resolve) => {
-      const stop = this.onLeadership(() => {
-        if (this.leadership.kind === "unknown" && !this.isDormant && !this.#consensus.hasEnded) return;
-        stop();
-        resolve();
-      });
-    });
+    await this.#consensus.findLeader?.();
   }
 
   /** Whether the group has a leader only while one is needed. */

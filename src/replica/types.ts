@@ -90,6 +90,8 @@ export interface Consensus {
   readonly isDormant?: boolean;
   /** Requests a leader for a later read, if the group has one only on demand. */
   seekLeader?(): void;
+  /** Like `seekLeader`. Resolves when a leader is known, the replica is dormant again, or the search takes too long. */
+  findLeader?(): Promise<void>;
   /** Registers the replica that receives the `ReplicaMachine` callbacks. */
   attach(replica: ReplicaMachine): void;
   /** Requests a leader for a later append. A sole voter or a dormant replica campaigns only on such a request. */

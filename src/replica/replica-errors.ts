@@ -2,6 +2,8 @@
  * Errors of requests to a replica.
  * @module
  */
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
 export { isCorruption } from "../log/state/corruption-errors.ts";
@@ -44,4 +46,12 @@ export class ClosedError extends Error {
 /** Whether a request failed because of a leader change or a closed group, rather than a local error. */
 export function isLeadershipError(error: unknown): boolean {
   return [NotLeaderError, OutcomeUnknownError, RejectedError, ClosedError].some((kind) => error instanceof kind);
+}
+
+/**
+ * Whether background work may fail with this error. A later attempt or the next leader overcomes it, or the data folder
+ * reports it. Any other error is a bug, and stops the node.
+ */
+export function isExpectedError(error: unknown): error is Error {
+  return [TailraceError, NoSpaceError, DiskError].some((kind) => error instanceof kind) || isLeadershipError(error);
 }

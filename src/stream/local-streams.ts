@@ -11,15 +11,14 @@
 
 import { assert, present } from "../base/assert.ts";
 import type { Clock } from "../host/clock.ts";
-import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
-import { limitExceeded, TailraceError } from "../model/errors.ts";
+import { limitExceeded } from "../model/errors.ts";
 import { draftLifetime } from "../model/fork.ts";
 import { lifetimeOf } from "../model/lifetime.ts";
 import { type Limits, limitName, streamsMaxHint } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../model/stream-name.ts";
 import type { PrefixDefaults } from "../model/stream-settings.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
-import { isLeadershipError } from "../replica/replica-errors.ts";
+import { isExpectedError } from "../replica/replica-errors.ts";
 import type { NewStream, Replicas } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
 import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
@@ -182,7 +181,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     };
     // rule retention-uses-agreed-time: otherwise a leader whose clock is ahead would delete records early
     const nowMicros = () => time.now()?.earliestMicros;
-    this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams: () => this.#byName.values() });
+    const streams = () => this.#byName.values();
+    this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams, broken: options.broken });
     const remove = async (id: number) => await this.#deleteOnce(this.byId(id));
     this.#expiry = new Expiry({ meta, clock, time, renewals, remove, failed });
     this.forks = new LocalForks({
@@ -708,14 +708,9 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     }
   }
 
-  /**
-   * Reports an error from background work that no caller awaits. Disk errors are ignored here, because the data folder
-   * reports them. So are errors during shutdown, and those that a later attempt or the next leader overcomes.
-   */
+  /** Receives the errors of background work that no caller awaits. */
   #unexpected(error: unknown): void {
-    if (this.#context.isStopped || error instanceof DiskError || error instanceof TailraceError) return;
-    if (error instanceof NoSpaceError || isLeadershipError(error)) return;
-    this.broken(error);
+    if (!this.#context.isStopped && !isExpectedError(error)) this.broken(error);
   }
 
   #checkServed(): void {

@@ -42,10 +42,14 @@ class CheckedStream implements RetainedStream {
   }
 }
 
-function newSchedule(count: number): { clock: ManualClock; streams: CheckedStream[]; schedule: RetentionSchedule } {
+function newSchedule(count: number, broken: (error: unknown) => void = assert.ifError) {
   const clock = new ManualClock();
   const streams = Array.from({ length: count }, () => new CheckedStream(clock));
-  return { clock, streams, schedule: new RetentionSchedule({ clock, intervalMs: 10_000, streams: () => streams }) };
+  return {
+    clock,
+    streams,
+    schedule: new RetentionSchedule({ clock, intervalMs: 10_000, streams: () => streams, broken }),
+  };
 }
 
 describe("RetentionSchedule", () => {
@@ -164,6 +168,25 @@ describe("RetentionSchedule", () => {
       await clock.pass(10_000);
       assert.deepEqual([first.checks.length, second.checks.length], [round + 1, round + 1], String(failure));
     }
+  });
+
+  test("reports a bug in a check instead of leaving an unhandled rejection", async () => {
+    const reported: unknown[] = [];
+    const { clock, streams } = newSchedule(1, (error) => reported.push(error));
+    const failure = new TypeError("a bug");
+    for (const stream of streams) stream.failure = failure;
+    await clock.pass(10_000);
+    assert.deepEqual(reported, [failure]);
+  });
+
+  test("visits 40,000 streams every 20 s", async () => {
+    const { clock, streams } = newSchedule(40_000);
+    for (const stream of streams) stream.isDue = false;
+    const [first] = streams;
+    assert.ok(first);
+    first.isRetentionDue = () => true;
+    await clock.pass(35_000);
+    assert.deepEqual(first.checks, [10_000, 30_000]);
   });
 
   test("leaves streams to their leaders on other nodes", async () => {

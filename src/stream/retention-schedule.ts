@@ -7,9 +7,7 @@
  */
 
 import type { Clock, Timer } from "../host/clock.ts";
-import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
-import { TailraceError } from "../model/errors.ts";
-import { isLeadershipError } from "../replica/replica-errors.ts";
+import { isExpectedError } from "../replica/replica-errors.ts";
 
 /** A stream as retention sees it. */
 export interface RetainedStream {
@@ -33,8 +31,12 @@ export interface RetentionOptions {
   readonly intervalMs: number;
   /** The streams that exist when a round begins. */
   readonly streams: () => Iterable<RetainedStream>;
+  /** Receives the unexpected errors of checks. The node must exit. */
+  readonly broken: (error: unknown) => void;
 }
 
+/** With many streams the interval grows to this much for each, to keep an idle node idle. */
+const intervalPerStreamMs = 0.5;
 /** Limits per turn: the number of streams visited, and the number of checks that may need the disk or other nodes. */
 const turnMaxStreams = 2000;
 const turnMaxChecks = 50;
@@ -98,7 +100,7 @@ export class RetentionSchedule {
     const { clock } = this.#options;
     this.#timer?.cancel();
     this.#turnAtMs = clock.monotonicMs() + delayMs;
-    this.#timer = clock.after(delayMs, () => void this.#turn());
+    this.#timer = clock.after(delayMs, () => void this.#turn().catch(this.#options.broken));
   }
 
   async #turn(): Promise<void> {
@@ -106,7 +108,7 @@ export class RetentionSchedule {
     this.#isRunning = true;
     if (this.#round.length === 0 && clock.monotonicMs() >= this.#roundAtMs) {
       this.#round = [...streams()].reverse();
-      this.#roundAtMs = clock.monotonicMs() + intervalMs;
+      this.#roundAtMs = clock.monotonicMs() + Math.max(intervalMs, intervalPerStreamMs * this.#round.length);
     }
     let checks = 0;
     let checkingMs = 0;
@@ -158,7 +160,6 @@ export class RetentionSchedule {
         this.#inBackground.add(stream);
         resolve();
       });
-      // There is no `catch`, so that an unexpected error stops the node even if the check is in the background.
       void check
         .finally(() => {
           timer.cancel();
@@ -174,9 +175,7 @@ export class RetentionSchedule {
       if (stream.isRetentionDue(nowMicros)) await stream.retain(nowMicros);
     } catch (error) {
       // The stream was deleted, is corrupt or has another leader, or the disk is full. The next round tries again.
-      const isDiskError = error instanceof NoSpaceError || error instanceof DiskError;
-      const isExpected = isDiskError || error instanceof TailraceError || isLeadershipError(error);
-      if (!isExpected && !this.#isStopped) throw error;
+      if (!isExpectedError(error) && !this.#isStopped) this.#options.broken(error);
     }
   }
 }

@@ -318,7 +318,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /** Flags the stream as being deleted, or clears the flag after the deletion has failed. */
   markDeleting(isDeleting: boolean): void {
-    this.#phase = isDeleting ? "deleting" : "normal";
+    if (!this.isDeleted) this.#phase = isDeleting ? "deleting" : "normal";
   }
 
   /** Called when the stream was deleted. Wakes its watchers, then removes the log. */

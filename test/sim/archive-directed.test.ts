@@ -144,6 +144,18 @@ describe("uploads", () => {
     assert.deepEqual([cluster.keysOf(ledger), cluster.base(ledger).index], [[], 0]);
   });
 
+  directed("the failure of an upload is forgotten once its stream is deleted", async (cluster) => {
+    const ledger = await cluster.create({});
+    await cluster.fill(ledger, 60);
+    cluster.store.steer = ({ method, key }) => (method === "PUT" && rangeOfKey(key) ? "fails" : undefined);
+    await cluster.set(ledger, { localRetentionBytes: 1 });
+    await cluster.until("the upload has failed", () => cluster.problems(ledger) !== "");
+    const { archive, streams } = cluster.leaderOf(ledger.id) ?? assert.fail("the stream has no leader");
+    await cluster.leaderOf(0)?.streams.delete(cluster.stream(ledger).name);
+    await cluster.until("the stream is deleted", () => streams.isDeleted(ledger.id));
+    assert.deepEqual(archive?.problems, []);
+  });
+
   directed("the next leader repeats an interrupted upload under the same keys", async (cluster) => {
     const ledger = await cluster.create({});
     await cluster.fill(ledger, 60);

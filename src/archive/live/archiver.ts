@@ -4,11 +4,10 @@
  * @module
  */
 
-import { DiskError, NoSpaceError } from "../../model/disk-errors.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { hasLocalRetention } from "../../model/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
-import { isLeadershipError } from "../../replica/replica-errors.ts";
+import { isExpectedError, isLeadershipError } from "../../replica/replica-errors.ts";
 import { unarchivedBytesOf } from "../../stream/archived-log.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import { ArchiveError } from "../archive-error.ts";
@@ -64,16 +63,19 @@ export class Archiver {
   }
 
   get backlog(): Backlog {
+    this.prune();
     let bytes = 0;
-    for (const stream of this.#dueSinceMs.keys()) {
-      const replica = usableReplicaOf(stream);
-      const isDue = replica !== undefined && !stream.isLedElsewhere && this.isDue(stream, Number.POSITIVE_INFINITY);
-      if (!isDue) this.#forget(stream);
-      else bytes += sealedBytesOf(stream, replica);
-    }
+    for (const stream of this.#dueSinceMs.keys()) bytes += sealedBytesOf(stream);
     const nowMs = this.#context.clock.monotonicMs();
     const [sinceMs = nowMs] = this.#dueSinceMs.values();
     return { streams: this.#dueSinceMs.size, bytes, lagMs: nowMs - sinceMs };
+  }
+
+  /** Forgets the work and the failures of streams that get no further pass here, such as deleted ones. */
+  prune(): void {
+    for (const stream of this.#dueSinceMs.keys()) {
+      if (stream.isLedElsewhere || !this.isDue(stream, Number.POSITIVE_INFINITY)) this.#forget(stream);
+    }
   }
 
   stop(): void {
@@ -158,14 +160,13 @@ function usableReplicaOf({ log }: LocalStream): Replica | undefined {
   return isUsable ? log.replica : undefined;
 }
 
-function sealedBytesOf({ log }: LocalStream, replica: Replica): number {
-  const { archive, settings } = log.machine.facts;
-  if (!hasLocalRetention(settings)) return 0;
+function sealedBytesOf({ log: { machine, replica } }: LocalStream): number {
+  const { archive, settings } = machine.facts;
+  if (replica === undefined || !hasLocalRetention(settings)) return 0;
   const bytes = archive === undefined ? replica.storedBytes : unarchivedBytesOf(replica, archive);
   return Math.max(bytes - (replica.segmentSizes().at(-1)?.sizeBytes ?? 0), 0);
 }
 
 function isExpected(error: unknown): error is Error {
-  const kinds = [ArchiveError, TailraceError, NoSpaceError, DiskError];
-  return kinds.some((kind) => error instanceof kind) || isLeadershipError(error);
+  return error instanceof ArchiveError || isExpectedError(error);
 }

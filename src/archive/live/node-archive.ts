@@ -108,6 +108,7 @@ export class NodeArchive implements StreamArchive {
   }
 
   get problems(): Problem[] {
+    this.#archiver.prune();
     return [...this.#problems.values()];
   }
 

@@ -293,7 +293,12 @@ export class SimNode {
       known: new Set<number>(),
       retention:
         plan.retention &&
-        new RetentionSchedule({ clock, intervalMs: plan.retention.intervalMs, streams: () => streams.values() }),
+        new RetentionSchedule({
+          clock,
+          intervalMs: plan.retention.intervalMs,
+          streams: () => streams.values(),
+          broken: (error) => driver.broken(error),
+        }),
       shared: sharedLimits(defaultLimits),
       learning: Promise.resolve(),
       get isAlive() {

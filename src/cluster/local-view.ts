@@ -15,6 +15,7 @@ import type {
   ClusterTokens,
   ClusterView,
   LeaderlessStream,
+  ServerHealth,
   ServerLag,
   ServerStatus,
   StreamNodes,
@@ -29,6 +30,7 @@ import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
 import { isLed, isResting, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
+import { mismatchNotices } from "./mismatches.ts";
 import type { PeerHealthCache } from "./peer-health.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 import { type HeldStream, underReplicated } from "./under-replicated.ts";
@@ -113,7 +115,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   async describe(namesMax: number): Promise<ClusterStatus> {
-    const { clusterId, driver, streams, nodes, votersWanted, health, healths, clock } = this.#options;
+    const { clusterId, driver, streams, nodes, votersWanted, healths, clock } = this.#options;
     const { blockedSerialNumberOf, sweep } = this.#options;
     const meta = driver.core.group(metaGroup);
     const stored = [...streams.stored()].filter(({ isDeleting }) => !isDeleting);
@@ -142,7 +144,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       stateSinceMicros: this.#sinceMicros(member.id, member.state),
       leads: tally.leads.get(member.id) ?? { count: 0, first: [] },
       holds: member.role === "observer" ? stored.length : (tally.holds.get(member.id) ?? 0),
-      health: member.isSelf ? health() : peerHealths.get(member.id),
+      health: member.isSelf ? this.#ownHealth(peerHealths) : peerHealths.get(member.id),
       lag: member.isSelf ? this.#ownLag(stored, member) : lags.get(member.id),
       blockedSerialNumber: blockedSerialNumberOf(member.id),
     });
@@ -195,6 +197,12 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   async policy(requester: Requester): Promise<StoredPolicy | undefined> {
     await this.#options.caughtUp(requester, "Cannot read the access policy");
     return this.#options.streams.policy;
+  }
+
+  #ownHealth(others: ReadonlyMap<NodeId, ServerHealth>): ServerHealth {
+    const own = this.#options.health();
+    const mismatches = mismatchNotices(own, others, this.#options.streams.features);
+    return mismatches.length === 0 ? own : { ...own, notices: [...(own.notices ?? []), ...mismatches] };
   }
 
   /** The lag that no other node can report, because none expects a fetch from this node. */
@@ -346,7 +354,7 @@ export class Tally {
  */
 export function withDeparted(
   nodes: MemberList,
-  streams: Pick<LocalStreams, "chosenVoters" | "stored">,
+  streams: Pick<LocalStreams, "chosenVoters" | "loads">,
   meta: () => Group | undefined,
 ): MemberList {
   return {
@@ -359,7 +367,7 @@ export function withDeparted(
       );
       if (departed.size === 0) return members;
       for (const voter of meta()?.log.voters ?? []) departed.delete(nodeOf(voter));
-      for (const stream of streams.stored()) for (const node of stream.nodes) departed.delete(node);
+      for (const node of streams.loads.keys()) departed.delete(node);
       return members.map((member) => (departed.has(member.id) ? { ...member, state: "left" as const } : member));
     },
   };

@@ -9,8 +9,9 @@ import { collectAfterBytes } from "../host/garbage.ts";
 import { inspectionOf } from "../host/inspection.ts";
 import { LogLevel } from "../host/log-level.ts";
 import type { Address } from "../http/port.ts";
+import { plainLocation } from "../model/archive-location.ts";
 import { type Api, createApi } from "../server/api/api.ts";
-import type { ServerHealth } from "../server/forward/cluster-view.ts";
+import type { ServerHealth, SharedOptions } from "../server/forward/cluster-view.ts";
 import { NodeSecurity } from "../server/service/auth/node-security.ts";
 import { OpenCalls } from "../server/service/auth/open-calls.ts";
 import { Permissions } from "../server/service/auth/permissions.ts";
@@ -94,9 +95,14 @@ async function openApiPort(context: NodeContext, credentials: Credentials, guard
     registry,
   );
   disposal.defer("background", () => security.close());
+  const shared: SharedOptions = {
+    pushKeys: context.push?.keys.fingerprints,
+    archiveLocation: options.archive && plainLocation(options.archive.location),
+  };
   const health = () => {
     const { report } = security;
-    return { ...status.health, ...report, notices: [...(report.notices ?? []), ...archiveNotices(context)] };
+    const notices = [...(report.notices ?? []), ...archiveNotices(context)];
+    return { ...status.health, ...report, ...shared, notices };
   };
   return { ...guard, api, address, security, health };
 }
@@ -161,7 +167,6 @@ async function openPeerPort(
     denied: api.peerDenied,
     limits,
     createOnAppend,
-    pushKeys: context.push?.keys.fingerprints ?? [],
     archive: context.archive,
     health,
     progress(text, isOnCopy = false) {

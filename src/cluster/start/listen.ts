@@ -92,7 +92,7 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
 
 function servicesOf(
   current: CurrentStage,
-  { health, pushKeys }: ClusterNodeOptions,
+  { health }: ClusterNodeOptions,
 ): Pick<
   PeerPortOptions,
   "health" | "members" | "sessions" | "copies" | "systemStreams" | "tokens" | "ends" | "logEnds"
@@ -103,7 +103,6 @@ function servicesOf(
         node: current.identified.node,
         health: health(),
         nowMicros: systemClock.nowMicros(),
-        pushKeys,
       },
     members: () => current.joining?.membership,
     sessions: () => current.replicating?.sessions,

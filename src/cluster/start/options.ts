@@ -47,8 +47,6 @@ export interface ClusterNodeOptions {
   /** Learns the voters' clocks from the cluster. */
   readonly time: AgreedClock;
   readonly createOnAppend: boolean;
-  /** Fingerprints of this node's push keys. Empty if push is off. */
-  readonly pushKeys: readonly string[];
   /** Undefined if this node has no archive. */
   readonly archive?: ArchiveView | undefined;
   /** This node's current health. */

@@ -90,8 +90,17 @@ export interface SecurityReport {
   readonly takesClientCertificates?: boolean;
 }
 
+/** The options that must be the same on all nodes. */
+export interface SharedOptions {
+  /** Fingerprints of the node's push keys. Absent if push is off. */
+  readonly pushKeys?: readonly string[] | undefined;
+  /** Absent if the node has no archive. */
+  readonly archiveLocation?: string | undefined;
+}
+
 /** Health of a node. `why` is a human-readable sentence. */
 export type ServerHealth = SecurityReport &
+  SharedOptions &
   (
     | { readonly kind: "serving" }
     | { readonly kind: "starting"; readonly why: string }

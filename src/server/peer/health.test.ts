@@ -7,6 +7,7 @@ import { askHealth, healthService } from "./health.ts";
 
 const healths: readonly ServerHealth[] = [
   { kind: "serving", exposures: [], notices: [] },
+  { kind: "serving", exposures: [], notices: [], pushKeys: ["0a1b"], archiveLocation: "s3://b/p" },
   { kind: "serving", exposures: [], notices: [], peerSerialNumber: "1c5e0a77", takesClientCertificates: true },
   { kind: "serving", exposures: ["clients_without_tls", "peers_without_certificates"], notices: [] },
   {

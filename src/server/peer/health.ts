@@ -14,8 +14,6 @@ export interface NodeHealth {
   readonly health: ServerHealth;
   /** The node's own clock. */
   readonly nowMicros?: number;
-  /** Fingerprints of the node's push keys. */
-  readonly pushKeys?: readonly string[];
 }
 
 /** Long enough for a distant node. */
@@ -31,7 +29,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
     health: () => {
       const current = own();
       if (!current) throw new ConnectError("This node has not opened its data folder yet", Code.Unavailable);
-      const { node: nodeId, health, nowMicros = 0, pushKeys = [] } = current;
+      const { node: nodeId, health, nowMicros = 0 } = current;
       return {
         nodeId,
         kind: health.kind,
@@ -43,7 +41,8 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         peerSerialNumber: health.peerSerialNumber ?? "",
         takesClientCertificates: health.takesClientCertificates ?? false,
         nowUs: BigInt(Math.max(nowMicros, 0)),
-        pushKeys: [...pushKeys],
+        pushKeys: [...(health.pushKeys ?? [])],
+        archiveLocation: health.archiveLocation ?? "",
       };
     },
   };
@@ -53,17 +52,19 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
 export async function askHealth(transport: Transport, node: string): Promise<ServerHealth | undefined> {
   const response = await requestHealth(transport, node);
   if (!response) return undefined;
-  const { kind, peerSerialNumber, rejectsAppends } = response;
+  const { kind, peerSerialNumber, rejectsAppends, pushKeys, archiveLocation } = response;
   const why = response.why.slice(0, whyMaxLength);
-  const security = {
+  const report = {
     exposures: toExposures(response.exposures),
     notices: toNotices(response.notices),
     ...(peerSerialNumber === "" ? {} : { peerSerialNumber }),
     takesClientCertificates: response.takesClientCertificates,
+    ...(pushKeys.length > 0 && { pushKeys }),
+    ...(archiveLocation !== "" && { archiveLocation }),
   };
-  if (kind === "serving") return { kind, ...security };
-  if (kind === "degraded") return { kind, why, ...(rejectsAppends ? { rejectsAppends } : {}), ...security };
-  return kind === "starting" || kind === "stopping" ? { kind, why, ...security } : undefined;
+  if (kind === "serving") return { kind, ...report };
+  if (kind === "degraded") return { kind, why, ...(rejectsAppends ? { rejectsAppends } : {}), ...report };
+  return kind === "starting" || kind === "stopping" ? { kind, why, ...report } : undefined;
 }
 
 /**

@@ -1,0 +1,30 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { SharedOptions } from "../server/forward/cluster-view.ts";
+import { archiveFeature, type GatedFeature } from "../wire/features.ts";
+import { mismatchNotices } from "./mismatches.ts";
+
+function noticed(
+  own: SharedOptions,
+  others: Record<string, SharedOptions>,
+  features: readonly GatedFeature[] = ["push", archiveFeature],
+): string[] {
+  return mismatchNotices(own, new Map(Object.entries(others)), features).map(({ what }) => what.replace(/, so .*/, ""));
+}
+
+test("a node reports the push keys that it lacks, but not a rotation", () => {
+  const others = { b: { pushKeys: ["old"] }, c: { pushKeys: ["new", "old"] }, d: {} };
+  assert.deepEqual(noticed({}, others), ["the push key of nodes b, c is missing"]);
+  assert.deepEqual(noticed({ pushKeys: ["new"] }, others), ["the push key of node b is missing"]);
+  assert.deepEqual(noticed({ pushKeys: ["old", "new"] }, others), []);
+});
+
+test("a node reports the nodes with another archive", () => {
+  const others = { b: { archiveLocation: "/one" }, c: { archiveLocation: "/two" }, d: {} };
+  assert.deepEqual(noticed({ archiveLocation: "/one" }, others), ["--archive differs from that of node c"]);
+  assert.deepEqual(noticed({}, others), []);
+});
+
+test("the options of an unused feature may differ", () => {
+  assert.deepEqual(noticed({ archiveLocation: "/one" }, { b: { archiveLocation: "/two", pushKeys: ["key"] } }, []), []);
+});

@@ -4,14 +4,13 @@
  * exists.
  * @module
  */
-import { createHash } from "node:crypto";
 import { sameBytes } from "../base/bytes.ts";
 import { counted } from "../base/units.ts";
 import type { ArchiveList } from "../model/archive-list.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import { decodeList, encodeList } from "../wire/archive-list.ts";
 import type { StoredPolicy } from "../wire/catalogue.ts";
-import { ArchiveError } from "./archive-error.ts";
+import { corruptNote, encodeNote, readNote } from "./notes.ts";
 import { keyOf, type Piece, pieceOf } from "./pieces.ts";
 import type { Store } from "./store.ts";
 
@@ -96,9 +95,7 @@ function encoded(manifest: Manifest): Uint8Array {
     pieces: log.pieces.map(keyOf),
     archived: log.archived && Buffer.from(encodeList(log.archived)).toString("base64"),
   }));
-  const content = { clusterId, archiveId, logs, selection, policy };
-  const file = { format: formatOf(manifest), sha256: digestOf(content), content };
-  return new TextEncoder().encode(`${JSON.stringify(file)}\n`);
+  return encodeNote({ clusterId, archiveId, logs, selection, policy }, formatOf(manifest));
 }
 
 /** The lowest format that no earlier version would misread. */
@@ -118,49 +115,27 @@ export function removeManifest(store: Store, name: string): Promise<void> {
  * @throws {ArchiveError} The manifest is corrupt, or was written by a newer version.
  */
 export async function readManifest(store: Store, name: string): Promise<Manifest | undefined> {
-  const bytes = await store.get(keyFor(name));
-  if (bytes === undefined) return undefined;
-  const file = parsed(new TextDecoder().decode(bytes));
-  const what = `${keyFor(name)} in ${store.name}`;
-  const corrupt = () => new ArchiveError(`${what} is corrupt. Use another backup, and remove this file.`);
-  if (typeof file?.format === "number" && file.format > newestFormat) {
-    throw new ArchiveError(`${what} was written by a newer version of tailrace. Use that version.`);
-  }
-  if (file?.content === undefined || file.sha256 !== digestOf(file.content)) throw corrupt();
-  const logs = file.content.logs.map((log) => ({
+  const hint = "Use another backup, and remove this file";
+  const content = await readNote<StoredManifest>(store, keyFor(name), hint, newestFormat);
+  if (content === undefined) return undefined;
+  const logs = content.logs.map((log) => ({
     ...log,
     pieces: log.pieces.map((key) => {
       const piece = pieceOf(key);
-      if (piece === undefined || piece.streamId !== log.id) throw corrupt();
+      if (piece === undefined || piece.streamId !== log.id) throw corruptNote(store, keyFor(name), hint);
       return piece;
     }),
     archived: log.archived === undefined ? undefined : decodeList(Buffer.from(log.archived, "base64")),
   }));
-  const { clusterId, archiveId, selection, policy } = file.content;
+  const { clusterId, archiveId, selection, policy } = content;
   return { name, clusterId, archiveId, logs, selection, policy };
 }
 
-interface ManifestFile {
-  readonly format?: unknown;
-  readonly sha256?: unknown;
-  readonly content?: Omit<Manifest, "name" | "logs"> & {
-    readonly logs: readonly (Omit<CopiedLog, "pieces" | "archived"> & {
-      readonly pieces: readonly string[];
-      readonly archived?: string;
-    })[];
-  };
-}
-
-function parsed(text: string): ManifestFile | undefined {
-  try {
-    return JSON.parse(text) ?? undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-function digestOf(content: unknown): string {
-  return createHash("sha256").update(JSON.stringify(content)).digest("hex");
+interface StoredManifest extends Omit<Manifest, "name" | "logs"> {
+  readonly logs: readonly (Omit<CopiedLog, "pieces" | "archived"> & {
+    readonly pieces: readonly string[];
+    readonly archived?: string;
+  })[];
 }
 
 function keyFor(name: string): string {

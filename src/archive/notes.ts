@@ -1,37 +1,42 @@
 /**
- * The archive's small JSON objects: its owner, the holds of backups, and the bounds of the last sweep
- * (docs/internals/format.md, "Archive").
+ * JSON objects with a format number and a checksum: the manifests of backups, and the archive's owner, holds and bounds
+ * of the last sweep (docs/internals/format.md, "Backups" and "Archive").
  * @module
  */
-
 import { createHash } from "node:crypto";
 import { ArchiveError } from "./archive-error.ts";
 import type { Store } from "./store.ts";
 
-const format = 1;
+export function encodeNote(content: object, format = 1): Uint8Array {
+  return new TextEncoder().encode(`${JSON.stringify({ format, sha256: digestOf(content), content })}\n`);
+}
 
 export function writeNote(store: Store, key: string, content: object): Promise<void> {
-  return store.put(
-    key,
-    new TextEncoder().encode(`${JSON.stringify({ format, sha256: digestOf(content), content })}\n`),
-  );
+  return store.put(key, encodeNote(content));
 }
 
 /**
  * Undefined if there is no such object.
- * @param hint What to do if it is corrupt.
+ * @param hint The remedy if it is corrupt.
  * @throws {ArchiveError} It is corrupt, or was written by a newer version.
  */
-export async function readNote<Content>(store: Store, key: string, hint: string): Promise<Content | undefined> {
+export async function readNote<Content>(
+  store: Store,
+  key: string,
+  hint: string,
+  newestFormat = 1,
+): Promise<Content | undefined> {
   const bytes = await store.get(key);
   if (bytes === undefined) return undefined;
   const note = parsed<Content>(new TextDecoder().decode(bytes));
-  const what = `${key} in ${store.name}`;
-  if (typeof note?.format === "number" && note.format > format)
-    throw new ArchiveError(`${what} was written by a newer version of tailrace. Use that version.`);
-  if (note?.content === undefined || note.sha256 !== digestOf(note.content))
-    throw new ArchiveError(`${what} is corrupt. ${hint}.`);
+  if (typeof note?.format === "number" && note.format > newestFormat)
+    throw new ArchiveError(`${key} in ${store.name} was written by a newer version of tailrace. Use that version.`);
+  if (note?.content === undefined || note.sha256 !== digestOf(note.content)) throw corruptNote(store, key, hint);
   return note.content;
+}
+
+export function corruptNote(store: Store, key: string, hint: string): ArchiveError {
+  return new ArchiveError(`${key} in ${store.name} is corrupt. ${hint}.`);
 }
 
 function parsed<Content>(text: string): { format?: unknown; sha256?: unknown; content?: Content } | undefined {

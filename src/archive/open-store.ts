@@ -1,3 +1,4 @@
+import { isBucket } from "../model/archive-location.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { Bucket } from "./bucket.ts";
 import { Folder } from "./folder.ts";
@@ -9,7 +10,7 @@ import type { OpenStore, StoreOptions } from "./store.ts";
  * @throws {ArchiveError} of kind `configuration`.
  */
 export function openStore(place: string, options: StoreOptions): OpenStore {
-  if (place.startsWith("s3://")) return new Bucket(place, options);
+  if (isBucket(place)) return new Bucket(place, options);
   // Reject other URL schemes, so that a mistyped bucket URL is not taken for a local folder.
   if (!/^[a-z][a-z0-9]*:/i.test(place)) return new Folder(place, options);
   const contents = options.usedBy === "node" ? "the archive" : "backups";

@@ -12,11 +12,9 @@ import type { ReplicaGroup } from "../replica/replica-group.ts";
 export interface FollowerStatus {
   readonly replica: ReplicaId;
   readonly node: NodeId;
-  /** Whether the follower has an open fetch request to this leader. */
-  readonly isFollowing: boolean;
   /** The end of the follower's durable log. Undefined if the follower hasn't reported it to this leader. */
   readonly durableEnd: number | undefined;
-  /** The follower's open fetch request. */
+  /** The follower's open fetch request. Undefined if it doesn't follow this leader. */
   readonly fetch: PendingFetch | undefined;
 }
 
@@ -73,7 +71,6 @@ export function followersOf(g: Group): readonly FollowerStatus[] {
     return {
       replica,
       node: nodeOf(replica),
-      isFollowing: fetch !== undefined,
       durableEnd: role.progress.has(replica) ? durableEndOf(g, role, replica) : undefined,
       fetch,
     };
@@ -84,7 +81,7 @@ export function followersOf(g: Group): readonly FollowerStatus[] {
 export function observersOf({ pendingFetches }: Group): readonly FollowerStatus[] {
   return [...pendingFetches.values()].map((fetch) => {
     const { replica, node, durable: durableEnd } = fetch;
-    return { replica, node, isFollowing: true, durableEnd, fetch };
+    return { replica, node, durableEnd, fetch };
   });
 }
 

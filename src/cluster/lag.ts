@@ -47,7 +47,7 @@ function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
   if (leads) for (const node of placement) byNode.set(node, undefined);
   for (const follower of leads ? followersOf(group) : observersOf(group)) {
     // The old replica of a wiped node may still be a voter. Prefer the replica that is following.
-    if (byNode.get(follower.node)?.isFollowing !== true) byNode.set(follower.node, follower);
+    if (byNode.get(follower.node)?.fetch === undefined) byNode.set(follower.node, follower);
   }
   byNode.delete(nodeOf(group.self));
   for (const [node, follower] of byNode) {

@@ -61,5 +61,5 @@ export class LeadershipDrain {
 
 function followingVoters({ state }: Pick<ReplicaGroup, "state">): FollowerStatus[] {
   if (state === undefined) return [];
-  return followersOf(state).filter(({ replica, isFollowing }) => isFollowing && state.log.voters.includes(replica));
+  return followersOf(state).filter(({ replica, fetch }) => fetch && state.log.voters.includes(replica));
 }

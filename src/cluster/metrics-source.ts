@@ -15,7 +15,7 @@ import type { ReplicationWatch } from "./replication-watch.ts";
 
 export interface MetricsDependencies extends Pick<ClusterFacts, "votersWanted" | "foreignSeeds"> {
   readonly driver: RaftDriver;
-  readonly streams: Pick<LocalStreams, "stored">;
+  readonly streams: Pick<LocalStreams, "stored" | "loads">;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
   readonly sweep: Pick<Sweep, "nextLeader" | "queue">;
@@ -63,7 +63,7 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
     nodes() {
       const needed = new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf));
       const states = new Map<NodeId, NodeState>([...needed].map((id) => [id, "dead"]));
-      for (const { nodes } of streams.stored()) for (const id of nodes) needed.add(id);
+      for (const id of streams.loads.keys()) needed.add(id);
       for (const { id, state } of members()) {
         if (state !== "left") states.set(id, state);
         else if (needed.has(id)) states.set(id, "stopped");

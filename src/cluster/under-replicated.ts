@@ -3,7 +3,8 @@
  * caught up, so until then the stream tolerates fewer disk failures than it should.
  * @module
  */
-import type { Clock, Timer } from "../host/clock.ts";
+import { waitAtMost } from "../base/sleep.ts";
+import type { Clock } from "../host/clock.ts";
 import { replicaCount } from "../placement/candidates.ts";
 import type { Group } from "../raft/group.ts";
 import { nodeOf } from "../raft/types.ts";
@@ -39,11 +40,6 @@ export async function underReplicated(
   };
   const suspects = streams.filter(({ group }) => leaderOf(group) === nodeOf(group.self)).filter(lacksReplicas);
   if (suspects.length === 0) return [];
-  let timer: Timer | undefined;
-  const late = new Promise<void>((resolve) => {
-    timer = clock.after(loadMaxMs, resolve);
-  });
-  await Promise.race([Promise.allSettled(suspects.map(({ load }) => load())), late]);
-  timer?.cancel();
+  await waitAtMost(clock, Promise.allSettled(suspects.map(({ load }) => load())), loadMaxMs);
   return suspects.filter(lacksReplicas).map(({ name }) => name);
 }

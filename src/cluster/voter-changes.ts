@@ -128,7 +128,7 @@ async function forceRemove(context: AdminContext, node: NodeId): Promise<void> {
 
 /** A majority of the remaining voters must be following the leader. Otherwise nothing could be committed. */
 function checkMajority(what: string, meta: Group, remaining: readonly ReplicaId[]): void {
-  const following = new Set(followersOf(meta).flatMap(({ replica, isFollowing }) => (isFollowing ? [replica] : [])));
+  const following = new Set(followersOf(meta).flatMap(({ replica, fetch }) => (fetch ? [replica] : [])));
   const missing = remaining.filter((voter) => voter !== meta.self && !following.has(voter));
   if (2 * (remaining.length - missing.length) > remaining.length) return;
   const missingNodes = nodesOf(missing);

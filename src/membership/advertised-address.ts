@@ -7,7 +7,7 @@ import { writeHostPort } from "../base/host-port.ts";
 import type { MachineAddress } from "../host/addresses.ts";
 
 /** The host to advertise for a port that listens on `host`. */
-export function advertisedHost(host: string, machine: readonly MachineAddress[]): string {
+function advertisedHost(host: string, machine: readonly MachineAddress[]): string {
   const family = wildcards[host];
   if (family === undefined) return host;
   const external = machine.filter(({ isInternal }) => !isInternal);

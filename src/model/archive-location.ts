@@ -2,3 +2,8 @@
 export function plainLocation(location: string): string {
   return location.replace(/(?<=[^:/])\/+/g, "/").replace(/(?<=[^/])\/$/, "");
 }
+
+/** Whether the location of an archive or of backups is a bucket. Otherwise it is a folder. */
+export function isBucket(location: string): boolean {
+  return location.startsWith("s3://");
+}

@@ -18,6 +18,7 @@ import { settlesWithin } from "../base/sleep.ts";
 import { systemClock } from "../host/clock.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { endOf, keptBytesOf } from "../model/archive-list.ts";
+import { isBucket } from "../model/archive-location.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Notice } from "../model/notice.ts";
 import { hasLocalRetention } from "../model/stream-settings.ts";
@@ -339,10 +340,6 @@ export class ServedArchive implements ArchiveView {
     const hint = isBucket(this.#location) ? "Check the endpoint, the network and the credentials" : "Check its mount";
     throw new ArchiveError(`${this.#location} has not answered within ${maxMs / 1000} s. ${hint}.`);
   }
-}
-
-function isBucket(location: string): boolean {
-  return location.startsWith("s3://");
 }
 
 /** The records below a leader's base that are neither trimmed nor listed. */

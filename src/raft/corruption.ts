@@ -121,7 +121,7 @@ function resign(g: Group, context: StepContext): void {
 }
 
 /** Ends a node's fetch without notifying that node. */
-export function endFetchOf(g: Group, node: NodeId, context: StepContext): void {
+function endFetchOf(g: Group, node: NodeId, context: StepContext): void {
   const found = pendingFetchOf(g, node);
   if (!found) return;
   endFetch(g, found.replica, node, context);

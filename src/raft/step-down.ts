@@ -90,10 +90,7 @@ export function rejectFetch(g: Group, node: NodeId, context: StepContext): void 
 }
 
 /** Releases the share of the node's flow-control window that an ended fetch was using. */
-export function releaseInFlight(
-  { node, inFlight, reservedBytes, reservedIn }: PendingFetch,
-  context: StepContext,
-): void {
+function releaseInFlight({ node, inFlight, reservedBytes, reservedIn }: PendingFetch, context: StepContext): void {
   for (const { window, bytes } of inFlight) context.followers.addInFlight(node, window, -bytes);
   context.followers.addInFlight(node, reservedIn, -reservedBytes);
 }

@@ -48,7 +48,7 @@ const readAheadDownloadsMax = 6;
 const waitersMax = 1024;
 const retryPauseMs = 500;
 /** An object counts as lost after this time. Some stores show a new object only after a while in other regions. */
-export const badObjectMaxMs = 60_000;
+const badObjectMaxMs = 60_000;
 const failuresMax = 4096;
 const retriedAtOnce = 4;
 /** Approximate memory of a decoded entry of a page. */

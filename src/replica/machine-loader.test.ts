@@ -85,6 +85,15 @@ describe("MachineLoader", () => {
     assert.deepEqual(events, ["restore 0", "apply 1", "apply 2", "apply 3", "committed 4"]);
   });
 
+  test("a new leader doesn't call the machine for each batch without a producer", async () => {
+    const { machine, events } = recordingMachine();
+    const loader = new MachineLoader(await logOfTwoRecords(), machine, new Semaphore(1));
+    await loader.load();
+    events.length = 0;
+    await loader.loadProducers(() => {});
+    assert.deepEqual(events, []);
+  });
+
   test("the machine learns the commit index while its producers are loaded", async () => {
     const folder = new MemoryFolder();
     const logs = new StandaloneReplicas(folder, defaultLimits);

@@ -125,11 +125,12 @@ export class MachineLoader {
       let sequencedAt: number | undefined;
       for await (const header of this.#log.headers(checkpoint.index + 1)) {
         check();
-        // rule restore-producers: otherwise a retry of a batch since the checkpoint would not be seen as a duplicate
-        if (header.producer) this.#machine.addProduced(header);
         if (hasFlag(header, BatchFlag.writerSequence)) sequencedAt = header.index;
+        if (!header.producer) continue;
+        // rule restore-producers: otherwise a retry of a batch since the checkpoint would not be seen as a duplicate
+        this.#machine.addProduced(header);
         // Commit along the way: the machine keeps an undo entry for each uncommitted change, and a segment may have
-        // millions of batches.
+        // millions of batches. Other batches don't need it, and in `_meta` each call runs all listeners.
         this.committed(this.#log.commit.index);
       }
       const sequenced = sequencedAt === undefined ? undefined : await this.#batchAt(sequencedAt);

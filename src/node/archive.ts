@@ -66,7 +66,7 @@ const standings: Record<Standing, ArchiveStanding> = {
 const recoveries = {
   upload: "Uploads to the archive succeed again",
   read: "Reads from the archive succeed again",
-  sweep: "The sweep of the archive succeeds again",
+  sweep: "This node no longer fails to sweep the archive: it has succeeded, or another node sweeps now",
 };
 
 const failures = {

@@ -92,6 +92,8 @@ test("a token comes from a variable, a file or a pipe", { timeout }, async () =>
     const none = "tailrace: found no stream that you have permission to read\n";
     assert.deepEqual({ name, code, stderr }, { name, code: 0, stderr: none });
   }
+  const { stderr } = await runCli(node.url, ["groups", ...list.slice(1), "--token-file", saved]);
+  assert.equal(stderr, "tailrace: found no group that you have permission to read\n");
 });
 
 test("an invalid token is reported without being printed", { timeout }, async () => {

@@ -1,5 +1,6 @@
 import type { TlsPaths } from "../../base/tls-options.ts";
 import type { BearerToken } from "./bearer-token.ts";
+import { notice } from "./notice.ts";
 
 /** The credentials that the command line presents to nodes, and the authorities that it trusts. */
 export interface Credentials extends Partial<TlsPaths> {
@@ -17,6 +18,11 @@ export function useCredentials(credentials: Credentials): void {
 
 export function givenCredentials(): Credentials {
   return given;
+}
+
+/** Explains an empty list, because a node omits the items that the caller may not read. */
+export function noticeNoneReadable(noun: string): void {
+  if (shownCredential() !== undefined) notice(`found no ${noun} that you have permission to read`);
 }
 
 /** Describes the certificate or token in use, for messages. Undefined if there is none. */

@@ -12,6 +12,7 @@ import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
+import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { isoOf } from "../common/iso-of.ts";
@@ -115,6 +116,7 @@ function commandsOf<Item>(kind: ConsumerKind<Item>) {
         for await (const page of kind.list(consumers, stream)) items.push(...page);
       });
       await print(items, options);
+      if (items.length === 0) noticeNoneReadable(kind.noun);
     },
 
     async show(stream: string, name: string, options: ClientOptions): Promise<void> {

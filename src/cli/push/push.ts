@@ -10,6 +10,7 @@ import { type NodeClient, RequestError } from "../../client/index.ts";
 import { PushOrder, type Subscription, SubscriptionState } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
+import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { sentences, whatFailed } from "../common/failure.ts";
@@ -99,6 +100,7 @@ export async function listSubscriptions(options: ClientOptions): Promise<void> {
   });
   await printResults(options, subscriptions.map(subscriptionJson), subscriptionsTable(subscriptions));
   if (!isEnabled) notice("push is off on this node. Start it with --push-key, or try tailrace dev --push.");
+  else if (subscriptions.length === 0) noticeNoneReadable("subscription");
 }
 
 export async function showSubscription(name: string, options: ClientOptions): Promise<void> {

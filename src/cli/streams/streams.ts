@@ -15,11 +15,10 @@ import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
-import { shownCredential } from "../common/credentials.ts";
+import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { isoOf } from "../common/iso-of.ts";
-import { notice } from "../common/notice.ts";
 import { onOneLine, terminalSafeJson } from "../common/one-line.ts";
 import { jsonLine, printResult, standardOutput } from "../common/output.ts";
 import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "../common/stream-settings.ts";
@@ -43,7 +42,7 @@ export async function listStreams({ server, prefix = "", json }: ListOptions): P
       isEmpty &&= streams.length === 0;
     }
   });
-  if (isEmpty && shownCredential() !== undefined) notice("found no stream that you have permission to read");
+  if (isEmpty) noticeNoneReadable("stream");
 }
 
 export async function createStream(name: string, options: ClientOptions & SettingsOptions): Promise<void> {

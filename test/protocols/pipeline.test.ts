@@ -1,33 +1,15 @@
 /** Every call passes through one Hono app and one pipeline, whichever front it arrives at. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { create, fromBinary } from "@bufbuild/protobuf";
-import { ConnectError } from "@connectrpc/connect";
 import type { MiddlewareHandler } from "hono";
 import { bearerAuth } from "hono/bearer-auth";
-import type { Caller } from "../../src/access/caller.ts";
-import { defaultLimits } from "../../src/model/limits.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
-import { consumerService } from "../../src/server/service/operations/consumer-service.ts";
-import { logService } from "../../src/server/service/operations/log-service.ts";
-import { appendCommand, readQuery } from "../../src/server/service/operations/requests.ts";
-import { streamService } from "../../src/server/service/operations/streams.ts";
-import {
-  AppendRequestSchema,
-  AppendResponseSchema,
-  LogService,
-  ReadRequestSchema,
-} from "../../src/wire/gen/tailrace/v1/log_pb.ts";
-import { payloadOf } from "../support/streams.ts";
+import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { RpcCaller } from "./support/secured-node.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
 
 const protocols = ["gRPC", "gRPC-Web", "Connect JSON"] as const;
 const oneRecord = { stream: "a", records: [{ value: "eA==" }] };
-
-function callerNamed(name: string): Caller {
-  return { subject: { name, roles: [], isAdministrator: false }, expiresAtMicros: Number.MAX_SAFE_INTEGER };
-}
 
 /** A node on which the subject `jwt:app` may do anything with the stream "a", and anonymous callers may only view it. */
 async function securedNode(t: TestContext): Promise<TestNode> {
@@ -69,37 +51,6 @@ function appendByRest({ url }: TestNode, headers: Record<string, string> = {}): 
     body: "x",
   });
 }
-
-test("calls from within the process are authorized, counted and audited, without any HTTP object", async (t) => {
-  const node = await securedNode(t);
-  const { pipeline } = node.api;
-  const app = callerNamed("jwt:app");
-  const command = appendCommand(create(AppendRequestSchema, { stream: "a" }), payloadOf("x", "y"));
-  const query = readQuery(create(ReadRequestSchema, { stream: "a" }), defaultLimits, "stored");
-  const receiving = create(consumerService.receiveRecords.method.input, { stream: "a", group: "g" });
-  const deleting = create(streamService.deleteStream.method.input, { name: "a" });
-
-  const receipt = fromBinary(AppendResponseSchema, await pipeline.call(logService.append, command, app));
-  const { nextOffset } = await pipeline.call(logService.read, query, app);
-  const { records } = await pipeline.call(consumerService.receiveRecords, receiving as never, app);
-  await assert.rejects(pipeline.call(logService.append, command, callerNamed("jwt:other")), ConnectError);
-  await pipeline.call(streamService.deleteStream, deleting as never, app);
-
-  const values = records.map(({ record }) => new TextDecoder().decode(record?.value));
-  assert.deepEqual([receipt.nextOffset, nextOffset, values], [2n, 2, ["x", "y"]]);
-  assert.deepEqual(await countedCalls(node), [
-    "LogService/Append local ok",
-    "LogService/Read local ok",
-    "ConsumerService/ReceiveRecords local ok",
-    "LogService/Append local permission_denied",
-    "StreamService/DeleteStream local ok",
-  ]);
-  assert.deepEqual(auditOf(node), [
-    "jwt:other LogService/Append append a denied",
-    "jwt:app StreamService/DeleteStream delete a ok",
-  ]);
-  assert.match(await node.registry.metrics(), /^tailrace_open_calls 0$/m);
-});
 
 test("a denied call is counted and audited alike on every front", async (t) => {
   const counted: string[] = [];

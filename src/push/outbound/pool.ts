@@ -5,7 +5,7 @@
 import type { Connection } from "./connection.ts";
 
 /** The number of requests that can be in flight. */
-export const spareMax = 512;
+const spareMax = 512;
 /** The highest concurrency of a subscription. It leaves room for other origins. */
 export const sparePerOriginMax = 256;
 

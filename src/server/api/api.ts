@@ -111,8 +111,6 @@ export interface CloseOptions {
 export interface Api {
   /** Routes every request to the port. It can be mounted in another server, too. */
   readonly app: Hono;
-  /** For calls from within the process. */
-  readonly pipeline: Pick<Pipeline, "call">;
   /** The cursors and consumer groups that this node serves while it leads `_consumers`. */
   readonly consumers: Pick<ApiContext, "cursors" | "groups">;
   readonly push: Push;
@@ -248,7 +246,6 @@ export function createApi(options: ApiOptions): Api {
   });
   return {
     app: app.hono,
-    pipeline,
     consumers: { cursors: api.cursors, groups: api.groups },
     push,
     async listen({ host, port: number }) {

@@ -12,7 +12,7 @@ import { forwardedHeader, forwardedSampledHeader } from "../protocol/forwarded-h
 import type { Call } from "./call/call.ts";
 import type { Protocol } from "./metrics/api-metrics.ts";
 
-export const requestIdHeader = "tailrace-request-id";
+const requestIdHeader = "tailrace-request-id";
 /** Header of W3C Trace Context, level 2: the span of the call, in the format of `traceparent`. */
 const traceResponseHeader = "traceresponse";
 
@@ -72,9 +72,7 @@ export class CallReports {
     const peer = call.routing === "forwarded" ? call.channel.header(forwardedHeader) : undefined;
     const why = failure && whyOf(failure);
     span?.set({
-      ...(protocol === "rest" || protocol === "durable_streams" || protocol === "local"
-        ? undefined
-        : rpcSystems[protocol]),
+      ...(protocol === "rest" || protocol === "durable_streams" ? undefined : rpcSystems[protocol]),
       "rpc.method": rpc,
       "client.address": address || undefined,
       "tailrace.protocol": protocol,

@@ -15,7 +15,6 @@ import { type Arrival, isPlainlyAnonymous } from "./auth/callers.ts";
 import { runAuthorized } from "./authorized-run.ts";
 import { Call } from "./call/call.ts";
 import type { Channel } from "./call/channel.ts";
-import { LocalChannel } from "./call/channel.ts";
 import { type Endpoint, permissionOf } from "./call/endpoint.ts";
 import type { CallReports } from "./call-reports.ts";
 import type { ApiContext } from "./context.ts";
@@ -100,29 +99,6 @@ export class Pipeline {
   hold({ needs }: Endpoint, stream: string, call: Call): Promise<void> {
     assert(needs.of === "request", "the operation names a stream");
     return this.#api.openCalls.follow(call, needs.operation, stream);
-  }
-
-  /** Makes a unary call from within the process. It is limited, authorized and reported like any other. */
-  call<I, O>(operation: Operation<I, O>, input: I, caller: Caller): Promise<O> {
-    const channel = new LocalChannel(caller);
-    return new Promise((resolve, reject) => {
-      let settle = () => {};
-      this.serve(operation, channel, {
-        protocol: "local",
-        serve: async (call) => {
-          const result = await this.run(operation, input, call);
-          settle = () => resolve(result);
-          return "ok";
-        },
-        fail(_, failure) {
-          settle = () => reject(failure);
-        },
-        ended() {
-          channel.close();
-          settle();
-        },
-      });
-    });
   }
 
   /** Returns a new call id. A forwarded request keeps its id. */

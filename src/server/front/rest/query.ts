@@ -75,7 +75,7 @@ export function digestOf(query: Query): Uint8Array | undefined {
 }
 
 /** Query parameters for the conditions of an append. */
-export const conditionNames = [
+const conditionNames = [
   "producer_id",
   "producer_epoch",
   "producer_sequence",
@@ -86,7 +86,7 @@ export const conditionNames = [
 ] as const;
 
 /** Query parameters for the settings of a stream that an append creates. */
-export const creationNames = ["content_type", "expires_at", "idle_ttl"] as const;
+const creationNames = ["content_type", "expires_at", "idle_ttl"] as const;
 /** All parameters of an append. */
 export const appendNames = [
   "split",

@@ -25,8 +25,7 @@ import type { Permissions } from "./permissions.ts";
 
 /** The parts of a request that authentication reads. */
 export type Credentials = Pick<Exchange, "certificate" | "header" | "isForwarded"> &
-  Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection">> &
-  Pick<Channel, "caller">;
+  Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection">>;
 
 /** A request that waits for admission. */
 export type Arrival = Channel & Credentials;
@@ -116,7 +115,7 @@ export class Callers {
     }
     let caller: Caller | Promise<Caller>;
     try {
-      caller = request.caller ?? this.identify(request);
+      caller = this.identify(request);
     } catch (error) {
       rejectCaller(error);
       return;
@@ -201,7 +200,7 @@ export function authorizationOf(credentials: Credentials): string | undefined {
 /** Whether a request has no credential of any kind, and reached the node in a way that clients may use. */
 export function isPlainlyAnonymous(request: Credentials): boolean {
   if (request.isForwarded || request.hasBypassedProxies || hasIgnoredSession(request)) return false;
-  return (request.caller ?? request.certificate ?? authorizationOf(request)) === undefined;
+  return (request.certificate ?? authorizationOf(request)) === undefined;
 }
 
 /**

@@ -4,8 +4,8 @@ import type { RpcProtocol } from "../../protocol/protocols.ts";
 import type { Call } from "../call/call.ts";
 import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
-/** Values of the label `protocol`. A `local` call comes from within the process. */
-export type Protocol = RpcProtocol | "rest" | "durable_streams" | "local";
+/** Values of the label `protocol`. */
+export type Protocol = RpcProtocol | "rest" | "durable_streams";
 
 /** The port's open calls and connections, read at each scrape, and their limits. */
 export interface OpenCounts {

@@ -207,7 +207,8 @@ export class Bucket implements OpenStore {
   #rejected(verb: string, key: string, response: BucketResponse): ArchiveError {
     const code = codeIn(response);
     const why = `the server answered with status ${response.status}${code === undefined ? "" : `, ${code}`}`;
-    return new ArchiveError(`Cannot ${verb} ${this.#urlOf(key)}: ${why}. ${this.#hintFor(verb, response)}.`);
+    const kind = response.status === 401 || response.status === 403 || code === "ExpiredToken" ? "denied" : "failure";
+    return new ArchiveError(`Cannot ${verb} ${this.#urlOf(key)}: ${why}. ${this.#hintFor(verb, response)}.`, kind);
   }
 
   #hintFor(verb: string, response: BucketResponse): string {

@@ -292,7 +292,7 @@ export function notStored(name: string, index: number, facts: StreamOffsets): Ta
   return new TailraceError("below_log_start", words, { stream: name, ...facts });
 }
 
-/** This replica lacks records below its base, and doesn't know where they are. Another node may serve them. */
+/** This replica lacks records below its base, and can't find or fetch them. Another node may serve them. */
 export class HistoryUnknownError extends TailraceError {}
 
 /** Archived records are lost. Unlike a corrupt log, no other replica can help. */

@@ -20,7 +20,7 @@ import {
 } from "../archive/support/archived-streams.ts";
 import { all } from "../client/support/all.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { MemoryBucket } from "../support/memory-bucket.ts";
+import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
@@ -138,6 +138,19 @@ test("a node without a replica serves local records while its archived reads wai
 test("an observer serves the whole history", options, async () => {
   await untilEvicted(clientOf("o"), "replicated", base);
   await checkReaders("o", replicated);
+});
+
+test("a replica whose credentials are rejected lets another node read", options, async () => {
+  await cluster.process("o").end("SIGTERM");
+  bucket.before = ({ headers }, response) =>
+    headers.authorization?.includes("Credential=wrong/") && rejectWith(response, 403, "InvalidAccessKeyId");
+  await cluster.start("o", { program: bucket.program(["AWS_ACCESS_KEY_ID=wrong"]) });
+  bucket.requests.length = 0;
+  // Until it has caught up, the observer doesn't use its own replica.
+  await until(async () => {
+    assert.deepEqual(await readOffsets(clientOf("o"), "replicated"), range(0, end));
+    return bucket.requests.some(({ line, headers }) => isDownload(line) && headers.authorization?.includes("=wrong/"));
+  });
 });
 
 test("a follower that was restarted without an archive lets another node read", options, async () => {

@@ -11,7 +11,7 @@ import { sleep, waitAtMost } from "../../base/sleep.ts";
 import type { ArchiveObject, ArchivePage } from "../../model/archive-list.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { ListedStream } from "../../stream/archived-log.ts";
-import { ArchiveDamageError } from "../../stream/stream-errors.ts";
+import { ArchiveDamageError, HistoryUnknownError } from "../../stream/stream-errors.ts";
 import { ArchiveError } from "../archive-error.ts";
 import { objectKeyOf, verifiedPage, verifiedPiece } from "../objects.ts";
 import type { ArchiveContext } from "./context.ts";
@@ -28,6 +28,8 @@ type StreamRef = Pick<ListedStream, "id" | "name">;
 /** A download has failed. */
 interface Failure {
   readonly atMs: number;
+  /** The cause is this node's own credentials or settings, so another node may succeed. */
+  readonly isOwn?: boolean;
   /** Set if the cluster's own store has answered, but the object was missing or invalid. */
   readonly bad?: {
     readonly streamId: number;
@@ -158,8 +160,9 @@ export class ObjectCache {
     this.#waiters += 1;
     try {
       for (let leftMs = deadlineMs - clock.monotonicMs(); leftMs > 0; leftMs = deadlineMs - clock.monotonicMs()) {
-        const { atMs = Number.NEGATIVE_INFINITY, bad } = this.#failures.get(key) ?? {};
+        const { atMs = Number.NEGATIVE_INFINITY, bad, isOwn } = this.#failures.get(key) ?? {};
         const pauseMs = atMs + retryPauseMs - clock.monotonicMs();
+        if (pauseMs > 0 && isOwn) throw notReady(stream, "this node has no access to the archive", HistoryUnknownError);
         // rule missing-is-not-trimmed: any other error would make consumers skip records that may yet appear
         if (pauseMs > 0 && bad && atMs - bad.sinceMs >= badObjectMaxMs) throw damaged(stream, object, bad.why);
         const content =
@@ -224,7 +227,8 @@ export class ObjectCache {
       return content;
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
-      setNewest(this.#failures, key, { atMs: this.#context.clock.monotonicMs() }, failuresMax);
+      const failure = { atMs: this.#context.clock.monotonicMs(), isOwn: error.kind !== "failure" };
+      setNewest(this.#failures, key, failure, failuresMax);
       this.#context.report("read", error.message);
       return undefined;
     }
@@ -276,10 +280,10 @@ function whereOf({ start, end }: ArchiveObject): string {
 }
 
 /** Clients learn neither the location of the archive nor the errors of its server. */
-function notReady({ name }: StreamRef, why: string): TailraceError {
+function notReady({ name }: StreamRef, why: string, Class = TailraceError): TailraceError {
   const todo = 'Try again. If that doesn\'t help, run "tailrace archive status" to see the cause';
   const words = { what: `Cannot read the archived records of stream "${name}"`, why, todo };
-  return new TailraceError("not_ready", words, { stream: name, retryAfterMs: retryPauseMs, needsArchive: true });
+  return new Class("not_ready", words, { stream: name, retryAfterMs: retryPauseMs, needsArchive: true });
 }
 
 function damaged({ name }: StreamRef, object: ArchiveObject, why: string): TailraceError {

@@ -93,7 +93,7 @@ export interface TailedStream {
    */
   readonly skipsGaps?: boolean;
   /**
-   * What to do if the stream doesn't exist: fail (the default), follow it from its first record once it is created, or
+   * The behaviour if the stream doesn't exist: fail (the default), follow it from its first record once it is created, or
    * report it as deleted.
    */
   readonly ifMissing?: "fail" | "wait" | "end";

@@ -195,7 +195,7 @@ export type ArchiveProblem = Message<"tailrace.v1.ArchiveProblem"> & {
   activity: string;
 
   /**
-   * What failed, why, and what to do.
+   * The failure, its cause, and a hint.
    *
    * @generated from field: string message = 2;
    */

@@ -803,7 +803,7 @@ export type ProfileRequest = Message<"tailrace.v1.ProfileRequest"> & {
   nodeId: string;
 
   /**
-   * What to profile.
+   * The kind of profile.
    *
    * @generated from oneof tailrace.v1.ProfileRequest.kind
    */

@@ -32,7 +32,7 @@ export type ErrorDetail = Message<"tailrace.v1.ErrorDetail"> & {
   reason: Reason;
 
   /**
-   * What to do, in one sentence.
+   * A hint for the user, in one sentence.
    *
    * @generated from field: string todo = 2;
    */

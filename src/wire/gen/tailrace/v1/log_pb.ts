@@ -88,7 +88,7 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
   streamId?: bigint | undefined;
 
   /**
-   * What to do if this node is not the leader.
+   * The behaviour if this node is not the leader.
    *
    * @generated from field: tailrace.v1.Routing routing = 9;
    */

@@ -219,7 +219,7 @@ export type PushFailure = Message<"tailrace.v1.PushFailure"> & {
   time?: Timestamp | undefined;
 
   /**
-   * What happened, such as `the endpoint answered 500`.
+   * The cause, such as `the endpoint answered 500`.
    *
    * @generated from field: string message = 2;
    */

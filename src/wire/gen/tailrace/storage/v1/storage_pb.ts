@@ -1136,7 +1136,7 @@ export const FenceSchema: GenMessage<Fence> = /*@__PURE__*/
  */
 export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
   /**
-   * What changed.
+   * The change.
    *
    * @generated from oneof tailrace.storage.v1.MetaChange.change
    */

@@ -94,6 +94,11 @@ export function skipBlocked(group: StoredConsumerGroup, openMax: number): Skippe
   return { group: { ...group, open, backlogs: [...backlogs.values()] }, parked };
 }
 
+/** The number of records in the group's backlogs. They are below its next offset, and not acknowledged. */
+export function skippedOf({ backlogs }: StoredConsumerGroup): number {
+  return backlogs.reduce((sum, { count }) => sum + count, 0);
+}
+
 /** Whether a delivery of the record was released, or has expired and was repeated. */
 export function hasFailed({ deliveries, unreleased }: OpenRecord): boolean {
   return deliveries > 1 || deliveries > unreleased;

@@ -9,7 +9,7 @@
 import { none } from "../base/lists.ts";
 import { settlesWithin } from "../base/sleep.ts";
 import { errorMessageOf } from "../base/thrown.ts";
-import { groupOpenMax, hasFailed, rescanOffset } from "../consumer/backlogs.ts";
+import { groupOpenMax, hasFailed, rescanOffset, skippedOf } from "../consumer/backlogs.ts";
 import { leasedPatienceMs, readLeased, readWindow, type StoredRecord, type Window } from "../consumer/group-reads.ts";
 import type { ConsumerGroupName, Granted } from "../consumer/groups.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -406,15 +406,14 @@ export class GroupWorker implements Scheduled {
   }
 
   #learn(group: StoredConsumerGroup): void {
-    const { nextOffset, open, backlogs, delayed, isDelayedMaxReached, deleted, deadLetterStream, deliveriesMax } =
-      group;
+    const { nextOffset, open, delayed, isDelayedMaxReached, deleted, deadLetterStream, deliveriesMax } = group;
     this.#settings = { deadLetterStream, deliveriesMax };
     this.progress = {
       nextOffset,
       windowOffset: rescanOffset(group) ?? nextOffset,
       pendingOffset: pendingOffsetOf(group),
       open: open.length,
-      skipped: backlogs.reduce((sum, { count }) => sum + count, 0),
+      skipped: skippedOf(group),
       retrying: open.filter(hasFailed).length,
       delayed,
       isDelayedMaxReached,

@@ -6,11 +6,14 @@
  *   last known high watermark, so their lag may be understated.
  * @module
  */
+
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
+import { waitAtMost } from "../../../base/sleep.ts";
+import { skippedOf } from "../../../consumer/backlogs.ts";
 import type { Cursors } from "../../../consumer/cursors.ts";
 import type { ConsumerGroups } from "../../../consumer/groups.ts";
-import type { Clock, Timer } from "../../../host/clock.ts";
+import type { Clock } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { isLeadershipError } from "../../../replica/replica-errors.ts";
@@ -120,12 +123,7 @@ class ConsumerLags {
       .finally(() => {
         this.#refreshing = undefined;
       });
-    let timer: Timer | undefined;
-    const late = new Promise<void>((resolve) => {
-      timer = this.#sources.clock.after(scrapeWaitMaxMs, resolve);
-    });
-    await Promise.race([this.#refreshing, late]);
-    timer?.cancel();
+    await waitAtMost(this.#sources.clock, this.#refreshing, scrapeWaitMaxMs);
     const delaying = this.#groups.toSorted((a, b) => b.delayed - a.delayed).slice(0, consumerSeriesMax);
     return { cursors: this.#largestLags(this.#cursors), groups: this.#largestLags(this.#groups), delaying };
   }
@@ -142,8 +140,9 @@ class ConsumerLags {
     this.#cursors = ofCursors.items.map(({ streamId, stream, name, offset }) => {
       return { streamId, stream, name, offset, open: 0 };
     });
-    this.#groups = ofGroups.items.map(({ streamId, stream, name, nextOffset, open, delayed }) => {
-      return { streamId, stream, name, offset: nextOffset, open: open.length, delayed };
+    this.#groups = ofGroups.items.map((group) => {
+      const { streamId, stream, name, nextOffset, open, delayed } = group;
+      return { streamId, stream, name, offset: nextOffset, open: open.length + skippedOf(group), delayed };
     });
     await this.#askOtherNodes();
   }

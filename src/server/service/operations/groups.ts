@@ -3,7 +3,7 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { groupOpenMax } from "../../../consumer/backlogs.ts";
+import { groupOpenMax, skippedOf } from "../../../consumer/backlogs.ts";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
 import type { ConsumerGroup, ConsumerGroupName, LeasedRecords } from "../../../consumer/groups.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
@@ -290,7 +290,7 @@ function messageOf(api: ApiContext, group: ConsumerGroup, call: Call): GroupMess
     nextOffset: fromPosition(group.nextOffset),
     open: open.length,
     oldestOffset: fromPosition(Math.min(open[0]?.offset ?? group.nextOffset, ...backlogs.map(({ offset }) => offset))),
-    skipped: fromPosition(backlogs.reduce((sum, { count }) => sum + count, 0)),
+    skipped: fromPosition(skippedOf(group)),
     deleted: fromPosition(group.deleted),
     delayed: fromPosition(group.delayed),
     delayedMaxReached: group.isDelayedMaxReached,

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { Webhook } from "standardwebhooks";
 import { RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
-import { type Delivery, pushRequest } from "./request.ts";
+import { type PushedRecords, pushRequest } from "./request.ts";
 import { formatSecret, newSecret } from "./secrets.ts";
 
 const bytes = (text: string) => new TextEncoder().encode(text);
@@ -13,7 +13,7 @@ function record(offset: number, appendTimeMicros = 1_000_000, fields: MessageIni
   return { offset, deliveries: 1, stored: { payload, start: 0, end: payload.length, appendTimeMicros } };
 }
 
-const delivery: Delivery = {
+const delivery: PushedRecords = {
   subscription: { name: "billing", id: 3, generation: 1 },
   stream: { name: "orders/eu", id: 7 },
   records: [record(4), record(5)],
@@ -64,7 +64,7 @@ test("a retry has the webhook-id and the body of the first request, and counts i
 });
 
 test("another subscription, a replay, another stream, other records or a reused offset get another webhook-id", () => {
-  const changes: Partial<Delivery>[] = [
+  const changes: Partial<PushedRecords>[] = [
     {},
     { subscription: { ...delivery.subscription, id: 4 } },
     { subscription: { ...delivery.subscription, generation: 2 } },

@@ -12,7 +12,7 @@ import type { StoredRecord } from "../consumer/group-reads.ts";
 import { jsonMembersOfRecord, restStyle } from "../wire/record-json.ts";
 import { fromMicros } from "../wire/timestamp.ts";
 
-export interface Delivery {
+export interface PushedRecords {
   readonly subscription: { readonly name: string; readonly id: number; readonly generation: number };
   readonly stream: { readonly name: string; readonly id: number };
   readonly records: readonly { readonly offset: number; readonly deliveries: number; readonly stored: StoredRecord }[];
@@ -23,7 +23,7 @@ export interface Delivery {
 
 const style = restStyle("text");
 
-export function pushRequest(delivery: Delivery): { headers: Record<string, string>; body: Uint8Array } {
+export function pushRequest(delivery: PushedRecords): { headers: Record<string, string>; body: Uint8Array } {
   const body = bodyOf(delivery);
   const id = webhookId(delivery);
   const timestamp = String(Math.floor(delivery.nowMicros / 1_000_000));
@@ -41,7 +41,7 @@ export function pushRequest(delivery: Delivery): { headers: Record<string, strin
   return { headers, body };
 }
 
-function bodyOf({ subscription, stream, records }: Delivery): Uint8Array {
+function bodyOf({ subscription, stream, records }: PushedRecords): Uint8Array {
   // Formatting a time costs more than the rest of a small record, and the records of one append share it.
   let appendTimeMicros: number | undefined;
   let appendTime = "";
@@ -60,7 +60,7 @@ function bodyOf({ subscription, stream, records }: Delivery): Uint8Array {
  * Receivers drop a request whose id they have seen. So the id covers the generation, which a replay raises, and the
  * append times, because a restore from a backup can assign an offset again.
  */
-function webhookId({ subscription, stream, records }: Delivery): string {
+function webhookId({ subscription, stream, records }: PushedRecords): string {
   const positions = records.map(({ offset, stored }) => `${offset}@${stored.appendTimeMicros}`);
   const identity = `${subscription.id} ${subscription.generation} ${stream.id} ${positions.join(" ")}`;
   return `msg_${hash("sha256", identity, "hex").slice(0, 32)}`;

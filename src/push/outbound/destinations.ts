@@ -6,7 +6,7 @@ import { setNewest } from "../../base/bounded-map.ts";
 import { type IpRange, readIpAddress, readIpRange } from "../../base/ip-address.ts";
 import { plainAddress } from "../../base/plain-address.ts";
 import type { Clock } from "../../host/clock.ts";
-import { type Endpoint, RejectedError } from "./endpoint.ts";
+import { type EndpointUrl, RejectedError } from "./endpoint.ts";
 import { type GuardRules, judgeAddress, type Verdict } from "./guard.ts";
 
 export interface DestinationOptions {
@@ -51,7 +51,7 @@ export class Destinations {
    * The checked addresses of an endpoint. Concurrent calls for one origin share a lookup, and a failure is not cached.
    * @throws {RejectedError} The guard has rejected an address. Other errors are those of the resolver.
    */
-  addressesOf(endpoint: Endpoint): Promise<readonly string[]> {
+  addressesOf(endpoint: EndpointUrl): Promise<readonly string[]> {
     const { clock } = this.#options;
     const { origin } = endpoint.url;
     const known = this.#lookups.get(origin);
@@ -65,7 +65,7 @@ export class Destinations {
     return lookup.addresses;
   }
 
-  async #lookUp(endpoint: Endpoint): Promise<readonly string[]> {
+  async #lookUp(endpoint: EndpointUrl): Promise<readonly string[]> {
     const { allowed, nodeId } = this.#options;
     const { host, port, isTls } = endpoint;
     // No address can pass, so the name need not exist yet.
@@ -112,7 +112,7 @@ function judge(address: string, rules: GuardRules): Verdict {
 
 function rejection(
   verdict: Exclude<Verdict, "passed">,
-  { host, port }: Endpoint,
+  { host, port }: EndpointUrl,
   address: string,
   nodeId: string,
 ): RejectedError {

@@ -7,7 +7,7 @@ import * as net from "node:net";
 import * as tls from "node:tls";
 import { errorCodeOf } from "../../base/thrown.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
-import type { Endpoint } from "./endpoint.ts";
+import type { EndpointUrl } from "./endpoint.ts";
 
 export interface Dialled {
   readonly socket: net.Socket;
@@ -22,7 +22,7 @@ const addressesPerFamilyMax = 4;
 
 /** @throws {Error} The message continues a sentence. */
 export function dial(
-  endpoint: Endpoint,
+  endpoint: EndpointUrl,
   checked: readonly string[],
   clock: Clock,
   signal: AbortSignal,
@@ -80,7 +80,7 @@ function alternateFamilies(addresses: readonly string[]): string[] {
   return Array.from({ length: addressesPerFamilyMax }, (_, i) => [ipv4[i] ?? [], ipv6[i] ?? []]).flat(2);
 }
 
-function open({ host, port, isTls }: Endpoint, address: string): net.Socket {
+function open({ host, port, isTls }: EndpointUrl, address: string): net.Socket {
   if (!isTls) return net.connect({ host: address, port });
   // SNI has neither addresses nor a final dot. Without it, the certificate is verified for the address.
   const name = host === address ? {} : { servername: host.replace(/\.$/, "") };
@@ -91,7 +91,7 @@ function open({ host, port, isTls }: Endpoint, address: string): net.Socket {
 const noRoute = /^E(NETUNREACH|HOSTUNREACH|ADDRNOTAVAIL|AFNOSUPPORT)$/;
 
 /** The runtime's message is not used, because it may quote the server's certificate. */
-function whyNotConnected(error: Error | undefined, { host, isTls }: Endpoint): string {
+function whyNotConnected(error: Error | undefined, { host, isTls }: EndpointUrl): string {
   const code = errorCodeOf(error);
   if (code === "ECONNREFUSED") return "the connection was refused";
   if (noRoute.test(code)) return `the node has no route to ${host} (${code})`;

@@ -6,7 +6,7 @@ import { HintedError } from "../../base/hinted-error.ts";
 import { version } from "../../base/version.ts";
 import { isHeaderName, isHeaderValue } from "./headers.ts";
 
-export interface Endpoint {
+export interface EndpointUrl {
   readonly url: URL;
   /** A name, or an IP address without brackets. The URL parser has normalized spellings such as `0x7f.1`. */
   readonly host: string;
@@ -23,7 +23,7 @@ const urlMaxCharacters = 8 << 10;
 const urlHint = "Give a URL such as https://example.com/hook";
 
 /** @throws {RejectedError} */
-export function readEndpoint(text: string): Endpoint {
+export function readEndpoint(text: string): EndpointUrl {
   if (text.length > urlMaxCharacters) {
     throw new RejectedError(`the URL is longer than the limit of ${urlMaxCharacters} characters`, "Use a shorter URL");
   }
@@ -44,7 +44,11 @@ export function hostOf({ hostname }: URL): string {
  * has one.
  * @throws {RejectedError}
  */
-export function requestHead({ url }: Endpoint, headers: Readonly<Record<string, string>>, bodyBytes: number): string {
+export function requestHead(
+  { url }: EndpointUrl,
+  headers: Readonly<Record<string, string>>,
+  bodyBytes: number,
+): string {
   let head = `POST ${url.pathname}${url.search} HTTP/1.1\r\nhost: ${url.host}\r\ncontent-length: ${bodyBytes}\r\n`;
   const names = new Set<string>();
   for (const [name, value] of Object.entries(headers)) {

@@ -20,7 +20,7 @@ export const checkMaxMs = 3_000;
 const listenMaxMs = 500;
 
 /** A POST in progress. */
-interface Call {
+interface RunningPost {
   /** Whether any part of the request was written, apart from an attempt that was interrupted. */
   isSent: boolean;
   /** Ends the present step, and makes it throw or fail. */
@@ -34,7 +34,7 @@ export class GuardedOutbound implements Outbound {
   readonly #clock: Clock;
   readonly #destinations: Destinations;
   readonly #pool = new Pool();
-  readonly #calls = new Set<Call>();
+  readonly #calls = new Set<RunningPost>();
   #isClosed = false;
 
   constructor(options: DestinationOptions) {
@@ -56,7 +56,7 @@ export class GuardedOutbound implements Outbound {
       const timer = this.#clock.after(Math.max(post.deadlineMs - this.#clock.monotonicMs(), 0), () =>
         abort(call, `the timeout passed ${call.step}`),
       );
-      const call: Call = {
+      const call: RunningPost = {
         isSent: false,
         cancelStep: () => {},
         step: "before the host name was resolved",
@@ -77,7 +77,7 @@ export class GuardedOutbound implements Outbound {
     this.#pool.close();
   }
 
-  async #run({ url, headers, body, deadlineMs }: Post, call: Call): Promise<void> {
+  async #run({ url, headers, body, deadlineMs }: Post, call: RunningPost): Promise<void> {
     const endpoint = readEndpoint(url);
     const { origin } = endpoint.url;
     const onWrite = () => {
@@ -127,7 +127,7 @@ export class GuardedOutbound implements Outbound {
 
 const stopping = "the node is stopping";
 
-function abort(call: Call, why: string): void {
+function abort(call: RunningPost, why: string): void {
   call.end({ kind: call.isSent ? "unanswered" : "unreachable", why });
   call.cancelStep();
 }

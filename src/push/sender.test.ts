@@ -316,9 +316,17 @@ test("dead letters may pass through other subscriptions, but not in a cycle", as
   const world = await World.start();
   await world.set("a", { streams: "a/*", deadLetterStream: "b/dead" });
   await world.set("b", { streams: "b/*", deadLetterStream: "c/dead" });
-  await assert.rejects(world.set("c", { streams: "c/*", deadLetterStream: "a/dead" }), /back into "c\/\*"/);
+  const closing = { streams: "c/*", deadLetterStream: "a/dead" };
+  await assert.rejects(world.set("c", closing), /"a\/dead" return to "c\/\*" through the subscriptions "a", "b",/);
+  await assert.rejects(
+    world.set("c", closing, (streams) => streams === "b/*"),
+    /through the subscriptions \(hidden\), "b",/,
+  );
   await world.set("c", { streams: "c/*", deadLetterStream: "dead" });
-  await assert.rejects(world.set("b", { deadLetterStream: "a/dead" }), /back into "b\/\*"/);
+  await assert.rejects(
+    world.set("b", { deadLetterStream: "a/dead" }),
+    /return to "b\/\*" through the subscription "a",/,
+  );
 });
 
 test("behind a slow link, a subscription sends fewer requests at once, and more again when it is fast", async () => {

@@ -4,7 +4,6 @@
  * @module
  */
 import type { ConsumerName } from "../consumer/consumer-log.ts";
-import type { Limits } from "../model/limits.ts";
 import { PatternSet } from "../model/stream-pattern.ts";
 import type { CatalogueEvent } from "../stream/catalogue.ts";
 import type { Subscription as SubscriptionMessage } from "../wire/gen/tailrace/v1/push_pb.ts";
@@ -13,7 +12,7 @@ import type { Counters } from "./courier.ts";
 import { Dispatcher, type Pools } from "./dispatcher.ts";
 import { GroupWorker, pendingOffsetOf } from "./group-worker.ts";
 import { pausedByEndpoint, statusOf } from "./status.ts";
-import type { Subscription, SubscriptionChange, Subscriptions } from "./subscriptions.ts";
+import type { ChangeOptions, Subscription, SubscriptionChange, Subscriptions } from "./subscriptions.ts";
 import type { SenderContext, StreamEnd } from "./types.ts";
 
 /** Limits on all subscriptions together. Beyond them, each subscription may still have one request in flight. */
@@ -93,14 +92,13 @@ export class Sender {
   /**
    * Stores a change of a subscription, and follows it.
    * @param options.retries Ends the subscription's backoff.
-   * @param options.share See `Subscriptions.change`.
    */
   async change(
     name: string,
     change: SubscriptionChange,
-    options: { readonly retries?: boolean; readonly share?: Limits | undefined } = {},
+    options: ChangeOptions & { readonly retries?: boolean } = {},
   ): Promise<void> {
-    const changed = await this.#subscriptions.change(this.#context.log, name, change, options.share);
+    const changed = await this.#subscriptions.change(this.#context.log, name, change, options);
     if (this.#isStopped) return;
     const known = this.#dispatchers.get(name);
     const before = known?.subscription;

@@ -26,6 +26,14 @@ export interface Subscription extends StoredSubscription {
 /** Returns the new state of a subscription, or undefined to delete it. It may be called again, and may throw. */
 export type SubscriptionChange = (known: Subscription | undefined) => Subscription | undefined;
 
+/** The caller of a change. */
+export interface ChangeOptions {
+  /** Limits how many subscriptions the owner of a new one may have. Undefined if callers can't authenticate. */
+  readonly share?: Limits | undefined;
+  /** Whether errors may name the subscriptions of this pattern. By default they name none. */
+  readonly isShown?: (streams: string) => boolean;
+}
+
 /** @throws {NotLeaderError} This node doesn't lead `_consumers`, which each method takes as `log`. */
 export class Subscriptions {
   readonly #log: ConsumerLog;
@@ -38,19 +46,21 @@ export class Subscriptions {
     return this.#log.transact(log, (values) => this.#all(values));
   }
 
-  /**
-   * Resolves with the new state.
-   * @param share Limits how many subscriptions the owner of a new one may have. Undefined if callers can't authenticate.
-   */
-  change(log: Stream, name: string, change: SubscriptionChange, share?: Limits): Promise<Subscription | undefined> {
+  /** Resolves with the new state. */
+  change(
+    log: Stream,
+    name: string,
+    change: SubscriptionChange,
+    options: ChangeOptions,
+  ): Promise<Subscription | undefined> {
     return this.#log.transact(log, (values) => {
       const known = find(values, name);
       const changed = change(known);
       if (changed === known) return known;
       if (changed !== undefined && changed.deadLetterStream !== known?.deadLetterStream) {
         const others = this.#all(values).filter((other) => other.name !== name);
-        if (known === undefined) checkRoom(changed, others, share);
-        checkDeadLetters(changed, others);
+        if (known === undefined) checkRoom(changed, others, options.share);
+        checkDeadLetters(changed, others, options);
       }
       values.set(keyPrefix + name, changed && encodeSubscription(changed));
       return changed;
@@ -86,7 +96,11 @@ function checkRoom(added: Subscription, others: readonly Subscription[], limits:
   }
 }
 
-function checkDeadLetters({ streams, deadLetterStream: name }: Subscription, others: readonly Subscription[]): void {
+function checkDeadLetters(
+  { streams, deadLetterStream: name }: Subscription,
+  others: readonly Subscription[],
+  { isShown }: ChangeOptions,
+): void {
   if (name === "") return;
   const field = "dead_letter_stream";
   if (coversStream(streams, name)) {
@@ -97,15 +111,18 @@ function checkDeadLetters({ streams, deadLetterStream: name }: Subscription, oth
     const why = `another subscription sends its dead letters to "${name}", and a replay would mix them up`;
     throw invalidField(field, why, "Use one stream for each subscription");
   }
-  // The loop also visits the streams that it adds.
-  const reached = new Set([name]);
-  for (const stream of reached) {
+  // Each stream, with the subscriptions that lead to it. The loop also visits the streams that it adds.
+  const reached = new Map<string, readonly Subscription[]>([[name, []]]);
+  for (const [stream, path] of reached) {
     if (coversStream(streams, stream)) {
-      const why = `other subscriptions move the dead letters of "${name}" back into "${streams}", so a record could fail in a loop`;
+      const names = path.map((other) => (isShown?.(other.streams) ? `"${other.name}"` : "(hidden)"));
+      const through = `${path.length === 1 ? "subscription" : "subscriptions"} ${names.join(", ")}`;
+      const why = `the dead letters in "${name}" return to "${streams}" through the ${through}, so a record could fail in a loop`;
       throw invalidField(field, why, "Use a stream that no subscription delivers");
     }
     for (const other of others) {
-      if (other.deadLetterStream !== "" && coversStream(other.streams, stream)) reached.add(other.deadLetterStream);
+      const next = other.deadLetterStream;
+      if (next !== "" && !reached.has(next) && coversStream(other.streams, stream)) reached.set(next, [...path, other]);
     }
   }
 }

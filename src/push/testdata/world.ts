@@ -134,7 +134,7 @@ export class World {
   }
 
   /** By default, a new subscription delivers all records of `orders/*`. */
-  set(name: string, given: Partial<SubscriptionSettings> = {}): Promise<void> {
+  set(name: string, given: Partial<SubscriptionSettings> = {}, isShown = (_streams: string) => true): Promise<void> {
     const defaults = this.sender.find(name) ? {} : { streams: "orders/*", url: "https://example.com/", fromMicros: 0 };
     const settings = { name, ...defaults, ...given } as SubscriptionSettings;
     const context = {
@@ -145,7 +145,7 @@ export class World {
     };
     const owner = { name: "cert:ana", roles: [], isAdministrator: false };
     const change = (known: Subscription | undefined) => withSettings(known, settings, owner, context).subscription;
-    return this.#run(this.sender.change(name, change, { retries: true }));
+    return this.#run(this.sender.change(name, change, { retries: true, isShown }));
   }
 
   change(name: string, fields: Partial<Subscription> | undefined, retries = false): Promise<void> {

@@ -120,7 +120,7 @@ export async function setSubscription(
       last = apply(known, context);
       return last.subscription;
     },
-    { retries: true, share },
+    { retries: true, share, isShown: (streams) => api.permissions.allows(call, "read", streams) },
   );
   const { isCreated, usesFreshSecret, areHeadersDropped } = present(last, "the change has run");
   // The response promises that later appends are delivered. So it waits until no node can stamp one before the start.

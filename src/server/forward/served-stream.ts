@@ -54,15 +54,25 @@ export interface ForwardedRequest<T> {
   readonly answer: (response: Uint8Array) => T;
 }
 
-/** Prepares a decoded request for forwarding. */
+/** Prepares a decoded request for forwarding to a node of the stream that it names. */
 export function forwarded<I extends DescMessage, O extends DescMessage>(
   method: UnaryMethod<I, O>,
   request: MessageShape<I> & { readonly streamId?: bigint | undefined },
 ): ForwardedRequest<MessageShape<O>> {
-  const { input, output } = method;
+  const { input } = method;
+  const message = (streamId: number) =>
+    toBinary(input, Object.assign(clone(input, request), { streamId: fromPosition(streamId) }));
+  return { ...forwardedUnchanged(method, request), message };
+}
+
+/** Like `forwarded`, but doesn't set the stream's id: for requests that the leader of `_consumers` serves. */
+export function forwardedUnchanged<I extends DescMessage, O extends DescMessage>(
+  method: UnaryMethod<I, O>,
+  request: MessageShape<I>,
+): ForwardedRequest<MessageShape<O>> {
   return {
     path: pathOf(method),
-    message: (streamId) => toBinary(input, Object.assign(clone(input, request), { streamId: fromPosition(streamId) })),
-    answer: (response) => fromBinary(output, response),
+    message: () => toBinary(method.input, request),
+    answer: (response) => fromBinary(method.output, response),
   };
 }

@@ -4,7 +4,6 @@
  * @module
  */
 import type { DescMethod, Message } from "@bufbuild/protobuf";
-import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { StreamOperation } from "../../access/operations.ts";
 import { type ErrorWords, invalidField, TailraceError } from "../../model/errors.ts";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
@@ -12,8 +11,7 @@ import type { Sender } from "../../push/sender.ts";
 import type { Subscription } from "../../push/subscriptions.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
 import type { Subscription as SubscriptionMessage } from "../../wire/gen/tailrace/v1/push_pb.ts";
-import { pathOf } from "../forward/peers.ts";
-import type { ServedStream } from "../forward/served-stream.ts";
+import { type ForwardedRequest, forwardedUnchanged, type ServedStream } from "../forward/served-stream.ts";
 import type { Call } from "./call/call.ts";
 import { type ApiContext, openStreams } from "./context.ts";
 
@@ -143,11 +141,7 @@ export function atSender<O>(
   { method, request, repeats, isChange = false }: SenderRequest,
   serve: (sender: Sender) => Promise<O>,
 ): Promise<O> {
-  const there = {
-    path: pathOf(method),
-    message: () => toBinary(method.input, request),
-    answer: (response: Uint8Array) => fromBinary(method.output, response) as O,
-  };
+  const there = forwardedUnchanged(method, request) as ForwardedRequest<O>;
   const here = async () => await serve(await api.push.sender());
   const verb = "access the subscriptions in stream";
   return call.race(log.atLeader({ verb, here, there, repeats, isRead: repeats, isChange }));

@@ -17,7 +17,8 @@ import {
   releaseRecords,
   setGroup,
 } from "./groups.ts";
-import { leaseRecords, receiveRecords } from "./receive.ts";
+import { leaseRecords } from "./lease-records.ts";
+import { receiveRecords } from "./receive.ts";
 
 const reading = { of: "request", operation: "read", field: "stream" } as const;
 const configuring = { of: "request", operation: "configure", field: "stream" } as const;

@@ -3,13 +3,14 @@
  * while the caller that set it could still set it. The expiry of that caller's credential doesn't stop it.
  * @module
  */
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+
+import { create } from "@bufbuild/protobuf";
 import { anonymous, type Subject } from "../../../access/subject.ts";
 import { sleep } from "../../../base/sleep.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { RouteSetter, StoredConsumerGroup } from "../../../wire/consumer-group.ts";
 import { type EndRoutesRequest, LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { pathOf } from "../../forward/peers.ts";
+import { forwardedUnchanged } from "../../forward/served-stream.ts";
 import { tokenPrefix } from "../auth/access-tokens.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
@@ -96,11 +97,7 @@ function ending(api: ApiContext, request: EndRoutesRequest): ConsumerRequest<unk
     // A revocation must also work on a node that rejects changes.
     isChange: false,
     here: (log) => api.groups.endRoutes(log, request.tokenId),
-    there: {
-      path: pathOf(method),
-      message: () => toBinary(method.input, request),
-      answer: (response) => fromBinary(method.output, response),
-    },
+    there: forwardedUnchanged(method, request),
   };
 }
 

@@ -20,7 +20,8 @@ import { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { Drain } from "../drain.ts";
 import { ResponseMemory } from "../response-memory.ts";
-import { leaseRecords, receiveRecords } from "./receive.ts";
+import { leaseRecords } from "./lease-records.ts";
+import { receiveRecords } from "./receive.ts";
 
 /** A node's view of a stream. */
 type Here = {

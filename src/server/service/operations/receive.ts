@@ -6,9 +6,9 @@
  * @module
  */
 
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { create, fromBinary } from "@bufbuild/protobuf";
 import { settlesWithin } from "../../../base/sleep.ts";
-import { groupOpenMax, type RecordFacts, rescanOffset } from "../../../consumer/backlogs.ts";
+import { groupOpenMax, type RecordFacts } from "../../../consumer/backlogs.ts";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
 import { appendDead } from "../../../consumer/dead-letters.ts";
 import {
@@ -25,13 +25,7 @@ import type { ConsumerGroupName } from "../../../consumer/groups.ts";
 import type { ConsumerGroupReceivers } from "../../../consumer/receivers.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
-import {
-  type LeaseRecordsRequest,
-  LeaseRecordsRequestSchema,
-  type LeaseRecordsResponse,
-  LeaseRecordsResponseSchema,
-  LeaseService,
-} from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { LeaseRecordsRequestSchema, type LeaseRecordsResponse } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import {
   type ReceivedRecord,
   ReceivedRecordSchema,
@@ -42,14 +36,15 @@ import {
 import { RecordSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
-import { itself, pathOf } from "../../forward/peers.ts";
+import { itself } from "../../forward/peers.ts";
 import { nodeLags } from "../../forward/rejections.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openCluster, openStreams } from "../context.ts";
-import { atConsumersLeader, type ConsumerRequest, ownerOf, withNamedStream } from "./consumer-requests.ts";
-import { isRouteStopped, moveError } from "./dead-letter-routes.ts";
+import { type ApiContext, openStreams } from "../context.ts";
+import { atConsumersLeader, withNamedStream } from "./consumer-requests.ts";
+import { moveError } from "./dead-letter-routes.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
+import { leasing } from "./lease-records.ts";
 import { readReserved, reserveMemory } from "./read-memory.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
 import { responseMaxBytes } from "./response-size.ts";
@@ -425,70 +420,6 @@ class Receiver {
       moving.delete(offset);
     }
   }
-}
-
-/** Leases records at the leader of `_consumers`, for another node. */
-export async function leaseRecords(
-  api: ApiContext,
-  request: LeaseRecordsRequest,
-  call: Call,
-): Promise<LeaseRecordsResponse> {
-  return await atConsumersLeader(api, call, leasing(api, request, call));
-}
-
-function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): ConsumerRequest<LeaseRecordsResponse> {
-  const name = { streamId: toPosition(request.streamId, "stream_id"), stream: request.stream, name: request.group };
-  /** Releases the lease if the client disconnects early, so that other workers get the records at once. */
-  const releaseOnCancel = (granted: LeaseRecordsResponse) => {
-    call.onEnd(() => releaseUnread(api, name, granted));
-    return granted;
-  };
-  return {
-    isChange: true,
-    here: async (log) => {
-      const facts = {
-        logStart: toPosition(request.logStart, "log_start"),
-        startOffset: toPosition(request.startOffset, "start_offset"),
-        keys: request.keys,
-        bytes: request.bytes,
-        dues: request.dueMs.length === request.keys.length ? request.dueMs.map(Number) : undefined,
-      };
-      const granted = await api.groups.lease(log, { ...name, owner: ownerOf(api, call) }, facts, {
-        maxRecords: request.maxRecords,
-        maxBytes: request.maxBytes,
-        leaseMs: request.leaseMs === 0 ? undefined : request.leaseMs,
-        receiveId: request.receiveId,
-        mustExist: request.mustExist,
-        isRouteStopped: (group) => isRouteStopped(api, group),
-        useFeature: (feature, action) => openCluster(api).useFeature(feature, action, itself),
-      });
-      if (typeof granted === "string") return create(LeaseRecordsResponseSchema, { [granted]: true });
-      const { group, records, dead, dueMs } = granted;
-      const rescanAt = rescanOffset(group);
-      return releaseOnCancel(
-        create(LeaseRecordsResponseSchema, {
-          leaseId: fromPosition(records.length === 0 ? 0 : group.lastLeaseId),
-          offsets: records.map(({ offset }) => fromPosition(offset)),
-          deliveries: records.map(({ deliveries }) => deliveries),
-          leaseMs: granted.leaseMs,
-          nextOffset: fromPosition(group.nextOffset),
-          open: group.open.length,
-          delayed: fromPosition(group.delayed),
-          dueMs,
-          deadOffsets: [...dead].map(fromPosition),
-          deadLetterStream: group.deadLetterStream,
-          groupId: fromPosition(group.id),
-          alone: granted.isAlone,
-          rescanOffset: rescanAt === undefined ? undefined : fromPosition(rescanAt),
-        }),
-      );
-    },
-    there: {
-      path: pathOf(LeaseService.method.leaseRecords),
-      message: () => toBinary(LeaseRecordsRequestSchema, request),
-      answer: (response) => releaseOnCancel(fromBinary(LeaseRecordsResponseSchema, response)),
-    },
-  };
 }
 
 function groupNotFound({ stream, name }: ConsumerGroupName): TailraceError {

@@ -164,3 +164,27 @@ test("an RPC is served only under the exact spelling of its path", async (t) => 
   );
   assert.deepEqual(await Promise.all(statuses), [200, 404]);
 });
+
+test("middleware that fails in a way that Hono doesn't catch fails only its request", async (t) => {
+  const node = await startTestNode();
+  t.after(() => node.close());
+  node.api.app.use("/version", () => Promise.reject("not an Error"));
+  node.api.app.use("/readyz", async (c, next) => {
+    await next();
+    await c.res.text();
+  });
+
+  assert.equal((await fetch(`${node.url}/version`)).status, 500);
+  await assert.rejects(fetch(`${node.url}/readyz`));
+  assert.equal((await fetch(`${node.url}/healthz`)).status, 200);
+});
+
+test("an escape before a stream's name doesn't become a part of that name", async (t) => {
+  const node = await startTestNode();
+  t.after(() => node.close());
+  const statuses = ["/v1/%73treams/a", "/v1/%73tream/a"].map(
+    async (path) => (await fetch(node.url + path, { method: "PUT" })).status,
+  );
+  assert.deepEqual(await Promise.all(statuses), [400, 400]);
+  assert.deepEqual(node.streams.list({ prefix: "", limit: 1 }).streams, []);
+});

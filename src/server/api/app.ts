@@ -7,14 +7,14 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Context, Hono, Next } from "hono";
 import type { Registry } from "prom-client";
-import { present } from "../../base/assert.ts";
+import { assert } from "../../base/assert.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { acceptsHtml, consolePage, consolePaths } from "../front/console/console.ts";
 import type { FrontContext } from "../front/context.ts";
 import { durableStreamsPattern, serveDurableStreams } from "../front/durable-streams/routes.ts";
 import { createPages, type Page, servePage } from "../front/pages/pages.ts";
-import { restError } from "../front/rest/problems.ts";
+import { restError } from "../front/problems.ts";
 import { restPaths, serveRest } from "../front/rest/routes.ts";
 import { createRpcFront } from "../front/rpc/rpc.ts";
 import { WebRequest } from "../front/web-request.ts";
@@ -123,18 +123,29 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     try {
       result = serve();
     } catch (error) {
-      result = gate.invalidUrl(request, error);
+      result = gate.errorResponse(request, error);
     }
-    if (request.isAnswered) return;
-    void Promise.resolve(result).then((response) => {
-      if (!request.isAnswered) void send(request.exchange, present(response, "a request is answered"));
-    });
+    if (result instanceof Promise || !request.isAnswered) void send(request, result);
   }
 
-  async function send(exchange: Exchange, response: AnyResponse): Promise<void> {
+  /** Never rejects, although a program's middleware may throw a value that Hono passes on, or consume the response. */
+  async function send(request: WebRequest, result: ReturnType<Serve>): Promise<void> {
+    const { exchange } = request;
+    let response: AnyResponse | undefined;
     try {
+      response = await result;
+    } catch (error) {
+      response = gate.errorResponse(request, error);
+    }
+    if (request.isAnswered) return;
+    try {
+      assert(response !== undefined, "a request is answered");
       if (response instanceof WebResponse) response.sendTo(exchange);
       else await exchange.respond(response, (bytes) => api.responseMemory.taken(exchange, bytes));
+    } catch (error) {
+      // The mapper logs the error.
+      api.mapError(error, { callId: api.pipeline.nextCallId(), rpc: "rest" });
+      exchange.destroy();
     } finally {
       exchange.handlerEnded();
     }

@@ -10,8 +10,8 @@ import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { FrontContext } from "../front/context.ts";
 import type { PageOrigins } from "../front/page-origins.ts";
-import { restError } from "../front/rest/problems.ts";
-import { rejectedOutcome } from "../front/rest/request.ts";
+import { rejectedOutcome } from "../front/paths.ts";
+import { restError } from "../front/problems.ts";
 import type { WebRequest } from "../front/web-request.ts";
 import { withDetail } from "../protocol/errors.ts";
 import { requestKindOf } from "../protocol/protocols.ts";
@@ -54,14 +54,14 @@ export class Gate {
       // gRPC clients send hosts that no URL has, so RPCs are not checked.
       if (front === "other") void request.url;
     } catch (error) {
-      return this.invalidUrl(request, error);
+      return this.errorResponse(request, error);
     }
     // Unknown paths get a preflight, too. Otherwise a page couldn't read the error that says so.
     return exchange.method === "OPTIONS" ? this.#api.cors.preflight(exchange) : undefined;
   }
 
-  /** The response to a request that can't be routed. */
-  invalidUrl({ exchange }: WebRequest, error: unknown): Response {
+  /** The response to a request that has failed outside the pipeline, for example because it can't be routed. */
+  errorResponse({ exchange }: WebRequest, error: unknown): Response {
     const { mapError, pipeline } = this.#api;
     const fate = rejectedOutcome(exchange.method, exchange.url);
     return restError(mapError(error, { callId: pipeline.nextCallId(), rpc: "rest", fate }));

@@ -1,13 +1,14 @@
 import type { Exchange } from "../../http/exchange.ts";
 import type { BodyMemory } from "../protocol/body-memory.ts";
+import { decompress, encodingsIn } from "../protocol/compression.ts";
 import type { ErrorMapper } from "../protocol/errors.ts";
-import type { MessageBody } from "../protocol/message-body.ts";
-import { wholeBody } from "../protocol/message-body.ts";
+import { type MessageBody, PlainBody, wholeBody } from "../protocol/message-body.ts";
 import type { Call } from "../service/call/call.ts";
 import type { CallReports } from "../service/call-reports.ts";
 import type { ApiContext } from "../service/context.ts";
 import type { Pipeline } from "../service/pipeline.ts";
 import type { Cors } from "./cors.ts";
+import type { WebRequest } from "./web-request.ts";
 
 /** Shared by all fronts. */
 export interface FrontContext extends ApiContext {
@@ -28,4 +29,14 @@ export async function receiveMessage(api: FrontContext, call: HttpCall, body: Me
   const message = await wholeBody(api, call, body);
   call.authorize();
   return message;
+}
+
+/** The decompressed body. `request_max_bytes` limits its size before and after decompression. */
+export function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Uint8Array> {
+  const { requestMaxBytes: maxBytes } = api.limits;
+  const encodings = encodingsIn(web.header("content-encoding"));
+  const body = new PlainBody(maxBytes, web.header("content-length"));
+  const received = receiveMessage(api, call, body);
+  if (encodings.length === 0) return received;
+  return received.then((bytes) => decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory }));
 }

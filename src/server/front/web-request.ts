@@ -111,3 +111,14 @@ function originOf(exchange: Exchange): string {
   const why = `${JSON.stringify(host.slice(0, 200))} is not a host name or an address`;
   throw invalidField("host", why, "Send the node's host name, with the port unless it is 80 or 443");
 }
+
+/** The values of a header such as `accept`, in lower case and in the client's order of preference. */
+export function acceptedIn(header = ""): readonly string[] {
+  const named = header.split(",").map((range) => {
+    const [name = "", ...parameters] = range.split(";").map((part) => part.trim().toLowerCase());
+    const quality = Number(parameters.find((parameter) => parameter.startsWith("q="))?.slice(2) ?? 1);
+    return { name, quality };
+  });
+  const accepted = named.filter(({ quality }) => quality > 0);
+  return accepted.sort((a, b) => b.quality - a.quality).map(({ name }) => name);
+}

@@ -9,6 +9,10 @@ import type { Exchange } from "../../http/exchange.ts";
 /** The response of a front for plain HTTP. */
 export type AnyResponse = Response | WebResponse;
 
+export function json(body: string, headers: Record<string, string>, status = 200): Response {
+  return new Response(body, { status, headers: { "content-type": "application/json", ...headers } });
+}
+
 export class WebResponse {
   readonly status: number;
   readonly headers: HeaderFields;

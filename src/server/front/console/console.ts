@@ -9,8 +9,7 @@ import { Code } from "@connectrpc/connect";
 import { withDetail } from "../../protocol/errors.ts";
 import { matchesTag, noStore } from "../caching.ts";
 import type { Page } from "../pages/pages.ts";
-import { acceptedIn } from "../rest/format.ts";
-import type { WebRequest } from "../web-request.ts";
+import { acceptedIn, type WebRequest } from "../web-request.ts";
 
 interface ConsoleDocument {
   readonly plain: Uint8Array<ArrayBuffer>;

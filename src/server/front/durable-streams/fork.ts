@@ -10,7 +10,7 @@ import { fromPosition } from "../../../wire/position.ts";
 import { settingsMessage } from "../../../wire/settings.ts";
 import { type CreatedStream, type Creation, durableStreams } from "../../service/operations/durable-streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import { decodedName } from "../rest/request.ts";
+import { decodedName } from "../paths.ts";
 import type { WebRequest } from "../web-request.ts";
 import { durableStreamsPrefix, wholeNumberIn } from "./headers.ts";
 import { jsonType } from "./messages.ts";

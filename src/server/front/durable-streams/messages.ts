@@ -10,7 +10,7 @@ import type { Limits } from "../../../model/limits.ts";
 import { eachRecord, recordValue, sliceRecords } from "../../../model/records.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
-import { wholePayload } from "../rest/body-batches.ts";
+import { wholePayload } from "../body-splitters.ts";
 
 export const jsonType = "application/json";
 

@@ -8,7 +8,7 @@ import { limitName } from "../../../model/limits.ts";
 import type { ErrorDetail } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { detailOf, reasonOf, withDetail } from "../../protocol/errors.ts";
 import type { FrontContext } from "../context.ts";
-import { restError } from "../rest/problems.ts";
+import { restError } from "../problems.ts";
 import type { WebRequest } from "../web-request.ts";
 import { formatOffset } from "./offsets.ts";
 

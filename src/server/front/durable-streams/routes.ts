@@ -10,9 +10,9 @@ import { durableStreams } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { streamService } from "../../service/operations/streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import { unsupportedMethod } from "../rest/problems.ts";
-import { decodedName, pathOf } from "../rest/request.ts";
-import { serveDirect, serveUnknown, serveWeb, type WebProtocol } from "../rest/web-call.ts";
+import { decodedName, pathBelow } from "../paths.ts";
+import { unsupportedMethod } from "../problems.ts";
+import { serveDirect, serveUnknown, serveWeb, type WebProtocol } from "../web-call.ts";
 import type { WebRequest } from "../web-request.ts";
 import type { AnyResponse } from "../web-response.ts";
 import { appendBody } from "./append.ts";
@@ -57,7 +57,7 @@ export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise
   if (method === undefined) {
     return serveUnknown(api, web, durableStreamsPattern, (requestId) => unsupportedMethod(web, methods, { requestId }));
   }
-  const name = () => decodedName(pathOf(web).slice(durableStreamsPrefix.length));
+  const name = () => decodedName(pathBelow(web, durableStreamsPrefix));
   if (method === "GET" && web.query.get("live") !== "long-poll") {
     const [endpoint, serve] = web.query.get("live") === "sse" ? [follow, followStream] : [read, catchUp];
     return serveDirect(api, web, endpoint, (call) => serve(api, call, name(), readingIn(web)), protocol);

@@ -13,11 +13,10 @@ import type { Operation } from "../../service/operation.ts";
 import { readinessOf } from "../../service/readiness.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext } from "../context.ts";
-import { restError, unsupportedMethod } from "../rest/problems.ts";
-import { json } from "../rest/request.ts";
-import { serveUnknown, serveWeb } from "../rest/web-call.ts";
+import { restError, unsupportedMethod } from "../problems.ts";
+import { serveUnknown, serveWeb } from "../web-call.ts";
 import type { WebRequest } from "../web-request.ts";
-import type { AnyResponse } from "../web-response.ts";
+import { type AnyResponse, json } from "../web-response.ts";
 
 const headers = { "cache-control": noStore };
 

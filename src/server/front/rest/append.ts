@@ -16,11 +16,11 @@ import { receiptJson } from "../../../wire/receipt-json.ts";
 import { decompressChunks, encodingHeader, encodingsIn } from "../../protocol/compression.ts";
 import { RequestBody } from "../../protocol/request-body.ts";
 import { logService } from "../../service/operations/log-service.ts";
-import type { FrontContext, HttpCall } from "../context.ts";
+import { type BodyFormat, type SplitFormat, wholePayload } from "../body-splitters.ts";
+import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 import { WebResponse } from "../web-response.ts";
-import { bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
-import type { BodyFormat, SplitFormat } from "./body-splitters.ts";
+import { bodyBatches, type Pace } from "./body-batches.ts";
 import { BodyUpload, type UploadTarget } from "./body-upload.ts";
 import {
   appendNames,
@@ -33,7 +33,7 @@ import {
   queryOf,
   routingOf,
 } from "./query.ts";
-import { allFields, bodyOf, streamOf } from "./request.ts";
+import { allFields, streamOf } from "./request.ts";
 
 /** Content types of newline-delimited JSON. */
 const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;

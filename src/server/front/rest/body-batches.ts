@@ -10,8 +10,8 @@ import type { RecordFields } from "../../../model/record-fields.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
 import { tooSlow } from "../../protocol/message-body.ts";
 import { stopping } from "../../service/context.ts";
+import { type BodyFormat, type OnValue, splitterFor } from "../body-splitters.ts";
 import type { FrontContext } from "../context.ts";
-import { type BodyFormat, type OnValue, splitterFor } from "./body-splitters.ts";
 
 /** In a `live` body (see `Pace`), how long a partly filled batch waits for more records. */
 const lingerMs = 100;
@@ -37,17 +37,6 @@ export interface BodyBatch {
  * - `live`: after `lingerMs`.
  */
 export type Pace = "sized" | "patient" | "live";
-
-/** All records of a body as one payload. The stream checks the size limits later. */
-export function wholePayload(body: Uint8Array, format: BodyFormat): Uint8Array {
-  const writer = new RecordsWriter(body.length + 16);
-  const splitter = splitterFor(format, Number.POSITIVE_INFINITY, (bytes, start, end) =>
-    writer.add(bytes, start, end, format.fields?.encode(bytes.subarray(start, end))),
-  );
-  splitter.add(body);
-  splitter.finish();
-  return writer.take();
-}
 
 /**
  * Yields the batches of a body, in order. A body without records yields nothing.

@@ -19,11 +19,11 @@ import type { Outcome } from "../../service/pipeline.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { type EventEncoder, streamEvents } from "../event-stream.ts";
+import { problemOf } from "../problems.ts";
 import type { WebRequest } from "../web-request.ts";
 import { parseEventId, type ReaderPosition } from "./event-ids.ts";
 import { type EventStream, EventWriter } from "./event-writer.ts";
 import { acceptedFormat, eventsType } from "./format.ts";
-import { problemOf } from "./problems.ts";
 import { bigintOf, digestOf, isFollowing, numberOf, type Query, queryOf, startOf, valueFormOf } from "./query.ts";
 import { streamOf } from "./request.ts";
 

@@ -19,10 +19,12 @@ import { checkedJsonText } from "../../protocol/json-text.ts";
 import type { RestRoute, RpcOperation } from "../../service/operation.ts";
 import { clientOperations } from "../../service/operations/all.ts";
 import { noStore } from "../caching.ts";
-import type { FrontContext, HttpCall } from "../context.ts";
+import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
+import { restPrefix, unescapedName } from "../paths.ts";
 import type { WebRequest } from "../web-request.ts";
+import { json } from "../web-response.ts";
 import { bigintOf, conditionalQuery, numberOf, oneOf, type Query, queryOf } from "./query.ts";
-import { allFields, bodyOf, json, restPrefix, streamOf, unescapedName } from "./request.ts";
+import { allFields, streamOf } from "./request.ts";
 
 export type MessageRoute = RpcOperation & { readonly rest: RestRoute<never> };
 

@@ -4,11 +4,10 @@
  */
 
 import { ScalarType } from "@bufbuild/protobuf";
+import { problemType } from "../problems.ts";
 import { eventsType } from "./format.ts";
-import type { MessageRoute } from "./message-route.ts";
-import { fieldOf, messageRoutes } from "./message-route.ts";
+import { fieldOf, type MessageRoute, messageRoutes } from "./message-route.ts";
 import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts";
-import { problemType } from "./problems.ts";
 import { appendNames } from "./query.ts";
 import { readNames } from "./read.ts";
 

@@ -11,9 +11,9 @@ import type { ReadOutput } from "../../service/operations/read.ts";
 import { jsonMaxRecords, readQuery } from "../../service/operations/requests.ts";
 import { cacheControl, entityTag, matchesTag } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import type { WebRequest } from "../web-request.ts";
+import { acceptedIn, type WebRequest } from "../web-request.ts";
 import type { AnyResponse } from "../web-response.ts";
-import { acceptedIn, formatOf } from "./format.ts";
+import { formatOf } from "./format.ts";
 import {
   bigintOf,
   consistencyOf,

@@ -10,17 +10,18 @@ import type { Endpoint } from "../../service/call/endpoint.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { streamService } from "../../service/operations/streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
+import { restPrefix } from "../paths.ts";
+import { restError, unsupportedMethod } from "../problems.ts";
+import { serveDirect, serveUnknown, serveWeb, type WebProtocol } from "../web-call.ts";
 import type { WebRequest } from "../web-request.ts";
 import type { AnyResponse } from "../web-response.ts";
 import { appendBody } from "./append.ts";
-import { followOne, followSeveral, wantsEvents } from "./events.ts";
+import { eventRejection, followOne, followSeveral, wantsEvents } from "./events.ts";
 import { messageRoutes, serveMessage } from "./message-route.ts";
-import { unsupportedMethod } from "./problems.ts";
 import { readRecords } from "./read.ts";
-import { partOf, restPrefix } from "./request.ts";
+import { partOf } from "./request.ts";
 import { beginSession, endSession } from "./session.ts";
 import { changeDefaults, changeSettings, createOne, describeOne, listAll } from "./streams.ts";
-import { serveDirect, serveUnknown, serveWeb } from "./web-call.ts";
 
 interface Route {
   readonly endpoint: Endpoint;
@@ -80,6 +81,12 @@ export const restPaths = [
   streamsPattern,
 ];
 
+const protocol: WebProtocol = {
+  name: "rest",
+  headers: {},
+  errorResponse: (web, failure) => eventRejection(web, failure) ?? restError(failure),
+};
+
 /** @param pattern One of `restPaths`. */
 export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<AnyResponse> | undefined {
   const part = pattern === streamsPattern ? partOf(web) : undefined;
@@ -95,6 +102,6 @@ export function serveRest(api: FrontContext, web: WebRequest, pattern: string): 
   }
   const chosen = found === read && wantsEvents(web) ? follow : found;
   const endpoint = { ...chosen.endpoint, pattern };
-  if ("follow" in chosen) return serveDirect(api, web, endpoint, (call) => chosen.follow(web, api, call));
-  return serveWeb(api, web, endpoint, (call) => chosen.serve(web, api, call));
+  if ("follow" in chosen) return serveDirect(api, web, endpoint, (call) => chosen.follow(web, api, call), protocol);
+  return serveWeb(api, web, endpoint, (call) => chosen.serve(web, api, call), protocol);
 }

@@ -20,10 +20,11 @@ import {
 import { checkedJsonText } from "../../protocol/json-text.ts";
 import { streamService } from "../../service/operations/streams.ts";
 import { noStore } from "../caching.ts";
-import type { FrontContext, HttpCall } from "../context.ts";
+import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
+import { json } from "../web-response.ts";
 import { bigintOf, conditionalQuery, numberOf, queryOf } from "./query.ts";
-import { allFields, bodyOf, json, streamOf } from "./request.ts";
+import { allFields, streamOf } from "./request.ts";
 
 const uncached = { "cache-control": noStore };
 

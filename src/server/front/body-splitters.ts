@@ -3,13 +3,15 @@
  * doesn't depend on chunk boundaries.
  * @module
  */
-import { joinBytes } from "../../../base/bytes.ts";
-import * as json from "../../../base/json-field.ts";
-import { jsonMisshape, type Misshape, misshapeTexts } from "../../../base/line-shape.ts";
-import { wideEncoding } from "../../../base/text-file.ts";
-import { ValueSplitter } from "../../../base/value-splitter.ts";
-import { invalidField, limitExceeded, type TailraceError } from "../../../model/errors.ts";
-import type { RecordFields } from "../../../model/record-fields.ts";
+
+import { joinBytes } from "../../base/bytes.ts";
+import * as json from "../../base/json-field.ts";
+import { jsonMisshape, type Misshape, misshapeTexts } from "../../base/line-shape.ts";
+import { wideEncoding } from "../../base/text-file.ts";
+import { ValueSplitter } from "../../base/value-splitter.ts";
+import { invalidField, limitExceeded, type TailraceError } from "../../model/errors.ts";
+import type { RecordFields } from "../../model/record-fields.ts";
+import { RecordsWriter } from "../../model/records-writer.ts";
 
 /**
  * `lines` keeps every byte but the newlines. `ndjson` skips empty lines, and drops a carriage return at the end of a
@@ -26,6 +28,17 @@ export type OnValue = (bytes: Uint8Array, start: number, end: number, bodyBytes:
 export interface BodyFormat {
   readonly split: SplitFormat;
   readonly fields: RecordFields | undefined;
+}
+
+/** All records of a body as one payload. The stream checks the size limits later. */
+export function wholePayload(body: Uint8Array, format: BodyFormat): Uint8Array {
+  const writer = new RecordsWriter(body.length + 16);
+  const splitter = splitterFor(format, Number.POSITIVE_INFINITY, (bytes, start, end) =>
+    writer.add(bytes, start, end, format.fields?.encode(bytes.subarray(start, end))),
+  );
+  splitter.add(body);
+  splitter.finish();
+  return writer.take();
 }
 
 export function splitterFor({ split, fields }: BodyFormat, valueMaxBytes: number, onValue: OnValue): Splitter {

@@ -4,15 +4,14 @@
  */
 
 import type { ConnectError } from "@connectrpc/connect";
-import type { Endpoint } from "../../service/call/endpoint.ts";
-import type { Protocol } from "../../service/metrics/api-metrics.ts";
-import type { Outcome } from "../../service/pipeline.ts";
-import type { FrontContext, HttpCall } from "../context.ts";
-import type { WebRequest } from "../web-request.ts";
-import type { AnyResponse } from "../web-response.ts";
-import { eventRejection } from "./events.ts";
+import type { Endpoint } from "../service/call/endpoint.ts";
+import type { Protocol } from "../service/metrics/api-metrics.ts";
+import type { Outcome } from "../service/pipeline.ts";
+import type { FrontContext, HttpCall } from "./context.ts";
+import { rejectedOutcome } from "./paths.ts";
 import { restError } from "./problems.ts";
-import { rejectedOutcome } from "./request.ts";
+import type { WebRequest } from "./web-request.ts";
+import type { AnyResponse } from "./web-response.ts";
 
 /** The differences between the protocols that plain HTTP carries. */
 export interface WebProtocol {
@@ -22,11 +21,8 @@ export interface WebProtocol {
   errorResponse(web: WebRequest, failure: ConnectError, api: FrontContext): Response;
 }
 
-const rest: WebProtocol = {
-  name: "rest",
-  headers: {},
-  errorResponse: (web, failure) => eventRejection(web, failure) ?? restError(failure),
-};
+/** For pages, and for paths that don't exist. */
+const plain: WebProtocol = { name: "rest", headers: {}, errorResponse: (_, failure) => restError(failure) };
 
 /** Resolves when the response begins. Never rejects. */
 export function serveWeb(
@@ -34,7 +30,7 @@ export function serveWeb(
   web: WebRequest,
   endpoint: Endpoint,
   serve: (call: HttpCall) => Promise<AnyResponse>,
-  protocol = rest,
+  protocol = plain,
 ): Promise<AnyResponse> {
   const { exchange } = web;
   return new Promise((resolve) => {
@@ -72,7 +68,7 @@ export function serveDirect(
   web: WebRequest,
   endpoint: Endpoint,
   serve: (call: HttpCall) => Promise<Outcome>,
-  protocol = rest,
+  protocol: WebProtocol,
 ): undefined {
   const { exchange } = web;
   web.isAnswered = true;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "../../../../test/support/properties.ts";
+import fc from "../../../test/support/properties.ts";
 import { type SplitFormat, splitterFor } from "./body-splitters.ts";
 
 function split(format: SplitFormat, body: Uint8Array, chunkBytes: number): string[] {

@@ -30,6 +30,11 @@ class CountingPermissions extends Permissions {
   }
 }
 
+function newExchange(): NodeExchange {
+  const incoming = Object.assign(new IncomingMessage(new Socket()), { httpVersion: "1.1" });
+  return new NodeExchange(incoming, new ServerResponse(incoming), { clock: systemClock, answerStallMaxMs: 1_000 });
+}
+
 describe("with many open calls", () => {
   let permissions: CountingPermissions;
   let openCalls: OpenCalls;
@@ -37,12 +42,7 @@ describe("with many open calls", () => {
   const ended = () => calls.filter((call) => call.ended !== undefined).length;
 
   const open = async (caller: Caller) => {
-    const incoming = Object.assign(new IncomingMessage(new Socket()), { httpVersion: "1.1" });
-    const exchange = new NodeExchange(incoming, new ServerResponse(incoming), {
-      clock: systemClock,
-      answerStallMaxMs: 1_000,
-    });
-    const call = new Call("1", "LogService/Tail", exchange, caller);
+    const call = new Call("1", "LogService/Tail", newExchange(), caller);
     await openCalls.follow(call, "read", "a");
     return call;
   };
@@ -97,4 +97,21 @@ describe("with many open calls", () => {
     await until(() => ended() === count);
     assert.equal(permissions.checked, count);
   });
+});
+
+test("a followed call is authorized again for the permissions that it needs later, too", async () => {
+  const permissions = new Permissions();
+  permissions.use(policy);
+  const openCalls = new OpenCalls(systemClock, permissions);
+  const caller = { subject: { name: "cert:a", roles: [], isAdministrator: false }, expiresAtMicros };
+  const call = new Call("1", "durable_streams/create", newExchange(), caller, openCalls);
+  await openCalls.follow(call, "read", "fork");
+  permissions.require(call, "read", "source");
+  permissions.require(call, "read", "source");
+
+  permissions.use({ roles: new Map(), rules: [{ subject: "cert:*", allow: ["read"], streams: ["fork"] }] });
+
+  assert.throws(() => call.authorize(), /Cannot read stream "source"/);
+  assert.equal(call.needs.length, 2);
+  call.channel.destroy();
 });

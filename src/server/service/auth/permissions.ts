@@ -184,7 +184,9 @@ export class Permissions {
   require(call: Call, operation: Operation, stream?: string, verb?: string): void {
     const why = this.whyNot(call, operation, stream, verb);
     if (why !== undefined) throw why;
-    if (!call.isFollowed) call.needs.push({ operation, stream, verb, checkedAt: this.#changes });
+    // One call may run an operation many times.
+    if (call.needs.some((need) => need.operation === operation && need.stream === stream)) return;
+    call.needs.push({ operation, stream, verb, checkedAt: this.#changes });
   }
 
   /** The error if the caller lacks the permission. */

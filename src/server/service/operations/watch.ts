@@ -140,19 +140,24 @@ class WatchedStreams {
   }
 
   #found(name: string, id: number): StreamChange[] {
-    const { permissions } = this.#api;
     if (this.#sent.has(id)) {
-      permissions.require(this.#call, "view", name);
+      this.#checkStillShown(name);
       return [];
     }
-    if (!permissions.allows(this.#call, "view", name)) return [];
+    if (!this.#api.permissions.allows(this.#call, "view", name)) return [];
     this.#sent.add(id);
     return [create(StreamChangeSchema, { name, id: fromPosition(id) })];
   }
 
   #deleted(name: string, id: number): StreamChange[] {
     if (!this.#sent.delete(id)) return [];
-    this.#api.permissions.require(this.#call, "view", name);
+    this.#checkStillShown(name);
     return [create(StreamChangeSchema, { name, id: fromPosition(id), deleted: true })];
+  }
+
+  /** Unlike `Permissions.require`, it adds nothing to the call, which may see any number of streams come and go. */
+  #checkStillShown(name: string): void {
+    const denial = this.#api.permissions.whyNot(this.#call, "view", name);
+    if (denial !== undefined) throw denial;
   }
 }

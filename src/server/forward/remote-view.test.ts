@@ -14,6 +14,7 @@ import {
   ReadResponseSchema,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { NoResponseError, type PeerCallOptions } from "./peers.ts";
+import { noHolder } from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
 import { quickLimits, routeContext, ScriptedMembers } from "./testdata/scripted-route.ts";
 
@@ -78,6 +79,22 @@ test("a read goes to the next node when the last one stops responding", async ()
   members.fallSilent("a");
   assert.equal((await next).nextOffset, 7);
   assert.deepEqual(asked, ["a", "a", "b"]);
+});
+
+test("a stream whose only replica is moving is read at its old node until the new one has it", async () => {
+  let [placed, holder] = ["a", "a"];
+  const scripted = routeContext({});
+  const call = async (node: string) => (node === holder ? responseWith(2) : Promise.reject(noHolder(label)));
+  const context = { ...scripted, holders: () => [placed], peers: { ...scripted.peers, call } };
+  const view = new RemoteView(context, { name: "s", id: 7 });
+  const request = { start: { at: "offset", offset: 5 }, maxBytes: 1000, controlBatches: false } as const;
+  const read = async () => (await view.read(label, request, { address: "" })).nextOffset;
+
+  assert.equal(await read(), 7);
+  placed = "b";
+  assert.equal(await read(), 7);
+  holder = "b";
+  assert.equal(await read(), 7);
 });
 
 test("a read that no node can serve fails with the archive's error, if a node reports one", async () => {

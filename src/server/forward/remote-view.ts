@@ -187,8 +187,9 @@ export class RemoteView {
     const { limits, isAlive, onMembers } = this.#context;
     if (requester.routing === "forwarded") throw noHolder(label);
     const holders = otherHolders(this.#context, this.#stream.id);
-    const preferred = holders.filter((node) => node === this.#node && isAlive(node));
-    const nodes = new Set([...preferred, ...holders]);
+    const known = this.#node !== undefined && isAlive(this.#node) ? [this.#node] : [];
+    // While a stream moves, the node that it is leaving may have the only complete copy.
+    const nodes = new Set([...known.filter((node) => holders.includes(node)), ...holders, ...known]);
     let last: unknown = noHolder(label);
     const corruptions: TailraceError[] = [];
     const archiveFailures: unknown[] = [];
@@ -215,7 +216,7 @@ export class RemoteView {
     if (archiveFailures.length > 0) throw archiveFailures.find(isCorruption) ?? archiveFailures[0];
     const [corruption] = corruptions;
     if (corruption === undefined) throw last;
-    throw corruptions.length === nodes.size ? corruption : noIntactCopy(label, corruption);
+    throw corruptions.length >= holders.length ? corruption : noIntactCopy(label, corruption);
   }
 
   /** Calls `listener` when there are new records, or the stream is closed or deleted. Returns a function that unsubscribes. */

@@ -1,33 +1,38 @@
 /**
- * `npm run check`: the static checks and the unit tests. Stops at the first failure, and prints it. At the end it
- * says whether uncommitted changes need `npm run test:long`.
+ * `npm run check`: the static checks and, beside them, the quick unit tests. At the end it says whether uncommitted
+ * changes need `npm run test:long`.
  */
 import { staticChecks } from "./checks.mjs";
-import { buildConsole, report, run, testTimeout } from "./run.mjs";
+import { buildConsole, report, run, shortRunEnvironment, testTimeout } from "./run.mjs";
+import { slowUnits } from "./suite.mjs";
 
 /** Folders whose bugs may show only in thousands of random runs. */
 const riskyFolders = ["src/log", "src/raft", "src/gossip"];
 
-const steps = [...staticChecks, { name: "layers and unit tests", findProblems: unitTests }];
-
 await buildConsole();
-for (const { name, findProblems } of steps) {
-  const begin = performance.now();
-  const problems = await findProblems();
-  report(problems === "", name, "", (performance.now() - begin) / 1000);
-  if (problems !== "") {
-    console.error(problems.trimEnd());
-    process.exit(1);
-  }
-}
+await Promise.all([runSteps(staticChecks), runSteps([{ name: "layers and unit tests", findProblems: unitTests }])]);
 
 const changed = await changedFolders();
 if (changed.length > 0) {
   console.log(`Uncommitted changes in ${changed.join(", ")}: run \`npm run test:long\`, too, before you push.`);
 }
 
+async function runSteps(steps) {
+  for (const { name, findProblems } of steps) {
+    const begin = performance.now();
+    const problems = await findProblems();
+    report(problems === "", name, "", (performance.now() - begin) / 1000);
+    if (problems === "") continue;
+    console.error(problems.trimEnd());
+    process.exitCode = 1;
+  }
+}
+
 async function unitTests() {
-  const { status, output } = await run("bun", ["test", "./src", "./test/project/layers.test.ts", testTimeout]);
+  const omitted = slowUnits.map((file) => `--path-ignore-patterns=${file}`);
+  const files = ["./src", "./test/project/layers.test.ts", ...omitted];
+  const flags = ["--parallel=3", "--no-isolate", "--only-failures", testTimeout];
+  const { status, output } = await run("bun", ["test", ...files, ...flags], { env: shortRunEnvironment });
   return status === 0 ? "" : output;
 }
 

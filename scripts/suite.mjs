@@ -131,6 +131,9 @@ export const isolated = [
  */
 export const inProcess = ["src/", "test/sim/"];
 
+/** Unit tests that `npm run check` leaves to `npm test`: they measure the heap, or create thousands of streams. */
+export const slowUnits = names("src/", ["log/memory", "raft/memory", "stream/many-streams"]);
+
 function names(folder, files) {
   return files.map((file) => `${folder}${file}.test.ts`);
 }

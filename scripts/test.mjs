@@ -11,7 +11,7 @@ import { isAbsolute, join, relative, sep } from "node:path";
 import { staticChecks } from "./checks.mjs";
 import { buildExecutable } from "./executable.mjs";
 import { buildConsole, report, root, shortRunEnvironment } from "./run.mjs";
-import { heavy, inProcess, isolated, long, longer } from "./suite.mjs";
+import { heavy, inProcess, isolated, long, longer, slowUnits } from "./suite.mjs";
 import { runTestFiles } from "./test-files.mjs";
 import { printSummary } from "./test-summary.mjs";
 import { installTools } from "./tools.mjs";
@@ -66,7 +66,7 @@ async function runStaticChecks() {
 
 async function suiteFiles(isLong) {
   const files = await filesAt(["src", "test"]);
-  const gone = [...long, ...longer, ...heavy, ...inProcess, ...isolated].filter(
+  const gone = [...long, ...longer, ...heavy, ...inProcess, ...isolated, ...slowUnits].filter(
     (start) => !files.some((file) => file.startsWith(start)),
   );
   if (gone.length > 0) throw new Error(`scripts/suite.mjs lists paths that match no test file: ${gone.join(", ")}`);

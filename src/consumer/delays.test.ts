@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { runsOf } from "../../test/support/long.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
 import { streamsOf } from "../../test/support/streams.ts";
@@ -351,6 +352,6 @@ describe("a group with due times", () => {
       await drain();
       assert.deepEqual(await world.pageKeys(), []);
     });
-    await fc.assert(property, { numRuns: 60 });
+    await fc.assert(property, { numRuns: runsOf(60) });
   });
 });

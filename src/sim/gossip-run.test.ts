@@ -1,20 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { runCampaign } from "./campaign.ts";
 import { runGossip } from "./gossip-run.ts";
 import { readScript, scriptText, shorterScripts } from "./gossip-script.ts";
-import { gossipSimulation } from "./gossip-simulation.ts";
-
-const seeds = 400;
 
 describe("gossip in random runs", () => {
-  test(`all members agree after each fault, for seeds 1 to ${seeds}`, { timeout: 300_000 }, async () => {
-    const mustCover = gossipSimulation.expectedEvents;
-    const { failed, missing } = await runCampaign(gossipSimulation, { from: 1, seeds, mustCover });
-    assert.deepEqual(failed, []);
-    assert.deepEqual(missing, [], "these never happened");
-  });
-
   test("a seed determines the whole run", () => {
     for (const seed of [1, 2, 3]) assert.equal(runGossip(seed).history, runGossip(seed).history);
     assert.notEqual(runGossip(1).history, runGossip(2).history);

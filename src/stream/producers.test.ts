@@ -3,6 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { runsOf } from "../../test/support/long.ts";
 import fc from "../../test/support/properties.ts";
 import type { ProducerPosition } from "../model/batch.ts";
 import { builtInSettings } from "../model/stream-settings.ts";
@@ -252,7 +253,7 @@ describe("Producers", () => {
           pair.check();
         }
       }),
-      { numRuns: 60 },
+      { numRuns: runsOf(60) },
     );
   });
 

@@ -10,3 +10,8 @@ export const isLong = process.env["TAILRACE_TEST_LONG"] === "1";
 export function freshSeed(): number {
   return Date.now() % 2 ** 31;
 }
+
+/** The number of random runs of a slow property: all of them in `npm run test:long`, otherwise a third. */
+export function runsOf(longRuns: number): number {
+  return isLong ? longRuns : Math.ceil(longRuns / 3);
+}

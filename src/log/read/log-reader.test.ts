@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { endSegments } from "../../../test/support/end-segments.ts";
+import { runsOf } from "../../../test/support/long.ts";
 import fc from "../../../test/support/properties.ts";
 import { systemHash } from "../../host/hash.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
@@ -164,12 +165,12 @@ describe("reading a log", () => {
           await again.close();
         });
       }),
-      { numRuns: 40 },
+      { numRuns: runsOf(40) },
     );
   });
 
   test("continues while batches are being flushed", { timeout: 60_000 }, async () => {
-    for (let seed = 0; seed < 60; seed++) {
+    for (let seed = 0; seed < runsOf(60); seed++) {
       const world = new World(seed);
       await world.run(async () => {
         const { folder } = await world.open();

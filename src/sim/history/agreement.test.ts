@@ -1,6 +1,7 @@
 /** Both checkers must agree on random histories, whether they are valid or were mutated. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { runsOf } from "../../../test/support/long.ts";
 import fc from "../../../test/support/properties.ts";
 import { chooseSeed } from "../../../test/support/seeded.ts";
 import { checkHistory } from "./check.ts";
@@ -32,7 +33,7 @@ describe("the two checkers", () => {
         assert.deepEqual(violations(story), []);
         assert.equal(linearizable(story.history, story.log), true);
       }),
-      { seed, numRuns: 1500 },
+      { seed, numRuns: runsOf(1500) },
     );
   });
 
@@ -46,7 +47,7 @@ describe("the two checkers", () => {
         found[isRight ? "right" : "wrong"] += 1;
         assert.equal(sentences.length === 0, isRight, sentences.join("\n"));
       }),
-      { seed, numRuns: 4000 },
+      { seed, numRuns: runsOf(4000) },
     );
     assert.ok(found.right > 400 && found.wrong > 400, `${found.right} were valid, ${found.wrong} invalid`);
   });
@@ -61,7 +62,7 @@ describe("the two checkers", () => {
         found[isRight ? "right" : isExplained ? "wrongByLogOnly" : "wrong"] += 1;
         assert.ok(isExplained || !isRight, "the checker accepts a history that no order explains");
       }),
-      { seed, numRuns: 2000 },
+      { seed, numRuns: runsOf(2000) },
     );
     assert.ok(Math.min(...Object.values(found)) > 100, JSON.stringify(found));
   });

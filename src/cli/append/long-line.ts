@@ -31,7 +31,8 @@ export function findLongLine({ cause }: AppendError, batch: LineBatch): LongLine
     inputBytes += end - start;
   });
   if (!isFound) return undefined;
-  const before = { ...batch, records, inputBytes, payload: sliceRecords(batch.payload, 0, records) };
+  // A close can't be undone, and the rest of the input is still missing.
+  const before = { ...batch, records, inputBytes, payload: sliceRecords(batch.payload, 0, records), close: false };
   return { error: new LongLineError(placeOf(batch, records), Number(limit.value)), before };
 }
 

@@ -62,6 +62,7 @@ describe("parseDurationMs()", () => {
     { text: "1w", ms: 604_800_000 },
     { text: "0", ms: 0 },
     { text: "1.1s", ms: 1_100 },
+    { text: ".5s", ms: 500 },
     { text: "1h30m", ms: 5_400_000 },
     { text: "1m 30s", ms: 90_000 },
     { text: "0.4ms", ms: undefined },

@@ -85,10 +85,10 @@ const unitMilliseconds: ReadonlyMap<string, number> = new Map([
 /** Parses a duration such as `90s`, `1.5h`, `1h30m` or `0` into whole milliseconds; undefined if the text is invalid. */
 export function parseDurationMs(text: string): number | undefined {
   if (text === "0") return 0;
-  if (!/^\d+(\.\d+)?\s*[a-z]+( ?\d+(\.\d+)?\s*[a-z]+)*$/i.test(text)) return undefined;
+  if (!/^(\d*\.)?\d+\s*[a-z]+( ?\d+(\.\d+)?\s*[a-z]+)*$/i.test(text)) return undefined;
   let ms = 0;
   let lastScale = Number.POSITIVE_INFINITY;
-  for (const [, whole, fraction = "", unit = ""] of text.matchAll(/(\d+)(?:\.(\d+))?\s*([a-z]+)/gi)) {
+  for (const [, whole, fraction = "", unit = ""] of text.matchAll(/(\d*)(?:\.(\d+))?\s*([a-z]+)/gi)) {
     // Other programs read a capital M as months. Reading it as minutes could make a retention setting delete records.
     const scale = unit === "M" ? undefined : unitMilliseconds.get(unit.toLowerCase());
     if (scale === undefined || scale >= lastScale) return undefined;

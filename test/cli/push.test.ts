@@ -150,7 +150,7 @@ test("a wrong command line is explained without quoting a secret", options, asyn
     [["set", "a", "--secret-file", "-", "--header-file", "-"], /only one of .* can read standard input/],
     [["set", "a", "--timeout", "30"], /Give a time from 1s to 15m\. Each number needs a unit/],
     [["rotate", "a", "--secret", ""], /the secret is empty/],
-    [["replay", "a", "--from", "17"], /--from 17 is not a time/],
+    [["replay", "a", "--from", "17"], /--from 17 is an offset, but/],
     [["replay", "a"], /either --from TIME or --dead-letters/],
   ] as const;
   for (const [args, message] of cases) {

@@ -48,7 +48,8 @@ export function timeOf(text: string, nowMs: number): Timestamp {
   if (start?.case === "appendTime") return start.value;
   if (start?.case === "earliest") return fromMicros(0);
   if (start?.case === "latest") return fromMicros(nowMs * 1_000);
-  const fault = parseIsoTime(text)?.fault ?? "is not a time";
+  const offsetFault = start && "is an offset, but a subscription has a time for all its streams";
+  const fault = offsetFault ?? parseIsoTime(text)?.fault ?? "is not a time";
   throw usage(`--from ${text} ${fault}. Give now, earliest, a time (2026-05-01T12:00:00Z), or an age (10m)`);
 }
 

@@ -167,6 +167,14 @@ async function unlistDead(cluster: FakeCluster, ...ids: string[]): Promise<void>
 }
 
 describe("a client of a cluster", () => {
+  test("reports that a node is not ready, rather than that the next address is down", async () => {
+    const cluster = new FakeCluster();
+    cluster.unreadable.set("a", Reason.NOT_READY);
+    cluster.dead.add("b");
+    const { log } = connect(["http://a", "http://b"], { transport: cluster.transport }).services;
+    await assert.rejects(log.read({ stream: "s" }), { reason: "NOT_READY" });
+  });
+
   test("sends appends to the leader, also after the leader changes", async () => {
     const cluster = new FakeCluster();
     const { append } = await clientOf(cluster);

@@ -209,6 +209,8 @@ export class ClusterTransport implements Transport {
     const known = this.#known(call?.stream ?? "");
     let isAfterAppend = method === "Read" && !isFresh(input) && isJustAppended(known);
     let isWithoutLeader = false;
+    /** The latest error of a node that is not ready. It explains more than that another address is down. */
+    let notReady: unknown;
     const tried = new Set<Node>();
     for (let redirects = 0; ; ) {
       const { node, isDirect } = this.#pick(call, tried, redirects < redirectsMax);
@@ -243,7 +245,9 @@ export class ClusterTransport implements Transport {
         const isInTime = failure.code !== Code.DeadlineExceeded || tried.size === 1;
         const isRepeatable = failure.kind === "unreachable" || (isRead ? isInTime : call && failure.nothingWritten);
         const mayBeElsewhere = this.#failed(node, failure) || (isRead && isCopyFailure(failure));
-        if (!mayBeElsewhere || !isRepeatable || signal?.aborted || tried.has(this.#anyNode(tried))) throw error;
+        if (!mayBeElsewhere || !isRepeatable || signal?.aborted) throw error;
+        if (tried.has(this.#anyNode(tried))) throw (failure.kind === "unreachable" && notReady) || error;
+        if (failure.reason === "NOT_READY") notReady = error;
       }
     }
   }

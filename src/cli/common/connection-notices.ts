@@ -20,7 +20,7 @@ export function connectionNotices(): {
   let throttledMs: number | undefined;
   return {
     onDisconnected(why) {
-      const text = sentences(why.message, "Connecting again");
+      const text = sentences(why.message, why.detail?.needsArchive ? "Waiting for the archive" : "Connecting again");
       const nowMs = performance.now();
       if (shown.size === 0) lostMs = nowMs;
       else if (shown.has(text) || shown.size >= reasonsMax || nowMs - lostMs < restartMaxMs) return;

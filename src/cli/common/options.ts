@@ -19,7 +19,7 @@ Exit codes:
   ${exitCodes.ok}    success, or the output was closed early (| head)
   ${exitCodes.failed}    failure, explained on stderr; for verify and repair, this includes corrupt data
   ${exitCodes.usage}    invalid command line
-  ${exitCodes.unreachable}    cannot connect to the node, or lost the connection
+  ${exitCodes.unreachable}    cannot connect to the node, lost the connection, or the node or its archive is not ready
   ${exitCodes.notFound}    no such stream, cursor, group, subscription or backup
   ${exitCodes.outcomeUnknown}    append or push lost the connection, and it is not known whether the request took effect
   ${exitCodes.interrupted}  stopped by SIGINT (Ctrl-C); serve and dev exit with 0 after a clean stop

@@ -100,8 +100,8 @@ const calmListEveryMs = 30_000;
 const listPauseFactor = 5;
 /** Limit for that pause. The duration includes retries, and any time for which the process was suspended. */
 const listPauseMaxMs = 10_000;
-/** While streams have unread records, the limit grows with their number. Otherwise listings would take most of the time. */
-const catchUpMaxMsPerStream = 1;
+/** With very many streams, the limit grows with their number. Otherwise listings would keep the node busy. */
+const listPauseMaxMsPerStream = 1;
 const pageSize = 1_000;
 /** Maximum number of starting positions that are committed concurrently. */
 const commitsMax = 100;
@@ -190,15 +190,14 @@ export class PrefixFollower {
       }
     }
     this.#limitTails();
-    const restMs = Math.min(wantedRestMs, listPauseMaxMs);
+    const restMs = Math.min(wantedRestMs, Math.max(listPauseMaxMs, listPauseMaxMsPerStream * this.#positions.size));
     const earliestMs = Date.now() + restMs;
     const endMs = Date.now() + Math.max(roundMs, restMs);
-    const catchUpEndMs = Date.now() + Math.min(wantedRestMs, catchUpMaxMsPerStream * this.#positions.size);
     while (tails.isLimited) {
       const behind = this.#takeBehind();
       if (behind.length === 0) break;
       yield* tails.catchUp(behind);
-      if (Date.now() >= Math.max(endMs, catchUpEndMs)) return;
+      if (Date.now() >= endMs) return;
     }
     tails.assign([...this.#positions.values()]);
     const due = pause(endMs - Date.now(), either(signal, this.#outdated.signal));

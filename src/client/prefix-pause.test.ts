@@ -1,39 +1,47 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRouterTransport } from "@connectrpc/connect";
-import { LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { connect } from "./index.ts";
+import { silenceMaxMs } from "./retry.ts";
 
-test("a follower that was suspended during a listing finds new streams within seconds", async () => {
+test("a follower that was suspended during a listing lists again within seconds", async () => {
+  assert.equal(await pauseAfterListing({ streams: 1, listingMs: 60_000 }), 10);
+});
+
+test("an idle follower of very many streams lists them for a sixth of the time", async () => {
+  assert.equal(await pauseAfterListing({ streams: 13_000, listingMs: 2_400 }), 12);
+});
+
+/** The seconds for which a follower pauses after its first listing. */
+async function pauseAfterListing({ streams, listingMs }: { streams: number; listingMs: number }): Promise<number> {
   const { now } = Date;
   const { setTimeout } = globalThis;
-  let skippedMs = 0;
-  const listedAtMs: number[] = [];
+  let nowMs = now();
+  let pauseMs = 0;
+  const stop = new AbortController();
   const transport = createRouterTransport(({ service }) => {
     service(StreamService, {
       listStreams: () => {
-        if (listedAtMs.length === 0) skippedMs += 60_000;
-        listedAtMs.push(Date.now());
-        return { streams: listedAtMs.length === 1 ? [] : [{ name: "a/x", id: 1n, highWatermark: 1n }] };
-      },
-    });
-    service(LogService, {
-      tail: async function* () {
-        yield { frame: { case: "batch", value: { recordCount: 1, payload: Uint8Array.of(0x0a, 0) } } };
+        nowMs += listingMs;
+        return { streams: Array.from({ length: streams }, (_, at) => ({ name: `a/${at}`, id: BigInt(at + 1) })) };
       },
     });
   });
-  // Time passes a hundred times as fast.
-  const beginMs = now();
-  Date.now = () => beginMs + 100 * (now() - beginMs) + skippedMs;
-  globalThis.setTimeout = ((done: () => void, ms: number) => setTimeout(done, ms / 100)) as typeof setTimeout;
+  Date.now = () => nowMs;
+  globalThis.setTimeout = ((done: () => void, ms: number) => {
+    // The follower's other timers are shorter or longer.
+    if (ms >= 10_000 && ms < silenceMaxMs) {
+      pauseMs = ms;
+      stop.abort();
+    }
+    return setTimeout(done, ms);
+  }) as typeof setTimeout;
   try {
-    for await (const _ of connect("http://a", { transport }).follow("a/")) break;
+    await connect("http://a", { transport }).follow("a/", { signal: stop.signal }).next();
   } finally {
     Date.now = now;
     globalThis.setTimeout = setTimeout;
   }
-  const [first = 0, second = Number.POSITIVE_INFINITY] = listedAtMs;
-  assert.ok(second - first < 200_000, `the second listing came ${second - first} ms after the first`);
-});
+  return pauseMs / 1_000;
+}

@@ -6,12 +6,12 @@
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { fromMicros } from "../wire/timestamp.ts";
 
-/** @throws {RangeError} The argument is not an integer from 0 to `max`. */
-export function checkWhole(value: number, name: string, max = Number.MAX_SAFE_INTEGER): void {
-  if (Number.isInteger(value) && value >= 0 && value <= max) return;
+/** @throws {RangeError} The argument is not an integer from `min` to `max`. */
+export function checkWhole(value: number, name: string, { min = 0, max = Number.MAX_SAFE_INTEGER } = {}): void {
+  if (Number.isInteger(value) && value >= min && value <= max) return;
   const type = typeof value === "number" ? "" : `, of type ${typeof value}`;
   throw new RangeError(
-    `${name} is ${value}${type}: it must be a whole number, 0 ${max === Number.MAX_SAFE_INTEGER ? "or more" : `to ${max}`}`,
+    `${name} is ${value}${type}: it must be a whole number, ${min} ${max === Number.MAX_SAFE_INTEGER ? "or more" : `to ${max}`}`,
   );
 }
 

@@ -17,7 +17,7 @@ const stallMs = 150;
 /** Limit on the pause after a lease couldn't be extended. */
 const retryMaxMs = 1_000;
 /** The shortest lease that a node grants. */
-const leaseMinMs = 1_000;
+export const leaseMinMs = 1_000;
 /** The shortest timeout for extending a lease. A busy node may need this long. */
 const extendMinMs = 1_000;
 /** A handler gets this many microtasks before the next one starts. A timer would slow quick handlers down. */

@@ -11,7 +11,7 @@ import { joinBytes } from "../base/bytes.ts";
 import { RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { acknowledged, producerMessage, tryMaxMs } from "./append.ts";
 import { checkWhole } from "./arguments.ts";
-import { checkOpen, isAboutRecords, RequestError, toRequestError } from "./errors.ts";
+import { isAboutRecords, RequestError, toRequestError } from "./errors.ts";
 import { headersOf, payloadOf, type RecordFields } from "./new-record.ts";
 import { type Attempt, OfflineStore, type Outcome, type Rejection } from "./offline-store.ts";
 import { backoffMs, pause } from "./retry.ts";
@@ -98,11 +98,11 @@ export class OfflineOutbox<In, Out = In> {
   async append(value: In, given: RecordFields = {}): Promise<number> {
     const { name, codec } = this.#stream;
     const { keptMaxBytes = defaultKeptMaxBytes } = this.#options;
-    checkOpen(this.#closed.signal, `append to "${name}"`);
-    const fields = structuredClone({ key: given.key, headers: headersOf(given), time: given.time });
-    const encoding = payloadOf([{ ...fields, value }], codec);
     const notKept = (code: Code, why: string, cause?: unknown) =>
       new RequestError("unreachable", code, `Cannot keep an append to "${name}": ${why}`, undefined, cause);
+    if (this.#closed.signal.aborted) throw notKept(Code.Canceled, "the outbox or its client is closed");
+    const fields = structuredClone({ key: given.key, headers: headersOf(given), time: given.time });
+    const encoding = payloadOf([{ ...fields, value }], codec);
     const adding = Promise.allSettled([this.#appended, encoding]).then(async () => {
       // Copy the payload: IndexedDB would store the whole buffer behind it.
       const payload = (await encoding).slice();

@@ -172,7 +172,7 @@ export class PageClient {
    *   and commits are given up after 10 s each if the client is offline.
    */
   async close({ timeoutMs }: { readonly timeoutMs?: number | undefined } = {}): Promise<void> {
-    if (timeoutMs !== undefined) checkWhole(timeoutMs, "timeoutMs", 2 ** 31 - 1);
+    if (timeoutMs !== undefined) checkWhole(timeoutMs, "timeoutMs", { max: 2 ** 31 - 1 });
     const done = new AbortController();
     const deadline = timeoutMs === undefined ? undefined : pause(timeoutMs, done.signal);
     const wait = async (pending: PendingWork) => {

@@ -179,6 +179,35 @@ test("an aborted append is dropped if it is still queued, and has an unknown out
   assert.deepEqual([(await third).offset, got], [1, [1, 3]]);
 });
 
+test("closing the client at its deadline ends the retries of writers and of appendOnce", async () => {
+  let tries = 0;
+  const transport = createRouterTransport(({ service }) =>
+    service(LogService, {
+      append: () => {
+        tries += 1;
+        throw new ConnectError("read ECONNRESET", Code.Aborted);
+      },
+    }),
+  );
+  const tailrace = connect("http://a", { transport });
+  const stream = tailrace.stream("s", { codec: text });
+  const writer = stream.writable().getWriter();
+  await writer.write("a");
+  const calls = Promise.allSettled([
+    writer.closed,
+    stream.appendOnce([{ value: "b" }], { producer: "p", sequence: 0 }),
+  ]);
+  await until(() => tries >= 2);
+  await tailrace.close({ timeoutMs: 0 });
+  const errors = (await calls).map(
+    (call) => call.status === "rejected" && [call.reason.kind, call.reason.nothingWritten],
+  );
+  assert.deepEqual(errors, [
+    ["aborted", false],
+    ["aborted", false],
+  ]);
+});
+
 test("ready() waits while unacknowledged appends fill half of the buffer", async () => {
   const { stream, sent, answer } = slowStream();
   const appended = stream.append(new Uint8Array(33 << 20));
@@ -202,6 +231,10 @@ test("invalid arguments fail before anything is sent", async () => {
   await assert.rejects(
     stream.work("g", () => {}, { leaseMs: 1_500.5 }),
     /^RangeError: leaseMs is 1500.5/,
+  );
+  await assert.rejects(
+    stream.work("g", () => {}, { leaseMs: 500 }),
+    /^RangeError: leaseMs is 500: it must be a whole number, 1000 to 43200000$/,
   );
   await assert.rejects(stream.read({ from: "3" as never }).next(), /^TypeError: from is "3"/);
   await assert.rejects(stream.read({ from: new Date("never") }).next(), /^RangeError: from is Invalid Date/);

@@ -129,9 +129,10 @@ export class PageStream<In, Out = In> {
     checkOpen(closed, `append to "${this.name}"`);
     checkWhole(numbering.sequence, "sequence");
     const batch = { ...numbering, stream: this.name, records: records.length, settings: this.#settings };
-    const pending = Promise.resolve(payloadOf(records, codec)).then((payload) =>
-      appendNumbered(client, { ...batch, payload }),
-    );
+    const pending = Promise.resolve(payloadOf(records, codec)).then((payload) => {
+      const { signal, stop } = closed.listen(numbering.signal);
+      return appendNumbered(client, { ...batch, payload, signal }).finally(stop);
+    });
     const { startOffset, streamId } = await appending.add(pending);
     if (startOffset === undefined) return undefined;
     const offset = toPosition(startOffset, "start_offset");

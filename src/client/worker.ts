@@ -13,7 +13,7 @@ import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { checkWhole } from "./arguments.ts";
 import { hasTooManyOpen, isTokenFailure, RequestError, toRequestError } from "./errors.ts";
 import { findGroup, type GroupName, type GroupSettings, setUpGroup } from "./group-setup.ts";
-import { type HeldRecord, Leases, startMicrotasks } from "./lease.ts";
+import { type HeldRecord, Leases, leaseMinMs, startMicrotasks } from "./lease.ts";
 import { backoffMs, patientTriesMax, pause, responseMaxMs, stopMaxMs, whenAnswered } from "./retry.ts";
 import type { PendingWork, SharedAbort } from "./sharing.ts";
 import { dateOf, RecordReader, type StoredRecord } from "./stored-record.ts";
@@ -85,6 +85,8 @@ const shortWaitMs = 250;
 /** Limit for leases, delays and timeouts. */
 const timeMaxMs = 12 * 3_600_000;
 const concurrencyMax = 1_000;
+/** The highest `deliveriesMax` that a node accepts. */
+const deliveriesLimit = 1_000;
 /** The default redelivery delay starts at one second, and doubles up to this limit. */
 const retryMaxMs = 5 * 60_000;
 /** After the deadline of a stop, the worker has this long to release its records. */
@@ -99,22 +101,17 @@ export async function runWorker<Out>(
   handler: Handler,
   options: Options,
 ): Promise<void> {
-  const { batchSize = 1, concurrency = Math.max(10, batchSize) } = options;
-  checkCount(batchSize, "batchSize", concurrencyMax);
-  checkCount(concurrency, "concurrency", concurrencyMax);
-  checkCount(batchSize, "batchSize, which can't exceed concurrency,", concurrency);
-  checkCount(options.deliveriesMax ?? 1, "deliveriesMax", 1_000);
-  checkCount(options.handlerTimeoutMs ?? 1, "handlerTimeoutMs", timeMaxMs);
-  for (const name of ["leaseMs", "stopTimeoutMs", "retryDelayMs"] as const) {
-    const value = options[name] ?? 0;
-    if (typeof value !== "function") checkWhole(value, name, timeMaxMs);
-  }
+  const { batchSize = 1, concurrency = Math.max(10, batchSize), leaseMs = 0, retryDelayMs = 0 } = options;
+  checkWhole(batchSize, "batchSize", { min: 1, max: concurrencyMax });
+  checkWhole(concurrency, "concurrency", { min: 1, max: concurrencyMax });
+  checkWhole(batchSize, "batchSize, which can't exceed concurrency,", { min: 1, max: concurrency });
+  checkWhole(options.deliveriesMax ?? 1, "deliveriesMax", { min: 1, max: deliveriesLimit });
+  checkWhole(options.handlerTimeoutMs ?? 1, "handlerTimeoutMs", { min: 1, max: timeMaxMs });
+  checkWhole(options.stopTimeoutMs ?? 0, "stopTimeoutMs", { max: timeMaxMs });
+  // 0 stands for the group's setting.
+  if (leaseMs !== 0) checkWhole(leaseMs, "leaseMs", { min: leaseMinMs, max: timeMaxMs });
+  if (typeof retryDelayMs !== "function") checkWhole(retryDelayMs, "retryDelayMs", { max: timeMaxMs });
   await new Worker(context, group, handler, options, concurrency).run();
-}
-
-function checkCount(value: number, name: string, max: number): void {
-  if (Number.isInteger(value) && value >= 1 && value <= max) return;
-  throw new RangeError(`${name} is ${value}: it must be a whole number from 1 to ${max.toLocaleString("en")}`);
 }
 
 class Worker<Out> {

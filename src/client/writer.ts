@@ -67,8 +67,9 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     const close = isCloseDue && batch.length === queue.length;
     const payload = joinBytes(batch);
     const request = { stream, payload, producer, close, settings, streamId, expectedOffset, triesMax: patientTriesMax };
+    const { signal, stop } = closed.listen();
     try {
-      ({ streamId } = await appendBatch(client, request));
+      ({ streamId } = await appendBatch(client, { ...request, signal }).finally(stop));
     } catch (error) {
       const failure = toRequestError(error);
       if (batch.length < 2 || !isAboutRecords(failure)) throw stopped(stream, stored, failure);
@@ -103,6 +104,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     },
     async close() {
       isCloseDue = !options.keepOpen;
+      if (isCloseDue) checkOpen(closed, `close "${stream}"`);
       await send();
       releaseProducer(stream, producer);
     },

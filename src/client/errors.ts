@@ -226,6 +226,11 @@ export function isDeletion({ detail }: RequestError): boolean {
   return detail?.reason === Reason.STREAM_NOT_FOUND || detail?.reason === Reason.STREAM_REPLACED;
 }
 
+/** For a reader that has asked for an offset which the stream once had: whether a restore has lost records. */
+export function hasLostRecords({ reason }: RequestError): boolean {
+  return reason === "HISTORY_CHANGED" || reason === "PAST_END";
+}
+
 /** Thrown by a transport that could not connect: no byte of the request was sent. */
 export class NotConnectedError extends Error {
   override readonly name = "NotConnectedError";

@@ -11,7 +11,7 @@ import { Waker } from "../base/waker.ts";
 import { Form, PositionSchema, TailEndReason, type TailResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import type { TailraceClient } from "./client.ts";
-import { hasTooManyOpen, isDeletion, RequestError, SilenceError, toRequestError } from "./errors.ts";
+import { hasLostRecords, hasTooManyOpen, isDeletion, RequestError, SilenceError, toRequestError } from "./errors.ts";
 import { partOf } from "./follower.ts";
 import { atOffset, noDigest, type ReadPart, type StartPosition } from "./reader.ts";
 import { backoffMs, pause, silenceMaxMs, Watchdog } from "./retry.ts";
@@ -197,9 +197,8 @@ export class TailSet {
       this.assign(this.#positions);
       return;
     }
-    const hasLostRecords = failure.reason === "HISTORY_CHANGED" || failure.reason === "PAST_END";
     // If the streams are polled, too, `catchUp` reports a problem that persists.
-    if (hasLostRecords || !(this.isLimited || isTransient(failure) || hasTooManyOpen(failure))) throw failure;
+    if (hasLostRecords(failure) || !(this.isLimited || isTransient(failure) || hasTooManyOpen(failure))) throw failure;
     this.#options.events.onFailed?.(failure);
   }
 

@@ -6,6 +6,7 @@ import { ChevronLeft, ChevronRight, Inbox, Pause, Play, SearchX } from "lucide-p
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { counted, formatBytes, formatCount, formatRecords } from "../../base/units.ts";
+import { hasLostRecords } from "../../client/errors.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { hrefWith, navigate, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
@@ -60,8 +61,6 @@ export function RecordList({ stream, window }: RecordListProps): VNode {
     if (open !== undefined) navigate(hrefWith({ record: "", as: "" }));
   }
 
-  // A window asks only for offsets that the stream has had.
-  const hasLostRecords = error?.reason === "HISTORY_CHANGED" || error?.reason === "PAST_END";
   const arrived = Number(stream.highWatermark) - (contents?.end ?? Number.POSITIVE_INFINITY);
   return (
     <Card isFlush>
@@ -79,7 +78,7 @@ export function RecordList({ stream, window }: RecordListProps): VNode {
         <Range stream={stream} window={window} view={view} />
         {contents && <Pager stream={stream} contents={contents} order={order} isAtEnd={window.isAtEnd} />}
       </div>
-      {hasLostRecords ? (
+      {error && hasLostRecords(error) ? (
         <Notice tone="bad" isAlert title="The stream was restored, and has lost records that this page has read">
           <p>The rows below may no longer exist.</p>
           <Button isSmall onClick={() => window.skipAhead()}>

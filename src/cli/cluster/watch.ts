@@ -9,6 +9,7 @@ import { namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { requestFailure } from "../common/connection.ts";
 import { whatFailed } from "../common/failure.ts";
+import { notice } from "../common/notice.ts";
 import type { Addresses } from "../common/options.ts";
 import { standardOutput } from "../common/output.ts";
 import { isTerminal, redrawn } from "../common/terminal.ts";
@@ -27,11 +28,12 @@ export async function watchCluster(addresses: Addresses, text: (seen: Overview) 
   const show = (shown: string) => standardOutput().write(isLive ? redrawn(shown) : shown);
   const watch = async ({ cluster }: NodeClient): Promise<never> => {
     let last: string | undefined;
+    let isReported = false;
     for (; ; await pause(pauseMs)) {
       let hasResponded = false;
       try {
         for await (const response of cluster.watchServers({ namesMax, intervalMs })) {
-          hasResponded = true;
+          [hasResponded, isReported] = [true, false];
           last = text(await overview(response));
           await show(last);
         }
@@ -42,7 +44,11 @@ export async function watchCluster(addresses: Addresses, text: (seen: Overview) 
         if (failure.code === Code.Unauthenticated && hasResponded) continue;
         // A TLS failure is not final: during a switch to TLS, only some nodes require it.
         if (last === undefined || (!failure.isPassing && failure.kind !== "unreachable")) throw error;
-        if (isLive) await show(`${whatFailed(failure)}; trying again\n${last}`);
+        const why = `${whatFailed(failure)}; trying again`;
+        if (isLive) await show(`${why}\n${last}`);
+        // The end of a running call is no outage yet: the next call may reach another node.
+        else if (!hasResponded && !isReported) notice(why);
+        isReported = !hasResponded;
       }
     }
   };

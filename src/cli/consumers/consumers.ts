@@ -88,6 +88,7 @@ const groups: ConsumerKind<Group> = {
     nextOffset: toPosition(group.nextOffset, "next_offset"),
     deleted: toPosition(group.deleted, "deleted"),
     delayed: toPosition(group.delayed, "delayed"),
+    ...(group.skipped === 0n ? {} : { skipped: toPosition(group.skipped, "skipped") }),
     ...(group.delayedMaxReached ? { delayedMaxReached: true } : {}),
     leaseMs: group.leaseMs,
     ...(group.deadLetterStream === "" ? {} : { deadLetterStream: group.deadLetterStream }),

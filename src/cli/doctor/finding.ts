@@ -30,7 +30,7 @@ export interface Finding {
   /** `problem`: the node would not start, or would fail its clients. `unknown`: the check was inconclusive. */
   readonly status: "ok" | "unknown" | "warning" | "problem";
   readonly message: string;
-  /** What to change, or how to find out. */
+  /** The change to make, or the way to find the cause. */
   readonly hint?: string;
   /** The numbers in the message, for programs. */
   readonly measured?: Readonly<Record<string, number>>;

@@ -8,7 +8,7 @@
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import * as path from "node:path";
-import { holdNames, holdsFolder } from "../../archive/holds.ts";
+import { holdsFolder } from "../../archive/holds.ts";
 import { type Inventory, noteDamage, takeInventory } from "../../archive/inventory.ts";
 import {
   backupNames,
@@ -17,10 +17,8 @@ import {
   type Manifest,
   nameAt,
   piecesOf,
-  readManifest,
   removeManifest,
   type Selection,
-  streamsOf,
   writeManifest,
 } from "../../archive/manifest.ts";
 import { archiveFolder } from "../../archive/objects.ts";
@@ -35,16 +33,13 @@ import type { StoredStream } from "../../wire/catalogue.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { concurrently, forEachLog } from "../common/concurrently.ts";
 import type { ClientOptions } from "../common/declare.ts";
-import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
-import { printResults, standardOutput } from "../common/output.ts";
-import { openBar } from "../common/progress.ts";
+import { standardOutput } from "../common/output.ts";
 import { stopSignal } from "../common/stop-signal.ts";
-import { columns } from "../common/table.ts";
-import { Hold, hasArchived } from "./archive-copier.ts";
 import { readCatalogue } from "./catalogue.ts";
-import { noBackup } from "./choice.ts";
-import { type CopyContext, Tally } from "./copy-context.ts";
+import type { CopyContext } from "./copy-context.ts";
+import { Hold, hasArchived } from "./hold.ts";
 import { LogCopier } from "./log-copier.ts";
 import { type LogRange, LogSource, NoLeaderError } from "./log-source.ts";
 import { jsonOf } from "./manifest-json.ts";
@@ -52,6 +47,7 @@ import { recordStart, recordSuccess } from "./metrics-file.ts";
 import { openStore } from "./open-store.ts";
 import { prune } from "./prune.ts";
 import { checkMatches, consumersName, flagsOf, isChosen, metaName, selectionOf } from "./selection.ts";
+import { withProgress } from "./tally.ts";
 
 interface BackupOptions extends ClientOptions, Partial<Selection> {
   /** Number of the cluster's backups to keep; by default all. */
@@ -110,16 +106,15 @@ async function backUpAndPrune(place: string, options: BackupOptions, newHold: Ne
   }
   await checkArchiveUser(place);
   const earlier = await backupNames(store);
-  const copy = async (client: NodeClient) => {
-    const progress = await openBar(Number.NaN, json === true);
-    const tally = new Tally((bytes, records) => progress.update(bytes, records));
-    try {
-      const copied = await createBackup({ source: new LogSource(client, notice), store, tally }, selection, newHold);
-      return { ...copied, copiedBytes: tally.bytes, replaced: [...tally.replaced] };
-    } finally {
-      progress.stop();
-    }
-  };
+  const copy = (client: NodeClient) =>
+    withProgress(
+      async (tally) => {
+        const context = { source: new LogSource(client, notice), store, tally, replaced: new Set<string>() };
+        const copied = await createBackup(context, selection, newHold);
+        return { ...copied, copiedBytes: tally.bytes, replaced: [...context.replaced] };
+      },
+      { isQuiet: json === true },
+    );
   const { manifest, streamIds, copiedBytes, replaced } = await withCluster(server, copy, { discovers: true });
   if (metricsFile !== undefined) await recordSuccess(metricsFile, labels, new Date());
   const print = (line: string) => standardOutput().write(`${line}\n`);
@@ -143,46 +138,8 @@ async function checkArchiveUser(place: string): Promise<void> {
   const { uid } = await stat(folder).catch(() => ({ uid: self }));
   if (uid === self) return;
   const why = `${folder} belongs to user ${uid}, who could not read the files that user ${self} adds`;
-  const hint = `Run the command as that user, such as with "sudo -u '#${uid}'", or give another place`;
+  const hint = `Run the command as that user, such as with "sudo -u '#${uid}'", after "chown -R ${uid}" if the place has earlier backups. Or give another place`;
   throw new CommandError(`Cannot keep backups in ${place}: ${why}. ${hint}.`, exitCodes.usage);
-}
-
-/** `tailrace backup --list`. The exit code is `failed` if a manifest can't be read. */
-export async function listBackups(place: string, options: BackupOptions): Promise<number> {
-  const store = openStore(place);
-  const names = await backupNames(store);
-  await reportStrayHolds(store, names);
-  if (names.length === 0) throw noBackup(store);
-  const facts: object[] = [];
-  const rows = [["BACKUP", "CLUSTER", "STREAMS"]];
-  let exitCode: number = exitCodes.ok;
-  for (const name of names) {
-    try {
-      const manifest = await readManifest(store, name);
-      if (manifest === undefined) continue;
-      facts.push(jsonOf(manifest));
-      rows.push([name, manifest.clusterId, `${streamsOf(manifest).length} ${flagsOf(manifest.selection)}`.trim()]);
-    } catch (error) {
-      if (!isExplained(error)) throw error;
-      notice(error.message);
-      exitCode = exitCodes.failed;
-    }
-  }
-  await printResults(options, facts, columns(rows));
-  return exitCode;
-}
-
-async function reportStrayHolds(store: Store, backups: readonly string[]): Promise<void> {
-  try {
-    for (const name of await holdNames(store)) {
-      if (backups.includes(name)) continue;
-      const what = `The hold ${holdsFolder}${name} in ${store.name} has no backup, but keeps trimmed and deleted records`;
-      notice(`${what}. Unless that backup is still running, delete this file.`);
-    }
-  } catch (error) {
-    if (!isExplained(error)) throw error;
-    notice(error.message);
-  }
 }
 
 async function createBackup(context: CopyContext, selection: Selection | undefined, newHold: NewHold): Promise<Copied> {
@@ -205,16 +162,16 @@ async function createBackup(context: CopyContext, selection: Selection | undefin
 }
 
 /** Writes the manifest, and returns whether it stays. `prune.ts` explains why the pieces are checked after that. */
-async function publish({ store, tally }: CopyContext, manifest: Manifest, hold: Hold): Promise<boolean> {
+async function publish({ store, replaced }: CopyContext, manifest: Manifest, hold: Hold): Promise<boolean> {
   const { name, logs } = manifest;
   const hasPieces = ({ usable }: Inventory) => piecesOf(manifest).every((piece) => usable.has(keyOf(piece)));
   // For pieces, the first check only keeps a manifest that is bound to be withdrawn from ever being visible. For
   // archived objects it is enough, because it follows their hold.
-  const inventory = await takeInventory(store, tally.replaced);
+  const inventory = await takeInventory(store, replaced);
   const isComplete = hasPieces(inventory) && (await hasArchived(store, logs, inventory.removing));
   if (!isComplete || (await backupNames(store)).includes(name)) return false;
   await hold.beforeRelease(() => writeManifest(store, manifest));
-  if (hasPieces(await takeInventory(store, tally.replaced))) return await isStored(store, manifest);
+  if (hasPieces(await takeInventory(store, replaced))) return await isStored(store, manifest);
   await removeManifest(store, name);
   return false;
 }
@@ -225,8 +182,8 @@ async function copyLogs(
   { name, selection }: Pick<Manifest, "name" | "selection">,
   hold: Hold,
 ): Promise<Copied | undefined> {
-  const { source, store, tally } = context;
-  const copier = new LogCopier(context, await takeInventory(store, tally.replaced));
+  const { source, store, replaced } = context;
+  const copier = new LogCopier(context, await takeInventory(store, replaced));
   const consumers = isChosen(selection, consumersName)
     ? await copier.copy(await source.rangeOf(consumersName))
     : undefined;

@@ -4,18 +4,19 @@
  */
 
 import { bytesOf, type CopiedLog, countOf } from "../../archive/manifest.ts";
+import type { Store } from "../../archive/store.ts";
 import { counted, formatBytes } from "../../base/units.ts";
 import { keptBytesOf } from "../../model/archive-list.ts";
 import { forEachLog } from "../common/concurrently.ts";
 import { CommandError } from "../common/exit.ts";
 import { printResult } from "../common/output.ts";
-import { openBar } from "../common/progress.ts";
 import { damagedObjectsOf } from "./archived-part.ts";
 import { type ChoiceOptions, chooseBackup } from "./choice.ts";
 import { damageJson, damageLines, reportFiles, salvageHint } from "./damage-report.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
-import { allDamageOf, type PartChoice, surveyLog } from "./survey.ts";
+import { allDamageOf, type PartChoice, type Survey, surveyLog } from "./survey.ts";
+import { type Tally, withProgress } from "./tally.ts";
 
 export interface CheckOptions extends ChoiceOptions {
   readonly part: PartChoice;
@@ -26,14 +27,10 @@ export async function checkBackup(place: string, options: CheckOptions): Promise
   const store = openStore(place);
   const manifest = await chooseBackup(store, options);
   const totalBytesOf = (log: CopiedLog) => bytesOf(log) + (log.archived ? keptBytesOf(log.archived) : 0);
-  const { result: surveys, bytes } = await withProgress((count) =>
-    forEachLog(manifest.logs, totalBytesOf, async (log) => ({
-      ...(await surveyLog(store, log, ({ bytes, start, end }) => count(bytes.length, end.offset - start.offset))),
-      archiveDamage: await damagedObjectsOf(store, log, ({ start, end }) =>
-        count(end.bytes - start.bytes, end.offset - start.offset),
-      ),
-    })),
-  );
+  const { surveys, bytes } = await withProgress(async (tally) => {
+    const surveys = await forEachLog(manifest.logs, totalBytesOf, (log) => checkLog(store, log, tally));
+    return { surveys, bytes: tally.bytes };
+  });
   const damaged = surveys.filter((survey) => allDamageOf(survey).length > 0);
   const facts = { ...jsonOf(manifest), checkedBytes: bytes, damaged: damageJson(damaged, options.part) };
   if (damaged.length === 0) {
@@ -48,20 +45,12 @@ export async function checkBackup(place: string, options: CheckOptions): Promise
   );
 }
 
-export type Count = (bytes: number, records: number) => void;
-
-/** Runs `work` with a progress bar. Also returns the total bytes that `work` reported through `count`. */
-export async function withProgress<T>(work: (count: Count) => Promise<T>): Promise<{ result: T; bytes: number }> {
-  const progress = await openBar(Number.NaN, false);
-  let [bytes, records] = [0, 0];
-  try {
-    const result = await work((moreBytes, moreRecords) => {
-      bytes += moreBytes;
-      records += moreRecords;
-      progress.update(bytes, records);
-    });
-    return { result, bytes };
-  } finally {
-    progress.stop();
-  }
+async function checkLog(store: Store, log: CopiedLog, tally: Tally): Promise<Survey> {
+  const survey = await surveyLog(store, log, ({ bytes, start, end }) =>
+    tally.add(bytes.length, end.offset - start.offset),
+  );
+  const archiveDamage = await damagedObjectsOf(store, log, ({ start, end }) =>
+    tally.add(end.bytes - start.bytes, end.offset - start.offset),
+  );
+  return { ...survey, archiveDamage };
 }

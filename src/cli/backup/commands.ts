@@ -45,8 +45,8 @@ export function addBackup(program: Command, ended: Ended): void {
     )
     .option("--json", jsonHelp)
     .action(async (place, options) => {
-      const { backUp, listBackups } = await import("./backup.ts");
-      ended(await (options.list ? listBackups : backUp)(place, options));
+      const run = options.list ? (await import("./list.ts")).listBackups : (await import("./backup.ts")).backUp;
+      ended(await run(place, options));
     });
 
   subcommand(program, "restore", {

@@ -1,6 +1,6 @@
 /**
- * Finds the restored records that retention by age, or a fixed expiry, is about to delete. Their age counts from their append, so an old
- * backup may lose all its records as soon as a node starts.
+ * Finds the restored records that retention by age, or a fixed expiry, is about to delete. Their age counts from their
+ * append, so an old backup may lose all its records as soon as a node starts.
  * @module
  */
 

@@ -7,7 +7,6 @@
 import { forgetDamage, type Inventory } from "../../archive/inventory.ts";
 import type { CopiedLog } from "../../archive/manifest.ts";
 import { isWhole, keyOf, type Piece, pieceBetween } from "../../archive/pieces.ts";
-import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { hex } from "../../base/units.ts";
@@ -16,7 +15,7 @@ import { positionAfter } from "../../log/format/stored-batch.ts";
 import type { LogPosition } from "../../log/state/types.ts";
 import { CommandError, isExplained } from "../common/exit.ts";
 import { ArchiveCopier } from "./archive-copier.ts";
-import type { CopyContext, Tally } from "./copy-context.ts";
+import type { CopyContext } from "./copy-context.ts";
 import { planCopy } from "./copy-plan.ts";
 import { changed, type LogRange, type LogSource, unlessDeleted } from "./log-source.ts";
 
@@ -24,21 +23,18 @@ import { changed, type LogRange, type LogSource, unlessDeleted } from "./log-sou
 const overtakenMax = 10;
 
 export class LogCopier {
+  readonly #context: CopyContext;
   readonly #source: LogSource;
-  readonly #store: Store;
-  readonly #tally: Tally;
   readonly #archive: ArchiveCopier;
   readonly #stored: PiecesByStart;
   readonly #damaged: PiecesByStart;
   readonly #removing: ReadonlySet<string>;
 
   constructor(context: CopyContext, inventory: Inventory) {
-    const { source, store, tally } = context;
     const { usable, damaged, removing } = inventory;
     this.#archive = new ArchiveCopier(context, inventory);
-    this.#source = source;
-    this.#store = store;
-    this.#tally = tally;
+    this.#context = context;
+    this.#source = context.source;
     this.#stored = new PiecesByStart(usable.values());
     this.#damaged = new PiecesByStart(damaged.values());
     this.#removing = removing;
@@ -189,15 +185,16 @@ export class LogCopier {
   }
 
   async #write(piece: Piece, bytes: Uint8Array, records = 0): Promise<void> {
+    const { store, tally, replaced } = this.#context;
     const key = keyOf(piece);
-    await this.#store.put(key, bytes);
+    await store.put(key, bytes);
     this.#stored.add(piece);
-    this.#tally.add(bytes.length, records);
+    tally.add(bytes.length, records);
     const damaged = this.#damaged.at(piece.streamId, piece.startIndex).find((other) => keyOf(other) === key);
     if (damaged === undefined) return;
     this.#damaged.delete(damaged);
-    this.#tally.replaced.add(key);
-    await forgetDamage(this.#store, key);
+    replaced.add(key);
+    await forgetDamage(store, key);
   }
 }
 

@@ -26,13 +26,13 @@ import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { archivedRangesOf, ListedPieces, missingObjectsOf, piecesOf } from "./archived-part.ts";
 import { readCatalogue } from "./catalogue.ts";
-import type { Count } from "./check.ts";
 import { damageLines, reportFiles } from "./damage-report.ts";
 import { type Expiring, ExpirySeen } from "./expiry.ts";
 import { type NewBatch, writeLog } from "./log-writer.ts";
 import { ConsumersSeen } from "./rewind.ts";
 import { consumersName } from "./selection.ts";
 import { allDamageOf, keptPart, type Part, type PartChoice, type Survey, surveyLog } from "./survey.ts";
+import type { Tally } from "./tally.ts";
 
 export interface Source {
   readonly store: Store;
@@ -65,7 +65,7 @@ interface Context extends Source {
   readonly disk: Disk;
   readonly folder: string;
   readonly seen: StreamsSeen;
-  readonly count: Count;
+  readonly tally: Tally;
   /** Undefined if no log has an archived part. */
   readonly listed: ListedPieces | undefined;
 }
@@ -81,7 +81,7 @@ interface RestoredLog {
   readonly expiring?: Expiring | undefined;
 }
 
-export async function restoreLogs(disk: Disk, folder: string, source: Source, count: Count): Promise<RestoredLogs> {
+export async function restoreLogs(disk: Disk, folder: string, source: Source, tally: Tally): Promise<RestoredLogs> {
   const { store, manifest } = source;
   const meta = present(
     manifest.logs.find(({ id }) => id === metaGroup),
@@ -105,7 +105,7 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, co
 
   if (manifest.archiveId !== undefined) seen.features.add(archiveFeature);
   const listedPieces = archivedRangesOf(logs).length === 0 ? undefined : await ListedPieces.in(store);
-  const context = { ...source, disk, folder, seen, count, listed: listedPieces };
+  const context = { ...source, disk, folder, seen, tally, listed: listedPieces };
   const others = logs.filter(({ name }) => name !== consumersName);
   const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()));
   // `_consumers` comes last, because its cursors depend on where the other streams end.
@@ -159,7 +159,7 @@ async function restoreLog(context: Context, log: CopiedLog, ends: ReadonlyMap<nu
 
 /** Writes a part of a log, or all of it. Returns undefined if a piece is damaged. */
 async function writePart(
-  { disk, folder, store, seen, count, retention }: Context,
+  { disk, folder, store, seen, tally, retention }: Context,
   log: CopiedLog,
   part: Part | undefined,
   ends: ReadonlyMap<number, number>,
@@ -181,7 +181,7 @@ async function writePart(
       }
       const { start, end, bytes } = run;
       restored = { ...log, nextOffset: end.offset, pieces: [pieceBetween(log.id, start, end, bytes.length)] };
-      count(bytes.length, end.offset - start.offset);
+      tally.add(bytes.length, end.offset - start.offset);
     },
     additions: () => [
       ...consumers.rewinds(),

@@ -31,13 +31,14 @@ import { writeCatalogue } from "../offline/flush-logs.ts";
 import { catalogueCheckpoint } from "../offline/new-catalogue.ts";
 import { skippedIndexes } from "../offline/repair-plan.ts";
 import { withDiskHints } from "../offline/verify.ts";
-import { type CheckOptions, withProgress } from "./check.ts";
+import type { CheckOptions } from "./check.ts";
 import { chooseBackup } from "./choice.ts";
 import { damageJson, damageLines, salvageHint } from "./damage-report.ts";
 import { expiryWarnings } from "./expiry.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
 import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";
+import { withProgress } from "./tally.ts";
 
 interface RestoreOptions extends CheckOptions {
   /** Defaults to a random id. */
@@ -158,7 +159,7 @@ async function writeFolder(
   source: Source,
   nodeId: string | undefined,
 ): Promise<RestoredLogs> {
-  const { result: restored } = await withProgress((count) => restoreLogs(disk, folder, source, count));
+  const restored = await withProgress((tally) => restoreLogs(disk, folder, source, tally));
   const { placed, streams, emptied, settings, policy, defaults, features, archiveId, catalogueEnd } = restored;
   const id = makeId(systemRandom, nodeId);
   const catalogue = {

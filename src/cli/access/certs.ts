@@ -35,6 +35,7 @@ import { systemRandom } from "../../host/random.ts";
 import { diskFailure } from "../../host/system-errors.ts";
 import { namesIn } from "../../http/certificate-names.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { shortTime } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { printResult, standardOutput } from "../common/output.ts";
@@ -311,11 +312,7 @@ function certificatesIn({ certificate }: PemPair) {
 /** The JSON and the text that report a new certificate. */
 function describePair(file: string, keyFile: string, pair: PemPair) {
   const { notAfter } = present(certificatesIn(pair)[0], "the new pair has no certificate");
-  return { facts: { file, keyFile, notAfter }, expiry: `valid until ${timeOf(notAfter)}` };
-}
-
-function timeOf(time: Date): string {
-  return time.toISOString().replace(/\.\d+Z$/, "Z");
+  return { facts: { file, keyFile, notAfter }, expiry: `valid until ${shortTime(notAfter)}` };
 }
 
 function initText({ out, data }: InitOptions, nodeId: string, hosts: readonly Host[]): string {
@@ -373,7 +370,7 @@ function factsText(file: string, facts: ShownFacts): string {
     ["role", roleText(facts)],
     ["issuer", facts.issuer],
     ["serial number", facts.serialNumber],
-    ["expires", `${timeOf(facts.notAfter)} (${remainingText(facts)})`],
+    ["expires", `${shortTime(facts.notAfter)} (${remainingText(facts)})`],
   ];
   return rows
     .filter(([, value]) => value !== "")
@@ -389,7 +386,7 @@ function roleText({ isAuthority, isServer, isClient, nodeId, roles }: Certificat
 }
 
 function remainingText({ notBefore, notAfter }: CertificateFacts): string {
-  if (notBefore.getTime() > nowMs()) return `not valid before ${timeOf(notBefore)}`;
+  if (notBefore.getTime() > nowMs()) return `not valid before ${shortTime(notBefore)}`;
   const leftMs = notAfter.getTime() - nowMs();
   if (leftMs <= 0) return "expired";
   if (leftMs < dayMs) return `${formatDuration(leftMs)} left`;

@@ -7,7 +7,7 @@ import { accessTokenId } from "../../access/access-token.ts";
 import type { AccessToken } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { exitCodes } from "../common/exit.ts";
-import { isoOf } from "../common/iso-of.ts";
+import { isoOf, shortTime } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import type { Addresses } from "../common/options.ts";
 import { printResult, standardOutput } from "../common/output.ts";
@@ -84,10 +84,6 @@ function table(tokens: readonly AccessToken[]): string {
   const head = ["ID", "EXPIRES", "CREATOR", "ALLOW", "STREAMS"];
   if (tokens.some(({ blocked }) => blocked !== "")) head.push("BLOCKED");
   return columns([head, ...rows]);
-}
-
-function shortTime(time: Parameters<typeof isoOf>[0]): string {
-  return isoOf(time).replace(/\.\d+Z$/, "Z");
 }
 
 function jsonOf(token: AccessToken | undefined): object {

@@ -8,3 +8,9 @@ export function isoOf(time: Timestamp): string {
   const rest = micros - Math.floor(micros / 1000) * 1000;
   return rest === 0 ? iso : `${iso.slice(0, -1)}${String(rest).padStart(3, "0")}Z`;
 }
+
+/** For tables and messages: ISO 8601 in UTC, in whole seconds. A missing time is a dash. */
+export function shortTime(time: Timestamp | Date | undefined): string {
+  if (time === undefined) return "-";
+  return (time instanceof Date ? time.toISOString() : isoOf(time)).replace(/\.\d+Z$/, "Z");
+}

@@ -15,7 +15,7 @@ import { pagesOf } from "../common/connection.ts";
 import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { isoOf } from "../common/iso-of.ts";
+import { isoOf, shortTime } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { printResult, printResults } from "../common/output.ts";
 import { columns } from "../common/table.ts";
@@ -45,10 +45,13 @@ const cursors: ConsumerKind<Cursor> = {
   },
   get: async (consumers, stream, cursor) => (await consumers.getCursor({ stream, cursor })).cursor,
   remove: (consumers, stream, cursor) => consumers.deleteCursor({ stream, cursor }),
-  row({ stream, name, offset, lag, committed }) {
-    const time = committed ? isoOf(committed).replace(/\.\d+Z$/, "Z") : "-";
-    return [stream, name, String(offset), String(lag ?? "unknown"), time];
-  },
+  row: ({ stream, name, offset, lag, committed }) => [
+    stream,
+    name,
+    `${offset}`,
+    `${lag ?? "unknown"}`,
+    shortTime(committed),
+  ],
   json: ({ stream, streamId, name, offset, lag, committed }) => ({
     stream,
     streamId: toPosition(streamId, "stream_id"),

@@ -11,7 +11,7 @@ import {
   SubscriptionState,
 } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { isoOf } from "../common/iso-of.ts";
+import { isoOf, shortTime } from "../common/iso-of.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { columns } from "../common/table.ts";
 
@@ -94,10 +94,6 @@ export function subscriptionJson(subscription: Subscription): object {
     owner: subscription.owner,
     created: iso(subscription.created),
   };
-}
-
-export function shortTime(time: Timestamp | undefined): string {
-  return time === undefined ? "-" : isoOf(time).replace(/\.\d+Z$/, "Z");
 }
 
 function failureText({ time, message, stream, offset }: PushFailure): string {

@@ -14,11 +14,12 @@ import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { sentences, whatFailed } from "../common/failure.ts";
+import { shortTime } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { printResult, printResults } from "../common/output.ts";
 import { type HeaderFlags, headersOf, type SecretFlags, secretOf, targetOf, timeOf } from "./arguments.ts";
-import { shortTime, subscriptionJson, subscriptionsTable, subscriptionText } from "./printer.ts";
+import { subscriptionJson, subscriptionsTable, subscriptionText } from "./printer.ts";
 
 type PushClient = NodeClient["push"];
 

@@ -18,7 +18,7 @@ import { pagesOf } from "../common/connection.ts";
 import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { isoOf } from "../common/iso-of.ts";
+import { isoOf, shortTime } from "../common/iso-of.ts";
 import { onOneLine, terminalSafeJson } from "../common/one-line.ts";
 import { jsonLine, printResult, standardOutput } from "../common/output.ts";
 import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "../common/stream-settings.ts";
@@ -163,7 +163,7 @@ export function tableRow(stream: Stream, withTime = true): string {
   const cells = [
     isUnavailable(stream) ? "?" : formatCount(recordsIn(stream)),
     isUnavailable(stream) ? "?" : formatBytes(Number(stream.storedBytes)),
-    stream.lastAppendTime ? isoOf(stream.lastAppendTime).replace(/\.\d+Z$/, "Z") : "-",
+    shortTime(stream.lastAppendTime),
     `${onOneLine(stream.name)}${notes.length > 0 ? ` (${notes.join(", ")})` : ""}`,
   ];
   return aligned(cells, withTime);

@@ -12,6 +12,7 @@ import { connectToCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
 import { connectionNotices } from "../common/connection-notices.ts";
 import { sentences, whatFailed } from "../common/failure.ts";
+import { shortTime } from "../common/iso-of.ts";
 import { jsonLine, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { isTerminal, redrawn } from "../common/terminal.ts";
@@ -121,7 +122,7 @@ function screen(title: string, samples: readonly Sample[]): string {
 function summary(time: string, samples: readonly Sample[]): string {
   const sum = (rate: "recordsPerS" | "bytesPerS") => samples.reduce((total, sample) => total + (sample[rate] ?? 0), 0);
   const rates = `${formatRate(sum("recordsPerS"))} records/s, ${formatBytes(Math.round(sum("bytesPerS")))}/s`;
-  return `${time.replace(/\.\d+Z$/, "Z")}  ${counted(samples.length, "stream")}, ${rates}`;
+  return `${shortTime(new Date(time))}  ${counted(samples.length, "stream")}, ${rates}`;
 }
 
 const rateHead = "RECORDS/S   BYTES/S  ";

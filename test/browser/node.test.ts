@@ -9,7 +9,7 @@ import { audience, Credentials, issuer, storePolicy } from "../protocols/support
 import { temporaryFolder } from "../support/data-folder.ts";
 import { Metrics } from "../support/metrics.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { until } from "../support/until.ts";
+import { until, waitMaxMs } from "../support/until.ts";
 import { ifChromium, type Pages, startPages } from "./support/pages.ts";
 
 /** A global in the browser: the exports of `tailrace/client`. */
@@ -105,7 +105,10 @@ describe("a page", ifChromium, () => {
     const read = await follow(page, node.url, ["offline"]);
     await until(async () => (await read()).length === 1);
     await page.context().setOffline(true);
-    const failed = page.waitForEvent("requestfailed", (request) => request.url().endsWith("/Append"));
+    const failed = page.waitForEvent("requestfailed", {
+      predicate: (request) => request.url().endsWith("/Append"),
+      timeout: waitMaxMs,
+    });
     const appended = page.evaluate(async (url) => {
       return (await tailrace.connect(url).stream("offline").append(new TextEncoder().encode("page"))).offset;
     }, node.url);
@@ -113,8 +116,13 @@ describe("a page", ifChromium, () => {
     await backend.append("backend");
     await page.context().setOffline(false);
     assert.equal(await appended, 2);
-    await until(async () => (await read()).length === 3);
-    assert.deepEqual(await read(), ["before", "backend", "page"]);
+    let values: string[] = [];
+    const hasAll = async () => {
+      values = await read();
+      return values.length >= 3;
+    };
+    await until(hasAll, () => values.join("\n"));
+    assert.deepEqual(values, ["before", "backend", "page"]);
     await page.close();
   });
 

@@ -3,7 +3,6 @@
  * @module
  */
 
-import { present } from "../base/assert.ts";
 import { joinCluster } from "../cluster/start/join.ts";
 import type { Listening } from "../cluster/start/listen.ts";
 import { type Replicating, startReplication } from "../cluster/start/replicate.ts";
@@ -36,7 +35,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   const replicating = ports.peers && (await join(ports.peers, folder, ports));
   const useFeature: UseFeature = (feature, action) =>
     replicating
-      ? present(replicating.current.serving, "only a serving node changes streams").useFeature(feature, action)
+      ? replicating.current.useFeature(feature, action)
       : useFeatureStandalone({ id: folder.nodeId, streams, archive }, feature, action);
   const streams: LocalStreams = await openStreams({
     logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),

@@ -9,6 +9,7 @@ import type { Membership } from "../../membership/membership.ts";
 import type { Sweep } from "../../placement/sweep.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
+import { NotLeaderError } from "../../replica/replica-errors.ts";
 import type { ClusterStreams } from "../../server/forward/cluster-streams.ts";
 import type { ClusterFeatures } from "../../server/forward/cluster-view.ts";
 import type { TokenChanges } from "../../server/peer/leader-rpcs.ts";
@@ -79,6 +80,15 @@ export class CurrentStage {
   isOnAllNodes(feature: TransientFeature): boolean {
     return this.serving?.features.transient[feature].isOnAllNodes() === true;
   }
+
+  /**
+   * The gate. A stream's leader archives it even while the node still waits for the catalogue's leader.
+   * @throws {NotLeaderError} A first use must wait until the node serves.
+   */
+  readonly useFeature: UseFeature = async (feature, action) => {
+    if (this.serving) return await this.serving.useFeature(feature, action);
+    if (!this.routing?.streams.features.includes(feature)) throw new NotLeaderError(metaGroup, null);
+  };
 
   /** Whether an operator has declared a disk lost. `disk` has the form `NODE/DISK`. */
   isLost(disk: string): boolean {

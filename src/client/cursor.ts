@@ -5,7 +5,7 @@
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { checkWhole } from "./arguments.ts";
 import type { NodeClient } from "./client.ts";
-import { toRequestError } from "./errors.ts";
+import { isDiskFull, toRequestError } from "./errors.ts";
 import { pause, responseMaxMs, whenAnswered } from "./retry.ts";
 import type { PendingWork } from "./sharing.ts";
 
@@ -124,7 +124,8 @@ export class Committer {
         this.#committed = offset;
       } catch (error) {
         // Ignore a transient failure: reading continues, and a later commit includes this offset.
-        if (isLast || !toRequestError(error).isPassing) this.#failure = error;
+        const failure = toRequestError(error);
+        if (isLast || !(failure.isPassing || isDiskFull(failure))) this.#failure = error;
       }
     }
     this.#isCommitting = false;

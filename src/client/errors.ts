@@ -115,6 +115,11 @@ export class RequestError extends Error {
   }
 }
 
+/** Consumers outlast a full disk: only after their progress can an operator trim. */
+export function isDiskFull({ detail }: RequestError): boolean {
+  return detail?.reason === Reason.DISK_FULL;
+}
+
 /** Caps the wait that a proxy can ask for, so that a writer doesn't stall for hours. */
 export const retryAfterMaxMs = 5 * 60_000;
 

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRouterTransport, type ServiceImpl } from "@connectrpc/connect";
+import { Code, ConnectError, createRouterTransport, type ServiceImpl } from "@connectrpc/connect";
 import { ConsumerService } from "../wire/gen/tailrace/v1/consumer_pb.ts";
+import { ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { connect, type WorkOptions } from "./index.ts";
 
 const leaseMs = 6_000;
@@ -76,4 +77,16 @@ test("a worker takes no more records when onError has thrown", { timeout: 60_000
   };
   await assert.rejects(workOnOne(work, { onError }, { receiveRecords }), failure);
   assert.deepEqual(worked, [1]);
+});
+
+test("a worker waits while the disks are full", { timeout: 60_000 }, async () => {
+  const value = { reason: Reason.DISK_FULL, fate: Fate.NOTHING_WRITTEN };
+  const full = new ConnectError("full", Code.ResourceExhausted, undefined, [{ desc: ErrorDetailSchema, value }]);
+  let calls = 0;
+  const receiveRecords = async () => {
+    if (++calls === 2) throw full;
+    return { streamId: 1n, finished: calls === 3 };
+  };
+  await workOnOne(() => {}, {}, { receiveRecords });
+  assert.equal(calls, 3);
 });

@@ -11,7 +11,7 @@ import { Code } from "@connectrpc/connect";
 import type { ReceiveRecordsResponse } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { checkWhole } from "./arguments.ts";
-import { hasTooManyOpen, isTokenFailure, RequestError, toRequestError } from "./errors.ts";
+import { hasTooManyOpen, isDiskFull, isTokenFailure, RequestError, toRequestError } from "./errors.ts";
 import { findGroup, type GroupName, type GroupSettings, setUpGroup } from "./group-setup.ts";
 import { type HeldRecord, Leases, leaseMinMs, startMicrotasks } from "./lease.ts";
 import { backoffMs, patientTriesMax, pause, responseMaxMs, stopMaxMs, whenAnswered } from "./retry.ts";
@@ -254,7 +254,8 @@ class Worker<Out> {
         // After a failed try, a "too many open calls" error is retried too: the calls of a lost connection may still
         // count toward the node's limit.
         const isThrottled = why.isThrottled || (failedTries > 0 && hasTooManyOpen(why));
-        if (!isThrottled && !(why.isPassing && canWait) && why.kind !== "aborted") throw why;
+        const isPassing = why.isPassing || isDiskFull(why);
+        if (!isThrottled && !(isPassing && canWait) && why.kind !== "aborted") throw why;
         await pause(Math.max(why.retryAfterMs, backoffMs(failedTries++)), signal);
         continue;
       }

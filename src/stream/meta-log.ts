@@ -23,6 +23,15 @@ export { metaGroup, metaName };
 /** The size at which a segment of `_meta` rolls is a multiple of this. */
 const segmentStepBytes = 4 << 20;
 const catalogueCopiesPerSegment = 3;
+/** These changes may use the disk's reserve: deletions free space, and access must always be revocable. */
+const acceptedWhenFull: readonly MetaChange["kind"][] = [
+  "deleted",
+  "deleting",
+  "expired",
+  "forkAbandoned",
+  "tokenRevoked",
+  "policySet",
+];
 
 /** Supplies the values that are needed to create `_meta`, when a node starts for the first time. */
 export interface FirstStart {
@@ -106,9 +115,7 @@ export class MetaLog {
       kind: BatchKind.records,
       payload: encodeMetaChange(change),
       recordCount: 1,
-      // These changes are accepted even on a full disk: deletions free space, and a stolen token must always be
-      // revocable.
-      freesSpace: ["deleted", "deleting", "expired", "forkAbandoned", "tokenRevoked"].includes(change.kind),
+      freesSpace: acceptedWhenFull.includes(change.kind),
     });
     await this.reached(index + 1);
     return index;

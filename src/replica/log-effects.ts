@@ -154,9 +154,10 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
     const trace = driver.options.traces?.take(group, batch.index);
     // Elections and trims are control batches, and the catalogue has the deletions. Without them a full disk stays full.
     const freesSpace = batch.verified.batch.recordCount === 0 || group === metaGroup;
-    log
-      .appendStored(batch.verified, { ...note, trace, freesSpace })
-      .catch((error: unknown) => batchRejected(replica, error, { kind: "writeRejected", generation }));
+    log.appendStored(batch.verified, { ...note, trace, freesSpace }).catch((error: unknown) => {
+      batchRejected(replica, error, { kind: "writeRejected", generation });
+      if (error instanceof NoSpaceError) replica.stuck();
+    });
   }
 }
 

@@ -94,6 +94,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   readonly canRepair = true;
   /** Number of running truncations and replacements. Until they finish, log positions refer to the old log. */
   changing = 0;
+  /** The end of the log when the disk last had no space for a received batch. */
+  #stuckAt = -1;
   /** Batches that arrived during those truncations and replacements, in order. */
   held: readonly HeldBatches[] = none;
   /** The read for a follower that began in the current microtask, if any. */
@@ -247,6 +249,18 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /** Nothing to do: `applyTrims()` drops the trimmed files. */
   async loaded(): Promise<void> {}
+
+  get isStuck(): boolean {
+    return this.log.durableEnd.index === this.#stuckAt && this.leadingTerm === undefined;
+  }
+
+  /** The disk had no space for a received batch. */
+  stuck(): void {
+    const { index } = this.log.durableEnd;
+    if (this.#stuckAt === index) return;
+    this.#stuckAt = index;
+    this.notifyRole();
+  }
 
   get lagMs(): number | undefined {
     return this.driver.core.lagMs(this.group, this.driver.options.clock.monotonicMs());
@@ -539,7 +553,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     else transfer?.reject(new RejectedError(rejection));
   }
 
-  /** Notifies the listeners that the role may have changed. */
+  /** Notifies the listeners that the role, or `isStuck`, may have changed. */
   notifyRole(): void {
     this.#replica?.roleChanged();
     this.#listeners?.call();

@@ -111,7 +111,7 @@ export class Replica implements ReplicaMachine {
     return this.#consensus.leadingTerm;
   }
 
-  /** Calls `listener` when `leadership` may have changed, until the returned function is called. */
+  /** Calls `listener` when `leadership` or `isStuck` may have changed, until the returned function is called. */
   onLeadership(listener: () => void): () => void {
     this.#leadershipListeners ??= new Listeners();
     return this.#leadershipListeners.add(listener);
@@ -184,6 +184,11 @@ export class Replica implements ReplicaMachine {
   /** Whether the log is corrupt. It then rejects appends, and reads stop at the corruption. */
   get isCorrupt(): boolean {
     return this.#log.corruption !== undefined;
+  }
+
+  /** Whether this follower has stopped at a batch for which its disk has no space. Other nodes may have more. */
+  get isStuck(): boolean {
+    return this.#consensus.isStuck === true;
   }
 
   /**

@@ -88,6 +88,8 @@ export interface Consensus {
   /** Whether the group has a leader only while one is needed (`raft/dormancy.ts`). */
   readonly isOnDemand?: boolean;
   readonly isDormant?: boolean;
+  /** Whether this follower has stopped at a batch for which its disk has no space. */
+  readonly isStuck?: boolean;
   /** Requests a leader for a later read, if the group has one only on demand. */
   seekLeader?(): void;
   /** Like `seekLeader`. Resolves when a leader is known, the replica is dormant again, or the search takes too long. */

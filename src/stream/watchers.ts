@@ -39,11 +39,20 @@ export class Watchers {
 
   #listen(): void {
     const replica = this.#replica;
-    this.#stopListening ??= replica?.onCommit(() => {
+    if (replica === undefined || this.#stopListening !== undefined) return;
+    const stopCommits = replica.onCommit(() => {
       this.wake();
       // A checkpoint has replaced the log. It may close the stream without adding records. Reads report any error.
       if (!replica.isLoaded) void Promise.allSettled([replica.ready()]).then(() => this.wake());
     });
+    // No commit will follow, so the readers must continue at another node's copy.
+    const stopStalls = replica.onLeadership(() => {
+      if (replica.isStuck) this.wake();
+    });
+    this.#stopListening = () => {
+      stopCommits();
+      stopStalls();
+    };
   }
 
   #unlisten(): void {

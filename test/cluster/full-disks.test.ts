@@ -66,3 +66,44 @@ test("trims and deletions reach followers that have used their share of the rese
   for (const node of nodes) await node.kill();
   await fs.rm(cluster.path, { recursive: true });
 });
+
+test("readers at the only full node continue at another copy, and the policy can change on full disks", {
+  timeout: 60_000,
+}, async () => {
+  const cluster = await newCluster(await temporaryFolder(), ids);
+  const disk = nodeDisk();
+  const fullDisk = { ...disk, space: async (path: string) => ({ ...(await disk.space(path)), freeBytes: 4096 }) };
+  let nodes = await Promise.all(ids.map((id) => ServedNode.start(cluster, id)));
+  const created = await present(nodes[0], "there are three").streams.getForAppend("s", undefined, client);
+  await created.append(payloadOf("a"), {});
+  await until(() => nodes.every(({ local }) => local.byId(created.id)?.highWatermark === 1));
+  const at = nodes.findIndex((node) => !node.leads("s"));
+  await nodes[at]?.kill();
+  cluster.disk = fullDisk;
+  const full = await ServedNode.start(cluster, ids[at] ?? "", 2);
+  nodes[at] = full;
+  await until(() => full.local.byId(created.id)?.log.replica?.isIncomplete === false);
+  const followed = await full.streams.find("s", undefined, client);
+  await followed.ready();
+  let seen = followed.highWatermark;
+  const stop = followed.watch(() => {
+    seen = followed.highWatermark;
+  });
+  for (const value of ["b", "c"])
+    await (await present(nodes[(at + 1) % 3], "there are three").streams.find("s", undefined, client)).append(
+      payloadOf(value),
+      {},
+    );
+  await until(() => seen === 3);
+  stop();
+  const { nextOffset } = await followed.read({ startOffset: 0, maxBytes: 1 << 20, controlBatches: false });
+  assert.deepEqual([nextOffset, full.local.get("s").highWatermark], [3, 1]);
+
+  for (const node of nodes) await node.kill();
+  nodes = await Promise.all(ids.map((id) => ServedNode.start(cluster, id, 3)));
+  await until(() => nodes.some((node) => node.leads("_meta")));
+  await nodes.find((node) => node.leads("_meta"))?.local.setPolicy({ version: 1, text: "{}" });
+  await until(() => nodes.every(({ local }) => local.policy?.version === 1));
+  for (const node of nodes) await node.kill();
+  await fs.rm(cluster.path, { recursive: true });
+});

@@ -472,15 +472,15 @@ export class ClusterStream implements ServedStream {
   }
 
   /**
-   * The local replica. Undefined if it is behind the offsets that clients have already seen, except for the catalogue
-   * (`_meta`, the list of all streams), which is always read locally.
+   * The local replica. Undefined if it is behind the offsets that clients have already seen, or stuck on a full disk.
+   * The catalogue (`_meta`, the list of all streams) is always read locally.
    */
   get #replica(): Replica | undefined {
     const { replica, isCatalogue } = this.#local.log;
     if (replica === undefined || isCatalogue) return replica;
     const remoteOffset = this.#views.get(this.#local)?.highWatermark ?? 0;
     const seenOffset = Math.max(remoteOffset, this.#local.log.lastOffsets.highWatermark);
-    return replica.isIncomplete || replica.commit.offset < seenOffset ? undefined : replica;
+    return replica.isIncomplete || replica.isStuck || replica.commit.offset < seenOffset ? undefined : replica;
   }
 
   /**
@@ -490,7 +490,8 @@ export class ClusterStream implements ServedStream {
   #view(): RemoteView {
     const view = this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id });
     this.#views.set(this.#local, view);
-    view.advance(this.#local.log.lastOffsets);
+    const { lastOffsets, replica } = this.#local.log;
+    view.advance(replica?.isStuck && replica.isLoaded ? this.#local : lastOffsets);
     return view;
   }
 

@@ -202,6 +202,7 @@ export class ScriptedGroup {
       seekLeader: () => {},
       isOnDemand: false,
       isDormant: false,
+      isStuck: false,
       isClosed: false,
       logClosed: never,
       wake: never,

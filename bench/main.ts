@@ -11,6 +11,7 @@
  *   `--servers standalone,three-nodes`, and `--data FOLDER`, which keeps the filled data folders for later runs.
  * - `push` accepts `--seconds N`, `--loads requests,batches,latency,delayed` and `--servers standalone,three-nodes`.
  * - `archive` accepts `--megabytes N`.
+ * - `soak` accepts `--minutes N` and `--runtime bun|node|deno`.
  * @module
  */
 import "../test/support/aws-environment.ts";
@@ -28,6 +29,7 @@ import { benchPush } from "./push.ts";
 import { benchRaft } from "./raft.ts";
 import { benchReleased } from "./released.ts";
 import { benchSecured } from "./secured.ts";
+import { benchSoak } from "./soak.ts";
 import { benchStart } from "./start.ts";
 import { benchTracing } from "./tracing.ts";
 
@@ -48,6 +50,8 @@ const { values, positionals } = parseArgs({
     servers: { type: "string" },
     commit: { type: "string" },
     megabytes: { type: "string", default: "1000" },
+    minutes: { type: "string", default: "10" },
+    runtime: { type: "string", default: "bun" },
   },
   allowPositionals: true,
 });
@@ -82,6 +86,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["lifecycle", (folder) => benchLifecycle(folder, lifecycleOptions)],
   ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
   ["archive", (folder) => benchArchive(folder, { megabytes: Math.ceil(positive("megabytes", values.megabytes)) })],
+  ["soak", (folder) => benchSoak(folder, { minutes: positive("minutes", values.minutes), runtime: values.runtime })],
   ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
   ["client", (folder) => benchClient(folder, rounds)],
 ]);
@@ -97,7 +102,7 @@ const groups = Object.keys(peerGroups);
 const peers = words.some((word) => groups.includes(word)) ? [] : groups;
 const named = words.flatMap((word) => (word === "peers" ? peers : [word]));
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
-const onRequest = ["archive", "client", "cluster", "lifecycle", "push", "released", ...groups];
+const onRequest = ["archive", "client", "cluster", "lifecycle", "push", "released", "soak", ...groups];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);

@@ -1,0 +1,192 @@
+/**
+ * `npm run bench -- soak`: runs a secured cluster under a light mixed load, and fails if memory, handles or disk grow.
+ * Journal, segments, caches and retention are so small that they are full after the warm-up.
+ * @module
+ */
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { openStore } from "../src/archive/open-store.ts";
+import { present } from "../src/base/assert.ts";
+import { freePorts } from "../src/cli/serve/free-ports.ts";
+import { audience, Credentials, issuer } from "../test/protocols/support/secured-node.ts";
+import { ServerProcess } from "../test/support/node-process.ts";
+import { pushArgs } from "../test/support/push-node.ts";
+import { compileForNode, programsOf, removeCompiled } from "../test/support/runtimes.ts";
+import { type S3Server, startS3Server } from "../test/support/s3-servers.ts";
+import { chosen } from "./chosen.ts";
+import { cpuS, host, residentBytes } from "./cluster/node.ts";
+import { startLoad } from "./soak/load.ts";
+
+const nodeSource = "bench/soak/node.ts";
+const warmUpMinutes = 4;
+const logShownBytes = 8_000;
+const samplesPerMinute = 12;
+/** `disk MB` excludes `_meta`. */
+const resources = ["resident MB", "heap MB", "handles", "disk MB", "files", "bucket MB", "_meta MB"] as const;
+/** By how much the last window may exceed the early one. Collectors move resident memory most. */
+const growthMax = { "resident MB": 1.2, "heap MB": 1.1, handles: 1.2, "disk MB": 1.1, files: 1.1, "bucket MB": 1.2 };
+/** `_meta` keeps two segments of 4 MiB, which this load fills only after hours. So it has a limit instead. */
+const metaMaxMegabytes = 9;
+
+/** One value for each node, or one for the bucket. */
+type Sample = Record<(typeof resources)[number], readonly number[]>;
+
+interface SoakNode {
+  readonly id: string;
+  readonly url: string;
+  readonly data: string;
+  readonly server: ServerProcess;
+}
+
+/** @throws {Error} if something has grown, a node has ended, or the load has failed. */
+export async function benchSoak(parent: string, options: { minutes: number; runtime: string }): Promise<void> {
+  const { minutes, runtime } = options;
+  if (minutes < warmUpMinutes + 2) throw new Error(`--minutes must be at least ${warmUpMinutes + 2}, not ${minutes}`);
+  const programs = Object.fromEntries(programsOf(nodeSource).map((each) => [each.runtime, each.program]));
+  const program = chosen("runtime", programs, [runtime]).flat();
+  if (runtime === "node") compileForNode(nodeSource);
+  const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
+  const bucket = await startS3Server("MinIO", folder);
+  const nodes: SoakNode[] = [];
+  try {
+    const credentials = await Credentials.create(folder);
+    nodes.push(...(await spawnNodes(folder, program, credentials, bucket)));
+    await Promise.all(nodes.map(({ server, url }) => server.ready(url, credentials.authority.pem)));
+    const urls = nodes.map(({ url }) => url);
+    await using load = await startLoad(urls, credentials);
+    const peaks = await watch(nodes, bucket, minutes);
+    await load.finish();
+    judge(peaks);
+  } finally {
+    for (const { id, server } of nodes)
+      if (server.ending !== undefined) console.log(`soak: ${id} has ended:\n${server.output().slice(-logShownBytes)}`);
+    await Promise.all(nodes.map(({ server }) => server.end("SIGKILL")));
+    await bucket.stop();
+    removeCompiled();
+    fs.rmSync(folder, { recursive: true });
+  }
+}
+
+async function spawnNodes(folder: string, program: string[], known: Credentials, bucket: S3Server) {
+  const addresses = (await freePorts(host, 6)).map((port) => `${host}:${port}`);
+  const peers = addresses.splice(3);
+  const { authority, server, keySet } = known;
+  const shared = [
+    ...["--seeds", peers.join(), "--bootstrap-expect", "3", ...pushArgs(folder)],
+    ...["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca, "--peer-ca", authority.ca],
+    ...["--jwt-keys", keySet, "--jwt-issuers", issuer, "--jwt-audiences", audience],
+    ...["--archive", bucket.place, "--archive-cache-bytes", "16MiB", "--archive-sweep-interval", "20s"],
+    ...["--journal-file-bytes", "4MiB", "--segment-max-bytes", "1MiB"],
+  ];
+  const env = { ...process.env, ...bucket.environment };
+  return await Promise.all(
+    ["eu", "us", "asia"].map(async (id, at): Promise<SoakNode> => {
+      const { cert, key } = await authority.peer(id);
+      const data = path.join(folder, id);
+      const own = [
+        ...["--data", data, "--node-id", id, "--region", id, "--listen", present(addresses[at], "a node has a port")],
+        ...["--peer-listen", present(peers[at], "a node has a peer port"), "--peer-cert", cert, "--peer-key", key],
+      ];
+      const server = new ServerProcess([...program, "serve", ...own, ...shared], { env });
+      return { id, url: `https://${addresses[at]}`, data, server };
+    }),
+  );
+}
+
+/** Prints the nodes' warnings, and the peaks of each minute. Returns those peaks. */
+async function watch(nodes: SoakNode[], bucket: S3Server, minutes: number): Promise<Sample[]> {
+  const store = openStore(bucket.place, { usedBy: "command", environment: bucket.environment });
+  const printed = new Set<string>();
+  const pids = [process.pid, bucket.process.pid, ...nodes.map(({ server }) => server.pid)];
+  const allCpuS = () => pids.reduce((sum, pid) => sum + cpuS(pid), 0);
+  const peaks: Sample[] = [];
+  for (let minute = 1, cpuBeforeS = allCpuS(); minute <= minutes; minute++, cpuBeforeS = allCpuS()) {
+    const samples: Sample[] = [];
+    while (samples.length < samplesPerMinute) {
+      await sleep(60_000 / samplesPerMinute);
+      for (const { id, server } of nodes) {
+        // The first and the last line may be incomplete.
+        for (const line of server.output().split("\n").slice(1, -1)) {
+          if (/^(\{"level":30,|live heap)/.test(line) || printed.has(line)) continue;
+          printed.add(line);
+          console.log(`soak: ${id} logs: ${line}`);
+        }
+        if (server.ending !== undefined) throw new Error(`The node ${id} has ended with ${server.ending}`);
+      }
+      const bucketSizes = (await store.list("")).map(({ bytes }) => bytes);
+      samples.push({ ...sampleNodes(nodes), "bucket MB": [megabytes(bucketSizes)] });
+    }
+    const cores = ((allCpuS() - cpuBeforeS) / 60).toFixed(2);
+    const peak = combine(samples, (values) => Math.max(...values));
+    peaks.push(peak);
+    const figures = resources.map((name) => `${name} ${format(peak[name])}`);
+    console.log(`soak: minute ${minute}: ${figures.join("; ")}; ${cores} cores`);
+  }
+  store.close();
+  return peaks;
+}
+
+function sampleNodes(nodes: readonly SoakNode[]): Omit<Sample, "bucket MB"> {
+  const sizes = nodes.map(({ data }) => fileSizes(data));
+  const meta = nodes.map(({ data }) => megabytes(fileSizes(path.join(data, "groups", "0"))));
+  return {
+    "resident MB": nodes.map(({ server }) => residentBytes(server.pid) / 1e6),
+    "heap MB": nodes.map(({ server }) => liveHeapBytes(server.output()) / 1e6),
+    handles: nodes.map(({ server }) => fs.readdirSync(`/proc/${server.pid}/fd`).length),
+    "disk MB": meta.map((metaMegabytes, at) => megabytes(sizes[at] ?? []) - metaMegabytes),
+    "_meta MB": meta,
+    files: sizes.map((files) => files.length),
+  };
+}
+
+/** 0 before the node's first report. */
+function liveHeapBytes(output: string): number {
+  return Number(output.match(/(?<=^live heap: )\d+/gm)?.at(-1) ?? 0);
+}
+
+function megabytes(sizes: readonly number[]): number {
+  return sizes.reduce((sum, bytes) => sum + bytes, 0) / 1e6;
+}
+
+/** Includes folders, which could be left behind too. Skips those that the node deletes meanwhile. */
+function fileSizes(file: string): number[] {
+  try {
+    const stats = fs.statSync(file);
+    const names = stats.isDirectory() ? fs.readdirSync(file) : [];
+    return [stats.size, ...names.flatMap((name) => fileSizes(path.join(file, name)))];
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
+    throw error;
+  }
+}
+
+/** Reduces the values of each resource of each node to one. */
+function combine(samples: readonly Sample[], reduce: (values: number[]) => number): Sample {
+  const combined = { ...present(samples[0], "there is a sample") };
+  for (const name of resources)
+    combined[name] = combined[name].map((_, at) => reduce(samples.flatMap((sample) => sample[name][at] ?? [])));
+  return combined;
+}
+
+/** Compares the first third of the minutes after the warm-up with the last third. */
+function judge(peaks: readonly Sample[]): void {
+  const minutes = Math.ceil((peaks.length - warmUpMinutes) / 3);
+  const median = (values: number[]) => present(values.sort((a, b) => a - b)[values.length >> 1], "there is a sample");
+  const early = combine(peaks.slice(warmUpMinutes, warmUpMinutes + minutes), median);
+  const late = combine(peaks.slice(-minutes), median);
+  console.log(`soak: medians of the ${minutes} minutes after the warm-up, and of the last ${minutes}:`);
+  const grown = resources.filter((name) => {
+    const [before, after] = [early[name], late[name]];
+    // Compare the highest nodes, because the leader's work can move to another node.
+    const limit = name === "_meta MB" ? metaMaxMegabytes : growthMax[name] * Math.max(...before);
+    console.log(`soak: ${name}:`.padEnd(20), `${format(before)} to ${format(after)} (limit: ${format([limit])})`);
+    return Math.max(...after) > limit;
+  });
+  if (grown.length > 0) throw new Error(`These have grown: ${grown.join(", ")}`);
+  console.log("soak: all are flat");
+}
+
+function format(values: readonly number[]): string {
+  return values.map((value) => Number(value.toFixed(1))).join(" ");
+}

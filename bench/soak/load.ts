@@ -1,0 +1,244 @@
+/**
+ * The load of the soak: answers with followers and pushes, a long archived stream, a console and a metrics scraper.
+ * Tasks begin at a fixed rate, and check the records that they get.
+ * @module
+ */
+import assert, { AssertionError } from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+import { createClient as createServiceClient, type Interceptor } from "@connectrpc/connect";
+import { createGrpcWebTransport, Http2SessionManager } from "@connectrpc/connect-node";
+import { stream as durableStream } from "@durable-streams/client";
+import { present } from "../../src/base/assert.ts";
+import { administratorRole } from "../../src/certs/identity.ts";
+import { http2 } from "../../src/client/http2.ts";
+import { connect, json, text } from "../../src/client/index.ts";
+import { DebugService } from "../../src/wire/gen/tailrace/v1/debug_pb.ts";
+import { PushOrder } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
+import { type Credentials, issuer } from "../../test/protocols/support/secured-node.ts";
+import { getSecurely } from "../../test/support/certificates.ts";
+import { startPushReceiver } from "../../test/support/push-receiver.ts";
+import { until } from "../../test/support/until.ts";
+
+const answerEveryMs = 1_000;
+const wordEveryMs = 250;
+const wordsPerAnswer = 6;
+/** Long enough for the retry of a failed push. */
+const idleTtlMs = 30_000;
+/** Nodes cache thousands of tokens and callers. New users without end would take hours to fill those caches. */
+const users = 100;
+const taskMaxMs = 60_000;
+/** A busy machine causes a few elections, which may fail a call. Wrong records always fail the run. */
+const failedShareMax = 0.01;
+const policy = {
+  rules: [
+    { subject: `jwt:${issuer}:*`, allow: ["view"], streams: ["answers/*"] },
+    { subject: "cert:writer", allow: ["create", "append", "read"], streams: ["answers/*", "long"] },
+    { subject: "cert:writer", allow: ["observe"] },
+  ],
+};
+
+export interface Load extends AsyncDisposable {
+  /** Waits for the open tasks, and prints their counts. @throws {Error} if records were wrong, or many tasks failed. */
+  finish(): Promise<void>;
+}
+
+export async function startLoad(urls: readonly string[], credentials: Credentials): Promise<Load> {
+  const ca = credentials.authority.pem;
+  const tlsOf = async (name: string, roles: string[]) => {
+    const pair = await credentials.authority.make({ kind: "client", name, roles });
+    // The files let you call the nodes during a run, for example with `tailrace debug`.
+    credentials.authority.write(name, pair);
+    return { ca, cert: pair.certificate, key: pair.key };
+  };
+  const adminTls = await tlsOf("admin", [administratorRole]);
+  const transports = urls.map((baseUrl) =>
+    createGrpcWebTransport({ baseUrl, httpVersion: "2", nodeOptions: adminTls }),
+  );
+  const debug = transports.map((transport) => createServiceClient(DebugService, transport));
+  const admins = transports.map((transport) => connect(urls, { transport }));
+  const admin = inTurn(admins, 0).services;
+  await admin.access.setPolicy({ policy: JSON.stringify(policy) });
+  await until(async () => (await admin.streams.listStreams({ prefix: "_audit" })).streams.length > 0);
+  await admin.streams.updateStream({ name: "_audit", settings: { retentionAgeS: 60n } });
+  const writer = connect(urls, { http: http2(await tlsOf("writer", [])) });
+  const exp = Math.floor(Date.now() / 1000) + 86_400;
+  const tokens = await Promise.all(Array.from({ length: users }, (_, at) => credentials.token(`user-${at}`, { exp })));
+  const tasks = new Tasks();
+
+  /** By stream. Each takes the values of a push, and returns its status. */
+  const endpoints = new Map<string, (values: unknown[]) => number>();
+  const receiver = await startPushReceiver({
+    answer({ stream, records }) {
+      receiver.requests.length = 0;
+      return endpoints.get(stream)?.(records.map(({ value = "" }) => JSON.parse(value))) ?? 204;
+    },
+  });
+  const { url, secret } = receiver;
+  // After an election, the new sender waits for the timeout. The answer must not expire meanwhile.
+  const settings = { url, secret, order: PushOrder.STREAM, timeoutMs: 5_000 };
+  await admin.push.setSubscription({ name: "answers", streams: "answers/*", ...settings });
+
+  const followers = {
+    async *"gRPC-Web"(baseUrl: string, name: string, headers: Record<string, string>, signal: AbortSignal) {
+      const sessionManager = new Http2SessionManager(baseUrl, {}, { ca });
+      const sendToken: Interceptor = (next) => (request) => {
+        for (const [name, value] of Object.entries(headers)) request.header.set(name, value);
+        return next(request);
+      };
+      const transport = createGrpcWebTransport({
+        baseUrl,
+        httpVersion: "2",
+        sessionManager,
+        interceptors: [sendToken],
+      });
+      await using page = connect(baseUrl, { transport });
+      try {
+        for await (const { value } of page.stream(name, { codec: json() }).read({ follow: true, signal })) yield value;
+      } finally {
+        sessionManager.abort();
+      }
+    },
+    SSE: durableFollower("sse", ca),
+    "long-poll": durableFollower("long-poll", ca),
+  };
+
+  tasks.every(answerEveryMs, "answer", async (turn) => {
+    const name = `answers/${turn}`;
+    const words = Array.from({ length: wordsPerAnswer }, (_, at) => `word ${at} of ${name}`);
+    const answer = writer.stream(name, { codec: json<string>(), contentType: "application/json", idleTtlMs });
+    await answer.create();
+    tasks.run("push", async () => {
+      // A set, because delivery is at least once.
+      const pushed = new Set<unknown>();
+      let failuresLeft = turn % 10 === 0 ? 1 : 0;
+      await new Promise<void>((resolve) => {
+        endpoints.set(name, (values) => {
+          if (failuresLeft-- > 0) return 500;
+          for (const value of values) pushed.add(value);
+          if (pushed.size >= words.length) resolve();
+          return 204;
+        });
+      });
+      endpoints.delete(name);
+      assert.deepEqual([...pushed], words);
+    });
+    const { headers } = inTurn(tokens, turn);
+    for (const [at, [kind, follow]] of Object.entries(followers).entries())
+      tasks.run(kind, async () => {
+        const expected = turn % 4 === at ? words.slice(0, 2) : words;
+        const leaving = new AbortController();
+        const got: unknown[] = [];
+        for await (const value of follow(inTurn(urls, turn + at), name, headers, leaving.signal)) {
+          if (got.push(value) < expected.length || expected === words) continue;
+          leaving.abort();
+          break;
+        }
+        assert.deepEqual(got, expected);
+      });
+    for (const word of words) {
+      await sleep(wordEveryMs);
+      await answer.append(word, { close: word === words.at(-1) });
+    }
+  });
+
+  const long = writer.stream("long", { codec: text, localRetentionBytes: 2 << 20, retentionBytes: 12 << 20 });
+  const valueAt = (offset: number) => `${offset} `.padEnd(128 << 10, "x");
+  let end = 0;
+  await long.create();
+  tasks.every(1_000, "long append", async (turn) => {
+    end = (await long.append(valueAt(turn))).offset + 1;
+  });
+  tasks.every(5_000, "archived read", async (turn) => {
+    // These records are beyond the local retention, and well within the retention.
+    const from = end - 64;
+    if (from < 0) return;
+    const got: boolean[] = [];
+    const records = inTurn(admins, turn).stream("long", { codec: text }).read({ from, limit: 16 });
+    for await (const { value } of records) got.push(value === valueAt(from + got.length));
+    assert.deepEqual(got, Array(16).fill(true));
+  });
+
+  tasks.every(2_000, "console", async (turn) => {
+    const { access, streams, consumers, push } = inTurn(admins, turn).services;
+    await inTurn(debug, turn).getNodeReports({ namesMax: 20 });
+    await access.getCaller({});
+    await streams.listStreams({ prefix: "answers/", fold: true, pageSize: 100 });
+    await streams.getStream({ name: "long" });
+    await consumers.listCursors({});
+    await consumers.listGroups({});
+    await push.listSubscriptions({});
+  });
+  tasks.every(5_000, "scrape", async (turn) => {
+    const { status, body } = await getSecurely(`${inTurn(urls, turn)}/metrics`, adminTls);
+    if (status !== 200) throw new Error(`Status ${status}: ${body}`);
+  });
+
+  return {
+    finish: () => tasks.finish(),
+    async [Symbol.asyncDispose]() {
+      tasks.stop();
+      await writer.close();
+      await receiver.close();
+    },
+  };
+}
+
+function inTurn<T>(all: readonly T[], turn: number): T {
+  return present(all[turn % all.length], "the list is not empty");
+}
+
+function durableFollower(live: "sse" | "long-poll", ca: string) {
+  // `tls` is Bun's extension.
+  const trusting: typeof fetch = (url, init) => fetch(url, { ...init, tls: { ca } } as RequestInit);
+  return async function* (baseUrl: string, name: string, headers: Record<string, string>, signal: AbortSignal) {
+    const response = await durableStream({
+      url: `${baseUrl}/v1/stream/${name}`,
+      live,
+      headers,
+      signal,
+      fetch: trusting,
+    });
+    yield* response.jsonStream();
+  };
+}
+
+/** Runs tasks in the background, and counts their outcomes by kind. */
+class Tasks {
+  readonly #timers: NodeJS.Timeout[] = [];
+  readonly #open = new Set<Promise<void>>();
+  readonly #counts = new Map<string, { begun: number; failed: number; wrong: number }>();
+
+  every(intervalMs: number, kind: string, task: (turn: number) => Promise<void>): void {
+    let turn = 0;
+    this.#timers.push(setInterval(() => this.run(kind, () => task(turn++)), intervalMs));
+  }
+
+  run(kind: string, task: () => Promise<void>): void {
+    const counts = this.#counts.get(kind) ?? { begun: 0, failed: 0, wrong: 0 };
+    this.#counts.set(kind, counts);
+    counts.begun++;
+    const timeout = sleep(taskMaxMs, undefined, { ref: false }).then(() => {
+      throw new Error(`It took more than ${taskMaxMs} ms`);
+    });
+    const outcome = Promise.race([task(), timeout]).catch((error) => {
+      counts[error instanceof AssertionError ? "wrong" : "failed"]++;
+      console.log(`soak: ${kind} failed at ${new Date().toISOString()}: ${error}`);
+    });
+    this.#open.add(outcome);
+    void outcome.then(() => this.#open.delete(outcome));
+  }
+
+  stop(): void {
+    for (const timer of this.#timers) clearInterval(timer);
+  }
+
+  async finish(): Promise<void> {
+    this.stop();
+    while (this.#open.size > 0) await Promise.all(this.#open);
+    const bad = [...this.#counts].filter(([kind, { begun, failed, wrong }]) => {
+      console.log(`soak: ${kind}:`.padEnd(20), `${begun} times, ${failed} failed, ${wrong} with wrong records`);
+      return wrong > 0 || failed > failedShareMax * begun;
+    });
+    if (bad.length > 0) throw new Error(`These parts of the load have failed: ${bad.map(([kind]) => kind).join(", ")}`);
+  }
+}

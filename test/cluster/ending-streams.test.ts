@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { http2 } from "../../src/client/http2.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { clusterOperations, streamOperations } from "../../src/access/operations.ts";
+import { withClient } from "../../src/cli/common/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
@@ -20,16 +22,15 @@ const root = temporaryFolder();
 test("every node reports a close and renews a stream, with or without a replica", { timeout }, () =>
   Nodes.run(root, cliCommand, async (nodes) => {
     const all = [0, 1, 2];
-    await nodes.rest(1, "PUT", "defaults?prefix=one/", '{"replicationFactor": 1, "idleTtlS": 3}');
+    await nodes.rest(1, "PUT", "defaults?prefix=one/", '{"replicationFactor": 1}');
     for (const ending of ["last", undefined]) {
       const target = `streams/one/${ending}/records`;
       await nodes.rest(2, "POST", target, "a");
       const readers = await Promise.all(all.map((at) => EventReader.open(`${nodes.url(at)}/v1/${target}?from=latest`)));
-      const working = all.map((at) =>
-        connect(nodes.url(at), { picker: "configured" })
-          .stream(`one/${ending}`)
-          .work("g", () => {}),
-      );
+      const working = all.map(async (at) => {
+        await using client = connect(nodes.url(at), { picker: "configured" });
+        await client.stream(`one/${ending}`).work("g", () => {});
+      });
       await nodes.rest(0, "POST", `${target}?close=true`, ending);
       await Promise.all([...readers.map(({ ended }) => ended), ...working]);
       for (const reader of readers)
@@ -40,15 +41,22 @@ test("every node reports a close and renews a stream, with or without a replica"
       }
     }
 
-    // Each stream is read at one node only. The unread one has twice the lifetime, and goes first.
-    for (const at of all) await nodes.rest(at, "POST", `streams/one/read-at-${at}/records`, "a");
-    await nodes.rest(0, "POST", "streams/one/unread/records?idle_ttl=6", "a");
-    await until(async () => {
-      for (const at of all)
-        assert.equal((await nodes.rest(at, "GET", `streams/one/read-at-${at}/records`)).status, 200);
-      return await nodes.isGone(1, "one/unread");
-    });
-    await until(async () => (await nodes.rest(2, "GET", "streams")).streams.length === 0);
+    // Each stream is read at one node only, from its creation on. The unread one has twice the lifetime, and goes first.
+    await nodes.rest(1, "PUT", "defaults?prefix=brief/", '{"replicationFactor": 1, "idleTtlS": 3}');
+    let [created, isUnreadGone] = [0, false];
+    const keepReading = async (at: number) => {
+      const target = `streams/brief/read-at-${at}/records`;
+      await nodes.rest(at, "POST", target, "a");
+      for (created++; !isUnreadGone; await sleep(100)) assert.equal((await nodes.rest(at, "GET", target)).status, 200);
+    };
+    const leaveUnread = async () => {
+      await until(() => created === all.length);
+      await nodes.rest(0, "POST", "streams/brief/unread/records?idle_ttl=6&close=true", "a");
+      await until(() => nodes.isGone(1, "brief/unread"));
+      isUnreadGone = true;
+    };
+    await Promise.all([...all.map(keepReading), leaveUnread()]);
+    await until(async () => (await nodes.rest(2, "GET", "streams?prefix=brief/")).streams.length === 0);
   }),
 );
 
@@ -57,13 +65,7 @@ test("closes, sequences and expiry outlast the leader, and a node joins a trimme
     await nodes.rest(0, "POST", "streams/closed/records?close=true", "a");
     await nodes.rest(0, "POST", "streams/sequenced/records?writer_sequence=5", "a");
     await nodes.rest(0, "POST", "streams/idle/records?idle_ttl=5", "a");
-    // Long settings fill `_meta` faster than creations would.
-    const { streams } = connect(nodes.url(0), { http: http2() }).services;
-    const filler = { prefix: "x".repeat(250), settings: { contentType: `a/${"b".repeat(250)}` } };
-    await until(async () => {
-      await Promise.allSettled(Array.from({ length: 500 }, () => streams.setDefaults(filler)));
-      return (await nodes.rest(0, "GET", "streams/_meta")).logStart !== "0";
-    });
+    await fillCatalogue(nodes);
     for (const at of [0, 1, 2]) {
       await nodes.running[at]?.end("SIGKILL");
       const other = (at + 1) % 3;
@@ -84,6 +86,32 @@ test("closes, sequences and expiry outlast the leader, and a node joins a trimme
     );
   }),
 );
+
+/** Grows `_meta` until it is trimmed. A long policy is its largest kind of entry. This one allows everything. */
+async function fillCatalogue(nodes: Nodes): Promise<void> {
+  const padding = Array.from({ length: 900 }, (_, at) => `${at}`.padEnd(250, "x"));
+  const rules = [
+    { subject: "anonymous", allow: clusterOperations },
+    { subject: "anonymous", allow: streamOperations, streams: ["*"] },
+    { subject: "anonymous", allow: ["read"], streams: ["_meta"] },
+    { subject: "cert:nobody", allow: ["read"], streams: padding },
+  ];
+  let failure: unknown;
+  await withClient(nodes.url(0), async ({ access }) => {
+    const setPolicy = async () => {
+      const expectedVersion = (await access.getPolicy({})).policy?.version ?? 0n;
+      await access.setPolicy({ policy: JSON.stringify({ rules }), expectedVersion });
+    };
+    const isTrimmed = async () => {
+      // Leaders may change meanwhile.
+      failure = await setPolicy().catch((error: unknown) => error);
+      const { status, logStart } = await nodes.rest(0, "GET", "streams/_meta");
+      assert.equal(status, 200);
+      return logStart !== "0";
+    };
+    await until(isTrimmed, () => `${failure}`);
+  });
+}
 
 const withRelease = { timeout, ...unless(hasReleased(secondReleasedCommit), "this clone lacks the released commit") };
 

@@ -61,13 +61,22 @@ export class DormantCluster {
 
   /** The sum of a metric's series. */
   async metric(id: string, name: string): Promise<number> {
-    const { body } = await rawRequest(this.nodes.url(id), { method: "GET", path: "/metrics" });
-    const series = body
-      .toString()
+    const series = (await this.#metrics(id))
       .split("\n")
       .filter((line) => line.startsWith(`${name} `) || line.startsWith(`${name}{`));
     assert.notEqual(series.length, 0, `no metric ${name}`);
     return series.reduce((sum, line) => sum + Number(line.slice(line.lastIndexOf(" "))), 0);
+  }
+
+  /** The streams that these nodes lead, without `_meta`. */
+  async ledBy(ids: readonly string[]): Promise<string[]> {
+    const pages = await Promise.all(ids.map((id) => this.#metrics(id)));
+    const led = pages.join("").matchAll(/^tailrace_group_role\{stream="([^"]+)",role="leader"\} 1$/gm);
+    return [...new Set([...led].map(([, stream = ""]) => stream))].filter((stream) => stream !== "_meta").sort();
+  }
+
+  async #metrics(id: string): Promise<string> {
+    return (await rawRequest(this.nodes.url(id), { method: "GET", path: "/metrics" })).body.toString();
   }
 
   /** Waits until a metric has this value. */

@@ -332,7 +332,7 @@ describe("a cluster of three", () => {
   });
 
   afterEach(async () => {
-    for (const node of nodes.values()) await node.kill();
+    await Promise.all([...nodes.values()].map((node) => node.kill()));
     await fs.rm(folder, { recursive: true });
   });
 

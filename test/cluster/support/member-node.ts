@@ -141,7 +141,7 @@ export class MemberNode {
   /** Stops it without an announcement. */
   async kill(): Promise<void> {
     this.membership.stop();
-    await this.#port.close();
+    await this.#port.close(0);
   }
 }
 

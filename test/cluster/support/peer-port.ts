@@ -6,7 +6,7 @@ import type { PeerNetwork } from "../../../src/server/peer/peer-network.ts";
 import { createPeerPort } from "../../../src/server/peer/peer-port.ts";
 
 /**
- * Opens a peer port for nodes whose cluster is known.
+ * Opens a peer port for nodes whose cluster is known. It closes at once, like that of a killed process.
  * @param serveForwarded Serves requests that other nodes forward.
  * @param callsMax Maximum number of open calls per connection, if not the default.
  */
@@ -24,5 +24,5 @@ export async function openPeerPort(
   });
   const host = "127.0.0.1";
   const { port: number } = await port.listen({ host, port: 0 });
-  return { url: `http://${host}:${number}`, close: () => port.close() };
+  return { url: `http://${host}:${number}`, close: () => port.close(0) };
 }

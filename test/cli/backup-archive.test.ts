@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { openStore } from "../../src/archive/open-store.ts";
 import { writeSweepNote } from "../../src/archive/sweep-note.ts";
 import { connect } from "../../src/client/index.ts";
+import { once } from "../format/both-readers.ts";
 import {
   archiveAll,
   backUp,
@@ -27,11 +28,20 @@ import { until } from "../support/until.ts";
 
 const { newPath, start, startWithArchive, releasedProgram } = backupScene();
 
-/** A node with the stream "s": offsets 0 to 11 are archived, and 0 to 7 have left the disk. */
-async function original() {
+const stoppedOriginal = once(async () => {
   const archive = newPath();
   const node = await startWithArchive(archive);
   await fillArchived(node.client, "s", 14);
+  await node.end("SIGTERM");
+  return { archive, data: node.data };
+});
+
+/** A node with the stream "s": offsets 0 to 11 are archived, and 0 to 7 have left the disk. */
+async function original() {
+  const [stopped, archive, data] = [await stoppedOriginal(), newPath(), newPath()];
+  fs.cpSync(stopped.archive, archive, { recursive: true });
+  fs.cpSync(stopped.data, data, { recursive: true });
+  const node = await startWithArchive(archive, data);
   return { archive, node, streams: node.client.services.streams, values: await valuesOf(node.client, "s") };
 }
 
@@ -290,7 +300,8 @@ test("a backup restores whole although its range is uploaded and evicted while i
 });
 
 test("a place with another archive, or with objects but no owner, is rejected", async () => {
-  const [{ archive }, { node }] = await Promise.all([original(), original()]);
+  const [{ archive }, node] = await Promise.all([original(), startWithArchive(newPath())]);
+  await fillArchived(node.client, "s", 9);
   assert.match((await run(node.url, ["backup", archive])).stderr, /archive of another cluster.*prefix of its own/);
   const unowned = newPath();
   await backUp(node, unowned);

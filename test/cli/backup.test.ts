@@ -185,10 +185,47 @@ test("clusters whose streams have diverged can share a backup location", async (
   assert.deepEqual(await valuesOf(await restored(location), "s"), ["0:shared", "1:new", "2:new"]);
 });
 
+const isLarge = (file: string) => (fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0) > 1 << 20;
+
+test("a backup is rejected if any of its files is changed, truncated or missing, and the error names the file", async () => {
+  const [node, location] = [await start(), newPath()];
+  await fill(connect(node.url), "s", 9);
+  await backUp(node, location);
+  assert.match(await runOk("", ["restore", location, "--check"]), /is intact: 1 stream, /);
+  const files = filesIn(location).filter((file) => !file.includes("draft"));
+  const [manifest, meta, piece, other] = [
+    files.find((file) => file.endsWith(".json")),
+    files.find((file) => file.includes("/logs/0/")),
+    ...files.filter(isLarge),
+  ];
+  const changes = [
+    [manifest, flipBit],
+    [meta, flipBit],
+    [piece, flipBit],
+    [piece, (file: string) => fs.truncateSync(file, 1 << 19)],
+    [piece, (file: string) => fs.copyFileSync(other ?? "", file)],
+    [piece, fs.rmSync],
+  ] as const;
+  for (const [file = "", change] of changes) {
+    const bytes = fs.readFileSync(file);
+    change(file);
+    const data = newPath();
+    for (const args of [["--check"], [data]]) {
+      const { code, stderr } = await run("", ["restore", location, ...args]);
+      assert.deepEqual(
+        [code, stderr.includes(`${path.relative(location, file)} in ${location} is`)],
+        [1, true],
+        stderr,
+      );
+    }
+    assert.ok(!fs.existsSync(path.join(data, "id")));
+    fs.writeFileSync(file, bytes);
+  }
+});
+
 describe("a backup of 30 segments", () => {
   const records = 120;
   const location = newPath();
-  const isLarge = (file: string) => (fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0) > 1 << 20;
   const largeIn = (at: string, pattern: RegExp) =>
     fs.existsSync(at)
       ? fs
@@ -231,39 +268,6 @@ describe("a backup of 30 segments", () => {
       (await run("", ["restore", location, data])).stderr,
       /it is the data folder of a node. Give an empty folder/,
     );
-  });
-
-  test("is rejected if any of its files is changed, truncated or missing, and the error names the file", async () => {
-    assert.match(await runOk("", ["restore", location, "--check"]), /is intact: 1 stream, /);
-    const files = filesIn(location).filter((file) => !file.includes("draft"));
-    const [manifest, meta, piece, other] = [
-      files.find((file) => file.endsWith(".json")),
-      files.find((file) => file.includes("/logs/0/")),
-      ...files.filter(isLarge),
-    ];
-    const changes = [
-      [manifest, flipBit],
-      [meta, flipBit],
-      [piece, flipBit],
-      [piece, (file: string) => fs.truncateSync(file, 1 << 19)],
-      [piece, (file: string) => fs.copyFileSync(other ?? "", file)],
-      [piece, fs.rmSync],
-    ] as const;
-    for (const [file = "", change] of changes) {
-      const bytes = fs.readFileSync(file);
-      change(file);
-      const data = newPath();
-      for (const args of [["--check"], [data]]) {
-        const { code, stderr } = await run("", ["restore", location, ...args]);
-        assert.deepEqual(
-          [code, stderr.includes(`${path.relative(location, file)} in ${location} is`)],
-          [1, true],
-          stderr,
-        );
-      }
-      assert.ok(!fs.existsSync(path.join(data, "id")));
-      fs.writeFileSync(file, bytes);
-    }
   });
 
   test("continues when the stream is trimmed past the position copied so far", async () => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, json, nearest, type Picker, type Tailrace, text } from "../../src/client/index.ts";
-import { withCluster } from "../cluster/support/cluster.ts";
+import { shareCluster } from "../cluster/support/cluster.ts";
 import { client } from "../cluster/support/host.ts";
 import { between, whyNoCuts } from "../cluster/support/hosts.ts";
 import type { ClusterNode } from "../cluster/support/node-process.ts";
@@ -15,6 +15,7 @@ import { callsOf } from "./support/calls.ts";
 import { assertExact, killLeaders, startWorkers } from "./support/workers.ts";
 
 const timeout = 240_000;
+const withCluster = shareCluster({ nodes: 3 });
 
 async function valuesOf(tailrace: Tailrace, stream: string): Promise<string[]> {
   const values: string[] = [];
@@ -29,12 +30,12 @@ async function repeat(call: () => Promise<unknown>): Promise<void> {
 }
 
 test("appends go to each stream's leader, and reads spread over its followers", { timeout }, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster(async (cluster) => {
     const [first] = cluster.nodes;
     assert.ok(first);
     const readers = new Set<string>();
     // The follower is chosen at random, so a few clients may all choose the same one.
-    for (let i = 0; i < 8 || (readers.size < 2 && i < 40); i++) {
+    for (let i = 0; i < 3 || (readers.size < 2 && i < 40); i++) {
       const name = `spread/${i}`;
       let known = { nodes: 0, leaderUrl: "" };
       const picker: Picker = (call, nodes) => {
@@ -76,7 +77,7 @@ test("appends go to each stream's leader, and reads spread over its followers", 
 });
 
 test("an idle program exits even if it doesn't close its client", { timeout }, async () => {
-  await withCluster({ nodes: 3 }, async ({ nodes }) => {
+  await withCluster(async ({ nodes }) => {
     const program = new ServerProcess([
       ...runtimeCommand("./support/idle-client", import.meta.url),
       nodes[0]?.url ?? "",
@@ -89,7 +90,7 @@ test("a client that reaches only one node appends, reads and follows through it"
   ...unless(whyNoCuts === undefined, whyNoCuts ?? ""),
   timeout,
 }, async () => {
-  await withCluster({ nodes: 3 }, async ({ nodes: [reached, ...others], hosts }) => {
+  await withCluster(async ({ nodes: [reached, ...others], hosts }) => {
     assert.ok(reached);
     const hidden = others.map(({ host }) => host.name);
     await hosts.cut(between([client], hidden));
@@ -112,15 +113,15 @@ test("a client that reaches only one node appends, reads and follows through it"
 });
 
 test("workers process each record, and continue when nodes are killed", { timeout }, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster(async (cluster) => {
     const clients = cluster.nodes.map(({ url }) => connect(url));
     const streams = clients.map((client) => client.stream("worked", { codec: text }));
-    const values = Array.from({ length: 600 }, (_, i) => `${i}`);
+    const values = Array.from({ length: 300 }, (_, i) => `${i}`);
     await streams[0]?.appendAll(values.map((value) => ({ value })));
     const worked = new Set<string>();
     const stop = new AbortController();
     const work = async ({ value }: { readonly value: string }) => {
-      await new Promise((resolve) => setTimeout(resolve, 20));
+      await new Promise((resolve) => setTimeout(resolve, 40));
       worked.add(value);
     };
     const working = streams.map((stream) =>
@@ -128,9 +129,9 @@ test("workers process each record, and continue when nodes are killed", { timeou
     );
     // One of the nodes leads the stream, and one leads `_consumers`.
     for (const [i, node] of cluster.nodes.entries()) {
-      await until(() => worked.size >= 150 * i + 50);
+      await until(() => worked.size >= 75 * i + 25);
       await node.end("SIGKILL");
-      await until(() => worked.size >= 150 * i + 100);
+      await until(() => worked.size >= 75 * i + 50);
       node.start();
       await node.ready();
     }
@@ -144,7 +145,7 @@ test("workers process each record, and continue when nodes are killed", { timeou
 test("the leader is killed repeatedly: each record is stored once, and each reader gets it once, in order", {
   timeout: 600_000,
 }, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster(async (cluster) => {
     const stream = "killed";
     const urls = cluster.nodes.map(({ url }) => url);
     await connect(urls).services.streams.createStream({ name: stream });

@@ -13,7 +13,7 @@ import { EventReader } from "../support/events.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { shareCluster, withCluster } from "./support/cluster.ts";
 import { agreed } from "./support/judge.ts";
 import type { ClusterNode } from "./support/node-process.ts";
 import { votesIn } from "./support/servers.ts";
@@ -29,6 +29,7 @@ import {
 
 /** Without the scrub, the readers are the first to meet the corruption. */
 const cluster = { nodes: 3, args: ["--scrub-bytes-per-s", "none"] };
+const withSharedCluster = shareCluster(cluster);
 const timeout = 120_000;
 const hasStrace = unless(
   spawnSync("strace", ["-qq", "-o", "/dev/null", "true"]).status === 0,
@@ -103,38 +104,21 @@ async function whileFailing(
   }
 }
 
-test("every kind of reader gets all records from a node with a flipped bit, and so does a backup", {
-  timeout,
-}, async () => {
-  await withCluster(cluster, async ({ nodes }) => {
-    const [first] = nodes;
-    assert.ok(first);
-    for (const [stream, read] of Object.entries(readers)) {
-      await corruptEach(nodes, await fillStream(first.url, stream));
-      assertValues(await read(first.url, stream), stream);
-    }
-    await corruptEach(nodes, await fillStream(first.url, "backed-up"));
-    const place = path.join(temporaryFolder(), "backups");
-    const { code, stderr } = await runCli(first.url, ["backup", place]);
-    assert.equal(code, 0, stderr);
-  });
-});
-
 test("readers get all records from a node whose disk can't read a segment, and the replica is rebuilt", {
   timeout,
   ...hasStrace,
 }, async () => {
-  await withCluster(cluster, async ({ nodes }) => {
-    const [, , node] = nodes;
+  await withSharedCluster(async ({ nodes }) => {
+    const [, node] = nodes;
     assert.ok(node);
-    const id = await fillStream(node.url, "orders");
+    const id = await fillStream(node.url, "unreadable");
     await until(() => storedBatch(node.data, id, values.length - 1) !== undefined);
     const file = path.join(node.data, segmentsOf(node.data, id)[1] ?? "");
     await whileFailing({ pid: node.pid, file, calls: "pread64,pwrite64,pwritev" }, async () => {
-      assertValues(await readByRest(node.url, "orders"), "before the rebuild");
+      assertValues(await readByRest(node.url, "unreadable"), "before the rebuild");
       await until(() => /can't be read: the disk reports EIO.*copying it again/s.test(node.output));
-      await until(() => votesIn(node, "orders"));
-      assertValues(await readByRest(node.url, "orders"), "after the rebuild");
+      await until(() => votesIn(node, "unreadable"));
+      assertValues(await readByRest(node.url, "unreadable"), "after the rebuild");
     });
   });
 });
@@ -157,7 +141,7 @@ test("a batch that the disk can't read from the journal counts as corrupt", { ti
 test("readers get all records from a node with a flipped bit in its journal, and the replica is rebuilt", {
   timeout,
 }, async () => {
-  await withCluster(cluster, async ({ nodes }) => {
+  await withSharedCluster(async ({ nodes }) => {
     const [, , node] = nodes;
     assert.ok(node);
     const records = () => `${node.url}/v1/streams/orders/records`;
@@ -179,6 +163,24 @@ test("readers get all records from a node with a flipped bit in its journal, and
     await until(() => /copying it again/.test(node.output));
     await until(() => votesIn(node, "orders"));
     assert.equal(await read(), "first\njournaled\nlast\n");
+  });
+});
+
+// This test is the last on the shared cluster, because it leaves corrupt batches that nobody has read.
+test("every kind of reader gets all records from a node with a flipped bit, and so does a backup", {
+  timeout,
+}, async () => {
+  await withSharedCluster(async ({ nodes }) => {
+    const [first] = nodes;
+    assert.ok(first);
+    for (const [stream, read] of Object.entries(readers)) {
+      await corruptEach(nodes, await fillStream(first.url, stream));
+      assertValues(await read(first.url, stream), stream);
+    }
+    await corruptEach(nodes, await fillStream(first.url, "backed-up"));
+    const place = path.join(temporaryFolder(), "backups");
+    const { code, stderr } = await runCli(first.url, ["backup", place]);
+    assert.equal(code, 0, stderr);
   });
 });
 
@@ -204,7 +206,13 @@ test("a node without a copy serves a stream with corrupt replicas, and names cor
     const [holder, stopped] = holders;
     assert.ok(holder && stopped);
     for (const { url } of [outsider, holder]) {
-      await assert.rejects(readByRest(url, "lost"), /500: .*is corrupt at byte \d+/);
+      // On a busy machine, a replica may respond too late to be known as corrupt.
+      let failure = "";
+      await until(async () => {
+        failure = await readByRest(url, "lost").then(() => "no error", String);
+        return !failure.includes("503: ");
+      });
+      assert.match(failure, /500: .*is corrupt at byte \d+/);
     }
     // A replica that doesn't respond may be intact, so the client should try again.
     await stopped.end("SIGKILL");

@@ -10,6 +10,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { type ErrorDetail, ErrorDetailSchema, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
+import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
@@ -36,19 +37,26 @@ async function serving(data: string, work: (connection: Connection, node: NodePr
 
 /** A stopped node's data folder with a stream of ten records in a few segments, and the paths of those segments. */
 async function stopped(): Promise<{ data: string; segments: string[] }> {
-  const data = temporaryFolder();
+  const [{ data: from, segments }, data] = [await original(), temporaryFolder()];
+  fs.cpSync(from, data, { recursive: true });
+  return { data, segments: segments.map((segment) => path.join(data, segment)) };
+}
+
+const originalData = temporaryFolder();
+const original = once(async () => {
+  const data = originalData;
   let segments: string[] = [];
   await serving(data, async ({ client }) => {
     const { stream } = await client.streams.createStream({ name: "hurt", settings: { segmentMaxBytes: 1n << 20n } });
     for (let record = 0; record < records; record++) await append(client, "hurt", record);
     await append(client, "well", 0);
-    const folder = path.join(data, "groups", String(stream?.id), "1");
-    segments = fs.readdirSync(folder).filter((name) => name.endsWith(".log"));
+    const folder = path.join("groups", String(stream?.id), "1");
+    segments = fs.readdirSync(path.join(data, folder)).filter((name) => name.endsWith(".log"));
     segments = segments.sort().map((name) => path.join(folder, name));
   });
   assert.ok(segments.length >= 3);
   return { data, segments };
-}
+});
 
 async function append(client: Connection["client"], stream: string, record: number): Promise<void> {
   await client.log.append({ stream, records: [{ value: new Uint8Array(valueBytes).fill(record) }] });

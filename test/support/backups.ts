@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { after } from "node:test";
+import { after, afterEach, beforeEach } from "node:test";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { runCli } from "./cli.ts";
 import { temporaryFolder } from "./data-folder.ts";
@@ -13,11 +13,17 @@ import { cliCommand, type NodeProcess, type ServerProcess, startNode } from "./n
 import { repository, unpackReleased } from "./released.ts";
 import { until } from "./until.ts";
 
-/** Folders and nodes that are removed after the tests of the calling file. */
+/** Folders and nodes for the calling file. A node ends with the test that started it, or else with the file. */
 export function backupScene() {
   const folder = temporaryFolder();
   const running: ServerProcess[] = [];
-  after(() => Promise.all(running.map((server) => server.end("SIGKILL"))));
+  const endFrom = (at: number) => Promise.all(running.splice(at).map((server) => server.end("SIGKILL")));
+  let sharedCount = 0;
+  beforeEach(() => {
+    sharedCount = running.length;
+  });
+  afterEach(() => endFrom(sharedCount));
+  after(() => endFrom(0));
   let count = 0;
   const newPath = () => path.join(folder, `${count++}`);
 

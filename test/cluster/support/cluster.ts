@@ -5,6 +5,7 @@
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
+import { after } from "node:test";
 import { Code } from "@connectrpc/connect";
 import { connectTo } from "../../../src/cli/common/connection.ts";
 import { toRequestError } from "../../../src/client/errors.ts";
@@ -36,12 +37,47 @@ export interface ClusterOptions extends Pick<NodeOptions, "args" | "family"> {
   readonly dataOf?: (id: string) => string | undefined;
 }
 
+type ClusterTest = (cluster: Cluster) => Promise<void>;
+
 /** Runs `body` with a running cluster. Prints the nodes' output if `body` fails, and always stops the nodes. */
-export async function withCluster(options: ClusterOptions, body: (cluster: Cluster) => Promise<void>): Promise<void> {
+export async function withCluster(options: ClusterOptions, body: ClusterTest): Promise<void> {
   const cluster = await Cluster.make(options);
   try {
-    await cluster.start();
-    await body(cluster);
+    await runChecked(cluster, async () => {
+      await cluster.start();
+      await body(cluster);
+    });
+  } finally {
+    await cluster.close();
+  }
+}
+
+/**
+ * Returns a `withCluster` for the tests of one file that need only their own streams. A test must leave all nodes
+ * running. After a test that fails, the next one gets a new cluster.
+ */
+export function shareCluster(options: ClusterOptions): (body: ClusterTest) => Promise<void> {
+  let idle: Cluster | undefined;
+  after(() => idle?.close());
+  return async (body) => {
+    const [cluster, isNew] = [idle ?? (await Cluster.make(options)), idle === undefined];
+    idle = undefined;
+    try {
+      await runChecked(cluster, async () => {
+        if (isNew) await cluster.start();
+        await body(cluster);
+      });
+    } catch (error) {
+      await cluster.close();
+      throw error;
+    }
+    idle = cluster;
+  };
+}
+
+async function runChecked(cluster: Cluster, work: () => Promise<void>): Promise<void> {
+  try {
+    await work();
     // In every test: no node may exit because of another node's behaviour, or fail a call with an internal error.
     // The first text is the wording of version 0.1.0, which runs in the tests of upgrades.
     const faults = ["ends by a fault of its own", "because of a bug", "after an internal error", "Internal error in a"];
@@ -50,8 +86,6 @@ export async function withCluster(options: ClusterOptions, body: (cluster: Clust
   } catch (error) {
     for (const node of cluster.nodes) console.log(`---- node ${node.id}:\n${node.output.slice(-printedMax)}`);
     throw error;
-  } finally {
-    await cluster.close();
   }
 }
 

@@ -5,6 +5,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
+import { withClient } from "../../src/cli/common/connection.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
@@ -17,8 +18,10 @@ let node: NodeProcess | undefined;
 const url = () => present(node, "the node has started").url;
 
 async function append(stream: string, text: string, server = url()): Promise<void> {
-  const { code, stderr } = await runCli(server, ["append", stream, "--quiet"], Buffer.from(text));
-  assert.equal(code, 0, stderr);
+  const lines = text.split("\n").slice(0, -1);
+  await withClient(server, ({ log }) =>
+    log.append({ stream, records: lines.map((line) => ({ value: Buffer.from(line) })) }),
+  );
 }
 
 /** Prints a stream, and expects success. */
@@ -93,7 +96,7 @@ describe("what it prints", () => {
   });
 
   test("--json prints one object per line", { timeout }, async () => {
-    await append("json", "text\nlast");
+    await runCli(url(), ["append", "json"], Buffer.from("text\nlast"));
     await runCli(url(), ["append", "json"], Buffer.from([0xff, 10]));
     const objects = (await read("json", "--json"))
       .trim()
@@ -111,7 +114,7 @@ describe("what it prints", () => {
   });
 
   test("it exits quietly when its output pipe is closed", { timeout }, async () => {
-    await append("long", `${"x".repeat(200)}\n`.repeat(50_000));
+    await append("long", `${"x".repeat(200)}\n`.repeat(10_000));
     const [command, ...rest] = cliCommand;
     for (const extra of [[], ["--json"], ["--follow"]]) {
       const child = spawn(command, [...rest, "read", "long", "--server", url(), ...extra], {
@@ -192,7 +195,7 @@ describe("--follow", () => {
     });
     let line = 0;
     // There is no way to see when the command has begun, so lines are appended until it has three.
-    while (!isOver) await append("latest", `new ${line++}\n`);
+    await until(() => append("latest", `new ${line++}\n`).then(() => isOver));
     const { code, stdout } = await reader.ended;
     assert.equal(code, 0);
     assert.match(stdout.toString(), /^new \d+\nnew \d+\nnew \d+\n$/);

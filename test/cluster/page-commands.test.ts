@@ -1,6 +1,8 @@
 /** Runs the documented commands for operating and recovering a cluster, each in the situation that it is meant for. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { withClient } from "../../src/cli/common/connection.ts";
+import { type Server, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import type { ServerProcess } from "../support/node-process.ts";
 import { host, needsLoopbackHosts, PageShell } from "../support/page-shell.ts";
 import { pushArgs } from "../support/push-node.ts";
@@ -112,12 +114,14 @@ test("docs/reference/cluster-recovery.md: replicas on lost disks are given up", 
   await untilHealthy();
   // One of these streams has its only replica on d.
   const streams = Array.from({ length: 6 }, (_, at) => `single-${at}`);
-  for (const stream of streams) shell.sh(`tailrace streams create ${stream} --replication-factor 1`);
+  await withClient(urlOf("a"), async (client) => {
+    for (const name of streams) await client.streams.createStream({ name, settings: { replicationFactor: 1n } });
+  });
   await loseDisks("d", "e");
-  const isListedAlive = () => /^[de] .*\b(alive|suspect)\b/m.test(shell.sh("tailrace cluster members"));
-  await until(
-    () => !isListedAlive(),
-    () => shell.sh("tailrace cluster members"),
+  const isLostAndListed = ({ id, state }: Server) =>
+    "de".includes(id) && [ServerState.ALIVE, ServerState.SUSPECT].includes(state);
+  await withClient(urlOf("a"), ({ cluster }) =>
+    until(async () => !(await cluster.getServers({})).servers.some(isLostAndListed)),
   );
 
   run("reference/runbook.md", "tailrace cluster recover", { NODE: "d" });

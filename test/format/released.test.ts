@@ -11,6 +11,7 @@ import { afterEach, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { brotliDecompressSync } from "node:zlib";
 import { pino } from "pino";
+import { withClient } from "../../src/cli/common/connection.ts";
 import { createNode } from "../../src/node.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
@@ -153,10 +154,10 @@ async function assertSame({ url }: NodeProcess, folder: string): Promise<void> {
   }
   for (const line of lines(`${folder}.expected.describe`)) {
     const { name, id, logStart, highWatermark, digest, nextIndex } = JSON.parse(line);
-    const now = JSON.parse((await runCli(url, ["streams", "describe", name, "--json"])).stdout.toString());
-    assert.equal(now.id, id);
-    assert.deepEqual([now.logStart, now.highWatermark], [logStart, highWatermark], name);
+    const { stream: now } = await withClient(url, ({ streams }) => streams.getStream({ name }));
+    assert.ok(now, name);
+    assert.deepEqual([now.id, now.logStart, now.highWatermark].map(Number), [id, logStart, highWatermark], name);
     // A cluster appends control batches when it elects a leader, which changes the digest.
-    if (now.nextIndex === nextIndex) assert.equal(now.digest, digest, name);
+    if (Number(now.nextIndex) === nextIndex) assert.equal(Buffer.from(now.digest).toString("hex"), digest, name);
   }
 }

@@ -6,6 +6,7 @@ import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
+import { cliCommand } from "./node-process.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 /** Inside node_modules, because Node resolves packages relative to the compiled files. */
@@ -32,7 +33,10 @@ export function programsOf(source: string): readonly RuntimeProgram[] {
 }
 
 const cli = "src/cli/main.ts";
-export const runtimePrograms = programsOf(cli);
+/** On Bun, this is the executable if other tests run it too, because it starts faster. */
+export const runtimePrograms = programsOf(cli).map((each) =>
+  each.runtime === "bun" ? { ...each, program: cliCommand } : each,
+);
 
 /** Bundles the program for Node, which is ten times as fast as compiling it. `removeCompiled` deletes it. */
 export function compileForNode(source = cli): void {

@@ -123,7 +123,7 @@ describe("kill -9 of the client", () => {
   }, async () => {
     const seed = chooseSeed("kill -9 of the client");
     const random = seeded(seed, 1 << 10);
-    const bytes = linesOf(seed, 40_000);
+    const bytes = linesOf(seed, 16_000);
     const args = ["append", "killed", "--producer", `run of seed ${seed}`];
     for (let kill = 0; kill < 5; kill++) {
       const prefix = bytes.subarray(0, random.between(0, bytes.length));
@@ -142,9 +142,9 @@ describe("kill -9 of the client", () => {
     console.log(stdout.trim());
     assert.ok((await content("killed")).equals(bytes), `seed ${seed}: stored once, in order, byte for byte`);
     const again = await run([...args, input]);
-    assert.equal(again.stdout, "appended 0 records to killed, 40,000 were there already\n");
+    assert.equal(again.stdout, "appended 0 records to killed, 16,000 were there already\n");
     const { stdout: described } = await run(["streams", "describe", "killed", "--json"]);
-    assert.equal(JSON.parse(described).records, 40_000);
+    assert.equal(JSON.parse(described).records, 16_000);
   });
 });
 

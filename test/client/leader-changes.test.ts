@@ -1,6 +1,7 @@
 /** One client of many streams, whose leaders are moved and killed. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect, json, type Tailrace } from "../../src/client/index.ts";
 import { Cluster } from "../cluster/support/cluster.ts";
 import { isLong } from "../support/long.ts";
@@ -32,6 +33,7 @@ describe("a client of a cluster", () => {
       for (let value = 0; !isOver; value++) {
         await stream.append(value);
         counts[i] = value + 1;
+        if (!isLong) await sleep(50);
       }
     });
     const untilProgress = async () => {

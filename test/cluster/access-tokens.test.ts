@@ -98,5 +98,5 @@ test("an access token works at once on every node, and is rejected by all nodes 
   const { code, stdout, stderr } = await reader.ended;
   assert.deepEqual([code, stdout.toString()], [0, "a\n"], stderr);
   assert.match(stderr, /can't reach the cluster.*\. Connecting again\.\n.*connected again, continuing at offset 0\n$/);
-  await Promise.all(nodes.map((node) => node.end("SIGTERM")));
+  await Promise.all(nodes.map((node) => node.end("SIGKILL")));
 });

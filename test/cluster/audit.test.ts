@@ -66,7 +66,7 @@ test("a cluster of three has one _audit, which records each node's requests once
   }
   client.close();
   await everywhere();
-  await Promise.all(nodes.map((each) => each.end("SIGTERM")));
+  await Promise.all(nodes.map((each) => each.end("SIGKILL")));
 });
 
 async function serversAt(client: RpcCaller): Promise<readonly { id: string }[]> {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect, text } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -49,6 +50,7 @@ test("the restored cluster has all records acknowledged before the backup, with 
         await stream.append(`${offset}`);
         acknowledged.set(name, offset + 1);
         await stream.cursor("reader").commit(offset + 1);
+        await sleep(20);
       }
     });
     try {

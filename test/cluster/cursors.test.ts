@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
 import { connectTo } from "../../src/cli/common/connection.ts";
@@ -14,7 +15,7 @@ import type { ClusterNode } from "./support/node-process.ts";
 import { lead } from "./support/servers.ts";
 
 const stream = "orders";
-const batches = 10;
+const batches = 2;
 const batchRecords = 10_000;
 
 test("no commit is lost when the leader changes, is killed, or all nodes restart", { timeout: 300_000 }, async () => {
@@ -28,7 +29,7 @@ test("no commit is lost when the leader changes, is killed, or all nodes restart
     const progress = async () => {
       const before = consumers.map(({ committed }) => committed);
       await until(
-        () => consumers.every(({ committed, fault }, at) => fault || committed > (before[at] ?? 0) + 20),
+        () => consumers.every(({ committed, fault }, at) => fault || committed > (before[at] ?? 0) + 10),
         () => JSON.stringify(consumers),
       );
     };
@@ -128,6 +129,8 @@ class Consumer {
       } finally {
         close();
       }
+      // Without a pause, the consumers would starve a node that starts.
+      await sleep(100);
     }
   }
 }

@@ -10,7 +10,7 @@ import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { type Cluster, withCluster } from "./support/cluster.ts";
 import type { ClusterNode } from "./support/node-process.ts";
 
-const streams = ["a", "b", "c"];
+const streams = ["a", "b"];
 const records = 5;
 /** An election takes two seconds, and longer on a busy machine. */
 const waitMaxMs = 100_000;

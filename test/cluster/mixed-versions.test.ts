@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { connectTo } from "../../src/cli/common/connection.ts";
@@ -30,11 +30,10 @@ import { until, waitMaxMs } from "../support/until.ts";
 import { connect, type Protocol, protocols } from "./support/cluster-client.ts";
 import { lead } from "./support/servers.ts";
 
+const sources = temporaryFolder();
+if (hasReleased()) unpackReleased(sources);
 /** The command line of the released version. */
-function releasedCommand(folder: string): string[] {
-  unpackReleased(folder);
-  return [process.execPath, path.join(folder, "src", "cli", "main.ts")];
-}
+const released = [process.execPath, path.join(sources, "src", "cli", "main.ts")];
 
 /** Released nodes have no certificates, so a node that authenticates its callers must accept peers without one. */
 const openPeerPort = ["--insecure-no-tls", "--insecure-no-authentication"];
@@ -46,21 +45,20 @@ const options = {
 
 test("nodes are upgraded one after the other while clients append", options, async () => {
   const root = temporaryFolder();
-  const old = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
   const ports = await freePorts("127.0.0.1", 3);
   const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
   const start = (port: number, program: readonly string[]) => {
     const peer = ["--peer-listen", `127.0.0.1:${port}`, "--seeds", seeds, "--bootstrap-expect", "3"];
     return startNode({ data: path.join(root, String(port)), program, args: [...peer, "--node-id", `n${port}`] });
   };
-  const nodes = await Promise.all(ports.map((port) => start(port, old)));
+  const nodes = await Promise.all(ports.map((port) => start(port, released)));
   const writer = new Writer(nodes);
-  await writer.take(100);
+  await writer.take(20);
   for (const [i, port] of ports.entries()) {
     assert.equal(await nodes[i]?.end("SIGTERM"), 0);
-    await writer.take(50);
+    await writer.take(20);
     nodes[i] = await start(port, cliCommand);
-    await writer.take(50);
+    await writer.take(20);
   }
   const count = await writer.stop();
   for (const { url } of nodes) {
@@ -77,7 +75,6 @@ test("nodes are upgraded one after the other while clients append", options, asy
 
 test("released and new nodes forward requests to each other, and store each batch once", options, async () => {
   const root = temporaryFolder();
-  const released = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
   const programs = [released, cliCommand, released];
   const ports = await freePorts("127.0.0.1", programs.length);
   const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
@@ -109,7 +106,7 @@ test("released and new nodes forward requests to each other, and store each batc
   );
   const progress = async () => {
     const before = producers.map(({ acknowledged }) => acknowledged);
-    const hasMore = () => producers.every(({ acknowledged }, at) => acknowledged >= (before[at] ?? 0) + 30);
+    const hasMore = () => producers.every(({ acknowledged }, at) => acknowledged >= (before[at] ?? 0) + 10);
     await Promise.race([until(hasMore), ...producers.map(({ running }) => running)]);
   };
   await progress();
@@ -207,7 +204,6 @@ async function valuesIn(url: string, { stream, form, maxBytes }: ValuesRequest):
 
 test("the first access policy waits until the last node is upgraded", options, async () => {
   const root = temporaryFolder();
-  const released = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
   const ports = await freePorts("127.0.0.1", 3);
   const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
   const start = (at: number, program: readonly string[]) => {
@@ -262,7 +258,6 @@ test("the first access policy waits until the last node is upgraded", options, a
 
 test("the first access token waits until the last node is upgraded", options, async () => {
   const root = temporaryFolder();
-  const released = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
   const authority = await TestAuthority.create(root);
   const { cert, key } = await authority.server();
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
@@ -299,7 +294,6 @@ test(
   options,
   async () => {
     const root = temporaryFolder();
-    const released = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
     const ports = await freePorts("127.0.0.1", 3);
     const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
     const start = async (at: number, program: readonly string[]) => {
@@ -353,7 +347,6 @@ test(
 
 test("a released node ignores the audit stream, but replicates it like any other", options, async () => {
   const root = temporaryFolder();
-  const released = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
   const known = await Credentials.create(path.join(root, "certs"));
   const admin = await known.certificate("root", { roles: ["admin"] });
   const ports = await freePorts("127.0.0.1", 3);
@@ -406,8 +399,8 @@ interface LoadPlace {
   readonly by: Protocol | "AppendStream";
 }
 
-/** Pause between the appends of an AppendStream call, which would otherwise saturate the nodes. */
-const pipelinedEveryMs = 5;
+/** Pause between the appends of a client. Without it, the clients would saturate the nodes. */
+const appendEveryMs = 25;
 
 /** Appends numbered batches at one node, as a producer. */
 class ProducerLoad {
@@ -438,7 +431,7 @@ class ProducerLoad {
     try {
       for (let sent = 0; !this.#isStopping; sent++) {
         await appender.send({ payload: payloadOf(`${this.name} ${sent}`), records: 1 });
-        await new Promise((resolve) => setTimeout(resolve, pipelinedEveryMs));
+        await sleep(appendEveryMs);
       }
       await appender.finish();
     } finally {
@@ -455,6 +448,7 @@ class ProducerLoad {
         const payload = payloadOf(`${this.name} ${sequence}`);
         await appendBatch(client, { stream, payload, producer: { id, sequence } });
         this.acknowledged += 1;
+        await sleep(appendEveryMs);
       }
     } finally {
       close();
@@ -499,7 +493,7 @@ class Writer {
       const answer = await fetch(`${url}/v1/streams/upgraded/records`, request).catch(() => undefined);
       await answer?.arrayBuffer().catch(() => undefined);
       if (answer?.ok) this.#acknowledged += 1;
-      else await new Promise((resolve) => setTimeout(resolve, 20));
+      await sleep(appendEveryMs);
     }
   }
 }

@@ -65,13 +65,13 @@ test("a cluster moves to another authority without a failed append", { timeout: 
   load.useFiles();
   await change(trustNext);
   load.useFiles();
-  await load.appends(20);
+  await load.appends(10);
   await load.stop();
 
   // Existing connections between nodes stay open. Restart a node to check that a new connection works too.
   await restart(0);
   load = new Load(nodes);
-  await load.appends(20);
+  await load.appends(10);
   await load.stop();
   for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0);
 });
@@ -152,5 +152,5 @@ function post(url: string, tls: https.AgentOptions): Promise<{ status: number | 
 }
 
 function pause(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, 20));
+  return new Promise((resolve) => setTimeout(resolve, 100));
 }

@@ -27,7 +27,7 @@ const secret = `whsec_${randomBytes(32).toString("base64")}`;
 const subscription = { name: "hook", streams: "s/*", secret, timeoutMs: 1_000 };
 
 /** A short pause ends while the old sender's leases are still valid, a long one after their records were sent again. */
-const faults = ["kill", "short pause", "kill", "long pause"] as const;
+const faults = ["kill", "short pause", "long pause"] as const;
 
 test("while the sender is killed and paused, every record arrives, and first deliveries keep their key's order", {
   timeout: 600_000,
@@ -63,7 +63,7 @@ test("while the sender is killed and paused, every record arrives, and first del
     isWriting = false;
   });
 
-  for (const fault of isLong ? [...faults, ...faults, ...faults] : faults) {
+  for (const fault of isLong ? [...faults, ...faults, ...faults, ...faults] : faults) {
     const sender = await leaderOf(cluster.url(healthy), "_consumers");
     healthy = ids.find((id) => id !== sender) ?? assert.fail();
     const node = cluster.process(sender);

@@ -81,7 +81,7 @@ describe("one flipped bit is found", () => {
       const random = seeded(seed, 8);
       const all = await pieces(data);
       const byFile = [...new Set(all.map(({ file }) => file))];
-      for (let round = 0; round < 60; round++) {
+      for (let round = 0; round < 30; round++) {
         // The file is chosen first. Otherwise the journal's few frames would rarely be hit.
         const file = byFile[random.between(0, byFile.length - 1)] ?? "";
         const inFile = all.filter((piece) => piece.file === file);

@@ -101,8 +101,10 @@ const stopped = {
 };
 
 for (const [when, make] of Object.entries(stopped)) {
+  // The kind of stop changes only what the journal knows of the last segment.
+  const chosen = when === "after a kill" ? cases : cases.filter(({ name }) => /cycle|last segment/.test(name));
   describe(`misplaced segments are reported and renamed ${when}`, () => {
-    for (const { name, misplace, renames, kept = largeRecords, lost = 0, hasQuarantine = false } of cases) {
+    for (const { name, misplace, renames, kept = largeRecords, lost = 0, hasQuarantine = false } of chosen) {
       test(name, { timeout }, async () => {
         const folder = await make();
         const data = copied(folder.data);

@@ -202,5 +202,5 @@ function serialNumberOf({ certificate }: PemPair): string {
 }
 
 function pause(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, 20));
+  return new Promise((resolve) => setTimeout(resolve, 100));
 }

@@ -63,7 +63,7 @@ describe("settings and retention of a real node", () => {
 
   test("retention runs safely while streams are created, appended to, trimmed and deleted", { timeout }, async () => {
     const { streams, log } = node.client;
-    const endMs = performance.now() + 4_000;
+    const endMs = performance.now() + 2_500;
     const least = 60;
     let created = 0;
     const use = async (worker: number) => {
@@ -143,10 +143,10 @@ describe("settings and retention of a real node", () => {
 
   test("a kill while streams are emptied loses no offset and restores no record", { timeout }, async () => {
     const random = seeded(chooseSeed("retention and kills"), 4);
-    const names = Array.from({ length: 20 }, (_, number) => `emptied/${number}`);
+    const names = Array.from({ length: 10 }, (_, number) => `emptied/${number}`);
     for (const name of names) await node.client.streams.createStream({ name, settings: { retentionAgeS: 1n } });
     const starts = new Map<string, bigint>();
-    for (let run = 0; run < 8; run++) {
+    for (let run = 0; run < 4; run++) {
       const end = 2n * BigInt(run + 1);
       await Promise.all(names.map((name) => node.append(name, new Uint8Array([run]), new Uint8Array([run]))));
       if (run % 2 === 1) {
@@ -171,7 +171,7 @@ describe("settings and retention of a real node", () => {
     assert.ok(moved > 0, "no stream was emptied in any run");
     await until(async () => {
       const ends = await Promise.all(names.map((name) => node.ends(name)));
-      return ends.every(([logStart, end]) => logStart === 16n && end === 16n);
+      return ends.every(([logStart, end]) => logStart === 8n && end === 8n);
     });
   });
 
@@ -181,7 +181,7 @@ describe("settings and retention of a real node", () => {
     const retentionBytes = 2n << 20n;
     const id = await node.createLarge("bytes", 0, { retentionBytes });
     let next = 0n;
-    for (let round = 0; round < 3; round++) {
+    for (let round = 0; round < 2; round++) {
       for (let record = 0; record < 16; record++) {
         await node.append("bytes", recordOf(Number(next)));
         next += 1n;

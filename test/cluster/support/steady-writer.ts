@@ -2,8 +2,8 @@ import { randomBytes } from "node:crypto";
 import { pause } from "../../../src/client/retry.ts";
 import { until } from "../../support/until.ts";
 
-const appendEveryMs = 10;
-const appendsPerStep = 20;
+const appendEveryMs = 25;
+const appendsPerStep = 10;
 
 /** Appends one record, whose value is the producer's sequence number. */
 type Append = (producer: { id: Buffer; sequence: number }) => Promise<unknown>;

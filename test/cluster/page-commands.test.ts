@@ -119,7 +119,7 @@ test("docs/reference/cluster-recovery.md: replicas on lost disks are given up", 
   });
   await loseDisks("d", "e");
   const isLostAndListed = ({ id, state }: Server) =>
-    "de".includes(id) && [ServerState.ALIVE, ServerState.SUSPECT].includes(state);
+    "de".includes(id) && (state === ServerState.ALIVE || state === ServerState.SUSPECT);
   await withClient(urlOf("a"), ({ cluster }) =>
     until(async () => !(await cluster.getServers({})).servers.some(isLostAndListed)),
   );

@@ -474,3 +474,12 @@ describe("a client of a cluster", () => {
     assert.deepEqual(cluster.taken(), ["b Read", "b Read", "c Read"]);
   });
 });
+
+test("appends don't return to a node that is cut off from its cluster", async () => {
+  const cluster = Object.assign(new FakeCluster(), { leader: "b", isObservable: false });
+  cluster.cutOff.add("a");
+  const tailrace = connect(["http://a", "http://b"], { transport: cluster.transport });
+  for (let count = 0; count < 3; count++) await tailrace.services.log.append({ stream: "s" });
+  assert.deepEqual(cluster.taken(), ["a Append", "b Append", "b Append", "b Append"]);
+  await tailrace.close();
+});

@@ -13,7 +13,7 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { Code, type Transport } from "@connectrpc/connect";
 import { RecentValues } from "../base/recent-values.ts";
-import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
+import { Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, type ReadRequestSchema, Routing } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { createClient, once, type TailraceClient } from "./client.ts";
 import { isCopyFailure, type RequestError, toRequestError } from "./errors.ts";
@@ -64,6 +64,8 @@ const redirectsMax = 2;
 const readOwnAppendsMs = 5_000;
 /** If the known leader is unreachable, the client asks for the leader again after this time. */
 const leaderMaxAgeMs = 5_000;
+/** A node that could not get an append to a leader may be cut off. For this long, the client tries others first. */
+const avoidMs = 60_000;
 
 /** An address, and the state of the node at that address. */
 class Node implements ReachableNode {
@@ -81,6 +83,7 @@ class Node implements ReachableNode {
   checkAtMs = 0;
   /** From this time on, the node is forgotten if it is down. 0 while the resolver lists it. */
   forgetAtMs = 0;
+  avoidUntilMs = 0;
 
   constructor(url: string, transport: Transport, isConfigured: boolean) {
     this.url = url;
@@ -167,7 +170,8 @@ export class ClusterTransport implements Transport {
         call.leave();
         ended();
       };
-      const failed = (error: unknown) => this.#failed(node, toRequestError(error, signal));
+      const failed = (error: unknown) =>
+        this.#failed(node, toRequestError(error, signal), method.name === "AppendStream");
       try {
         const response = await node.transport.stream(method, call.signal, timeoutMs, header, messages, contextValues);
         return { ...response, message: watched(response.message, failed, end) };
@@ -244,7 +248,8 @@ export class ClusterTransport implements Transport {
         // A read that timed out is retried on one other node only.
         const isInTime = failure.code !== Code.DeadlineExceeded || tried.size === 1;
         const isRepeatable = failure.kind === "unreachable" || (isRead ? isInTime : call && failure.nothingWritten);
-        const mayBeElsewhere = this.#failed(node, failure) || (isRead && isCopyFailure(failure));
+        const mayBeElsewhere =
+          this.#failed(node, failure, call?.kind === "append") || (isRead && isCopyFailure(failure));
         if (!mayBeElsewhere || !isRepeatable || signal?.aborted) throw error;
         if (tried.has(this.#anyNode(tried))) throw (failure.kind === "unreachable" && notReady) || error;
         if (failure.reason === "NOT_READY") notReady = error;
@@ -253,7 +258,7 @@ export class ClusterTransport implements Transport {
   }
 
   #pick(call: Omit<PickedCall, "leader"> | undefined, tried: ReadonlySet<Node>, mayRedirect: boolean) {
-    const nodes = [...this.#nodes.values()].filter((node) => node.isReachable && !tried.has(node));
+    const nodes = this.#untried(tried).filter((node) => node.isReachable);
     const { picker } = this.#options;
     if (picker !== "configured" && call !== undefined && nodes.length > 0 && mayRedirect) {
       const known = this.#known(call.stream);
@@ -274,17 +279,29 @@ export class ClusterTransport implements Transport {
 
   /** The node for calls that any node can serve: preferably the first configured address that is up. */
   #anyNode(tried: ReadonlySet<Node> = new Set()): Node {
-    const all = [...this.#nodes.values()];
-    const nodes = all.filter((node) => !tried.has(node));
+    const nodes = this.#untried(tried);
     const anyNode =
       nodes.find(({ isConfigured, isUp }) => isConfigured && isUp) ??
       nodes.find(({ isReachable }) => isReachable) ??
       nodes.find(({ isConfigured }) => isConfigured);
-    return anyNode ?? (all[0] as Node);
+    return anyNode ?? ([...this.#nodes.values()][0] as Node);
+  }
+
+  /** In the order in which they were added, except that avoided nodes come last, the longest avoided first. */
+  #untried(tried: ReadonlySet<Node>): Node[] {
+    const nowMs = Date.now();
+    const nodes = [...this.#nodes.values()].filter((node) => !tried.has(node));
+    return nodes.sort((a, b) => Math.max(a.avoidUntilMs, nowMs) - Math.max(b.avoidUntilMs, nowMs));
   }
 
   /** Records a failed call. Returns whether another node may succeed. */
-  #failed(node: Node, { kind, code, detail }: RequestError): boolean {
+  #failed(node: Node, { kind, code, detail }: RequestError, isAppend = false): boolean {
+    if (isAppend && (detail?.reason === Reason.NOT_READY || detail?.fate === Fate.UNKNOWN)) {
+      node.avoidUntilMs = Date.now() + avoidMs;
+      // Its claim to lead may be outdated too. Another node's redirect restores that.
+      const known = this.#known(detail.stream);
+      if (known.leaderUrl === node.url) Object.assign(known, { leaderUrl: "", leaderAtMs: 0 });
+    }
     if (kind === "refused") return detail?.reason === Reason.NOT_READY;
     // The node is not at fault if the token function has failed.
     if (kind === "aborted" || code === Code.Unauthenticated) return false;

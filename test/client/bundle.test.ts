@@ -33,9 +33,9 @@ test("a page that appends and follows loads less than 40 KB, and no server-only 
   }
 });
 
-test("the full client takes less than 47 KB", { timeout: 60_000 }, () => {
+test("the full client takes less than 48 KB", { timeout: 60_000 }, () => {
   const bytes = gzipSync(bundlePage(folder, 'export { connect, json } from "tailrace/client";')).length;
-  assert.ok(bytes < 47_000, `${bytes} bytes`);
+  assert.ok(bytes < 48_000, `${bytes} bytes`);
 });
 
 test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }, () => {

@@ -98,8 +98,12 @@ test("readers at the only full node continue at another copy, and the policy can
   stop();
   const { nextOffset } = await followed.read({ startOffset: 0, maxBytes: 1 << 20, controlBatches: false });
   assert.deepEqual([nextOffset, full.local.get("s").highWatermark], [3, 1]);
+  for (const node of nodes) if (node !== full) await node.kill();
+  const readFrom = (startOffset: number) => followed.read({ startOffset, maxBytes: 1 << 20, controlBatches: false });
+  assert.equal((await readFrom(0)).nextOffset, 1);
+  await assert.rejects(readFrom(1), { reason: "not_ready" });
 
-  for (const node of nodes) await node.kill();
+  await full.kill();
   nodes = await Promise.all(ids.map((id) => ServedNode.start(cluster, id, 3)));
   await until(() => nodes.some((node) => node.leads("_meta")));
   await nodes.find((node) => node.leads("_meta"))?.local.setPolicy({ version: 1, text: "{}" });

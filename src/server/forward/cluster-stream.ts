@@ -31,7 +31,15 @@ import {
 import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
-import { hasReason, noHolder, noIntactCopy, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
+import {
+  hasReason,
+  noCurrentCopy,
+  noHolder,
+  noIntactCopy,
+  noLeader,
+  notHereYet,
+  type RequestLabel,
+} from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
 import type { ForwardedRequest, LeaderRequest, ServedStream, StreamRequest } from "./served-stream.ts";
 import type { Events } from "./waits.ts";
@@ -171,6 +179,9 @@ export class ClusterStream implements ServedStream {
       label,
       async () => {
         await this.#checkStart(startOffset);
+        // If no other node responds, the local copy serves the read although it ends before records that clients know of.
+        const isBeyondCopy = this.#replica === undefined && startOffset >= this.#local.highWatermark;
+        if (isBeyondCopy && startOffset < this.highWatermark) throw noCurrentCopy(label);
         return await this.#local.read(request);
       },
       () => this.#view().read(label, { start: { at: "offset", offset: startOffset }, ...rest }, this.#requester),

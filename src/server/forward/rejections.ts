@@ -45,6 +45,11 @@ export function noHolder(label: RequestLabel): TailraceError {
   return notReady(label, why, "Try again. If that doesn't help, check that the stream's nodes are running");
 }
 
+export function noCurrentCopy(label: RequestLabel): TailraceError {
+  const why = "this node's replica lacks these records, and no node that has them is responding";
+  return notReady(label, why, "Try again. If that doesn't help, check that the stream's nodes are running");
+}
+
 /** The copies that could be read are corrupt, but a node that didn't respond may have an intact one. */
 export function noIntactCopy(label: RequestLabel, corruption: TailraceError): TailraceError {
   const why = `a replica is corrupt (${corruption.why}), and no node with an intact replica is responding`;

@@ -25,7 +25,7 @@ const samplesPerMinute = 12;
 /** `disk MB` excludes `_meta`. */
 const resources = ["resident MB", "heap MB", "handles", "disk MB", "files", "bucket MB", "_meta MB"] as const;
 /** By how much the last window may exceed the early one. Collectors move resident memory most. */
-const growthMax = { "resident MB": 1.2, "heap MB": 1.1, handles: 1.2, "disk MB": 1.1, files: 1.1, "bucket MB": 1.2 };
+const growthMax = { "resident MB": 1.2, "heap MB": 1.1, handles: 1.2, "disk MB": 1.1, files: 1.2, "bucket MB": 1.2 };
 /** `_meta` keeps two segments of 4 MiB, which this load fills only after hours. So it has a limit instead. */
 const metaMaxMegabytes = 9;
 

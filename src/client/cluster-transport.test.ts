@@ -6,6 +6,7 @@ import { until } from "../../test/support/until.ts";
 import { ClusterService, ServerState } from "../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, LogService, Routing } from "../wire/gen/tailrace/v1/log_pb.ts";
+import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { once } from "./client.ts";
 import { connect, NotConnectedError } from "./index.ts";
 import { Watchdog } from "./retry.ts";
@@ -62,6 +63,13 @@ class FakeCluster {
           const reason = this.unreadable.get(id);
           if (reason !== undefined) throw rejection(Code.Unavailable, { reason });
           return { streamId: 1n };
+        },
+      });
+      services.service(StreamService, {
+        createStream: () => {
+          this.calls.push(`${id} CreateStream`);
+          if (this.cutOff.has(id)) throw rejection(Code.Unavailable, { reason: Reason.NOT_READY });
+          return { stream: { id: 1n }, created: true };
         },
       });
       services.service(ClusterService, {
@@ -481,5 +489,14 @@ test("appends don't return to a node that is cut off from its cluster", async ()
   const tailrace = connect(["http://a", "http://b"], { transport: cluster.transport });
   for (let count = 0; count < 3; count++) await tailrace.services.log.append({ stream: "s" });
   assert.deepEqual(cluster.taken(), ["a Append", "b Append", "b Append", "b Append"]);
+  await tailrace.close();
+});
+
+test("a stream is created at another address if the first node is cut off", async () => {
+  const cluster = Object.assign(new FakeCluster(), { leader: "b", isObservable: false });
+  cluster.cutOff.add("a");
+  const tailrace = connect(["http://a", "http://b"], { transport: cluster.transport });
+  await tailrace.stream("s").create();
+  assert.deepEqual(cluster.taken(), ["a CreateStream", "b CreateStream"]);
   await tailrace.close();
 });

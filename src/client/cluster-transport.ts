@@ -64,7 +64,7 @@ const redirectsMax = 2;
 const readOwnAppendsMs = 5_000;
 /** If the known leader is unreachable, the client asks for the leader again after this time. */
 const leaderMaxAgeMs = 5_000;
-/** A node that could not get an append to a leader may be cut off. For this long, the client tries others first. */
+/** A node that could not get a call to a leader may be cut off. For this long, the client tries others first. */
 const avoidMs = 60_000;
 
 /** An address, and the state of the node at that address. */
@@ -248,8 +248,7 @@ export class ClusterTransport implements Transport {
         // A read that timed out is retried on one other node only.
         const isInTime = failure.code !== Code.DeadlineExceeded || tried.size === 1;
         const isRepeatable = failure.kind === "unreachable" || (isRead ? isInTime : call && failure.nothingWritten);
-        const mayBeElsewhere =
-          this.#failed(node, failure, call?.kind === "append") || (isRead && isCopyFailure(failure));
+        const mayBeElsewhere = this.#failed(node, failure, !isRead) || (isRead && isCopyFailure(failure));
         if (!mayBeElsewhere || !isRepeatable || signal?.aborted) throw error;
         if (tried.has(this.#anyNode(tried))) throw (failure.kind === "unreachable" && notReady) || error;
         if (failure.reason === "NOT_READY") notReady = error;
@@ -295,8 +294,8 @@ export class ClusterTransport implements Transport {
   }
 
   /** Records a failed call. Returns whether another node may succeed. */
-  #failed(node: Node, { kind, code, detail }: RequestError, isAppend = false): boolean {
-    if (isAppend && (detail?.reason === Reason.NOT_READY || detail?.fate === Fate.UNKNOWN)) {
+  #failed(node: Node, { kind, code, detail }: RequestError, needsLeader = false): boolean {
+    if (needsLeader && (detail?.reason === Reason.NOT_READY || detail?.fate === Fate.UNKNOWN)) {
       node.avoidUntilMs = Date.now() + avoidMs;
       // Its claim to lead may be outdated too. Another node's redirect restores that.
       const known = this.#known(detail.stream);

@@ -31,7 +31,7 @@ async function runSteps(steps) {
 async function unitTests() {
   const omitted = slowUnits.map((file) => `--path-ignore-patterns=${file}`);
   const files = ["./src", "./test/project/layers.test.ts", ...omitted];
-  const flags = ["--parallel=3", "--no-isolate", "--only-failures", testTimeout];
+  const flags = ["--parallel=2", "--no-isolate", "--only-failures", testTimeout];
   const { status, output } = await run("bun", ["test", ...files, ...flags], { env: shortRunEnvironment });
   return status === 0 ? "" : output;
 }

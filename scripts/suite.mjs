@@ -131,8 +131,12 @@ export const isolated = [
  */
 export const inProcess = ["src/", "test/sim/"];
 
-/** Unit tests that `npm run check` leaves to `npm test`: they measure the heap, or create thousands of streams. */
-export const slowUnits = names("src/", ["log/memory", "raft/memory", "stream/many-streams"]);
+/** Unit tests that `npm run check` leaves to `npm test`: each takes several seconds. */
+export const slowUnits = [
+  ...names("src/client/", ["cluster-transport", "cursor", "worker"]),
+  ...names("src/log/", ["control-batches", "data-folder", "memory", "read/log-reader"]),
+  ...names("src/", ["consumer/keyed-log", "http/port", "raft/campaign-limit", "raft/memory", "stream/many-streams"]),
+];
 
 function names(folder, files) {
   return files.map((file) => `${folder}${file}.test.ts`);

@@ -54,7 +54,10 @@ test("after a restart no stream elects a leader until it is used, through any no
   const cluster = await filled(t, [{ id: "o", region: "there", role: "observer" }]);
   await cluster.rpc("a", "StreamService/CloseStream", { name: "s0" });
   await cluster.restart([...voters, "o"]);
-  await cluster.restart([...voters, "o"]);
+  await cluster.stop([...voters, "o"]);
+  await cluster.start(["a", "b", "o"]);
+  // The others ask c for the ends of its logs while it is still opening them.
+  await cluster.start(["c"]);
   await untilPrints(cluster, ["cluster", "status"], /nothing is wrong/);
   // A count of elections would include those of `_meta`, which a busy machine causes at any time.
   assert.deepEqual(await cluster.ledBy(voters), []);
@@ -63,12 +66,6 @@ test("after a restart no stream elects a leader until it is used, through any no
   const { servers } = await cluster.rpc("a", "ClusterService/GetServers", {});
   const leads = servers.map(({ leads = 0 }) => Number(leads));
   assert.deepEqual(leads.toSorted(), [0, 4, 4, 5], "the next leaders stand in");
-  const { streams } = await cluster.rpc("a", "StreamService/ListStreams", { prefix: "s" });
-  assert.deepEqual(
-    streams.map(({ highWatermark }: { highWatermark: string }) => highWatermark),
-    names.map(() => "1"),
-  );
-  assert.deepEqual(await cluster.ledBy(voters), [], "a listing needs no leader");
   // A node may be ready before it has compared its logs with those of a voter that started later. Until then a read
   // elects a leader, so each try needs a stream of its own.
   const elected: string[] = [];
@@ -79,6 +76,13 @@ test("after a restart no stream elects a leader until it is used, through any no
     await sleep(1_000);
   }
   assert.notDeepEqual(elected, names.slice(5), "equal logs are read without a leader");
+  const { streams } = await cluster.rpc("a", "StreamService/ListStreams", { prefix: "s" });
+  assert.deepEqual(
+    streams.map(({ highWatermark }: { highWatermark: string }) => highWatermark),
+    names.map(() => "1"),
+  );
+  const electedByListing = (await cluster.ledBy(voters)).filter((name) => !elected.includes(name));
+  assert.deepEqual(electedByListing, [], "a listing needs no leader");
 
   for (const [at, id] of [...voters, "o"].entries()) await cluster.append(id, `s${at + 1}`, "second");
   let led: string[] = [];

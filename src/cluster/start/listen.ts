@@ -113,8 +113,12 @@ function servicesOf(
     },
     systemStreams: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing.streams : undefined),
     ends: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing : undefined),
-    logEnds: (clusterId, request) =>
-      current.routing?.clusterId === clusterId ? reportEnds(current.routing.driver, request) : undefined,
+    logEnds(clusterId, request) {
+      const { routing } = current;
+      // Only the catalogue opens logs. If some were left out, a node that is behind in them would seem to be current.
+      const hasOpenedAll = routing?.clusterId === clusterId && routing.logs.isCatalogueCurrent;
+      return hasOpenedAll ? reportEnds(routing.driver, request) : undefined;
+    },
     tokens: (clusterId) => (current.serving?.clusterId === clusterId ? current.serving.tokens : undefined),
   };
 }

@@ -12,14 +12,14 @@ import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { type Cluster, withCluster } from "./support/cluster.ts";
 import { ClusterNode } from "./support/node-process.ts";
 import { untilReported } from "./support/servers.ts";
 
 const streams = Array.from({ length: 12 }, (_, i) => `s${i}`);
 
 test("streams continue without the copies on two lost disks", { timeout: 240_000 }, async () => {
-  await withCluster({ nodes: 5 }, async (cluster) => {
+  await withFiveNodes(async (cluster) => {
     const [asked, other] = [cluster.node("a"), cluster.node("b")];
     const lost = [cluster.node("d"), cluster.node("e")];
     await append(asked, streams, "first", 0);
@@ -68,7 +68,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
 });
 
 test("streams continue when the nodes are back with empty disks", { timeout: 240_000 }, async () => {
-  await withCluster({ nodes: 5 }, async (cluster) => {
+  await withFiveNodes(async (cluster) => {
     const asked = cluster.node("a");
     const lost = [cluster.node("d"), cluster.node("e")];
     await append(asked, streams, "first", 0);
@@ -90,7 +90,7 @@ test("streams continue when the nodes are back with empty disks", { timeout: 240
 test("streams with one copy continue when new nodes reuse the addresses of the lost nodes", {
   timeout: 240_000,
 }, async () => {
-  await withCluster({ nodes: 5 }, async (cluster) => {
+  await withFiveNodes(async (cluster) => {
     const asked = cluster.node("a");
     const lost = [cluster.node("d"), cluster.node("e")];
     for (const name of streams) await run(asked, ["streams", "create", name, "--replication-factor", "1"]);
@@ -112,6 +112,17 @@ test("streams with one copy continue when new nodes reuse the addresses of the l
     assert.doesNotMatch(status, /tailrace cluster recover/);
   });
 });
+
+/** A node can be ready before gossip has found the others. Until then it would place no stream on them. */
+async function withFiveNodes(body: (cluster: Cluster) => Promise<void>): Promise<void> {
+  await withCluster({ nodes: 5 }, async (cluster) => {
+    const isAlive = ({ state }: Server) => state === ServerState.ALIVE;
+    for (const node of cluster.nodes) {
+      await untilReported(node, "all nodes are alive", ({ servers }) => servers.filter(isAlive).length === 5);
+    }
+    await body(cluster);
+  });
+}
 
 /** Appends the record at `offset` to each stream, and retries if the outcome is unknown. */
 async function append({ url }: ClusterNode, names: readonly string[], text: string, offset: number): Promise<void> {

@@ -71,7 +71,7 @@ export class LagLog {
       logger.warn(
         { ...worst, streams },
         `This node is ${batches} ${batches === 1 ? "batch" : "batches"} behind node "${from}" in ${describe(streamId)}${others}. ` +
-          "It is catching up. If the number doesn't fall, its network or disk is slower than the appends",
+          "If the number doesn't fall, its disk is full, or its network or disk is slower than the appends",
       );
     } else if (streams === 0 && this.#warnedAtMs !== undefined) {
       this.#warnedAtMs = undefined;

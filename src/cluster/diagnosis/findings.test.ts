@@ -229,6 +229,14 @@ const cases: readonly Case[] = [
     expected: ["warning: Node b is 1 batch, 10 s behind in orders: it is catching up | Check again in a while"],
   },
   {
+    name: "a full node that lags is not said to be catching up",
+    nodes: { b: { ...lag(LagReason.UNSPECIFIED, 10_000, 1), health: ServerHealth.DEGRADED, healthReason: "full" } },
+    expected: [
+      "problem: Node b is degraded: full | See the log of that node",
+      "warning: Node b is 1 batch, 10 s behind in orders | First find out why it is degraded",
+    ],
+  },
+  {
     name: "a slow node that is far behind",
     nodes: { b: lag(LagReason.SLOW, 100, 12_000, 4) },
     expected: [

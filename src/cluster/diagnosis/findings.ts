@@ -297,6 +297,8 @@ function lagging(overview: Overview, { id, lag }: Server): Finding[] {
     case LagReason.SLOW:
       return [warning(`${behind}: its disk or network can't keep up`, "Check that node's disk and network")];
     default:
+      // For example, a node with a full disk doesn't catch up by itself.
+      if (server?.health === ServerHealth.DEGRADED) return [warning(behind, "First find out why it is degraded")];
       return [warning(`${behind}: it is catching up`, "Check again in a while")];
   }
 }

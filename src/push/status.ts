@@ -19,7 +19,7 @@ import type { Obstacle, SenderContext } from "./types.ts";
 export const pausedByCaller = "It was paused on request";
 export const pausedByEndpoint = "The endpoint answered 410 Gone. Resume the subscription once the URL works again";
 const pausedByRestore =
-  "It was restored from the backup of another cluster, which may still call the same endpoint. Resume it to send from this cluster";
+  "It comes from another cluster, by a restore or a repair. That cluster may still call the same endpoint. Resume it to send from this one";
 const delayedMaxReached =
   "A stream is stopped before a delayed record, because the cluster has reached delayed_max. It continues when delayed records are due";
 

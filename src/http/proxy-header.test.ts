@@ -43,6 +43,10 @@ describe("parseProxyHeader()", () => {
     }
   });
 
+  test("doesn't throw on an address that Bun's URL parser rejects, although it is valid", () => {
+    assert.notEqual(parseProxyHeader(text("PROXY TCP6 a:255:10::1:1.2.3.4 ::1 1 2\r\n")).kind, "incomplete");
+  });
+
   test("rejects invalid and oversized headers", () => {
     for (const header of [
       text("PROXY TCP4 ::1 ::1 1 2\r\n"),

@@ -4,7 +4,7 @@
  * @see https://www.haproxy.org/download/1.8/doc/proxy-protocol.txt
  * @module
  */
-import * as net from "node:net";
+import { readIpAddress } from "../base/ip-address.ts";
 import { plainAddress } from "../base/plain-address.ts";
 
 export type ProxyHeader =
@@ -49,7 +49,9 @@ function parseText(head: Buffer): ProxyHeader {
   const lengthBytes = lineEnd + 2;
   if (/^PROXY UNKNOWN( |$)/.test(line)) return { kind: "complete", lengthBytes, clientAddress: undefined };
   const [, version, source = ""] = /^PROXY TCP([46]) ([\da-fA-F.:]+) \S+ \d{1,5} \d{1,5}$/.exec(line) ?? [];
-  if (net.isIP(source) !== Number(version)) return { kind: "invalid", why: "it has no valid addresses and ports" };
+  // `net.isIP` accepts addresses on which Bun's URL parser throws, such as a:b:c::1:1.2.3.4.
+  const isValid = readIpAddress(source)?.length === (version === "4" ? 4 : 16);
+  if (!isValid) return { kind: "invalid", why: "it has no valid addresses and ports" };
   return { kind: "complete", lengthBytes, clientAddress: canonical(source) };
 }
 
@@ -76,5 +78,5 @@ function parseBinary(head: Buffer): ProxyHeader {
 
 /** The shortest form of an address. The URL parser knows it for IPv6. */
 function canonical(address: string): string {
-  return net.isIPv4(address) ? address : plainAddress(new URL(`http://[${address}]`).hostname.slice(1, -1));
+  return address.includes(":") ? plainAddress(new URL(`http://[${address}]`).hostname.slice(1, -1)) : address;
 }

@@ -81,9 +81,7 @@ export class ClusterReplicas implements Replicas {
   isLeftToOthers({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const { driver, nextLeader } = this.#options;
     const group = driver.group(id);
-    return (
-      nextLeader !== undefined && group?.isDormant === true && nextLeader(group.voters, nodes) !== driver.options.node
-    );
+    return nextLeader !== undefined && group !== undefined && nextLeader(group.voters, nodes) !== driver.options.node;
   }
 
   groups(): Iterable<number> {

@@ -37,7 +37,7 @@ export interface Replicas {
   isHere(group: number): boolean;
   /** From now on the idle groups of a cluster are dormant, except those of system streams. */
   allowDormancy?(): void;
-  /** Whether a dormant stream is left to another node, which would lead it, or can't get a leader at all. */
+  /** Whether a stream without a leader is left to another node, which would lead it, or can't get a leader at all. */
   isLeftToOthers?(stream: Pick<StoredStream, "id" | "nodes">): boolean;
   /** Opens a group's local log. Undefined if the log can't be opened yet, for example until `prepare` rebuilds it. */
   open(stream: OpenedStream, machine: GroupMachine): Replica | undefined;

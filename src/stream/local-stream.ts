@@ -131,9 +131,11 @@ export class LocalStream implements Stream, RetainedStream {
 
   get isLedElsewhere(): boolean {
     const { replica, stored, context } = this.log;
-    return replica?.isDormant
-      ? context.logs.isLeftToOthers?.(stored) === true
-      : replica?.leadership.kind === "elsewhere";
+    const kind = replica?.leadership.kind;
+    if (kind === "here" || kind === "elsewhere") return kind === "elsewhere";
+    // Followers stay awake for a while after their leader has fallen asleep, which it does during a long upload. If they
+    // took over, each upload would be overtaken by the next.
+    return replica?.isOnDemand === true && context.logs.isLeftToOthers?.(stored) === true;
   }
 
   isRetentionDue(nowMicros: number | undefined): boolean {

@@ -10,6 +10,7 @@ import type { Sweep } from "../../placement/sweep.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
+import type { Replicas } from "../../replica/replicas.ts";
 import type { ClusterStreams } from "../../server/forward/cluster-streams.ts";
 import type { ClusterFeatures } from "../../server/forward/cluster-view.ts";
 import type { TokenChanges } from "../../server/peer/leader-rpcs.ts";
@@ -32,6 +33,7 @@ interface Replicating extends Joining {
   readonly folder: DataFolder;
   readonly clusterId: string;
   readonly driver: RaftDriver;
+  readonly logs: Pick<Replicas, "isCatalogueCurrent">;
   readonly sessions: PeerSessions;
 }
 

@@ -51,6 +51,19 @@ test("a replica on a new disk is woken, although its log equals the others", asy
   assert.deepEqual(woken, [group]);
 });
 
+test("a new replica is woken although all the voters that it knows are gone", async () => {
+  const voters = ["1", "2", "3"].map((id) => replicaId(id, "ab".repeat(16), 0));
+  const { sweep, stream, ends, woken, run } = await sweepOf({ voters });
+  // The node compares its logs by an outdated catalogue, as it may after a wipe.
+  stream.nodes = [];
+  ends.set("2", 1).set("3", 1);
+  await run();
+  stream.nodes = ["1", "2", "3"];
+  sweep.changed(stream);
+  await run();
+  assert.deepEqual(woken, [group]);
+});
+
 test("a group is woken only while a majority of its voters is live", async () => {
   const { sweep, ends, woken, run } = await sweepOf({ before: oneBatch });
   await run();

@@ -209,10 +209,10 @@ export class Sweep {
     const [replica, stream] = [driver.group(group), streams.entry(group)];
     if (replica === undefined || stream === undefined) return false;
     if (isChosen(replica, stream) || this.nextLeader(replica.voters, stream.nodes) !== undefined) return true;
-    // A replica that is behind may know only voters that the stream no longer has.
-    const mayBeOutdated = this.#comparison.isBehind(group) && isMajority(stream.nodes, (node) => this.#up.has(node));
+    // A replica that is new or behind may know only voters that the stream no longer has.
+    const mayBeOutdated = !replica.voters.includes(replica.self) || this.#comparison.isBehind(group);
     // rule skip-without-majority: these wakes would time out, and hold up the groups that can be repaired
-    return mayBeOutdated;
+    return mayBeOutdated && isMajority(stream.nodes, (node) => this.#up.has(node));
   }
 
   /** Whether this node should have a replica. Undefined for a stream that the catalogue doesn't list. */

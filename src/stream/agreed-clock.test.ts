@@ -42,6 +42,8 @@ test("one wrong clock of three changes nothing, whichever node has it", async ()
 
 test("with a voter down, data is deleted by the slower clock and stamped by the faster one", async () => {
   assert.deepEqual((await among(30, 0, undefined)).bounds(), [0, 30]);
+  const slow = await among(-50, 0, undefined);
+  assert.deepEqual([slow.bounds(), slow.stampError()], [[-50, 0], 0]);
 });
 
 test("without a majority that agrees, the time is unknown, and the operator is told once", async () => {

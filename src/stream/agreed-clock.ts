@@ -53,8 +53,11 @@ export class AgreedClock {
   /** This node's offset when `#agreed` was computed. */
   #own = 0;
   #agreed: Offset | undefined;
-  /** Outlasts a disagreement, because a node that was right a moment ago is still the best guess for append times. */
-  #lastAgreed: Offset | undefined;
+  /**
+   * The clock at the end of the interval, for append times. It outlasts a disagreement, because a node that was right a
+   * moment ago is still the best guess.
+   */
+  #stamping: Offset | undefined;
   #problem: "disagreement" | "own clock" | undefined;
   #timer: Timer | undefined;
 
@@ -86,9 +89,9 @@ export class AgreedClock {
   /** The time for a new batch: this node's clock, unless the voters outvote it. */
   readonly correctedMicros = (): number => {
     const ownMicros = this.#options.clock.nowMicros();
-    if (this.#lastAgreed === undefined) return ownMicros;
+    if (this.#stamping === undefined) return ownMicros;
     const baseMicros = this.#checkedBase(ownMicros);
-    const { low, high } = this.#lastAgreed;
+    const { low, high } = this.#stamping;
     const own = ownMicros - baseMicros;
     // rule wrong-clock-stamps-nothing: retention would delete the records of a leader whose clock is slow
     if (own < low - slackMicros || own > high + slackMicros) return baseMicros + Math.round((low + high) / 2);
@@ -149,8 +152,11 @@ export class AgreedClock {
     const high = offsets.map((offset) => offset.high).sort((a, b) => a - b)[majority - 1];
     this.#agreed = undefined;
     if (low === undefined || high === undefined) return;
-    if (high - low <= clockToleranceMicros) this.#agreed = { low, high };
-    this.#lastAgreed = this.#agreed ?? this.#lastAgreed;
+    if (high - low <= clockToleranceMicros) {
+      this.#agreed = { low, high };
+      // With a voter down, this node's slow clock may be the start of the interval.
+      this.#stamping = { low: offsets.map((offset) => offset.low).sort((a, b) => a - b)[majority - 1] ?? low, high };
+    }
     this.#report(known, high - low);
   }
 

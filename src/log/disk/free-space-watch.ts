@@ -15,7 +15,7 @@ const gibibyte = 1 << 30;
  * The disk counts as full for this long after it has rejected an append. Only such a rejection reveals an exhausted
  * quota or too many open files.
  */
-const rejectedForMs = 30_000;
+export const rejectedForMs = 30_000;
 
 /** Tracks whether there is space for appends. `rejection()` starts a new check if the last one is half a second old. */
 export class FreeSpaceWatch {

@@ -4,6 +4,7 @@
  */
 
 import { systemHash } from "../../host/hash.ts";
+import { rejectedForMs } from "../../log/disk/free-space-watch.ts";
 import type { GroupLog } from "../../log/state/types.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { nodeOf } from "../../raft/types.ts";
@@ -304,7 +305,8 @@ class Cluster {
       return groups.get(group)?.isDeleting || (first !== undefined && rest.every((end) => end === first));
     };
     const otherwise = () => `invariant 12: replicas of group ${group} do not converge\n${this.#stateOf(group)}`;
-    await this.#until(() => agree() === true, plan.progressMs, otherwise);
+    // A node wakes no dormant group while its disk counts as full.
+    await this.#until(() => agree() === true, plan.progressMs + rejectedForMs, otherwise);
   }
 
   #checkHistory(): void {

@@ -11,6 +11,8 @@ export interface LagLogOptions {
   readonly groups: () => Iterable<Group>;
   /** Describes a stream, given its id. */
   readonly describe: (streamId: number) => string;
+  /** The replicas of a full node stop fetching, and so no longer know that they are behind. */
+  readonly isFull: () => boolean;
   readonly clock: Clock;
   readonly logger: Pick<Logger, "info" | "warn">;
 }
@@ -45,7 +47,7 @@ export class LagLog {
   }
 
   #check(): void {
-    const { groups, describe, clock, logger } = this.#options;
+    const { groups, describe, isFull, clock, logger } = this.#options;
     const nowMs = clock.monotonicMs();
     const wasBehind = new Set(this.#behind);
     this.#behind.clear();
@@ -73,7 +75,7 @@ export class LagLog {
         `This node is ${batches} ${batches === 1 ? "batch" : "batches"} behind node "${from}" in ${describe(streamId)}${others}. ` +
           "If the number doesn't fall, its disk is full, or its network or disk is slower than the appends",
       );
-    } else if (streams === 0 && this.#warnedAtMs !== undefined) {
+    } else if (streams === 0 && this.#warnedAtMs !== undefined && !isFull()) {
       this.#warnedAtMs = undefined;
       logger.info("This node has caught up in all its streams");
     }

@@ -51,7 +51,8 @@ export function lagWords(overview: Overview, server: Server): string {
     ...(batches === undefined ? [] : [counted(batches, "batch", "batches")]),
     ...(ms === undefined || ms === 0n ? [] : [formatDuration(Number(ms))]),
   ].join(", ");
-  return `${stream}:${amount === "" ? "" : ` ${amount}`} (${lagReasonName(reason)})`;
+  const isStuck = reason === LagReason.UNSPECIFIED && server.health === ServerHealth.DEGRADED;
+  return `${stream}:${amount === "" ? "" : ` ${amount}`} (${isStuck ? "degraded" : lagReasonName(reason)})`;
 }
 
 /** A node that is starting may not fetch yet, and only an observer itself knows which streams it doesn't fetch. */

@@ -80,7 +80,8 @@ export function startReplication(joined: Joined): Replicating {
     },
   });
   disposal.defer("peers", () => driver.stop());
-  const lagLog = new LagLog({ groups: () => driver.core.groups(), describe, clock: systemClock, logger });
+  const isFull = () => driver.options.folder.noSpace !== undefined;
+  const lagLog = new LagLog({ groups: () => driver.core.groups(), describe, isFull, clock: systemClock, logger });
   disposal.defer("streams", () => lagLog.stop());
   options.time.follow({
     self: node,

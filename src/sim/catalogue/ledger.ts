@@ -39,6 +39,8 @@ export class Ledger {
   goneAtMs: number | undefined;
   /** The end of the stream, once a client or a node has seen its close. */
   closedAt: number | undefined;
+  /** A batch may have the time of a wrong clock, which can make the stream forget its producer. */
+  mayBeMisdated = false;
   #deletedAtMs = Number.POSITIVE_INFINITY;
   #keptUntilMs: number;
   #end = 0;

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
@@ -168,7 +169,8 @@ class Run {
       } else if (outcome.code === "not_found") {
         count(world, lifecycleEvents.overtaken);
         return false;
-      } else {
+      } else if (outcome.reason === "unknown_producer" && ledger.mayBeMisdated) return false;
+      else {
         must(outcome.code !== "failed_precondition", `a retry of stream ${ledger.id} was rejected: ${outcome.message}`);
         await wait(world, 100);
       }
@@ -204,6 +206,9 @@ class Run {
     const { records, options, expectedEnd } = batch;
     const sentMs = world.timeline.nowMs;
     const hadTime = leader.time.now() !== undefined;
+    // An earlier leader without an agreed time may have appended only control batches.
+    const lastMicros = leader.folder.log(ledger.id)?.end.appendTimeMicros ?? 0;
+    ledger.mayBeMisdated ||= !hadTime || lastMicros > startMicros + sentMs * 1000 + clockToleranceMicros;
     const result = await outcomeOf(
       world,
       stream.append(records === 0 ? new Uint8Array(0) : payloadOf("record", 1), options),
@@ -227,9 +232,11 @@ class Run {
     const world = this.#world;
     const { nodes, timeline } = world;
     endFaults(world, random);
-    const untilMs = timeline.nowMs + progressMs;
+    // While a voter is down, a fast clock may date a renewal ahead by up to the tolerance.
+    const maxMs = progressMs + clockToleranceMicros / 1000;
+    const untilMs = timeline.nowMs + maxMs;
     for (let problem = this.#problem(); problem !== undefined; problem = this.#problem()) {
-      must(timeline.nowMs < untilMs, `${problem}, ${progressMs} ms after all faults ended`);
+      must(timeline.nowMs < untilMs, `${problem}, ${maxMs} ms after all faults ended`);
       await wait(world, 250);
     }
     if (nodes.some(({ process }) => process?.folder.log(metaGroup)?.base.index)) count(world, lifecycleEvents.trimmed);

@@ -51,7 +51,11 @@ export function stepsOf(text: string): Step[] {
 /** Runs a command as a user would, and returns the lines that it printed, including errors. */
 export function run(command: string, env: NodeJS.ProcessEnv, cwd: string): Promise<string[]> {
   return new Promise((resolve, reject) => {
-    const shell = spawn("bash", ["-c", `exec 2>&1; ${command}`], { cwd, env });
+    // npm 12 prints a notice for each program that it runs.
+    const shell = spawn("bash", ["-c", `exec 2>&1; ${command}`], {
+      cwd,
+      env: { ...env, npm_config_loglevel: "error" },
+    });
     const chunks: Buffer[] = [];
     shell.stdout.on("data", (chunk: Buffer) => chunks.push(chunk));
     shell.on("error", reject);

@@ -17,6 +17,7 @@ import {
 import { toNotices } from "../../wire/notice.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { metaName, type Overview } from "./overview.ts";
+import { isStuck } from "./words.ts";
 
 /** A `problem` affects clients now; a `warning` may do so later. The texts contain no control characters. */
 export interface Finding {
@@ -297,8 +298,7 @@ function lagging(overview: Overview, { id, lag }: Server): Finding[] {
     case LagReason.SLOW:
       return [warning(`${behind}: its disk or network can't keep up`, "Check that node's disk and network")];
     default:
-      // For example, a node with a full disk doesn't catch up by itself.
-      if (server?.health === ServerHealth.DEGRADED) return [warning(behind, "First find out why it is degraded")];
+      if (server && isStuck(server)) return [warning(behind, "First find out why it is degraded")];
       return [warning(`${behind}: it is catching up`, "Check again in a while")];
   }
 }

@@ -43,6 +43,11 @@ export function lagReasonName(reason: LagReason): string {
   return reason === LagReason.SLOW ? "slow" : "catching up";
 }
 
+/** A degraded node, such as one with a full disk, doesn't catch up by itself. */
+export function isStuck({ lag, health }: Server): boolean {
+  return lag?.reason === LagReason.UNSPECIFIED && health === ServerHealth.DEGRADED;
+}
+
 export function lagWords(overview: Overview, server: Server): string {
   const { lag } = server;
   if (lag === undefined) return isLagUnknown(overview, server) ? "unknown" : "-";
@@ -51,8 +56,7 @@ export function lagWords(overview: Overview, server: Server): string {
     ...(batches === undefined ? [] : [counted(batches, "batch", "batches")]),
     ...(ms === undefined || ms === 0n ? [] : [formatDuration(Number(ms))]),
   ].join(", ");
-  const isStuck = reason === LagReason.UNSPECIFIED && server.health === ServerHealth.DEGRADED;
-  return `${stream}:${amount === "" ? "" : ` ${amount}`} (${isStuck ? "degraded" : lagReasonName(reason)})`;
+  return `${stream}:${amount === "" ? "" : ` ${amount}`} (${isStuck(server) ? "degraded" : lagReasonName(reason)})`;
 }
 
 /** A node that is starting may not fetch yet, and only an observer itself knows which streams it doesn't fetch. */

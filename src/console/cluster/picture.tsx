@@ -7,7 +7,7 @@ import type { VNode } from "preact";
 import { counted, formatBytes, formatCount } from "../../base/units.ts";
 import { isUp } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
-import { holdsWords, isLagUnknown, lagReasonName } from "../../cluster/diagnosis/words.ts";
+import { holdsWords, isLagUnknown, isStuck, lagReasonName } from "../../cluster/diagnosis/words.ts";
 import { href } from "../core/route.ts";
 import { Card } from "../ui/layout.tsx";
 import { Meter, None } from "../ui/values.tsx";
@@ -126,6 +126,6 @@ function NodeCard({ snapshot, node }: { readonly snapshot: Snapshot; readonly no
 function lagText(overview: Overview, { server }: ClusterNode): string | undefined {
   const { lag } = server;
   if (lag?.batches) return counted(lag.batches, "batch", "batches");
-  if (!isUp(overview, server) || isLagUnknown(overview, server)) return undefined;
+  if (!isUp(overview, server) || isLagUnknown(overview, server) || isStuck(server)) return undefined;
   return lag === undefined ? "none" : lagReasonName(lag.reason);
 }

@@ -38,7 +38,7 @@ export function notRenewed(name: string, cause: unknown): TailraceError {
     return new TailraceError("disk_full", { what, why: cause.why, todo: cause.todo }, facts);
   }
   const why = "its idle lifetime must be renewed first, and the cluster's leader did not confirm that";
-  const todo = "Try again. If that doesn't help, check that a majority of the cluster's voters is running";
+  const todo = "Try again. If that doesn't help, check that this node can reach a majority of the cluster's voters";
   return new TailraceError("not_ready", { what, why, todo }, { ...facts, retryAfterMs: 200 });
 }
 

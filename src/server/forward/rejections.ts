@@ -35,7 +35,7 @@ export function notLeader({ what, stream }: RequestLabel, leader: NodeAddress | 
 /** No leader was found in time. */
 export function noLeader(label: RequestLabel, limits: Limits): TailraceError {
   const led = label.isLookup ? "cluster" : "stream";
-  const todo = `Try again. If that doesn't help, check that a majority of the ${led}'s voters is running`;
+  const todo = `Try again. If that doesn't help, check that this node can reach a majority of the ${led}'s voters`;
   return notReady(label, `the ${led} had no leader for ${leaderWait(limits)}`, todo);
 }
 

@@ -265,7 +265,7 @@ function draftExpired(name: string): TailraceError {
   const words = {
     what: `Cannot create stream "${name}"`,
     why: "the copy was discarded before it was complete",
-    todo: "Try again. If that doesn't help, check that a majority of the cluster's voters is running",
+    todo: "Try again. If that doesn't help, check that this node can reach a majority of the cluster's voters",
   };
   return new TailraceError("not_ready", words, { stream: name, retryAfterMs: 200 });
 }

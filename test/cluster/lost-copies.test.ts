@@ -77,6 +77,9 @@ test("streams continue when the nodes are back with empty disks", { timeout: 240
       fs.rmSync(node.data, { recursive: true });
       node.start();
     }
+    // One of them may have led the cluster. The command needs a leader.
+    const survivors = ["a", "b", "c"];
+    await untilReported(asked, "a surviving node leads", ({ cluster: view }) => survivors.includes(view?.leader ?? ""));
     const isSuggested = async () =>
       (await runCli(asked.url, ["cluster", "status"])).stdout.includes("cluster recover d e");
     await until(isSuggested);

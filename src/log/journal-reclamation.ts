@@ -72,6 +72,8 @@ export class JournalReclamation {
   step(): void {
     const { journal, settings, clock } = this.#context;
     if (this.#stopped) return;
+    // `reclaimNow` has freed the file. If its reclamation began in a full journal, the rest would never become due.
+    if (this.#current?.running === 0 && this.#current.slot !== journal.oldestSlot) this.#current = undefined;
     if (!this.#current) {
       const slot = journal.oldestSlot;
       const half = (settings.journalFiles * settings.journalFileBytes) / 2;

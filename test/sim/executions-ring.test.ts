@@ -1,6 +1,7 @@
 /** Reuse of journal files, and the journal at starts and stops. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
+import type { DataFolder } from "../../src/log/state/types.ts";
 import {
   append,
   dataFolder,
@@ -127,6 +128,31 @@ describe("when a journal file is reused", () => {
       assert.deepEqual(await labels(again.log), ["x", "s"]);
     },
     { settings: { unflushedMaxBytes: 3000 } },
+  );
+
+  execution(
+    "after a start that fills the journal, appends soon stop waiting for a file",
+    async (machine, framesLeft) => {
+      const appendInTurn = async (folder: DataFolder, isDone: (appends: number) => boolean) => {
+        for (let appends = 0; !isDone(appends); appends++) {
+          await append(machine.logOf(folder, 2 + (appends % 4)), "a", oneBorder);
+          await machine.pass(25);
+        }
+      };
+      const first = await machine.open();
+      first.disk.hold(calls("write", `${dataFolder}/groups/`));
+      // The last two frames of the journal are reserved.
+      const usedBytes = first.folder.metrics.ringBytesMax - (2 + framesLeft) * 4 * kibibyte;
+      await appendInTurn(first.folder, () => first.folder.metrics.ringBytesUsed >= usedBytes);
+      machine.kill();
+
+      const { folder } = await machine.open();
+      await appendInTurn(folder, (appends) => appends === 48);
+      const { ringWaits } = folder.metrics;
+      await appendInTurn(folder, (appends) => appends === 96);
+      assert.equal(folder.metrics.ringWaits, ringWaits);
+    },
+    { variants: [0, 1, 2, 3] },
   );
 
   execution("no frame spans files, and none is written before the previous one is synced", async (machine) => {

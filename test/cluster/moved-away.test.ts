@@ -195,7 +195,7 @@ function bytesIn({ data }: ClusterNode): number {
   return fs
     .readdirSync(groups, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".log"))
-    .reduce((sum, file) => sum + fs.statSync(path.join(groups, file)).size, 0);
+    .reduce((sum, file) => sum + (fs.statSync(path.join(groups, file), { throwIfNoEntry: false })?.size ?? 0), 0);
 }
 
 /** Adds or removes a voter. Retries, because a node that has just started may not know the leader yet. */

@@ -63,9 +63,9 @@ export function backupScene() {
 
 export function filesIn(folder: string): string[] {
   return fs
-    .readdirSync(folder, { recursive: true, encoding: "utf8" })
-    .map((name) => path.join(folder, name))
-    .filter((file) => fs.statSync(file).isFile());
+    .readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => path.join(entry.parentPath, entry.name));
 }
 
 /** Flips a bit in the middle of a file. */

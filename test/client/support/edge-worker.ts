@@ -2,7 +2,7 @@
  * A Cloudflare Worker that uses the client as its request says.
  * @module
  */
-import { type Codec, connect, type Tailrace, text } from "../../../src/client/index.ts";
+import { type Codec, connect, type Picker, type Tailrace, text } from "../../../src/client/index.ts";
 
 /** The body of a request. */
 export interface Job {
@@ -20,12 +20,15 @@ declare const addresses: Readonly<Record<"node" | "proxy" | "cluster", string>>;
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 const token = async () => await (await fetch(`${addresses.proxy}/token`)).text();
+/** Reads from a discovered node. The default picker keeps to the configured node if that one answered much faster. */
+const picker: Picker = ({ kind, leader }, nodes) =>
+  kind === "append" ? leader : nodes.find(({ url }) => url !== addresses.cluster);
 const shared: Readonly<Record<string, Tailrace>> = {
   node: connect(addresses.node),
   closing: connect(addresses.node),
   proxy: connect(addresses.proxy),
   token: connect(addresses.proxy, { token }),
-  cluster: connect(addresses.cluster),
+  cluster: connect(addresses.cluster, { picker }),
 };
 
 /** Takes as many milliseconds as the value says. */

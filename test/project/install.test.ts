@@ -10,6 +10,7 @@ import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
+import { assertServes } from "./support/installed.ts";
 
 /** Generous, because npm installs a git dependency together with its build tools. */
 const timeout = 900_000;
@@ -42,11 +43,13 @@ for (const { npm, flags } of [
     });
 
     for (const omitted of [[], ["--omit=dev"]]) {
-      test(`installs the repository as a dependency: npm install ${omitted.join(" ")}`, options, () => {
+      test(`as a dependency, the repository serves: npm install ${omitted.join(" ")}`, options, async () => {
         const user = fs.mkdtempSync(path.join(folder, "user-"));
         fs.writeFileSync(path.join(user, "package.json"), '{ "private": true }');
         runNpm(user, "install", ...flags, ...omitted, `git+file://${root}`);
-        assert.equal(run(user, path.join("node_modules", ".bin", "tailrace"), "--version"), `${version}\n`);
+        const tailrace = path.join(user, "node_modules", ".bin", "tailrace");
+        assert.equal(run(user, tailrace, "--version"), `${version}\n`);
+        await assertServes(tailrace, path.join(user, "data"));
         fs.rmSync(user, { recursive: true });
       });
     }

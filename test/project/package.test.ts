@@ -6,10 +6,9 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { assertServesConsole } from "../console/support/served.ts";
-import { runCli } from "../support/cli.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
+import { assertServes } from "./support/installed.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const manifest = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
@@ -129,14 +128,7 @@ describe("the published package", () => {
   });
 
   test("serves the console, appends and reads", { timeout: 60_000 }, async () => {
-    const node = await startNode({ data: path.join(folder, "data"), program: [program] });
-    const input = Buffer.from("one\ntwo\n");
-    const appended = await runCli(node.url, ["append", "greetings"], input, [program]);
-    assert.equal(appended.code, 0, appended.stderr);
-    const read = await runCli(node.url, ["read", "greetings"], undefined, [program]);
-    assert.deepEqual(read.stdout, input);
-    await assertServesConsole(node.url);
-    assert.equal(await node.end("SIGTERM"), 0, node.output());
+    await assertServes(program, path.join(folder, "data"));
   });
 
   test("ignores a .env file of the current folder", { timeout: 60_000 }, async () => {

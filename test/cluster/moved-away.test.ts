@@ -45,7 +45,9 @@ test("a node frees the space of streams that move away, and gets them back as a 
     const before = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
     await Promise.all(cluster.others(away).map((node) => node.end("SIGKILL")));
     const ownCopy = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
-    assert.deepEqual(ownCopy, before);
+    // The batch that begins the node's term may have been committed in between.
+    const common = ownCopy.map((log, at) => log.slice(0, before[at]?.length));
+    assert.deepEqual(common, before);
     assert.doesNotMatch(away.output, /is corrupt/);
   });
 });

@@ -84,10 +84,8 @@ for (const { runtime, program } of runtimePrograms)
           );
           if (method !== "GET" || path === "/metrics") continue;
           const head = await readAnswer(node.url, { version, method: "HEAD", path, headers });
-          assert.deepEqual(
-            [head.status, head.headers.get("content-length"), head.body.length],
-            [answer.status, stated, 0],
-          );
+          assert.deepEqual([head.status, head.body.length], [answer.status, 0], name);
+          assertHeadLength(Number(head.headers.get("content-length")), answer, name);
         }
       });
 
@@ -98,9 +96,7 @@ for (const { runtime, program } of runtimePrograms)
         if (method !== "GET" || path === "/metrics") continue;
         const head = await rawRequest(node.url, { method: "HEAD", path, headers });
         assert.equal(head.status, answer.status, name);
-        // An error contains its request id, which can be one character longer than the previous id.
-        const longer = Number(head.headers["content-length"]) - answer.body.length;
-        assert.ok(longer === 0 || (longer === 1 && answer.status >= 400), `${name}: ${longer} more bytes`);
+        assertHeadLength(Number(head.headers["content-length"]), answer, name);
       }
     });
 
@@ -306,4 +302,11 @@ async function cutAfter(url: string, answerMaxBytes: number): Promise<{ url: str
   const address = server.address();
   assert.ok(address !== null && typeof address === "object");
   return { url: `http://127.0.0.1:${address.port}`, server };
+}
+
+/** Checks the length that a HEAD response states against the response to the GET just before it. */
+function assertHeadLength(length: number, answer: { status: number; body: Uint8Array }, name: string): void {
+  // An error contains its request id, which can be one character longer than the previous id.
+  const longer = length - answer.body.length;
+  assert.ok(longer === 0 || (longer === 1 && answer.status >= 400), `${name}: ${longer} more bytes`);
 }

@@ -19,9 +19,10 @@ const megabyte = 1e6;
 const stream = "fast";
 const warmUpBytes = 160 * megabyte;
 /**
- * The peak depends on when garbage is collected. A node that retained the appended data would grow by 320 MB or more.
+ * The peak depends on when garbage is collected, which alone can add 160 MB after a short warm-up. A node that retained
+ * the appended data would grow by 320 MB or more.
  */
-const growthMaxBytes = 150 * megabyte;
+const growthMaxBytes = (isLong ? 150 : 240) * megabyte;
 const options = { timeout: isLong ? 1_800_000 : 300_000, ...unless(process.platform === "linux", "it reads /proc") };
 
 /** Batches of 200 KB, with enough in flight that some go through the journal, and others directly to segments. */

@@ -17,10 +17,12 @@ interface Replica {
   readonly follows?: string;
   /** Committed batches that it lacks. */
   readonly lacks?: number;
+  /** How many of those were committed after it began to follow. */
+  readonly recent?: number;
 }
 
 /** A replica of node a. */
-function replica(id: number, { self = a, voters = [a, b, c], follows, lacks = 0 }: Replica): Group {
+function replica(id: number, { self = a, voters = [a, b, c], follows, lacks = 0, recent = 0 }: Replica): Group {
   const log = {
     base: { index: 0, before: { term: 0, digest: new Uint8Array(32) } },
     terms: [{ term: 0, index: 0 }],
@@ -43,7 +45,8 @@ function replica(id: number, { self = a, voters = [a, b, c], follows, lacks = 0 
     fetchedDurable: end,
     retryAtMs: 0,
   };
-  const rest = { initialCommit: reportedCommit, ownLogIsValid: false, waitsForInstall: false, isLeaving: false };
+  const initialCommit = reportedCommit - recent;
+  const rest = { initialCommit, ownLogIsValid: false, waitsForInstall: false, isLeaving: false };
   const upstream = { node: follows, replica: `${follows}/02/0`, ...answered, ...since, ...rest };
   g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };
   return g;
@@ -131,7 +134,12 @@ describe("after its start a node is", () => {
     { name: "ready when it is the only voter", groups: { 0: { voters: [a] } }, reason: undefined },
     {
       name: "not ready while it is far behind in the cluster's log",
-      groups: { 0: { follows: "b", lacks: 1001 } },
+      groups: { 0: { follows: "b", lacks: 1001, recent: 1001 } },
+      reason: /catching up with the catalogue$/,
+    },
+    {
+      name: "not ready while it lacks a change of the catalogue that it missed",
+      groups: { 0: { follows: "b", lacks: 1 } },
       reason: /catching up with the catalogue$/,
     },
     {
@@ -146,9 +154,21 @@ describe("after its start a node is", () => {
     },
     {
       name: "not ready while it is far behind in a stream",
-      groups: { 0: led, 7: { follows: "c", lacks: 1001 }, 8: led },
+      groups: { 0: led, 7: { follows: "c", lacks: 1001, recent: 1001 }, 8: led },
       streams: [stream(7), stream(8)],
       reason: /catching up with the stream s7$/,
+    },
+    {
+      name: "not ready while it lacks a batch that it missed, however short the stream is",
+      groups: { 0: led, 7: { follows: "c", lacks: 1 } },
+      streams: [stream(7)],
+      reason: /catching up with the stream s7$/,
+    },
+    {
+      name: "ready while it lacks only the newest batches of a busy stream",
+      groups: { 0: led, 7: { follows: "c", lacks: 1000, recent: 1000 } },
+      streams: [stream(7)],
+      reason: undefined,
     },
     {
       name: "not ready while it has not opened its streams",
@@ -188,6 +208,23 @@ describe("after its start a node is", () => {
     assert.match(node.reason ?? "ready", /s7$/);
     node.pass(2_000);
     assert.equal(node.reason, undefined);
+  });
+
+  test("ready after 30 s though it can't store the few batches that it missed", () => {
+    const node = new Node({ 0: { ...led, lacks: 1 }, 7: { ...led, lacks: 1000 } }, [stream(7)]);
+    node.pass(29_000);
+    assert.match(node.reason ?? "ready", /catching up/);
+    node.pass(2_000);
+    assert.equal(node.reason, undefined);
+  });
+
+  test("not ready after 30 s if it is far behind, or if its new replica lacks batches", () => {
+    const farBehind = new Node({ 0: led, 7: { ...led, lacks: 1001 } }, [stream(7)]);
+    const wiped = new Node({ 0: { ...led, voters: [b], lacks: 1 } });
+    for (const node of [farBehind, wiped]) {
+      node.pass(60_000);
+      assert.match(node.reason ?? "ready", /catching up/);
+    }
   });
 });
 

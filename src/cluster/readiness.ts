@@ -46,10 +46,10 @@ export interface ReadinessOptions {
 /** Interval at which the node checks whether the cluster has a leader. */
 const checkIntervalMs = 250;
 /**
- * After startup, the node waits at most this long for streams that have no leader. They may never get one, if a
- * majority of their replicas is permanently lost.
+ * After startup, the node waits at most this long for streams that have no leader, and for the last batches that it
+ * missed. Neither may ever come: a majority of a stream's replicas may be lost, or this node's disk may be full.
  */
-const streamLeaderMaxMs = 30_000;
+const catchUpMaxMs = 30_000;
 /** Maximum number of streams listed in `reason`. */
 const namesMax = 3;
 
@@ -99,7 +99,7 @@ export class Readiness {
     if (!isLed || this.#firstLedAtMs === undefined) return noLeader;
     // A long queue is no sign that its streams are lost, as long as it moves.
     const sinceMs = Math.max(this.#firstLedAtMs, this.#options.dormancy?.()?.queue.progressAtMs ?? 0);
-    const behind = this.#behind(nowMs >= sinceMs + streamLeaderMaxMs);
+    const behind = this.#behind(nowMs >= sinceMs + catchUpMaxMs);
     if (behind !== undefined) return behind;
     this.#hasCaughtUp = true;
     this.#becameReady();
@@ -141,11 +141,11 @@ export class Readiness {
     return upstreamOf(meta)?.isAccepted === true && 2 * voters.filter(this.#options.isUp).length > voters.length;
   }
 
-  /** Describes the logs in which the node is still behind, if any. @param isLate Don't wait for leaderless streams. */
+  /** Describes the logs in which the node is still behind, if any. @param isLate `catchUpMaxMs` has passed. */
   #behind(isLate: boolean): string | undefined {
     const { meta, streams, node, dormancy } = this.#options;
     const cluster = meta();
-    if (!cluster || !this.#isCurrent(cluster)) return "the node is catching up with the catalogue";
+    if (!cluster || !this.#isCurrent(cluster, isLate)) return "the node is catching up with the catalogue";
     // rule ready-after-sweep: otherwise a rolling restart could stop the next node while this one lacks records
     if (dormancy?.()?.hasSwept === false) return "the node is comparing its streams with those of the other nodes";
     this.#pending ??= [...streams()].filter(({ nodes }) => nodes.includes(node));
@@ -164,11 +164,11 @@ export class Readiness {
     if (isLate && (found === undefined || leaderOf(found) === undefined)) return false;
     const queue = dormancy?.()?.queue;
     if (queue && (found === undefined || (found.mayBeDormant && !hasUpstreamOrLeads(found)))) return queue.has(id);
-    return found === undefined || !this.#isCurrent(found);
+    return found === undefined || !this.#isCurrent(found, isLate);
   }
 
   /** Whether this replica is the leader or a caught-up follower, and no older replica on this node is still a voter. */
-  #isCurrent(g: Group): boolean {
+  #isCurrent(g: Group, isLate: boolean): boolean {
     const { log, self, role } = g;
     const { node, catchUpMaxBatches } = this.#options;
     // With a new disk the node has a new replica. The old replica remains a voter until it is replaced.
@@ -176,8 +176,10 @@ export class Readiness {
     if (role.kind === "leader" || log.voters.every((voter) => voter === self)) return true;
     const upstream = upstreamOf(g);
     if (upstream?.isAccepted !== true || upstream.restartAt !== undefined) return false;
+    // Most streams are shorter than the allowed lag, so the lag alone would pass a replica that has copied nothing yet.
+    const lacksMissedBatches = log.commit < upstream.initialCommit;
     // A new replica starts with the group's initial voters. Any batch that it lacks may have added the old replica.
-    if (!log.voters.includes(self) && log.commit < upstream.initialCommit) return false;
+    if (lacksMissedBatches && (!isLate || !log.voters.includes(self))) return false;
     return upstream.reportedCommit - log.commit <= catchUpMaxBatches;
   }
 }

@@ -4,16 +4,12 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { systemClock } from "../../src/host/clock.ts";
-import { systemHash } from "../../src/host/hash.ts";
-import { nodeDisk } from "../../src/host/node-disk.ts";
-import { systemRandom } from "../../src/host/random.ts";
-import { openDataFolder } from "../../src/log/data-folder.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 import { DormantCluster, voters } from "./support/dormant-cluster.ts";
 import type { LoopbackNode } from "./support/loopback-cluster.ts";
+import { storedEnds } from "./support/stored-ends.ts";
 
 const folder = temporaryFolder();
 const options = { timeout: 300_000 };
@@ -27,16 +23,6 @@ async function filled(t: TestContext, more: readonly LoopbackNode[] = []): Promi
   for (const name of names) await cluster.append("a", name, "first");
   await cluster.rpc("a", "StreamService/CreateStream", { name: "empty" });
   return cluster;
-}
-
-/** The end offsets of the streams in the folder of a stopped node, in the order of their ids. */
-async function endsOn(cluster: DormantCluster, id: string): Promise<number[]> {
-  const host = { disk: nodeDisk(), clock: systemClock, hash: systemHash, random: systemRandom };
-  const data = await openDataFolder({ path: cluster.folderOf(id), ...host });
-  const groups = [...data.groups()].filter((group) => group > 0).sort((a, b) => a - b);
-  const ends = groups.map((group) => data.log(group)?.durableEnd.offset ?? -1);
-  await data.close();
-  return ends;
 }
 
 /** Runs a command through node a until its output matches. */
@@ -110,7 +96,7 @@ test("a node that was down, restored or wiped gets its dormant streams back befo
     await cluster.restart(["a", "b"]);
     await cluster.start(["c"]);
     await cluster.stop(["c"], "SIGKILL");
-    return await endsOn(cluster, "c");
+    return await storedEnds(cluster.folderOf("c"));
   };
   await cluster.stop(["c"]);
   const copy = `${cluster.folderOf("c")}-copy`;
@@ -172,7 +158,7 @@ test(
     assert.deepEqual([code, stdout.toString().trim().split("\n").length], [0, onC]);
     await cluster.untilMetric("o", "tailrace_groups_queued", 0);
     await cluster.stop(["o"]);
-    assert.deepEqual(await endsOn(cluster, "o"), [1, 1, 1, 1, 1, 1]);
+    assert.deepEqual(await storedEnds(cluster.folderOf("o")), [1, 1, 1, 1, 1, 1]);
     for (const name of pairs) await cluster.append("b", name, "second", { expectedOffset: "1" });
   },
 );

@@ -15,6 +15,7 @@ import { agreed } from "./support/judge.ts";
 import type { ClusterNode } from "./support/node-process.ts";
 import { lead, untilReported } from "./support/servers.ts";
 import { appendRandom, lagOf, type SlowLink, slowDown, suspectsAny } from "./support/slow-link.ts";
+import { storedEnds } from "./support/stored-ends.ts";
 import { passed } from "./support/under-load.ts";
 
 const options = { ...unless(whyNoSlowLinks === undefined, whyNoSlowLinks ?? ""), timeout: 400_000 };
@@ -60,6 +61,20 @@ for (const { role, ...link } of cases) {
     });
   });
 }
+
+test("a voter behind a slow link is ready only when it has stored the few batches it missed", options, async () => {
+  await withCluster({ nodes: 3, switched: true }, async (cluster) => {
+    const [near, far] = [cluster.node("a"), cluster.node("c")];
+    await appendRandom(near, "short", { count: 1, bytes: 10 });
+    await far.end("SIGTERM");
+    await appendRandom(near, "short", { count: 20, bytes: recordBytes });
+    await slowDown(cluster, far, { kbitPerSecond: 2000, roundTripMs: 20 });
+    far.start();
+    await far.ready();
+    await far.end("SIGKILL");
+    assert.deepEqual(await storedEnds(far.data), [21]);
+  });
+});
 
 for (const commit of [releasedCommit, secondReleasedCommit]) {
   const skip = unless(hasReleased(commit), `this clone does not have commit ${commit}`);

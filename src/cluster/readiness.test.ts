@@ -8,13 +8,15 @@ import { Readiness } from "./readiness.ts";
 
 const [a, b, c] = ["a/01/0", "b/02/0", "c/03/0"];
 const leaderlessMaxMs = 5_000;
-const end = 5_000;
+const firstEnd = 5_000;
 
 interface Replica {
   readonly self?: string;
   readonly voters?: readonly string[];
   /** The node that it follows, if any. */
   readonly follows?: string;
+  /** Batches that it has stored since the node started. */
+  readonly stored?: number;
   /** Committed batches that it lacks. */
   readonly lacks?: number;
   /** How many of those were committed after it began to follow. */
@@ -22,7 +24,9 @@ interface Replica {
 }
 
 /** A replica of node a. */
-function replica(id: number, { self = a, voters = [a, b, c], follows, lacks = 0, recent = 0 }: Replica): Group {
+function replica(id: number, state: Replica): Group {
+  const { self = a, voters = [a, b, c], follows, stored = 0, lacks = 0, recent = 0 } = state;
+  const end = firstEnd + stored;
   const log = {
     base: { index: 0, before: { term: 0, digest: new Uint8Array(32) } },
     terms: [{ term: 0, index: 0 }],
@@ -210,11 +214,69 @@ describe("after its start a node is", () => {
     assert.equal(node.reason, undefined);
   });
 
+  test("ready after 30 s though a stream without a majority is loaded again and again", () => {
+    const node = new Node({ 0: led, 7: {} }, [stream(7)]);
+    for (let round = 0; round < 16; round++) {
+      node.pass(1_000);
+      node.groups.delete(7);
+      node.pass(1_000);
+      node.set(7, {});
+    }
+    assert.equal(node.reason, undefined);
+  });
+
   test("ready after 30 s though it can't store the few batches that it missed", () => {
     const node = new Node({ 0: { ...led, lacks: 1 }, 7: { ...led, lacks: 1000 } }, [stream(7)]);
     node.pass(29_000);
     assert.match(node.reason ?? "ready", /catching up/);
     node.pass(2_000);
+    assert.equal(node.reason, undefined);
+  });
+
+  for (const [log, id] of Object.entries({ "a stream": 7, "the catalogue": 0 })) {
+    test(`not ready while the missed batches of ${log} keep arriving, and ready 30 s after the last one`, () => {
+      const node = new Node({ 0: led, 7: led, [id]: { ...led, lacks: 100 } }, [stream(7)]);
+      for (let stored = 1; stored <= 5; stored++) {
+        node.pass(20_000);
+        assert.match(node.reason ?? "ready", /catching up/);
+        node.set(id, { ...led, stored, lacks: 100 - stored });
+      }
+      node.pass(29_000);
+      assert.match(node.reason ?? "ready", /catching up/);
+      node.pass(2_000);
+      assert.equal(node.reason, undefined);
+    });
+  }
+
+  test("not ready while it completes one short stream after the other", () => {
+    const ids = Array.from({ length: 200 }, (_, i) => i + 1);
+    const lagging = Object.fromEntries(ids.map((id) => [id, { ...led, lacks: 1 }]));
+    const node = new Node(
+      { 0: led, ...lagging },
+      ids.map((id) => stream(id)),
+    );
+    for (const id of ids) {
+      node.pass(250);
+      assert.match(node.reason ?? "ready", /catching up/);
+      node.set(id, { ...led, stored: 1 });
+    }
+    assert.equal(node.reason, undefined);
+  });
+
+  test("not ready after a slow comparison of its streams, while it lacks batches", () => {
+    const node = new Node({ 0: led, 7: { ...led, lacks: 1 } }, [stream(7)]);
+    node.sweep = { hasSwept: false, queue: Object.assign(new Set([7]), { progressAtMs: 0 }) };
+    node.pass(60_000);
+    node.sweep.hasSwept = true;
+    assert.match(node.reason ?? "ready", /catching up with the stream s7$/);
+  });
+
+  test("ready after 30 s though it copies new batches of other logs than the one that it waits for", () => {
+    const node = new Node({ 0: led, 7: { ...led, lacks: 1 }, 8: led }, [stream(7), stream(8)]);
+    for (let stored = 1; stored <= 31; stored++) {
+      node.pass(1_000);
+      for (const id of [0, 8]) node.set(id, { ...led, stored });
+    }
     assert.equal(node.reason, undefined);
   });
 

@@ -12,6 +12,7 @@
 
 import type { Logger } from "pino";
 import type { Clock, Timer } from "../host/clock.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import type { Sweep } from "../placement/sweep.ts";
 import { type Group, hasUpstreamOrLeads, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
@@ -46,10 +47,10 @@ export interface ReadinessOptions {
 /** Interval at which the node checks whether the cluster has a leader. */
 const checkIntervalMs = 250;
 /**
- * After startup, the node waits at most this long for streams that have no leader, and for the last batches that it
- * missed. Neither may ever come: a majority of a stream's replicas may be lost, or this node's disk may be full.
+ * After this long without progress, the node stops waiting for streams that have no leader, and for the last batches
+ * that it missed. Neither may ever come: a majority of a stream's replicas may be lost, or this node's disk may be full.
  */
-const catchUpMaxMs = 30_000;
+const stallMaxMs = 30_000;
 /** Maximum number of streams listed in `reason`. */
 const namesMax = 3;
 
@@ -60,8 +61,10 @@ export class Readiness {
   readonly #options: ReadinessOptions;
   /** When the cluster last had a leader. Undefined if it has had no leader since this node started. */
   #ledAtMs: number | undefined;
-  /** When the cluster first had a leader after this node started. */
-  #firstLedAtMs: number | undefined;
+  /** When the node last made progress in catching up. */
+  #progressAtMs = 0;
+  /** The highest commit index seen in each group that the node has waited for. */
+  readonly #commits = new Map<number, number>();
   /** Whether the node has caught up since startup. */
   #hasCaughtUp = false;
   /** The streams in which the node has yet to catch up. Undefined until it knows its streams. */
@@ -86,22 +89,18 @@ export class Readiness {
   get reason(): string | undefined {
     const nowMs = this.#options.clock.monotonicMs();
     const isLed = this.#isLed();
-    if (isLed) {
-      this.#ledAtMs = nowMs;
-      this.#firstLedAtMs ??= nowMs;
-    }
+    if (isLed) this.#ledAtMs = nowMs;
     const obstacle = this.#options.obstacle?.();
     if (obstacle !== undefined) return obstacle;
     if (this.#hasCaughtUp) {
       const isElecting = this.#ledAtMs !== undefined && nowMs < this.#ledAtMs + this.#options.leaderlessMaxMs;
       return isLed || isElecting ? undefined : noLeader;
     }
-    if (!isLed || this.#firstLedAtMs === undefined) return noLeader;
-    // A long queue is no sign that its streams are lost, as long as it moves.
-    const sinceMs = Math.max(this.#firstLedAtMs, this.#options.dormancy?.()?.queue.progressAtMs ?? 0);
-    const behind = this.#behind(nowMs >= sinceMs + catchUpMaxMs);
+    if (!isLed) return noLeader;
+    const behind = this.#behind(nowMs >= this.#lastProgressMs(nowMs) + stallMaxMs);
     if (behind !== undefined) return behind;
     this.#hasCaughtUp = true;
+    this.#commits.clear();
     this.#becameReady();
     return undefined;
   }
@@ -141,7 +140,20 @@ export class Readiness {
     return upstreamOf(meta)?.isAccepted === true && 2 * voters.filter(this.#options.isUp).length > voters.length;
   }
 
-  /** Describes the logs in which the node is still behind, if any. @param isLate `catchUpMaxMs` has passed. */
+  /** A slow link or a long queue is no reason to stop waiting, as long as batches arrive or the queue moves. */
+  #lastProgressMs(nowMs: number): number {
+    const { group, dormancy } = this.#options;
+    if (this.isComparing) this.#progressAtMs = nowMs;
+    for (const { id } of this.#pending ?? [{ id: metaGroup }]) {
+      const commit = group(id)?.log.commit ?? 0;
+      if (commit <= (this.#commits.get(id) ?? -1)) continue;
+      this.#commits.set(id, commit);
+      this.#progressAtMs = nowMs;
+    }
+    return Math.max(this.#progressAtMs, dormancy?.()?.queue.progressAtMs ?? 0);
+  }
+
+  /** Describes the logs in which the node is still behind, if any. @param isLate `stallMaxMs` has passed. */
   #behind(isLate: boolean): string | undefined {
     const { meta, streams, node, dormancy } = this.#options;
     const cluster = meta();

@@ -14,9 +14,15 @@ const generatedFiles = [
   "deploy/observability/rules.yaml",
 ];
 
+/**
+ * `tsc` is a Go program. With fewer garbage collections and one checker it takes half the CPU time, because several
+ * checkers each resolve the same types.
+ */
+const toolEnvironment = { GOGC: "400" };
+
 /** `findProblems` resolves with a description of the problems, or with an empty string. */
 export const staticChecks = [
-  { name: "types", findProblems: () => tool("tsc", ["-p", "."]) },
+  { name: "types", findProblems: () => tool("tsc", ["-p", ".", "--checkers", "1"]) },
   { name: "lint and format", findProblems: () => tool("biome", ["check", "--error-on-warnings", "."]) },
   { name: "buf lint", findProblems: () => tool("buf", ["lint"]) },
   { name: "generated code", findProblems: generatedIsStale },
@@ -24,7 +30,7 @@ export const staticChecks = [
 ];
 
 async function tool(command, args) {
-  const { status, output } = await run(command, args);
+  const { status, output } = await run(command, args, { env: toolEnvironment });
   return status === 0 ? "" : output || `${command} exited with ${status}`;
 }
 

@@ -131,11 +131,17 @@ export const isolated = [
  */
 export const inProcess = ["src/", "test/sim/"];
 
-/** Unit tests that `npm run check` leaves to `npm test`: each takes several seconds. */
+/** Unit tests that `npm run check` leaves to `npm test`: each takes more than a second. */
 export const slowUnits = [
-  ...names("src/client/", ["cluster-transport", "cursor", "worker"]),
+  ...names("src/client/", ["appender-resends", "cluster-transport", "cursor", "follower", "worker"]),
+  ...names("src/consumer/", ["keyed-log", "leases"]),
+  ...names("src/http/", ["http2-client", "http2/server-connection", "port"]),
   ...names("src/log/", ["control-batches", "data-folder", "memory", "read/log-reader"]),
-  ...names("src/", ["consumer/keyed-log", "http/port", "raft/campaign-limit", "raft/memory", "stream/many-streams"]),
+  ...names("src/raft/", ["campaign-limit", "memory", "scripts"]),
+  ...names("src/server/", ["forward/cluster-streams", "forward/leader-route", "service/operations/receive"]),
+  ...names("src/sim/history/", ["agreement", "check"]),
+  ...names("src/stream/", ["local-streams", "many-streams"]),
+  ...names("src/", ["cli/append/line-batcher", "host/node-disk", "push/sender", "replica/raft-driver"]),
 ];
 
 function names(folder, files) {

@@ -21,7 +21,7 @@ import {
 import { payloadOf, type RecordFields } from "./new-record.ts";
 import { releaseProducer, takeProducer } from "./producer-pool.ts";
 import { patientTriesMax } from "./retry.ts";
-import type { PendingWork, SharedAbort } from "./sharing.ts";
+import { isWorkerd, type PendingWork, type SharedAbort } from "./sharing.ts";
 
 /** The `RecordFields` apply to each record. */
 export interface WriteOptions extends RecordFields {
@@ -61,6 +61,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
   let isCloseDue = false;
   /** Stays rejected after a failure. */
   let sending: Promise<void> | undefined;
+  let hasFailed = false;
 
   const sendBatch = async () => {
     const batch = queue.slice(0, batchMaxRecords);
@@ -92,14 +93,20 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     sending ??= appending.add(sendAll());
     return sending;
   };
+  const fail = (controller: WritableStreamDefaultController, error: unknown) => {
+    hasFailed = true;
+    // With a compatibility date before 2026-11-17, workerd would resolve `pipeTo`. So there, the next call rejects.
+    if (!isWorkerd) controller.error(error);
+  };
 
   return new WritableStream<In>({
     async write(value, controller) {
+      if (hasFailed) await sending;
       checkOpen(closed, `write to "${stream}"`);
       const payload = await payloadOf([{ ...options, value }], codec);
       queue.push(payload);
       queuedBytes += payload.length;
-      if (sending === undefined) send().catch((error) => controller.error(error));
+      if (sending === undefined) send().catch((error) => fail(controller, error));
       if (queue.length >= queueMaxRecords || queuedBytes >= queueMaxBytes) await sending;
     },
     async close() {

@@ -119,6 +119,14 @@ for (const date of [latestCompatibilityDate, "2024-01-01"]) {
       });
     }
 
+    test("a pipe fails if its writer fails between two values, or after the last one", { timeout }, async () => {
+      const stream = `${date}/closed`;
+      await connect(node.url).stream(stream, { codec: text }).append("last", { close: true });
+      for (const values of [numbered(20), numbered(1)]) {
+        assert.equal(await run({ does: "pipeSlowly", stream, values }), "STREAM_CLOSED");
+      }
+    });
+
     test("one request has more pending appends than it may have timers", { timeout }, async () => {
       const [stream, values] = [`${date}/many`, numbered(12_000)];
       await run({ client: "node", does: "append", stream, values });

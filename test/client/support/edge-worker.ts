@@ -88,6 +88,19 @@ const jobs = {
     await streamOf(client, job).work("edge", work, { signal: stop.signal, concurrency: 1 });
     return values;
   },
+  /** Pipes a value every 100 ms, as a model's answer arrives. Returns the reason of the failure. */
+  async pipeSlowly(client: Tailrace, job: Job) {
+    const values = [...(job.values ?? [])];
+    const source = new ReadableStream<string>({
+      async pull(controller) {
+        await sleep(100);
+        const value = values.shift();
+        if (value === undefined) controller.close();
+        else controller.enqueue(value);
+      },
+    });
+    return await source.pipeTo(streamOf(client, job).writable()).catch(({ reason }) => reason);
+  },
   close: (client: Tailrace) => client.close(),
 };
 

@@ -67,6 +67,8 @@ class Node {
   readonly streams: StoredStream[] = [];
   readonly logged: string[] = [];
   readonly up = new Set(["a", "b", "c"]);
+  isDiskFull = false;
+  isCatalogueCurrent = true;
   /** Undefined until groups may be dormant. */
   sweep: { hasSwept: boolean; queue: Set<number> & { progressAtMs: number } } | undefined;
   readonly #readiness: Readiness;
@@ -96,6 +98,8 @@ class Node {
       streams: () => this.streams,
       entry: (id) => this.streams.find((stream) => stream.id === id),
       isUp: (node) => this.up.has(node),
+      isCatalogueCurrent: () => this.isCatalogueCurrent,
+      isDiskFull: () => this.isDiskFull,
       dormancy: () => this.sweep,
     });
   }
@@ -206,6 +210,15 @@ describe("after its start a node is", () => {
     });
   }
 
+  test("not ready until it has read the catalogue, and has caught up in the streams that it finds there", () => {
+    const node = new Node({ 0: led, 7: { ...led, lacks: 1 } });
+    node.isCatalogueCurrent = false;
+    assert.match(node.reason ?? "ready", /catching up with the catalogue$/);
+    node.streams.push(stream(7));
+    node.isCatalogueCurrent = true;
+    assert.match(node.reason ?? "ready", /s7$/);
+  });
+
   test("ready after 30 s though a stream has lost its majority", () => {
     const node = new Node({ 0: led, 7: {} }, [stream(7)]);
     node.pass(29_000);
@@ -225,8 +238,9 @@ describe("after its start a node is", () => {
     assert.equal(node.reason, undefined);
   });
 
-  test("ready after 30 s though it can't store the few batches that it missed", () => {
+  test("ready after 30 s though its disk has no space for the few batches that it missed", () => {
     const node = new Node({ 0: { ...led, lacks: 1 }, 7: { ...led, lacks: 1000 } }, [stream(7)]);
+    node.isDiskFull = true;
     node.pass(29_000);
     assert.match(node.reason ?? "ready", /catching up/);
     node.pass(2_000);
@@ -234,19 +248,26 @@ describe("after its start a node is", () => {
   });
 
   for (const [log, id] of Object.entries({ "a stream": 7, "the catalogue": 0 })) {
-    test(`not ready while the missed batches of ${log} keep arriving, and ready 30 s after the last one`, () => {
+    test(`not ready while the missed batches of ${log} keep arriving, and ready 10 minutes after the last one`, () => {
       const node = new Node({ 0: led, 7: led, [id]: { ...led, lacks: 100 } }, [stream(7)]);
       for (let stored = 1; stored <= 5; stored++) {
-        node.pass(20_000);
+        node.pass(400_000);
         assert.match(node.reason ?? "ready", /catching up/);
         node.set(id, { ...led, stored, lacks: 100 - stored });
       }
-      node.pass(29_000);
+      node.pass(599_000);
       assert.match(node.reason ?? "ready", /catching up/);
       node.pass(2_000);
       assert.equal(node.reason, undefined);
     });
   }
+
+  test("not ready while a stream is queued behind one whose first large batch takes minutes", () => {
+    const node = new Node({ 0: led, 7: { ...led, lacks: 1 } }, [stream(7), stream(8)]);
+    node.pass(120_000);
+    node.set(7, { ...led, stored: 1 });
+    assert.match(node.reason ?? "ready", /catching up with the stream s8$/);
+  });
 
   test("not ready while it completes one short stream after the other", () => {
     const ids = Array.from({ length: 200 }, (_, i) => i + 1);
@@ -256,15 +277,15 @@ describe("after its start a node is", () => {
       ids.map((id) => stream(id)),
     );
     for (const id of ids) {
-      node.pass(250);
+      node.pass(5_000);
       assert.match(node.reason ?? "ready", /catching up/);
       node.set(id, { ...led, stored: 1 });
     }
     assert.equal(node.reason, undefined);
   });
 
-  test("not ready after a slow comparison of its streams, while it lacks batches", () => {
-    const node = new Node({ 0: led, 7: { ...led, lacks: 1 } }, [stream(7)]);
+  test("not ready after a slow comparison of its streams, while one of them waits to be loaded", () => {
+    const node = new Node({ 0: led }, [stream(7)]);
     node.sweep = { hasSwept: false, queue: Object.assign(new Set([7]), { progressAtMs: 0 }) };
     node.pass(60_000);
     node.sweep.hasSwept = true;
@@ -272,7 +293,7 @@ describe("after its start a node is", () => {
   });
 
   test("ready after 30 s though it copies new batches of other logs than the one that it waits for", () => {
-    const node = new Node({ 0: led, 7: { ...led, lacks: 1 }, 8: led }, [stream(7), stream(8)]);
+    const node = new Node({ 0: led, 7: {}, 8: led }, [stream(7), stream(8)]);
     for (let stored = 1; stored <= 31; stored++) {
       node.pass(1_000);
       for (const id of [0, 8]) node.set(id, { ...led, stored });
@@ -284,6 +305,7 @@ describe("after its start a node is", () => {
     const farBehind = new Node({ 0: led, 7: { ...led, lacks: 1001 } }, [stream(7)]);
     const wiped = new Node({ 0: { ...led, voters: [b], lacks: 1 } });
     for (const node of [farBehind, wiped]) {
+      node.isDiskFull = true;
       node.pass(60_000);
       assert.match(node.reason ?? "ready", /catching up/);
     }

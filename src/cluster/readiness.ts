@@ -28,12 +28,15 @@ export interface ReadinessOptions {
   readonly node: NodeId;
   readonly meta: () => Group | undefined;
   readonly group: (id: number) => Group | undefined;
+  /** Whether `streams` and `dormancy` reflect all changes from before this node started. */
+  readonly isCatalogueCurrent: () => boolean;
   readonly streams: () => Iterable<StoredStream>;
   readonly entry: (id: number) => StoredStream | undefined;
   /** Returns undefined until groups may be dormant. */
   readonly dormancy?: () => SweepProgress | undefined;
   /** Whether a node is alive according to gossip. */
   readonly isUp: (node: NodeId) => boolean;
+  readonly isDiskFull: () => boolean;
   /** Returns any other reason why the node is not ready. */
   readonly obstacle?: () => string | undefined;
   /** The node stays ready for this long after the cluster has lost its leader. */
@@ -47,10 +50,12 @@ export interface ReadinessOptions {
 /** Interval at which the node checks whether the cluster has a leader. */
 const checkIntervalMs = 250;
 /**
- * After this long without progress, the node stops waiting for streams that have no leader, and for the last batches
- * that it missed. Neither may ever come: a majority of a stream's replicas may be lost, or this node's disk may be full.
+ * After this long without progress, the node stops waiting for what may never come: streams that have lost their
+ * majority, and missed batches for which its disk has no space.
  */
 const stallMaxMs = 30_000;
+/** The same for missed batches on a disk with space. A slow link may need minutes for the first large ones. */
+const transferMaxMs = 600_000;
 /** Maximum number of streams listed in `reason`. */
 const namesMax = 3;
 
@@ -97,7 +102,7 @@ export class Readiness {
       return isLed || isElecting ? undefined : noLeader;
     }
     if (!isLed) return noLeader;
-    const behind = this.#behind(nowMs >= this.#lastProgressMs(nowMs) + stallMaxMs);
+    const behind = this.#behind(nowMs - this.#lastProgressMs(nowMs));
     if (behind !== undefined) return behind;
     this.#hasCaughtUp = true;
     this.#commits.clear();
@@ -153,17 +158,22 @@ export class Readiness {
     return Math.max(this.#progressAtMs, dormancy?.()?.queue.progressAtMs ?? 0);
   }
 
-  /** Describes the logs in which the node is still behind, if any. @param isLate `stallMaxMs` has passed. */
-  #behind(isLate: boolean): string | undefined {
-    const { meta, streams, node, dormancy } = this.#options;
+  /** Describes the logs in which the node is still behind, if any. */
+  #behind(stalledMs: number): string | undefined {
+    const { meta, group, streams, node, dormancy, isDiskFull, isCatalogueCurrent } = this.#options;
+    const isLate = stalledMs >= (isDiskFull() ? stallMaxMs : transferMaxMs);
     const cluster = meta();
-    if (!cluster || !this.#isCurrent(cluster, isLate)) return "the node is catching up with the catalogue";
+    // A node that started without a leader has stored the catalogue before it has read it, and knows no stream yet.
+    const hasCatalogue = cluster !== undefined && this.#isCurrent(cluster, isLate) && isCatalogueCurrent();
+    if (!hasCatalogue) return "the node is catching up with the catalogue";
     // rule ready-after-sweep: otherwise a rolling restart could stop the next node while this one lacks records
     if (dormancy?.()?.hasSwept === false) return "the node is comparing its streams with those of the other nodes";
     this.#pending ??= [...streams()].filter(({ nodes }) => nodes.includes(node));
     this.#pending = this.#pending.filter(({ id }) => this.#isBehind(id, isLate));
+    if (this.#pending.length === 0) return undefined;
+    // While a stream is being copied, the others may have no leader only because they are queued behind it.
+    if (stalledMs >= stallMaxMs && !this.#pending.some(({ id }) => hasLeader(group(id)))) return undefined;
     const names = this.#pending.map(({ creation }) => creation.name);
-    if (names.length === 0) return undefined;
     const which = names.length === 1 ? "the stream" : `${names.length} streams:`;
     return `the node is catching up with ${which} ${listed(names, namesMax)}`;
   }
@@ -173,13 +183,15 @@ export class Readiness {
     const stored = entry(id);
     if (stored === undefined || stored.isDeleting || !stored.nodes.includes(node)) return false;
     const found = group(id);
-    if (isLate && (found === undefined || leaderOf(found) === undefined)) return false;
     const queue = dormancy?.()?.queue;
     if (queue && (found === undefined || (found.mayBeDormant && !hasUpstreamOrLeads(found)))) return queue.has(id);
     return found === undefined || !this.#isCurrent(found, isLate);
   }
 
-  /** Whether this replica is the leader or a caught-up follower, and no older replica on this node is still a voter. */
+  /**
+   * Whether this replica is the leader or a caught-up follower, and no older replica on this node is still a voter.
+   * @param isLate The node has stopped waiting for the batches that it missed.
+   */
   #isCurrent(g: Group, isLate: boolean): boolean {
     const { log, self, role } = g;
     const { node, catchUpMaxBatches } = this.#options;
@@ -194,6 +206,10 @@ export class Readiness {
     if (lacksMissedBatches && (!isLate || !log.voters.includes(self))) return false;
     return upstream.reportedCommit - log.commit <= catchUpMaxBatches;
   }
+}
+
+function hasLeader(g: Group | undefined): boolean {
+  return g !== undefined && leaderOf(g) !== undefined;
 }
 
 const noLeader = "the cluster has no leader: a majority of its voters must be up and reach each other";

@@ -15,7 +15,13 @@ async function sweepOf(options: Parameters<typeof ReplicaNode.make>[1] = {}) {
   const sweep = new Sweep({
     driver: node.driver,
     isObserver: false,
-    streams: { isCurrent: () => true, all: () => [stream], entry: () => stream, isDeleted: () => false },
+    streams: {
+      isCurrent: () => true,
+      voters: () => ["1", "2", "3"],
+      all: () => [stream],
+      entry: () => stream,
+      isDeleted: () => false,
+    },
     peers: () => [...ends.keys()].map((id) => ({ id, isObserver: false })),
     askEnds: async (id) => ({
       disk: `${id}/${id.repeat(32)}`,
@@ -42,6 +48,23 @@ test("only a node of the placement can show that a replica is behind", async () 
   ends.set("3", 9);
   await run();
   assert.deepEqual(woken, [group]);
+});
+
+test("the first sweep waits until gossip shows a majority of the voters", async () => {
+  const { sweep, ends, woken, run } = await sweepOf();
+  await run();
+  assert.equal(sweep.hasSwept, false);
+  ends.set("2", 9);
+  await run();
+  assert.deepEqual([sweep.hasSwept, woken], [true, [group]]);
+});
+
+test("the first sweep ends after 30 s though gossip shows no other node", async () => {
+  const { node, sweep, run } = await sweepOf();
+  await run();
+  node.clock.monotonicMs = () => 30_000;
+  await run();
+  assert.equal(sweep.hasSwept, true);
 });
 
 test("a replica on a new disk is woken, although its log equals the others", async () => {

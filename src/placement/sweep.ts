@@ -19,6 +19,8 @@ export type SweptStream = Pick<StoredStream, "id" | "nodes" | "isDeleting" | "so
 export interface SweptStreams {
   /** Whether the catalogue has all changes from before this node started. */
   isCurrent(): boolean;
+  /** The nodes that vote on the catalogue's changes. */
+  voters(): readonly NodeId[];
   all(): Iterable<SweptStream>;
   entry(id: number): SweptStream | undefined;
   isDeleted(id: number): boolean;
@@ -44,7 +46,7 @@ const defaultIntervalMs = 60_000;
 const checkMs = 250;
 /** A node that didn't answer is asked again after this time, which doubles up to the interval. */
 const retryMinMs = 500;
-/** The first sweep waits at most this long for a node that seems to be up, but doesn't answer. */
+/** The first sweep waits at most this long for gossip to find the other nodes, and for their answers. */
 const firstAnswerMaxMs = 30_000;
 /** Streams that are visited without a pause. */
 const sliceStreams = 5_000;
@@ -63,6 +65,8 @@ export class Sweep {
   /** Live nodes that have not answered since this node started. */
   readonly #unheard = new Set<NodeId>();
   #firstAtMs: number | undefined;
+  /** Whether the first sweep has stopped waiting for other nodes. */
+  #isLate = false;
   #visitAtMs = 0;
   #isVisiting = false;
   #timer: Timer | undefined;
@@ -108,8 +112,8 @@ export class Sweep {
     if (!driver.hasDormancy || !streams.isCurrent()) return;
     const nowMs = clock.monotonicMs();
     this.#firstAtMs ??= nowMs;
-    if (nowMs >= this.#firstAtMs + firstAnswerMaxMs && this.#unheard.size > 0) {
-      this.#unheard.clear();
+    if (!this.hasSwept && !this.#isLate && nowMs >= this.#firstAtMs + firstAnswerMaxMs) {
+      this.#isLate = true;
       this.#visitAtMs = 0;
     }
     // rule compare-logs: a replica that was down would look current, and the others' batches would keep too few copies
@@ -158,7 +162,7 @@ export class Sweep {
 
   async #visitAll(): Promise<void> {
     const { driver, streams } = this.#options;
-    const hasHeardAll = this.#unheard.size === 0;
+    const hasHeardAll = this.#isLate || (this.#unheard.size === 0 && this.#seesMajority());
     this.#isVisiting = true;
     let visited = 0;
     for (const stream of streams.all()) {
@@ -169,6 +173,14 @@ export class Sweep {
     this.#comparison.keep((group) => !streams.isDeleted(group) && this.#holds(streams.entry(group)) !== false);
     this.#isVisiting = false;
     this.hasSwept ||= hasHeardAll;
+  }
+
+  /**
+   * The catalogue has become current, so a majority of its voters is up. If gossip shows fewer, it has yet to learn
+   * that they are back, and the logs have been compared with too few nodes.
+   */
+  #seesMajority(): boolean {
+    return isMajority(this.#options.streams.voters(), (node) => this.#up.has(node));
   }
 
   #visit(stream: SweptStream | undefined): void {

@@ -84,10 +84,12 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     clock: systemClock,
     logger,
     group: (id) => driver.core.group(id),
+    isCatalogueCurrent: () => replicating.logs.isCatalogueCurrent,
     streams: () => streams.stored(),
     entry: (id) => streams.catalogue.stream(id),
     dormancy: () => (driver.hasDormancy ? sweep : undefined),
     isUp: (peer) => others.member(peer)?.state === "alive",
+    isDiskFull: () => driver.options.folder.noSpace !== undefined,
     obstacle: () => (isSoleVoter(replicating) ? seedsProblem(replicating) : undefined),
     // This is also how long an append waits for a new leader.
     leaderlessMaxMs: limits.leaderMaxWaitMs,
@@ -104,6 +106,7 @@ function startSweep(replicating: Replicating, streams: LocalStreams, routed: Clu
     isObserver: options.cluster.role === "observer",
     streams: {
       isCurrent: () => logs.isCatalogueCurrent,
+      voters: () => driver.group(metaGroup)?.voters.map(nodeOf) ?? [],
       all: () => streams.stored(),
       entry: (id) => streams.catalogue.stream(id),
       isDeleted: (id) => streams.isDeleted(id),

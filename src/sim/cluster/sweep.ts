@@ -36,6 +36,7 @@ export function sweepOf(world: World, process: Process, { sweepIntervalMs }: Dor
     isObserver: true,
     streams: {
       isCurrent: () => true,
+      voters: () => [driver.options.node],
       all: () => [...groups.keys()].flatMap((id) => entry(id) ?? []),
       entry,
       isDeleted: (id) => groups.get(id)?.isDeleted === true,

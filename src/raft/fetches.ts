@@ -173,7 +173,9 @@ function acceptFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: StepCo
   pending.lagsSinceMs = lagsSinceMs(g, context);
   const lagMs = reportedLagMs(pending, context);
   const leads = g.role.kind === "leader";
-  sendToFollower(g, context, node, { kind: "following", group, term, id, commit: log.commit, lagMs, leads });
+  const unconfirmedEnd = g.role.kind === "leader" && !g.role.confirmed ? log.end : 0;
+  const accepted = { group, term, id, commit: log.commit, lagMs, leads, unconfirmedEnd };
+  sendToFollower(g, context, node, { kind: "following", ...accepted });
   sendBatches(g, pending, context);
 }
 

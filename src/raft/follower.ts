@@ -209,7 +209,7 @@ export function onFollowing(g: Group, upstream: Upstream, message: Of<"following
   upstream.ownLogIsValid = false;
   upstream.matched = upstream.restartAt ?? g.log.end;
   upstream.reportedCommit = 0;
-  upstream.initialCommit = message.commit;
+  upstream.initialCommit = Math.max(message.commit, message.unconfirmedEnd ?? 0);
   g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };
   emitEvent(g, context, isLeaderOn(g, upstream.node) ? "follows" : "follows a replica that does not lead");
   upstreamLags(upstream, message.lagMs, context);

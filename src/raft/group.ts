@@ -27,7 +27,10 @@ export interface Upstream {
   matched: number;
   /** The highest commit index that the upstream reported for this fetch. */
   reportedCommit: number;
-  /** The commit index in the response that accepted the fetch. */
+  /**
+   * The commit index when the fetch was accepted. A new leader may not know yet what earlier leaders committed: then
+   * this is the end of its log.
+   */
   initialCommit: number;
   /** Undefined if this replica has the batches below `reportedCommit`. */
   behind: Behind | undefined;

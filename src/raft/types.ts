@@ -110,10 +110,17 @@ interface Committed {
   readonly lagMs?: number;
 }
 
+/** What a leader adds when it accepts a fetch. Older versions don't send it. */
+interface Acceptance {
+  /** Tells an observer that it needn't look any further. */
+  readonly leads?: boolean;
+  /** The end of the log, if the leader's commit index may still lack batches of earlier terms. Otherwise 0. */
+  readonly unconfirmedEnd?: number;
+}
+
 /** Messages from leader to follower. Small messages may overtake batches in a session. */
 export type LeaderMessage =
-  /** `leads` tells an observer that it needn't look any further. Older versions don't send it. */
-  | (Header & Committed & { readonly kind: "following"; readonly id: number; readonly leads?: boolean })
+  | (Header & Committed & Acceptance & { readonly kind: "following"; readonly id: number })
   | (Header & {
       readonly kind: "batches";
       readonly id: number;

@@ -76,22 +76,25 @@ test("a voter behind a slow link is ready only when it has stored the few batche
   });
 });
 
-test("a voter that started without a majority is ready only with the batches it missed", options, async () => {
-  await withCluster({ nodes: 3, switched: true }, async (cluster) => {
-    const [near, far] = [cluster.node("a"), cluster.node("c")];
-    await appendRandom(near, "short", { count: 1, bytes: 10 });
-    await far.end("SIGTERM");
-    await appendRandom(near, "short", { count: 5, bytes: recordBytes });
-    for (const node of cluster.others(far)) await node.end("SIGTERM");
-    await slowDown(cluster, far, { kbitPerSecond: 1000, roundTripMs: 20 });
-    far.start();
-    await until(() => far.output.includes("not ready yet: the cluster has no leader"));
-    for (const node of cluster.others(far)) node.start();
-    await far.ready();
-    await far.end("SIGKILL");
-    assert.deepEqual(await storedEnds(far.data), [6]);
+// After a crash, the new leader reports an old commit index until a second voter has all its batches.
+for (const signal of ["SIGTERM", "SIGKILL"] as const) {
+  test(`a voter that starts alone after ${signal} of the others is ready only with all batches`, options, async () => {
+    await withCluster({ nodes: 3, switched: true }, async (cluster) => {
+      const [near, far] = [cluster.node("a"), cluster.node("c")];
+      await appendRandom(near, "short", { count: 1, bytes: 10 });
+      await far.end("SIGTERM");
+      await appendRandom(near, "short", { count: 5, bytes: recordBytes });
+      for (const node of cluster.others(far)) await node.end(signal);
+      await slowDown(cluster, far, { kbitPerSecond: 1000, roundTripMs: 20 });
+      far.start();
+      await until(() => far.output.includes("not ready yet: the cluster has no leader"));
+      near.start();
+      await far.ready();
+      await far.end("SIGKILL");
+      assert.deepEqual(await storedEnds(far.data), [6]);
+    });
   });
-});
+}
 
 for (const commit of [releasedCommit, secondReleasedCommit]) {
   const skip = unless(hasReleased(commit), `this clone does not have commit ${commit}`);

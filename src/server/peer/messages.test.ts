@@ -63,6 +63,7 @@ const followerMessages: readonly FollowerMessage[] = [
 
 const leaderMessages: readonly LeaderMessage[] = [
   { kind: "following", ...about, id: 1, commit: 5 },
+  { kind: "following", ...about, id: 1, commit: 5, leads: true, unconfirmedEnd: 9 },
   { kind: "batches", ...about, id: 1, commit: 5, batches: [batch, { ...batch, index: 10 }] },
   { kind: "commit", ...about, commit: 6 },
   { kind: "diverged", ...about, id: 2, atTerm: 0, end: 3 },

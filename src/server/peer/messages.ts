@@ -124,6 +124,7 @@ export function leaderMessage(
         id: fromPosition(message.id),
         kind: { case: "following", value: fromPosition(message.commit) },
         leads: message.leads ?? false,
+        unconfirmedEnd: fromPosition(message.unconfirmedEnd ?? 0),
         lagMs: lagMessage(message.lagMs),
       };
     case "batches": {
@@ -171,7 +172,9 @@ export function readLeaderMessage(
   switch (kind.case) {
     case "following": {
       const committed = { commit: toPosition(kind.value, "following"), ...readLag(message) };
-      return { kind: "following", group, term, id, ...committed, ...(message.leads && { leads: true }) };
+      const unconfirmedEnd = toPosition(message.unconfirmedEnd, "unconfirmed_end");
+      const leader = { ...(message.leads && { leads: true }), ...(unconfirmedEnd > 0 && { unconfirmedEnd }) };
+      return { kind: "following", group, term, id, ...committed, ...leader };
     }
     case "batches": {
       const batches = kind.value.batches.map((bytes) => batchOf(bytes, group));

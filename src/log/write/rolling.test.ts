@@ -109,10 +109,29 @@ describe("a checkpoint that is due", () => {
     await Promise.allSettled([log.append(large), log.append({ ...large })]);
     assert.deepEqual(await kindsOf(log), [checkpoint, records, records, records, checkpoint, records]);
     // The second large batch is checked at the checkpoint's position, and again at its own position after it.
-    assert.deepEqual(asked, [4, 4, 4, 4, 4, 5]);
+    assert.deepEqual(asked, [4, 4, 4, 4, 4, 4, 5]);
     assert.deepEqual(log.end, log.durableEnd);
     await close();
   });
+
+  for (const bytes of [100, 400_000]) {
+    test(`follows later if the state machine rejects it, but accepts the batch of ${bytes} bytes`, async () => {
+      const { log, append, close } = await newLog();
+      for (let at = 0; at < 3; at++) await append();
+      endSegments(log, { ...wide, maxBytes: 500 }, state);
+      // Limited, so that a log that asks endlessly fails the test instead of blocking it.
+      let rejections = 100;
+      log.attach({
+        ...stateless,
+        admit: ({ kind }) => (kind === checkpoint && rejections-- > 0 ? new Error("not the leader") : undefined),
+      });
+      await log.append({ kind: trim, payload: new Uint8Array(bytes), recordCount: 0 });
+      rejections = 0;
+      await append();
+      assert.deepEqual((await kindsOf(log)).slice(4), [trim, checkpoint, records]);
+      await close();
+    });
+  }
 });
 
 describe("a batch that begins a segment", () => {

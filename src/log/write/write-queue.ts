@@ -436,6 +436,8 @@ export class WriteQueue implements Contributor, FlushSource {
       if (this.#admits(first)) break;
     }
     const due = new PendingAppend(this.#rolling.checkpoint());
+    // The state machine may accept only Raft's own batches, as during a transfer of leadership. The segment rolls later.
+    if (this.#positions.errorOf(due)) return;
     if (due.bytes > batchMaxBytes) {
       // The state machine's snapshot is too large for a checkpoint. Postpone the checkpoint, so that the log still
       // accepts changes that make the snapshot smaller.

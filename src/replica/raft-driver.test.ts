@@ -421,6 +421,22 @@ describe("RaftDriver", () => {
     node.driver.stop();
   });
 
+  test("a trim that a full disk has rejected is retried without another commit", async () => {
+    let attempts = 0;
+    const node = await ReplicaNode.make(() => ({
+      truncatePrefix: () => (++attempts < 3 ? Promise.reject(new NoSpaceError("the disk is full")) : Promise.resolve()),
+    }));
+    node.log.setCommit(1);
+    await until(() => node.log.commit.index === 1);
+    node.replica.addTrim(0, 1);
+    node.replica.applyTrims();
+    await until(() => {
+      node.clock.passes();
+      return attempts === 3;
+    });
+    node.driver.stop();
+  });
+
   test("a restarted log is incomplete until it has everything that its leader reports as committed", async () => {
     const node = await ReplicaNode.make(() => ({}), { before: async (log) => void (await log.append(records("a"))) });
     const replica = replicaOfGroup(node.replica);

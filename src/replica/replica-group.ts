@@ -11,6 +11,7 @@ import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
 import { sleepAtMost } from "../base/sleep.ts";
 import { Waker } from "../base/waker.ts";
+import type { Timer } from "../host/clock.ts";
 import { noteMaxBytes } from "../log/format/format.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
 import { RolledBackError } from "../log/write/rolled-back.ts";
@@ -86,6 +87,8 @@ const justWokenMs = 5_000;
 const findLeaderMaxMs = 30_000;
 /** After it has left because of a full disk, a leader of an archived stream doesn't do so again for this time. */
 const archivingLeaderMinMs = 60_000;
+/** Long, because on a full disk the trims of thousands of logs may be waiting. */
+const trimRetryMs = 5_000;
 
 export class ReplicaGroup implements StateMachine, Consensus {
   readonly driver: GroupDriver;
@@ -118,6 +121,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   #trims: LoadedGroup["trims"] = none;
   /** Number of running truncations of the prefix. */
   #trimming = 0;
+  /** Set while a trim waits for disk space. */
+  #trimRetry: Timer | undefined;
   #listeners: Listeners | undefined;
   #waiting: WaitingAppend[] = [];
   /** Lowest term among the waiting appends. */
@@ -319,7 +324,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const hasRequests = this.#waiting.length > 0 || Boolean(this.#reads?.size || this.#change || this.#transfer);
     // rule sleep-when-log-is-at-rest: otherwise a wake could load a log that is just being written, truncated or trimmed
     const isChanging = this.changing > 0 || this.#trimming > 0 || log.end.index !== state.log.end;
-    if (hasRequests || isChanging) return false;
+    if (hasRequests || isChanging || this.#trimRetry) return false;
     this.#wasCurrent ||= state.commitIsCurrent;
     driver.submit({ kind: "sleep", group: this.group });
     if (this.state) return false;
@@ -577,6 +582,15 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.truncatePrefix(baseIndex).catch((error: unknown) => {
       if (error instanceof NoSpaceError || isCorruption(error)) this.retryTrim(baseIndex);
       else this.driver.reportIfBug(error);
+      if (error instanceof NoSpaceError) this.#applyTrimsLater();
+    });
+  }
+
+  /** An idle log has no next commit, and would keep its trimmed files after the disk has space again. */
+  #applyTrimsLater(): void {
+    this.#trimRetry ??= this.driver.options.clock.after(trimRetryMs, () => {
+      this.#trimRetry = undefined;
+      if (this.isOpen) this.applyTrims();
     });
   }
 

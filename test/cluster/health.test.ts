@@ -46,6 +46,8 @@ describe("any node reports the health of another node", () => {
       const waiting = cluster.node("d");
       assert.ok(a && b && asked);
       for (const node of [a, b]) await node.end("SIGKILL");
+      // If the remaining node was the leader, it would admit the new one until it steps down.
+      await untilReported(asked, "there is no leader", ({ servers }) => !servers.some(({ isLeader }) => isLeader));
       waiting.start();
       await untilHealth(asked, "d", ({ state, health, healthReason: why }) => {
         const isStarting = state === ServerState.ALIVE && health === ServerHealth.STARTING;

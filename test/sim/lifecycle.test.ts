@@ -13,6 +13,7 @@ const timeout = 1_200_000;
 
 test("no record vanishes early, nothing follows a close, and no stream comes back", { timeout }, async () => {
   const [first, seeds] = isLong ? [Date.now() % 1e9, 100] : [1, 12];
+  console.log(`seeds ${first} to ${first + seeds - 1}`);
   const seen = new Set<string>();
   for (let seed = first; seed < first + seeds; seed++) {
     const { failure, tally } = await lifecycleSimulation.run(seed, {});

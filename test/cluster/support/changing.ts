@@ -86,7 +86,8 @@ export class Changing {
   #lastToken = "";
   /** Fence tokens that may be in effect: the newest may not have been acknowledged yet. */
   #tokens: readonly string[] = [];
-  readonly #heldBriefly = new Set<string>();
+  /** Ids of the streams whose deletion was acknowledged. */
+  readonly #deleted = new Set<bigint>();
 
   private constructor(nodes: readonly ClusterNode[], random: Seeded) {
     this.#nodes = nodes;
@@ -246,7 +247,6 @@ export class Changing {
   async #brief(caller: Caller): Promise<void> {
     for (let i = 0; !this.#isStopping; i++) {
       const name = `${briefly}${i}`;
-      this.#heldBriefly.add(name);
       const made = await this.#until(caller, "create", ({ streams }, options) =>
         streams.createStream({ name }, options),
       );
@@ -258,10 +258,11 @@ export class Changing {
       const deleted = await this.#until(caller, "delete", ({ streams }, options) =>
         streams.deleteStream({ name }, options),
       );
-      if (deleted === undefined) return;
+      if (made === undefined || answer === undefined || deleted === undefined) return;
       // An unacknowledged try may have succeeded.
       if (deleted instanceof Error && deleted.detail?.reason !== Reason.STREAM_NOT_FOUND) throw deleted;
-      this.#heldBriefly.delete(name);
+      // A creation or an append that has timed out may still create the name again, but with another id.
+      this.#deleted.add(present(made.stream, "a creation returns the stream").id).add(answer.streamId);
       await this.#rest(5);
     }
   }
@@ -278,7 +279,7 @@ export class Changing {
       const token = new TextDecoder().decode(fence);
       assert.ok(this.#tokens.includes(token), `${node.id}: the fence is ${token}, not ${this.#tokens.join(" or ")}`);
       const { streams } = await client.streams.listStreams({ prefix: briefly, pageSize: 1000 });
-      const left = streams.map(({ name }) => name).filter((name) => !this.#heldBriefly.has(name));
+      const left = streams.filter(({ id }) => this.#deleted.has(id)).map(({ name }) => name);
       assert.deepEqual(left, [], `${node.id} has streams that were deleted`);
     } finally {
       close();

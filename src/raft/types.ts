@@ -110,7 +110,7 @@ interface Committed {
   readonly lagMs?: number;
 }
 
-/** What a leader adds when it accepts a fetch. Older versions don't send it. */
+/** Optional fields of `following`. Older versions omit them. */
 interface Acceptance {
   /** Tells an observer that it needn't look any further. */
   readonly leads?: boolean;

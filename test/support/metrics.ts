@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
 
+/** Longer than the log delays any sync (`syncedFrameDelayMs`). */
+const quietMs = 2_000;
+
 /** The metrics of a node at one moment, or the difference between two moments. */
 export class Metrics {
   readonly #values: ReadonlyMap<string, number>;
@@ -21,7 +24,7 @@ export class Metrics {
   static async settled(url: string): Promise<Metrics> {
     let before = await Metrics.of(url);
     for (;;) {
-      await new Promise((resolve) => setTimeout(resolve, 500));
+      await new Promise((resolve) => setTimeout(resolve, quietMs));
       const now = await Metrics.of(url);
       if (now.allSyncs() === before.allSyncs()) return now;
       before = now;

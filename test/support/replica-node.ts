@@ -60,6 +60,7 @@ type Instead = (
     GroupLog,
     | "append"
     | "read"
+    | "truncatePrefix"
     | "install"
     | "save"
     | "selfCheck"

@@ -3,12 +3,14 @@
  * @module
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import * as fs from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { awsIsolation } from "./aws-environment.ts";
 import { getSecurely } from "./certificates.ts";
 import { runtimeCommand } from "./runtime.ts";
 import { pauseInWait } from "./until.ts";
 
-const startMaxMs = 60_000;
+const defaultStartMaxMs = 60_000;
 /** Limit for the retained output, in characters. The newest is kept. */
 const outputMax = 1_000_000;
 
@@ -30,6 +32,12 @@ export interface ServerProcessOptions {
   readonly env?: NodeJS.ProcessEnv;
   /** The signal that the process gets if it still runs when the tests end. Default: SIGKILL. */
   readonly lastSignal?: "SIGKILL" | "SIGTERM";
+  /** The time limit of `until` and `ready`. Default: a minute. */
+  readonly startMaxMs?: number;
+  /** The pause between their checks. By default it grows with the wait. */
+  readonly pollMs?: number;
+  /** Its output is appended to this file instead of a pipe, so that reading it costs this process nothing. */
+  readonly logFile?: string;
 }
 
 /** One process, from its start to its end. */
@@ -40,17 +48,21 @@ export class ServerProcess {
    */
   readonly ended: Promise<number | string>;
   readonly #child: ChildProcess;
+  readonly #options: ServerProcessOptions;
   #output = "";
   #ending: number | string | undefined;
 
   constructor(command: readonly string[], options: ServerProcessOptions = {}) {
-    const { env = testEnvironment(), lastSignal = "SIGKILL" } = options;
+    const { env = testEnvironment(), lastSignal = "SIGKILL", logFile } = options;
     const [program = "", ...args] = command;
-    const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], env: { ...awsIsolation, ...env } });
+    const log = logFile === undefined ? "pipe" : fs.openSync(logFile, "a");
+    const child = spawn(program, args, { stdio: ["ignore", log, log], env: { ...awsIsolation, ...env } });
+    if (log !== "pipe") fs.closeSync(log);
     this.#child = child;
+    this.#options = options;
     running.set(child, lastSignal);
     for (const output of [child.stdout, child.stderr]) {
-      output.setEncoding("utf8").on("data", (text: string) => {
+      output?.setEncoding("utf8").on("data", (text: string) => {
         this.#output = (this.#output + text).slice(-outputMax);
       });
     }
@@ -78,7 +90,8 @@ export class ServerProcess {
 
   /** Its output so far, standard error included. */
   output(): string {
-    return this.#output;
+    const { logFile } = this.#options;
+    return logFile === undefined ? this.#output : endOf(logFile);
   }
 
   /** Sends a signal and resolves as `ended` does. */
@@ -100,14 +113,19 @@ export class ServerProcess {
 
   /** Resolves when `check` returns a value. @throws {Error} if the process exits first, or on timeout. */
   async until<Found>(what: string, check: () => Found | undefined | Promise<Found | undefined>): Promise<Found> {
+    const { startMaxMs = defaultStartMaxMs, pollMs } = this.#options;
     const begin = performance.now();
     while (this.#ending === undefined && performance.now() - begin < startMaxMs) {
       const found = await check();
       if (found !== undefined) return found;
-      await pauseInWait(begin);
+      await (pollMs === undefined ? pauseInWait(begin) : sleep(pollMs));
     }
     const why = this.#ending === undefined ? `took more than ${startMaxMs} ms` : `ended with ${this.#ending}`;
-    throw new Error(`the process ${why} before ${what}:\n${this.#output}`);
+    throw new Error(`the process ${why} before ${what}:\n${this.output()}`);
+  }
+
+  async untilPrinted(text: string): Promise<void> {
+    await this.until(`it printed "${text}"`, () => this.output().includes(text) || undefined);
   }
 
   /**
@@ -125,6 +143,14 @@ export class ServerProcess {
       return answer?.status === 200 ? true : undefined;
     });
   }
+}
+
+function endOf(logFile: string): string {
+  const file = fs.openSync(logFile, "r");
+  const bytes = Buffer.alloc(outputMax);
+  const length = fs.readSync(file, bytes, 0, outputMax, Math.max(0, fs.fstatSync(file).size - outputMax));
+  fs.closeSync(file);
+  return bytes.toString("utf8", 0, length);
 }
 
 function testEnvironment(): NodeJS.ProcessEnv {

@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { assertExact, killLeaders, startWorkers, type Workers } from "../client/support/workers.ts";
-import { withCluster } from "../cluster/support/cluster.ts";
+import { separateHosts } from "../cluster/support/hosts.ts";
 import { isLong } from "../support/long.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { ifChromium, type Pages, startPages } from "./support/pages.ts";
 
 /** A global in the browser: the exports of `tailrace/client`. */
@@ -20,7 +21,7 @@ describe("a page", ifChromium, () => {
   test("reads its own appends, and gets each record once and in order while leaders are killed", {
     timeout: 600_000,
   }, async () => {
-    await withCluster({ nodes: 3 }, async (cluster) => {
+    await withCluster({ nodes: 3, network: separateHosts }, async (cluster) => {
       const urls = cluster.nodes.map(({ url }) => url);
       const page = await pages.open();
       const missed = await page.evaluate(async ([url = ""]) => {

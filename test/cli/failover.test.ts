@@ -2,37 +2,28 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as net from "node:net";
-import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { runCli, startCli } from "../support/cli.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
-import { cliCommand, ServerProcess } from "../support/node-process.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 180_000;
-const folder = temporaryFolder();
 let urls: string[] = [];
-let nodes: ServerProcess[] = [];
+let cluster: Cluster;
 let deadUrl = "";
 
 before(
   async () => {
-    const addresses = (await freePorts("127.0.0.1", 7)).map((port) => `127.0.0.1:${port}`);
-    const peers = addresses.slice(3, 6);
-    urls = addresses.slice(0, 3).map((address) => `http://${address}`);
-    deadUrl = `http://${addresses[6]}`;
-    nodes = peers.map((peer, at) => {
-      const own = ["--data", path.join(folder, `n${at}`), "--node-id", `n${at}`, "--listen", `${addresses[at]}`];
-      const cluster = ["--peer-listen", peer, "--seeds", peers.join(), "--bootstrap-expect", "3"];
-      return new ServerProcess([...cliCommand, "serve", ...own, ...cluster]);
-    });
-    await Promise.all(nodes.map((node, at) => node.ready(`${urls[at]}`)));
+    cluster = await startCluster({ nodes: 3 });
+    urls = cluster.urls;
+    const [unusedPort] = await freePorts("127.0.0.1", 1);
+    deadUrl = `http://127.0.0.1:${unusedPort}`;
   },
   { timeout },
 );
-after(() => Promise.all(nodes.map((node) => node.end("SIGKILL"))));
+after(() => cluster?.close());
 
 test("commands skip the addresses at which no node responds", { timeout }, async () => {
   const server = `${deadUrl}, ${urls[1]}`;
@@ -76,12 +67,12 @@ test("top goes on without an alarm when its node is paused, and has another name
   const top = startCli(`${urls[0]}`.replace("127.0.0.1", "localhost"), ["top", "--json", "--interval", "200ms"]);
   const updates = () => top.stdout().split("\n").length - 1;
   await until(() => updates() > 3);
-  nodes[0]?.pause();
+  cluster.node(0).pause();
   const seen = updates();
-  await until(() => updates() > seen + 1).finally(() => nodes[0]?.resume());
+  await until(() => updates() > seen + 1).finally(() => cluster.node(0).resume());
   top.kill("SIGINT");
   assert.equal((await top.ended).stderr, "");
-  await Promise.all(nodes.map((node, at) => node.ready(`${urls[at]}`)));
+  await cluster.ready();
 });
 
 test("tail, read --follow and append --producer go on when their only address dies", { timeout }, async () => {
@@ -122,7 +113,7 @@ test("tail, read --follow and append --producer go on when their only address di
     // These records come through open tails, so each command has asked for the other nodes by now.
     await appendSome();
     await untilPrinted();
-    await Promise.all([appendSome(), nodes[0]?.end("SIGKILL")]);
+    await Promise.all([appendSome(), cluster.node(0).end("SIGKILL")]);
     await appendSome();
     writer.closeInput();
     assert.equal((await writer.ended).code, 0, writer.stderr());

@@ -2,20 +2,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, json, nearest, type Picker, type Tailrace, text } from "../../src/client/index.ts";
-import { shareCluster } from "../cluster/support/cluster.ts";
-import { client } from "../cluster/support/host.ts";
-import { between, whyNoCuts } from "../cluster/support/hosts.ts";
-import type { ClusterNode } from "../cluster/support/node-process.ts";
+import { between, client } from "../cluster/support/host.ts";
+import { separateHosts, whyNoCuts } from "../cluster/support/hosts.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { isLong } from "../support/long.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { runtimeCommand } from "../support/runtime.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
+import { shareCluster } from "../support/with-cluster.ts";
 import { callsOf } from "./support/calls.ts";
 import { assertExact, killLeaders, startWorkers } from "./support/workers.ts";
 
 const timeout = 240_000;
-const withCluster = shareCluster({ nodes: 3 });
+const withCluster = shareCluster({ nodes: 3, network: separateHosts });
 
 async function valuesOf(tailrace: Tailrace, stream: string): Promise<string[]> {
   const values: string[] = [];

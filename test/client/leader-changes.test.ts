@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, json, type Tailrace } from "../../src/client/index.ts";
-import { Cluster } from "../cluster/support/cluster.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import { isLong } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { callsOf } from "./support/calls.ts";
@@ -14,8 +14,7 @@ describe("a client of a cluster", () => {
   let cluster: Cluster;
   let tailrace: Tailrace;
   before(async () => {
-    cluster = await Cluster.make({ nodes: 3 });
-    await cluster.start();
+    cluster = await startCluster({ nodes: 3 });
     tailrace = connect(cluster.nodes.map(({ url }) => url));
   });
   after(async () => {

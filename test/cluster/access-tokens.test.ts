@@ -8,10 +8,11 @@ import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { ask, bearer, type Credential, Credentials, explain, RpcCaller } from "../protocols/support/secured-node.ts";
 import { startCli } from "../support/cli.ts";
+import { startCluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import type { NodeProcess } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
-import { startSecuredCluster } from "./support/secured-cluster.ts";
+import { optionsWithPolicy } from "./support/stored-policy.ts";
 
 const rights = { subject: "cert:a", allow: ["append", "read"] as const, streams: ["mine"] };
 
@@ -20,19 +21,20 @@ test("an access token works at once on every node, and is rejected by all nodes 
 }, async () => {
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));
-  const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules: [rights] }, ["mine"]);
+  const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules: [rights] }, ["mine"]);
+  const { nodes } = await startCluster(secured);
   const [first, second, third] = nodes;
   assert.ok(first && second && third);
   const creator = await known.certificate("a");
-  const read = async ({ url }: NodeProcess, credential: Credential) =>
+  const read = async ({ url }: ClusterNode, credential: Credential) =>
     (await ask(url, { method: "GET", path: "/v1/streams/mine/records" }, credential)).status;
   for (const node of nodes) {
     await until(
       async () => (await read(node, creator)) === 200,
-      () => node.output(),
+      () => node.output,
     );
   }
-  const create = async ({ url }: NodeProcess) => {
+  const create = async ({ url }: ClusterNode) => {
     const caller = new RpcCaller(url, "gRPC", creator);
     const { answers, error } = await caller.call(AccessService.method.createToken, {
       allow: ["append", "read"],
@@ -43,7 +45,7 @@ test("an access token works at once on every node, and is rejected by all nodes 
     assert.ok(typeof token === "string", error?.message);
     return { id: token.split("_")[1] ?? "", credential: bearer(known.none, token) };
   };
-  const tail = async ({ url }: NodeProcess, credential: Credential) => {
+  const tail = async ({ url }: ClusterNode, credential: Credential) => {
     const caller = new RpcCaller(url, "gRPC", credential);
     const frames = caller.answers(LogService.method.tail, [{ streams: [{ stream: "mine" }], heartbeatMs: 500 }]);
     await frames.next();
@@ -63,10 +65,10 @@ test("an access token works at once on every node, and is rejected by all nodes 
   for (const node of nodes) {
     const { credential } = await create(node);
     for (const other of nodes) {
-      assert.equal(await read(other, credential), 200, other.output());
+      assert.equal(await read(other, credential), 200, other.output);
       // Only one node holds the stream. The others forward the append to it, with the caller's identity.
       const append = { method: "POST", path: "/v1/streams/mine/records", body: "a" };
-      assert.equal((await ask(other.url, append, credential)).status, 200, other.output());
+      assert.equal((await ask(other.url, append, credential)).status, 200, other.output);
     }
   }
 

@@ -19,11 +19,12 @@ import { rawRequest } from "../protocols/support/raw-call.ts";
 import { Secrets } from "../protocols/support/secrets.ts";
 import { ask, type Credential, Credentials, issuer, RpcCaller } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
-import { startSecuredCluster } from "./support/secured-cluster.ts";
+import { optionsWithPolicy } from "./support/stored-policy.ts";
 
 const rights: Rule = { subject: "cert:a", allow: ["append", "read"], streams: ["mine", "mine/*"] };
 
@@ -34,7 +35,8 @@ test("C107: a caller with rights on one stream gets the same responses from ever
   const known = await Credentials.create(path.join(folder, "certs"));
   const names = ["hidden", "mine", "other"];
   const rules: Rule[] = [rights, { subject: "cert:root", allow: ["read"], streams: ["*"] }];
-  const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules }, names, pushArgs(folder));
+  const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules }, names, pushArgs(folder));
+  const { nodes } = await startCluster(secured);
   const credential = await known.certificate("a");
   const admin = await known.certificate("root", { roles: ["admin"] });
   await using receiver = await startPushReceiver();
@@ -50,7 +52,7 @@ test("C107: a caller with rights on one stream gets the same responses from ever
     const read = async () => (await ask(url, { method: "GET", path: "/v1/streams/mine/records" }, credential)).status;
     await until(
       async () => (await read()) === 200,
-      () => node.output(),
+      () => node.output,
     );
     const caller = new RpcCaller(url, "gRPC", credential);
     for (const [rpc, method] of allRpcs) {
@@ -103,7 +105,8 @@ test("a tail continues through every node when its client presents a newer token
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));
   const subjects = ["fresh", "stale"].map((sub) => ({ ...rights, subject: `jwt:${issuer}:${sub}` }));
-  const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules: subjects }, []);
+  const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules: subjects }, []);
+  const { nodes } = await startCluster(secured);
   const admin = await known.certificate("admin", { roles: ["admin"] });
   const [first, ...others] = nodes.map(({ url }) => new RpcCaller(url, "gRPC", admin));
   assert.ok(first);
@@ -140,7 +143,8 @@ test("no node leaks secrets from forwarded requests, or from outsiders' requests
   const known = await Credentials.create(path.join(folder, "certs"));
   const rules = [{ ...rights, subject: `jwt:${issuer}:a` }];
   const log = ["--log-level", "trace"];
-  const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules }, ["mine", "other"], log);
+  const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules }, ["mine", "other"], log);
+  const { nodes } = await startCluster(secured);
   const admin = await known.certificate("root", { roles: ["admin"] });
   const secrets = new Secrets();
   const token = secrets.addToken(await known.token("a", { jti: secrets.next() }));
@@ -182,7 +186,7 @@ test("no node leaks secrets from forwarded requests, or from outsiders' requests
   const stored = await storedEntries(first.url, admin);
   assert.ok(stored.length > 0);
   await Promise.all(nodes.map((each) => each.end("SIGTERM")));
-  const logs = nodes.flatMap((each) => each.output().split("\n"));
+  const logs = nodes.flatMap((each) => each.process.output().split("\n"));
   assert.equal(logs.filter((line) => line.includes("from the peer port")).length, nodes.length);
   secrets.assertHiddenIn({
     logs,
@@ -197,7 +201,8 @@ test("a policy can block one node's certificate, which the status reports, but n
 }, async () => {
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));
-  const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules: [rights] }, ["mine"]);
+  const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules: [rights] }, ["mine"]);
+  const { nodes } = await startCluster(secured);
   const { authority } = known;
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
   const flags = ["--ca", authority.ca, "--cert", admin.cert, "--key", admin.key];

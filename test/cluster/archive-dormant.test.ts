@@ -12,11 +12,11 @@ import {
   segmentRecords,
   untilEvicted,
 } from "../archive/support/archived-streams.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
-import { DormantCluster, voters } from "./support/dormant-cluster.ts";
-import { LoopbackCluster } from "./support/loopback-cluster.ts";
+import { metricAt, untilMetric, voters } from "./support/dormancy.ts";
 
 const folder = temporaryFolder();
 const options = { timeout: 180_000 };
@@ -25,21 +25,21 @@ const slowUploadMs = 12_000;
 const whole = range(0, segmentRecords);
 
 const bucket = await MemoryBucket.start();
-const command = { region: "here", program: bucket.program(), args: archiveArgs(bucket.place) };
-const nodes = await LoopbackCluster.start(
+const cluster = await startCluster({
+  nodes: voters,
   folder,
-  voters.map((id) => ({ id, ...command })),
-);
-after(() => nodes.close());
-await useManyStreams(voters.map((id) => nodes.url(id)));
-const cluster = new DormantCluster(folder, nodes);
+  program: bucket.program(),
+  args: archiveArgs(bucket.place),
+});
+after(() => cluster.close());
+await useManyStreams(cluster.urls);
 
 function on<T>(id: string, call: (client: NodeClient) => Promise<T>): Promise<T> {
-  return withClient(nodes.url(id), call);
+  return withClient(cluster.node(id).url, call);
 }
 
 async function elections(): Promise<number> {
-  const counts = await Promise.all(voters.map((id) => cluster.metric(id, "tailrace_elections_won_total")));
+  const counts = await Promise.all(voters.map((id) => metricAt(cluster.node(id), "tailrace_elections_won_total")));
   return counts.reduce((sum, count) => sum + count);
 }
 
@@ -55,7 +55,7 @@ test("a dormant stream is woken for its upload, however slow, and then sleeps fo
   const before = await elections();
 
   for (const id of voters) await on(id, (client) => untilEvicted(client, "idle"));
-  for (const id of voters) await cluster.untilMetric(id, "tailrace_groups_dormant", 1);
+  for (const id of voters) await untilMetric(cluster.node(id), "tailrace_groups_dormant", 1);
   const settled = { elections: await elections(), requests: bucket.requests.length };
   assert.ok(settled.elections - before <= 2, `${settled.elections - before} elections`);
   assert.equal(bucket.requests.filter(({ line }) => isUpload(line)).length, 1);
@@ -75,6 +75,6 @@ test("a closed stream is read from the archive after a restart, also without a m
   });
   for (const id of voters) await on(id, (client) => untilEvicted(client, "closed"));
   await cluster.restart();
-  await cluster.stop(["b", "c"], "SIGKILL");
+  await cluster.end("SIGKILL", ["b", "c"]);
   assert.deepEqual(await on("a", (client) => readOffsets(client, "closed")), whole);
 });

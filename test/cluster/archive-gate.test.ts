@@ -15,12 +15,13 @@ import {
   untilEvicted,
 } from "../support/archived-streams.ts";
 import { filesIn, run, runOk, valuesOf } from "../support/backups.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
+import type { NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { LoopbackCluster } from "./support/loopback-cluster.ts";
 import { lead } from "./support/servers.ts";
 
 const folder = temporaryFolder();
@@ -29,11 +30,10 @@ const released = unless(hasReleased(secondReleasedCommit), `this clone does not 
 const ids = ["a", "b", "c"];
 const newFolder = () => fs.mkdtempSync(path.join(folder, "f-"));
 
-async function restart(cluster: LoopbackCluster, id: string, changed: Parameters<LoopbackCluster["start"]>[1]) {
-  await cluster.process(id).end("SIGTERM");
-  await cluster.start(id, changed);
+async function restart(cluster: Cluster, id: string, changed: Partial<NodeOptions>) {
+  await cluster.node(id).restart(changed);
   for (const other of ids) {
-    await withClient(cluster.url(other), ({ cluster: service }) =>
+    await withClient(cluster.node(other).url, ({ cluster: service }) =>
       until(async () => (await service.getServers({})).servers.every(({ health }) => health === ServerHealth.SERVING)),
     );
   }
@@ -58,10 +58,10 @@ async function valuesAt(url: string): Promise<string[]> {
 
 test("the gate opens once all nodes share one archive, and the commands cover them all", { timeout }, async (t) => {
   const [shared, own] = [newFolder(), newFolder()];
-  const nodes = ids.map((id) => ({ id, region: "one", args: id === "c" ? [] : archiveArgs(shared) }));
-  const cluster = await LoopbackCluster.start(newFolder(), nodes);
+  const nodes = ids.map((id) => ({ id, args: id === "c" ? [] : archiveArgs(shared) }));
+  const cluster = await startCluster({ nodes });
   t.after(() => cluster.close());
-  const [a = "", b = "", c = ""] = ids.map((id) => cluster.url(id));
+  const [a = "", b = "", c = ""] = cluster.urls;
   await fillSegments(a, "orders");
 
   await assertAllRejected(a, /there is no --archive on node c|node "c" has no archive/);
@@ -96,7 +96,7 @@ test("the gate opens once all nodes share one archive, and the commands cover th
   await restart(cluster, "c", { args: [] });
   assert.match(await (await fetch(`${c}/metrics`)).text(), /^tailrace_archive_lag_seconds\S* \d+$/m);
   assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, archived records can't be read/);
-  cluster.process("b").pause();
+  cluster.node("b").pause();
   const { code, stdout } = await run(a, ["archive", "status"]);
   assert.equal(code, 1);
   assert.match(stdout, /^problem on b: No answer.*\nproblem on c: There is no --archive/);
@@ -110,19 +110,16 @@ test("a rolling upgrade archives nothing until its end, then what the release wr
   unpackReleased(sources, secondReleasedCommit);
   const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")], args: [] };
   const upgraded = { program: cliCommand, args: archiveArgs(archive) };
-  const cluster = await LoopbackCluster.start(
-    newFolder(),
-    ids.map((id) => ({ id, region: "one", ...old })),
-  );
+  const cluster = await startCluster({ nodes: ids, ...old });
   t.after(() => cluster.close());
-  const [a = "", b = "", c = ""] = ids.map((id) => cluster.url(id));
+  const [a = "", b = "", c = ""] = cluster.urls;
   await fillSegments(a, "orders");
   const written = await valuesAt(a);
   assert.equal(written.length, 14);
 
   for (const id of ["a", "b"]) await restart(cluster, id, upgraded);
   for (const leader of ["c", "a"]) {
-    for (const stream of ["_meta", "orders"]) await lead({ id: leader, url: cluster.url(leader) }, stream);
+    for (const stream of ["_meta", "orders"]) await lead({ id: leader, url: cluster.node(leader).url }, stream);
     await assertAllRejected(b, /these nodes can't: c \(version /);
   }
   // The old node forwards the fields that it doesn't know.

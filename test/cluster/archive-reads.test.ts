@@ -19,12 +19,12 @@ import {
   untilEvicted,
 } from "../archive/support/archived-streams.ts";
 import { all } from "../client/support/all.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
-import { LoopbackCluster } from "./support/loopback-cluster.ts";
 
 const folder = temporaryFolder();
 const options = { timeout: 180_000 };
@@ -34,11 +34,12 @@ const [base, end] = [segmentRecords, segmentRecords + 10];
 const bucket = await MemoryBucket.start();
 const otherArgs = [...pushArgs(folder), "--answers-max-bytes", "1MiB"];
 const command = { program: bucket.program(), args: [...archiveArgs(bucket.place), ...otherArgs] };
-const cluster = await LoopbackCluster.start(folder, [
-  ...voters.map((id) => ({ id, region: "here", ...command })),
-  { id: "o", region: "there", role: "observer", ...command },
-]);
-const connections = new Map([...voters, "o"].map((id) => [id, connectTo(cluster.url(id))]));
+const cluster = await startCluster({
+  nodes: [...voters, { id: "o", region: "there", role: "observer" }],
+  folder,
+  ...command,
+});
+const connections = new Map([...voters, "o"].map((id) => [id, connectTo(cluster.node(id).url)]));
 
 after(async () => {
   for (const connection of connections.values()) connection.close();
@@ -141,10 +142,10 @@ test("an observer serves the whole history", options, async () => {
 });
 
 test("a replica whose credentials are rejected lets another node read", options, async () => {
-  await cluster.process("o").end("SIGTERM");
+  await cluster.node("o").end("SIGTERM");
   bucket.before = ({ headers }, response) =>
     headers.authorization?.includes("Credential=wrong/") && rejectWith(response, 403, "InvalidAccessKeyId");
-  await cluster.start("o", { program: bucket.program(["AWS_ACCESS_KEY_ID=wrong"]) });
+  await cluster.node("o").restart({ program: bucket.program(["AWS_ACCESS_KEY_ID=wrong"]) });
   bucket.requests.length = 0;
   // Until it has caught up, the observer doesn't use its own replica.
   await until(async () => {
@@ -156,8 +157,7 @@ test("a replica whose credentials are rejected lets another node read", options,
 test("a follower that was restarted without an archive lets another node read", options, async () => {
   const id = replicated.follower;
   await untilEvicted(clientOf(id), "replicated", base);
-  await cluster.process(id).end("SIGTERM");
-  await cluster.start(id, { args: otherArgs });
+  await cluster.node(id).restart({ args: otherArgs });
   await checkReaders(id, replicated);
 
   const { cluster: admin, push } = clientOf(id);

@@ -9,12 +9,12 @@ import { type NodeClient, toRequestError } from "../../src/client/index.ts";
 import { type AppendResponse, Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { archiveArgs, at, range, storedBatches } from "../archive/support/archived-streams.ts";
 import { SmallVolume } from "../durability/support/small-volume.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { hasS3Server, type S3Server, s3ServerNames, startS3Server, withVariables } from "../support/s3-servers.ts";
 import { unless } from "../support/skip.ts";
 import { until, waitMaxMs } from "../support/until.ts";
-import { LoopbackCluster } from "./support/loopback-cluster.ts";
 import { votesIn } from "./support/servers.ts";
 
 const folder = temporaryFolder();
@@ -53,12 +53,9 @@ async function outgrowDisks(t: TestContext, server: S3Server): Promise<void> {
   }
   const program = withVariables(server.environment, cliCommand);
   const args = [...archiveArgs(`${server.place}/large`), ...limitArgs];
-  const cluster = await LoopbackCluster.start(
-    root,
-    ids.map((id) => ({ id, region: "here", program, args })),
-  );
+  const cluster = await startCluster({ nodes: ids, folder: root, program, args });
   t.after(() => cluster.close());
-  const connections = ids.map((id) => connectTo(cluster.url(id)));
+  const connections = ids.map((id) => connectTo(cluster.node(id).url));
   t.after(() => connections.map(({ close }) => close()));
   let peakBytes = 0;
   const measuring = setInterval(() => {
@@ -79,7 +76,7 @@ async function outgrowDisks(t: TestContext, server: S3Server): Promise<void> {
         const failure = toRequestError(error);
         const isPassing = failure.isWorthATry || fullReasons.includes(failure.reason ?? "");
         if (!isPassing || performance.now() > endMs) {
-          for (const id of ids) console.log(`---- node ${id}:\n${cluster.process(id).output().slice(-4_000)}`);
+          cluster.printOutput();
           throw failure;
         }
         failures.set(failure.reason ?? failure.kind, (failures.get(failure.reason ?? failure.kind) ?? 0) + 1);
@@ -111,11 +108,11 @@ async function outgrowDisks(t: TestContext, server: S3Server): Promise<void> {
         leader = (await retried(({ streams }) => streams.getStream({ name: stream }))).stream?.replicas?.leader ?? "";
         return leader !== "";
       });
-      await cluster.process(leader).end("SIGKILL");
+      await cluster.node(leader).end("SIGKILL");
       const data = path.join(root, leader);
       if (round === 3) for (const file of fs.readdirSync(data)) fs.rmSync(path.join(data, file), { recursive: true });
-      await cluster.start(leader);
-      await until(() => votesIn({ url: cluster.url(leader), tls: {} }, stream));
+      await cluster.node(leader).restart();
+      await until(() => votesIn(cluster.node(leader), stream));
     }
   };
   const beginMs = performance.now();

@@ -6,16 +6,18 @@ import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { storedEntries } from "../protocols/support/audited-node.ts";
 import { ask, Credentials, RpcCaller } from "../protocols/support/secured-node.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
-import { startSecuredCluster } from "./support/secured-cluster.ts";
+import { optionsWithPolicy } from "./support/stored-policy.ts";
 
 test("a cluster of three has one _audit, which records each node's requests once", { timeout: 180_000 }, async () => {
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));
-  const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules: [] }, ["a"]);
+  const secured = await optionsWithPolicy(folder, known, { roles: new Map(), rules: [] }, ["a"]);
+  const { nodes } = await startCluster(secured);
   const admin = await known.certificate("root", { roles: ["admin"] });
-  const output = () => nodes.map((node) => node.output()).join("\n");
+  const output = () => nodes.map((node) => node.output).join("\n");
   const expected: string[] = [];
   const callEach = async (round: string) => {
     for (const [at, { url }] of nodes.entries()) {

@@ -5,7 +5,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { backUp, run } from "../support/backups.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 
 const place = temporaryFolder();
 

@@ -7,7 +7,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
 import { votesIn } from "./support/servers.ts";
 
@@ -74,7 +74,7 @@ test("the restored cluster has all records acknowledged before the backup, with 
     await runOk(nodes[0]?.url ?? "", ["restore", place, data, "--node-id", "a"]);
   });
 
-  await withCluster({ nodes: 3, voters: 1, dataOf: (id) => (id === "a" ? data : undefined) }, async ({ nodes }) => {
+  await withCluster({ nodes: [{ data }, "b", "c"], voters: 1 }, async ({ nodes }) => {
     const [first, second] = nodes;
     assert.ok(first && second);
     for (const node of nodes) await until(() => votesIn(node, "three"));

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { unless } from "../support/skip.ts";
-import { whyNoSlowLinks } from "./support/hosts.ts";
+import { switchedHosts, whyNoSlowLinks } from "./support/hosts.ts";
 import { backMaxMs, passed, underLoad } from "./support/under-load.ts";
 
 const options = { ...unless(whyNoSlowLinks === undefined, whyNoSlowLinks ?? ""), timeout: 120_000 };
@@ -19,7 +19,7 @@ describe("links with delay and loss", () => {
       `of ${delayMs} to ${delayMs + jitterMs} ms and ${loss * 100} %: appends continue, even when the leader dies`,
       options,
       async () => {
-        await underLoad("bad-network", { nodes: 3, switched: true }, async ({ cluster, load, stream }) => {
+        await underLoad("bad-network", { nodes: 3, network: switchedHosts }, async ({ cluster, load, stream }) => {
           await cluster.hosts.setNetwork(quality);
           const before = load.acks;
           await passed(lastsMs);

@@ -8,13 +8,13 @@ import { connectTo } from "../../src/cli/common/connection.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { storePolicy } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
 import { cliCommand, ServerProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed, finalLog } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 
 const timeout = 120_000;
 const stream = "orders";

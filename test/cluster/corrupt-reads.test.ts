@@ -8,14 +8,14 @@ import { connectTo } from "../../src/cli/common/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { segmentsOf } from "../offline/folders.ts";
 import { runCli } from "../support/cli.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { shareCluster, withCluster } from "./support/cluster.ts";
+import { shareCluster, withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { votesIn } from "./support/servers.ts";
 import {
   assertValues,

@@ -6,7 +6,7 @@ import { segmentsOf } from "../offline/folders.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
 import { votesIn } from "./support/servers.ts";
 import { assertValues, fillStream, readByRest } from "./support/stored-batches.ts";
@@ -14,7 +14,7 @@ import { assertValues, fillStream, readByRest } from "./support/stored-batches.t
 const folder = temporaryFolder();
 
 test("a replica of a restored stream is rebuilt if its log can't be opened", { timeout: 180_000 }, async () => {
-  await withCluster({ nodes: 3, voters: 1, start: 1, dataOf: (id) => path.join(folder, id) }, async (cluster) => {
+  await withCluster({ nodes: 3, voters: 1, start: 1, folder }, async (cluster) => {
     const [a, c] = [cluster.node("a"), cluster.node("c")];
     const place = path.join(folder, "backups");
     const id = await fillStream(a.url, "orders");

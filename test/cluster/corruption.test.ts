@@ -7,10 +7,10 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { batchHeader } from "../../src/log/format/format.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed, finalLog } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead, votesIn } from "./support/servers.ts";
 import { flipByte } from "./support/spoil.ts";
 

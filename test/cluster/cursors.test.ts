@@ -8,10 +8,10 @@ import { present } from "../../src/base/assert.ts";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { toRequestError } from "../../src/client/index.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { lead } from "./support/servers.ts";
 
 const stream = "orders";

@@ -4,10 +4,11 @@ import { describe, test } from "node:test";
 import { unless } from "../support/skip.ts";
 import { Machine } from "./support/figures.ts";
 import { client, type Link } from "./support/host.ts";
-import { whyNoCuts } from "./support/hosts.ts";
+import { separateHosts, whyNoCuts } from "./support/hosts.ts";
 import { backMaxMs, passed, type Scene, underLoad } from "./support/under-load.ts";
 
 const options = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout: 120_000 };
+const threeHosts = { nodes: 3, network: separateHosts };
 const cutMs = 4_000;
 const silences = 7;
 const flaps = 25;
@@ -19,7 +20,7 @@ describe("links that are cut", () => {
     async () => {
       const machine = await Machine.measure();
       const timesMs: number[] = [];
-      await underLoad("silent machine", { nodes: 3 }, async ({ cluster, load, stream }) => {
+      await underLoad("silent machine", threeHosts, async ({ cluster, load, stream }) => {
         for (let time = 0; time < silences; time++) {
           const leader = await cluster.leaderOf(stream);
           const links = cluster.linksOf(leader);
@@ -35,7 +36,7 @@ describe("links that are cut", () => {
   );
 
   test("a leader that only clients can reach acknowledges nothing, and the other nodes continue", options, async () => {
-    await underLoad("leader cut off", { nodes: 3 }, async (scene) => {
+    await underLoad("leader cut off", threeHosts, async (scene) => {
       const { cluster, load, stream } = scene;
       const leader = await cluster.leaderOf(stream);
       load.readAt(leader);
@@ -51,7 +52,7 @@ describe("links that are cut", () => {
       `a leader that ${way === "to" ? "can receive but not send" : "can send but not receive"} is replaced`,
       options,
       async () => {
-        await underLoad(`one way ${way} the others`, { nodes: 3 }, async (scene) => {
+        await underLoad(`one way ${way} the others`, threeHosts, async (scene) => {
           const { cluster, load, stream } = scene;
           const leader = await cluster.leaderOf(stream);
           load.readAt(leader);
@@ -68,7 +69,7 @@ describe("links that are cut", () => {
   }
 
   test("appends continue with a cut between the leader and a follower, or between the followers", options, async () => {
-    await underLoad("one link", { nodes: 3 }, async (scene) => {
+    await underLoad("one link", threeHosts, async (scene) => {
       const { cluster, load, stream } = scene;
       for (let time = 0; time < 2; time++) {
         const leader = await cluster.leaderOf(stream);
@@ -82,7 +83,7 @@ describe("links that are cut", () => {
   });
 
   test("a follower can receive but not send: the leader stays, and appends continue", options, async () => {
-    await underLoad("follower not heard", { nodes: 3 }, async (scene) => {
+    await underLoad("follower not heard", threeHosts, async (scene) => {
       const { cluster, load, stream } = scene;
       const leader = await cluster.leaderOf(stream);
       const [follower] = cluster.others(leader);
@@ -97,7 +98,7 @@ describe("links that are cut", () => {
   });
 
   test("flapping links cause no long outage and no harm", options, async () => {
-    await underLoad("flapping", { nodes: 3 }, async ({ cluster, load, stream }) => {
+    await underLoad("flapping", threeHosts, async ({ cluster, load, stream }) => {
       const leader = await cluster.leaderOf(stream);
       const links = cluster.linksBetween([leader], cluster.others(leader));
       const before = load.acks;
@@ -116,7 +117,7 @@ describe("links that are cut", () => {
     "three isolated nodes acknowledge nothing, and elect a leader when they are connected again",
     options,
     async () => {
-      await underLoad("all apart", { nodes: 3 }, async (scene) => {
+      await underLoad("all apart", threeHosts, async (scene) => {
         const { cluster, load } = scene;
         await whileCut(scene, cluster.linksBetween(cluster.nodes, cluster.nodes), async () => {
           await assert.rejects(load.nextAck(cutMs), "an append was acknowledged by an isolated node");
@@ -126,7 +127,7 @@ describe("links that are cut", () => {
   );
 
   test("clients that reach only one follower append and read through it", options, async () => {
-    await underLoad("behind a follower", { nodes: 3 }, async (scene) => {
+    await underLoad("behind a follower", threeHosts, async (scene) => {
       const { cluster, load, stream } = scene;
       const leader = await cluster.leaderOf(stream);
       const [, other] = cluster.others(leader);

@@ -6,7 +6,6 @@ import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
-import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import type { View } from "../../src/cluster/diagnosis/view.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../../src/wire/gen/tailrace/v1/consumer_pb.ts";
@@ -24,8 +23,9 @@ import {
 } from "../protocols/support/secured-node.ts";
 import { assertNoSecrets, parseCpuProfile, unpackBundle } from "../support/bundle.ts";
 import { runCli } from "../support/cli.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { cliCommand } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 240_000;
@@ -33,8 +33,8 @@ const folder = temporaryFolder();
 const secrets: Record<string, string> = {};
 const secret = (name: string) => (secrets[name] ??= `Secret${Object.keys(secrets).length}Planted${name.length}`);
 const base64 = (name: string) => Buffer.from(secret(name)).toString("base64");
-const nodes: NodeProcess[] = [];
-const urlOf = (at: number) => present(nodes[at], "the node has started").url;
+let cluster: Cluster;
+const urlOf = (at: number) => cluster.node(at).url;
 /** Serves the key set, and rejects traces, so that the exporter has something to log. */
 const backend = http.createServer((request, response) => {
   request.resume();
@@ -55,35 +55,25 @@ before(
     const host = `127.0.0.1:${(backend.address() as AddressInfo).port}`;
     const rules = [{ subject: `jwt:${issuer}:watcher`, allow: ["observe" as const], streams: [] }];
     ids = [await storePolicy(path.join(folder, "0"), { roles: new Map(), rules }, []), "n2", "n3"];
-    const peers = (await freePorts("127.0.0.1", 3)).map((port) => `127.0.0.1:${port}`);
-    const wrapper = [
+    const program = [
       "env",
       `TAILRACE_TRACE_ENDPOINT=http://${host}/v1/traces?key=${secret("query of the exporter")}`,
       `TAILRACE_TRACE_HEADERS=authorization=${secret("header of the exporter")}`,
       "TAILRACE_TRACE_SAMPLE_RATIO=1",
       `OTEL_EXPORTER_OTLP_HEADERS=x-key=${secret("standard header of the exporter")}`,
       `AWS_SECRET_ACCESS_KEY=${secret("environment")}`,
+      ...cliCommand,
     ];
-    const start = async (id: string, at: number) => {
-      const { cert, key } = await authority.peer(id);
-      secrets[`key of ${id}`] = keyLine(key);
-      const keys = `http://${host}/keys?key=${secret("query of the key set")}`;
-      const args = [
-        ...["--node-id", id, "--peer-listen", peers[at] ?? "", "--seeds", peers[0] ?? "", "--log-level", "trace"],
-        ...["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca],
-        ...[
-          "--jwt-keys",
-          keys,
-          "--jwt-issuers",
-          `${issuer},https://ana:${secret("password in a setting")}@idp.example`,
-        ],
-        ...["--jwt-audiences", audience, "--peer-cert", cert, "--peer-key", key, "--peer-ca", authority.ca],
-        // The third node advertises a URL that reaches another node, as can happen behind a load balancer.
-        ...(at === 2 ? ["--advertise-api", urlOf(0)] : []),
-      ];
-      nodes[at] = await startNode({ data: path.join(folder, `${at}`), args, wrapper, ca: authority.pem });
-    };
-    for (const [at, id] of ids.entries()) await start(id, at);
+    const args = [
+      ...["--log-level", "trace", "--jwt-audiences", audience],
+      ...["--jwt-keys", `http://${host}/keys?key=${secret("query of the key set")}`],
+      ...["--jwt-issuers", `${issuer},https://ana:${secret("password in a setting")}@idp.example`],
+    ];
+    const nodes = ids.map((id, at) => ({ id, data: path.join(folder, `${at}`), serverCertificate: server }));
+    cluster = await startCluster({ nodes, voters: 1, start: 2, tls: authority, program, args });
+    // The third node advertises a URL that reaches another node, as can happen behind a load balancer.
+    await cluster.node(2).restart({ args: [...args, "--advertise-api", urlOf(0)] });
+    for (const id of ids) secrets[`key of ${id}`] = keyLine(path.join(folder, "certs", `peer-${id}.key`));
     const root = await authority.make({ kind: "client", name: "root", roles: ["admin"] });
     const { cert, key } = authority.write("root", root);
     asAdmin = ["--ca", authority.ca, "--cert", cert, "--key", key];
@@ -105,7 +95,7 @@ before(
 after(async () => {
   admin?.close();
   backend.close();
-  await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+  await cluster?.close();
 });
 
 test("GetNodeReports asks the other nodes as its caller, who needs `observe`", { timeout }, async () => {
@@ -169,7 +159,7 @@ test("a bundle has all parts of all nodes, and none of the planted secrets", { t
   const records = [{ key: base64("record key"), value: base64("record value"), headers }];
   const root = await known.certificate("root", { roles: ["admin"] });
   const credentials = [root, bearer(known.none, token?.[0] ?? ""), bearer(known.none, secret("wrong token"))];
-  for (const { url } of nodes) {
+  for (const { url } of cluster.nodes) {
     for (const credential of credentials) {
       const more = { cookie: `session=${secret("cookie")}`, ...credential.headers };
       const caller = new RpcCaller(url, "Connect JSON", { ...credential, headers: more });
@@ -275,17 +265,17 @@ test("the stream whose append waited for paused followers is the slowest", { tim
   };
   await append("stalled");
   const longestMs = Number((await slowest())[0]?.longestAppendMicros ?? 0) / 1000;
-  for (const node of nodes.slice(1)) node.pause();
+  for (const node of cluster.nodes.slice(1)) node.pause();
   const appended = append("stalled");
   await new Promise((resolve) => setTimeout(resolve, longestMs + 1000));
-  for (const node of nodes.slice(1)) node.resume();
+  for (const node of cluster.nodes.slice(1)) node.resume();
   await appended;
   const [first] = (await top(0)).slowStreams;
   assert.deepEqual([first?.stream, (first?.longestAppendMs ?? 0) > 500], ["stalled", true]);
 });
 
 test("with a dead node, top shows its lag, and the bundle and log-level name it", { timeout }, async () => {
-  await nodes[1]?.end("SIGKILL");
+  await cluster.node(1).end("SIGKILL");
   await append("stalled");
   let view: View | undefined;
   await until(
@@ -307,7 +297,7 @@ test("with a dead node, top shows its lag, and the bundle and log-level name it"
 });
 
 test("without a leader, top and the bundle still work", { timeout }, async () => {
-  await nodes[0]?.end("SIGKILL");
+  await cluster.node(0).end("SIGKILL");
   await until(async () => (await top(2)).cluster.leader === null);
   const { files } = await bundle(urlOf(2), ...asAdmin);
   assert.match(files.get("cluster.txt") ?? "", /leader none.*\nproblem: /);

@@ -4,10 +4,10 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { SmallVolume } from "../durability/support/small-volume.ts";
+import type { Cluster } from "../support/cluster.ts";
 import { Metrics } from "../support/metrics.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import type { Cluster } from "./support/cluster.ts";
 import { caughtUp } from "./support/judge.ts";
 import { lead } from "./support/servers.ts";
 import { backMaxMs, passed, underLoad } from "./support/under-load.ts";
@@ -56,8 +56,8 @@ describe("a node's disk", () => {
       assert.ok(mounted instanceof SmallVolume);
       const volume = mounted;
       volume.clear();
-      const dataOf = (id: string) => (id === "a" ? path.join(volume.folder, "data") : undefined);
-      await underLoad(`${which} disk is full`, { nodes: 3, dataOf }, async ({ cluster, load, stream }) => {
+      const nodes = [{ data: path.join(volume.folder, "data") }, "b", "c"];
+      await underLoad(`${which} disk is full`, { nodes }, async ({ cluster, load, stream }) => {
         const [full, other] = cluster.nodes;
         assert.ok(full && other);
         await lead(which === "the leader's" ? full : other, stream);

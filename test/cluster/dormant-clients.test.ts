@@ -6,9 +6,9 @@ import { after, before, test } from "node:test";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { backUp, backupScene, valuesOf } from "../support/backups.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
-import { LoopbackCluster } from "./support/loopback-cluster.ts";
 
 const scene = backupScene();
 const options = { timeout: 120_000 };
@@ -16,25 +16,22 @@ const ids = ["a", "b", "c"];
 /** Each test has streams of its own, so that no earlier test has woken them. */
 const prefixes = ["listed/", "followed/", "pushed/", "open/", "closed/"];
 const namesBelow = (prefix: string) => [0, 1, 2, 3, 4, 5].map((number) => prefix + number);
-let cluster: LoopbackCluster;
+let cluster: Cluster;
 let client: Tailrace;
 
 before(async () => {
   const key = scene.newPath();
   fs.writeFileSync(key, randomBytes(32).toString("base64"), { mode: 0o600 });
   const args = ["--push-key", key, "--push-allow", "127.0.0.1/32"];
-  cluster = await LoopbackCluster.start(
-    scene.newPath(),
-    ids.map((id) => ({ id, region: "test", args })),
-  );
-  await useManyStreams(ids.map((id) => cluster.url(id)));
-  const writer = connect(cluster.url("a"));
+  cluster = await startCluster({ nodes: ids, args });
+  await useManyStreams(cluster.urls);
+  const writer = connect(cluster.node("a").url);
   await Promise.all(prefixes.flatMap(namesBelow).map((name) => writer.stream(name, { codec: text }).append(name)));
   await Promise.all(namesBelow("closed/").map((name) => writer.services.streams.closeStream({ name })));
   await writer.close();
-  await Promise.all(ids.map((id) => cluster.process(id).end("SIGTERM")));
-  await Promise.all(ids.map((id) => cluster.start(id)));
-  client = connect(cluster.url("a"));
+  await cluster.end("SIGTERM", ids);
+  await cluster.start(ids);
+  client = connect(cluster.node("a").url);
 }, options);
 
 after(async () => {
@@ -44,7 +41,7 @@ after(async () => {
 
 // This test is first, because the streams that others wake would fall asleep while it counts.
 test("a backup has all dormant streams, and elects no leader for the closed ones", options, async () => {
-  const [node, place] = [{ url: cluster.url("a") }, scene.newPath()];
+  const [node, place] = [{ url: cluster.node("a").url }, scene.newPath()];
   const dormant = async () => {
     const metrics = await (await fetch(`${node.url}/metrics`)).text();
     return Number(/^tailrace_groups_dormant (\d+)/m.exec(metrics)?.[1]);

@@ -1,35 +1,34 @@
 /** Dormant streams in clusters of real processes. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
-import * as path from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { runCli } from "../support/cli.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
+import { type Cluster, type NodeSpec, startCluster } from "../support/cluster.ts";
+import { useManyStreams } from "../support/many-streams.ts";
 import { until } from "../support/until.ts";
-import { DormantCluster, voters } from "./support/dormant-cluster.ts";
-import type { LoopbackNode } from "./support/loopback-cluster.ts";
+import { appendValue, callRpc, ledBy, metricAt, untilMetric, valuesAt, voters } from "./support/dormancy.ts";
 import { storedEnds } from "./support/stored-ends.ts";
 
-const folder = temporaryFolder();
 const options = { timeout: 300_000 };
 const names = Array.from({ length: 12 }, (_, i) => `s${i}`);
 
 /** A cluster whose streams have one record each, except for the stream "empty". */
-async function filled(t: TestContext, more: readonly LoopbackNode[] = []): Promise<DormantCluster> {
-  const cluster = await DormantCluster.start(fs.mkdtempSync(path.join(folder, "cluster-")), more);
-  t.after(() => cluster.nodes.close());
+async function filled(t: TestContext, more: readonly NodeSpec[] = []): Promise<Cluster> {
+  const cluster = await startCluster({ nodes: [...voters, ...more] });
+  t.after(() => cluster.close());
+  await useManyStreams(cluster.urls);
   // On a starved machine, many elections at once can outlast the wait for a leader.
-  for (const name of names) await cluster.append("a", name, "first");
-  await cluster.rpc("a", "StreamService/CreateStream", { name: "empty" });
+  for (const name of names) await appendValue(cluster.node("a"), name, "first");
+  await callRpc(cluster.node("a"), "StreamService/CreateStream", { name: "empty" });
   return cluster;
 }
 
 /** Runs a command through node a until its output matches. */
-async function untilPrints(cluster: DormantCluster, args: readonly string[], expected: RegExp): Promise<void> {
+async function untilPrints(cluster: Cluster, args: readonly string[], expected: RegExp): Promise<void> {
   let printed = "";
   const matches = async () => {
-    const { stdout, stderr } = await runCli(cluster.nodes.url("a"), args);
+    const { stdout, stderr } = await runCli(cluster.node("a").url, args);
     printed = `${stdout}${stderr}`;
     return expected.test(printed);
   };
@@ -38,83 +37,83 @@ async function untilPrints(cluster: DormantCluster, args: readonly string[], exp
 
 test("after a restart no stream elects a leader until it is used, through any node", options, async (t) => {
   const cluster = await filled(t, [{ id: "o", region: "there", role: "observer" }]);
-  await cluster.rpc("a", "StreamService/CloseStream", { name: "s0" });
+  await callRpc(cluster.node("a"), "StreamService/CloseStream", { name: "s0" });
   await cluster.restart([...voters, "o"]);
-  await cluster.stop([...voters, "o"]);
+  await cluster.end("SIGTERM", [...voters, "o"]);
   await cluster.start(["a", "b", "o"]);
   // The others ask c for the ends of its logs while it is still opening them.
   await cluster.start(["c"]);
   await untilPrints(cluster, ["cluster", "status"], /nothing is wrong/);
   // A count of elections would include those of `_meta`, which a busy machine causes at any time.
-  assert.deepEqual(await cluster.ledBy(voters), []);
-  assert.equal(await cluster.metric("a", "tailrace_groups_dormant"), names.length + 1);
-  assert.equal(await cluster.metric("a", "tailrace_groups_leaderless"), 0);
-  const { servers } = await cluster.rpc("a", "ClusterService/GetServers", {});
+  assert.deepEqual(await ledBy(cluster, voters), []);
+  assert.equal(await metricAt(cluster.node("a"), "tailrace_groups_dormant"), names.length + 1);
+  assert.equal(await metricAt(cluster.node("a"), "tailrace_groups_leaderless"), 0);
+  const { servers } = await callRpc(cluster.node("a"), "ClusterService/GetServers", {});
   const leads = servers.map(({ leads = 0 }) => Number(leads));
   assert.deepEqual(leads.toSorted(), [0, 4, 4, 5], "the next leaders stand in");
   // A node may be ready before it has compared its logs with those of a voter that started later. Until then a read
   // elects a leader, so each try needs a stream of its own.
   const elected: string[] = [];
   for (const name of names.slice(5)) {
-    for (const id of [...voters, "o"]) assert.deepEqual(await cluster.values(id, name), ["first"]);
-    if (!(await cluster.ledBy(voters)).includes(name)) break;
+    for (const id of [...voters, "o"]) assert.deepEqual(await valuesAt(cluster.node(id), name), ["first"]);
+    if (!(await ledBy(cluster, voters)).includes(name)) break;
     elected.push(name);
     await sleep(1_000);
   }
   assert.notDeepEqual(elected, names.slice(5), "equal logs are read without a leader");
-  const { streams } = await cluster.rpc("a", "StreamService/ListStreams", { prefix: "s" });
+  const { streams } = await callRpc(cluster.node("a"), "StreamService/ListStreams", { prefix: "s" });
   assert.deepEqual(
     streams.map(({ highWatermark }: { highWatermark: string }) => highWatermark),
     names.map(() => "1"),
   );
-  const electedByListing = (await cluster.ledBy(voters)).filter((name) => !elected.includes(name));
+  const electedByListing = (await ledBy(cluster, voters)).filter((name) => !elected.includes(name));
   assert.deepEqual(electedByListing, [], "a listing needs no leader");
 
-  for (const [at, id] of [...voters, "o"].entries()) await cluster.append(id, `s${at + 1}`, "second");
+  for (const [at, id] of [...voters, "o"].entries()) await appendValue(cluster.node(id), `s${at + 1}`, "second");
   let led: string[] = [];
   await until(async () => {
-    led = (await cluster.ledBy(voters)).filter((name) => !elected.includes(name));
+    led = (await ledBy(cluster, voters)).filter((name) => !elected.includes(name));
     return led.length >= 4;
   });
   assert.deepEqual(led, ["s1", "s2", "s3", "s4"]);
 
-  await cluster.stop(["c"]);
+  await cluster.end("SIGTERM", ["c"]);
   await cluster.restart(["a", "b", "o"]);
-  assert.deepEqual(await cluster.values("b", "s0"), ["first"]);
-  assert.ok(!(await cluster.ledBy(["a", "b"])).includes("s0"), "a closed stream is read without a leader");
+  assert.deepEqual(await valuesAt(cluster.node("b"), "s0"), ["first"]);
+  assert.ok(!(await ledBy(cluster, ["a", "b"])).includes("s0"), "a closed stream is read without a leader");
   for (const [at, id] of ["a", "b", "o"].entries()) {
-    assert.deepEqual(await cluster.values(id, `s${at + 1}`), ["first", "second"]);
+    assert.deepEqual(await valuesAt(cluster.node(id), `s${at + 1}`), ["first", "second"]);
   }
 });
 
 test("a node that was down, restored or wiped gets its dormant streams back before it is ready", options, async (t) => {
   const cluster = await filled(t);
   const expected = (end: number) => [...names.map(() => end), 0];
-  const appendToAll = (value: string) => Promise.all(names.map((name) => cluster.append("a", name, value)));
+  const appendToAll = (value: string) => Promise.all(names.map((name) => appendValue(cluster.node("a"), name, value)));
   /** The others forget that c is behind. Then c starts, and is killed as soon as it is ready. */
   const endsOfC = async () => {
     await cluster.restart(["a", "b"]);
     await cluster.start(["c"]);
-    await cluster.stop(["c"], "SIGKILL");
-    return await storedEnds(cluster.folderOf("c"));
+    await cluster.end("SIGKILL", ["c"]);
+    return await storedEnds(cluster.node("c").data);
   };
-  await cluster.stop(["c"]);
-  const copy = `${cluster.folderOf("c")}-copy`;
-  fs.cpSync(cluster.folderOf("c"), copy, { recursive: true });
+  await cluster.end("SIGTERM", ["c"]);
+  const copy = `${cluster.node("c").data}-copy`;
+  fs.cpSync(cluster.node("c").data, copy, { recursive: true });
   await appendToAll("second");
   assert.deepEqual(await endsOfC(), expected(2), "down");
 
-  fs.rmSync(cluster.folderOf("c"), { recursive: true });
-  fs.renameSync(copy, cluster.folderOf("c"));
+  fs.rmSync(cluster.node("c").data, { recursive: true });
+  fs.renameSync(copy, cluster.node("c").data);
   assert.deepEqual(await endsOfC(), expected(2), "restored");
 
-  fs.rmSync(cluster.folderOf("c"), { recursive: true });
+  fs.rmSync(cluster.node("c").data, { recursive: true });
   assert.deepEqual(await endsOfC(), expected(2), "wiped");
 
   // Only if its new replicas vote do b and c have a majority.
   await cluster.start(["c"]);
-  await cluster.stop(["a"], "SIGKILL");
-  for (const name of [...names, "empty"]) await cluster.append("b", name, "third");
+  await cluster.end("SIGKILL", ["a"]);
+  for (const name of [...names, "empty"]) await appendValue(cluster.node("b"), name, "third");
 });
 
 test(
@@ -122,25 +121,26 @@ test(
   options,
   async (t) => {
     const observer = { id: "o", region: "there", role: "observer" } as const;
-    const cluster = await DormantCluster.start(fs.mkdtempSync(path.join(folder, "cluster-")), [observer]);
-    t.after(() => cluster.nodes.close());
+    const cluster = await startCluster({ nodes: [...voters, observer] });
+    t.after(() => cluster.close());
+    await useManyStreams(cluster.urls);
     const pairs = names.slice(0, 6);
     let onC = 0;
     for (const name of pairs) {
       const settings = { replicationFactor: 2 };
-      await cluster.rpc("a", "StreamService/CreateStream", { name, settings });
-      const { stream } = await cluster.rpc("a", "StreamService/GetStream", { name });
+      await callRpc(cluster.node("a"), "StreamService/CreateStream", { name, settings });
+      const { stream } = await callRpc(cluster.node("a"), "StreamService/GetStream", { name });
       if (stream.replicas.voters.includes("c")) onC += 1;
     }
     assert.equal(onC, 4);
-    await cluster.stop(["o"]);
-    for (const name of pairs) await cluster.append("a", name, "first");
-    await cluster.stop(voters);
+    await cluster.end("SIGTERM", ["o"]);
+    for (const name of pairs) await appendValue(cluster.node("a"), name, "first");
+    await cluster.end("SIGTERM", voters);
     await cluster.start(["a", "b"]);
     await cluster.start(["o"]);
 
-    await cluster.untilMetric("o", "tailrace_groups_leaderless", onC);
-    await cluster.untilMetric("o", "tailrace_groups_queued", onC);
+    await untilMetric(cluster.node("o"), "tailrace_groups_leaderless", onC);
+    await untilMetric(cluster.node("o"), "tailrace_groups_queued", onC);
     await untilPrints(
       cluster,
       ["cluster", "status"],
@@ -148,7 +148,7 @@ test(
     );
     await untilPrints(cluster, ["cluster", "status"], /4 streams have no leader/);
 
-    const { code, stdout } = await runCli(cluster.nodes.url("a"), [
+    const { code, stdout } = await runCli(cluster.node("a").url, [
       "cluster",
       "recover",
       "c",
@@ -156,9 +156,9 @@ test(
       "--json",
     ]);
     assert.deepEqual([code, stdout.toString().trim().split("\n").length], [0, onC]);
-    await cluster.untilMetric("o", "tailrace_groups_queued", 0);
-    await cluster.stop(["o"]);
-    assert.deepEqual(await storedEnds(cluster.folderOf("o")), [1, 1, 1, 1, 1, 1]);
-    for (const name of pairs) await cluster.append("b", name, "second", { expectedOffset: "1" });
+    await untilMetric(cluster.node("o"), "tailrace_groups_queued", 0);
+    await cluster.end("SIGTERM", ["o"]);
+    assert.deepEqual(await storedEnds(cluster.node("o").data), [1, 1, 1, 1, 1, 1]);
+    for (const name of pairs) await appendValue(cluster.node("b"), name, "second", { expectedOffset: "1" });
   },
 );

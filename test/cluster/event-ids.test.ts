@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { atOffset, connect, readParts, toRequestError } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { appendLines, EventReader, restCall, withoutDigests } from "../support/events.ts";
-import { cliCommand, startNode } from "../support/node-process.ts";
+import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
 
 const options = {
   ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
@@ -42,15 +42,10 @@ test("every node checks positions, and event ids get digests once all nodes acce
   const released = fs.mkdtempSync(path.join(root, "released-"));
   unpackReleased(released, secondReleasedCommit);
   const old = [process.execPath, path.join(released, "src", "cli", "main.ts")];
-  const ports = await freePorts("127.0.0.1", 3);
-  const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
-  const start = (at: number, program: readonly string[]) => {
-    const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "3"];
-    return startNode({ data: path.join(root, `n${at}`), program, args: [...peer, "--node-id", `n${at}`] });
-  };
-  const nodes = await Promise.all([start(0, cliCommand), start(1, cliCommand), start(2, old)]);
-  try {
-    const { url } = nodes[0];
+  await withCluster({ nodes: ["a", "b", { program: old }] }, async (cluster) => {
+    const { nodes } = cluster;
+    const { url } = cluster.node("a");
+    const older = cluster.node("c");
     // With one replica, the other nodes forward their reads.
     await restCall(url, "PUT", "s", JSON.stringify({ replicationFactor: 1 }));
     await appendLines(url, "s", "a", "b");
@@ -68,12 +63,12 @@ test("every node checks positions, and event ids get digests once all nodes acce
     await checkReads();
     const plain = await firstEvent(url);
     assert.match(plain.id, /^1@\d+$/);
-    assert.equal((await firstEvent(nodes[2].url, plain.id)).type, "heartbeat");
+    assert.equal((await firstEvent(older.url, plain.id)).type, "heartbeat");
 
     const open = await EventReader.open(`${url}/v1/streams/s/records?heartbeat_ms=1000`);
-    await nodes[2].end("SIGTERM");
+    await older.end("SIGTERM");
     assert.equal(hasDigest(await firstEvent(url)), false, "the older node may start again");
-    nodes[2] = await start(2, cliCommand);
+    await older.restart({ program: cliCommand });
     await until(() => hasDigest({ id: open.lastId }));
     await open.close();
     await checkReads();
@@ -85,10 +80,7 @@ test("every node checks positions, and event ids get digests once all nodes acce
       assert.equal((await firstEvent(node.url, `${plain.id}.${"0".repeat(16)}`)).data.reason, "REASON_HISTORY_CHANGED");
     }
 
-    await nodes[2].end("SIGTERM");
-    nodes[2] = await start(2, old);
+    await older.restart({ program: old });
     await until(async () => /^1@\d+$/.test((await firstEvent(url)).id));
-  } finally {
-    await Promise.all(nodes.map((node) => node.end("SIGKILL")));
-  }
+  });
 });

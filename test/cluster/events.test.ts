@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { appendLines, EventReader, restCall } from "../support/events.ts";
 import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 
 test("readers wait for a stream at any node, and continue at any other", { timeout: 240_000 }, async () => {
   await withCluster({ nodes: 3 }, async ({ nodes }) => {

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
-import { whyNoCuts } from "./support/hosts.ts";
+import { separateHosts, whyNoCuts } from "./support/hosts.ts";
 import { caughtUp } from "./support/judge.ts";
 import { untilReported } from "./support/servers.ts";
 import { backMaxMs, underLoad } from "./support/under-load.ts";
@@ -13,7 +13,7 @@ import { backMaxMs, underLoad } from "./support/under-load.ts";
 test("a killed leader, a cut link, a lost disk and a new node cause no loss of acknowledged records", {
   timeout: 300_000,
 }, async () => {
-  const options = { nodes: 4, start: 3, voters: 3 };
+  const options = { nodes: 4, start: 3, voters: 3, network: separateHosts };
   await underLoad(
     "one fault of each kind",
     { ...options, followAt: ({ nodes }) => nodes.slice(0, 3) },

@@ -1,23 +1,21 @@
 /** Forks on three nodes. Each request goes to the next node. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { temporaryFolder } from "../support/data-folder.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import { forkCases, JsonRpcs } from "../support/fork-cases.ts";
 import { SlowFork } from "../support/slow-fork.ts";
-import { Nodes } from "./support/nodes.ts";
 
-const root = temporaryFolder();
-let nodes: Nodes;
+let cluster: Cluster;
 let calls = 0;
 before(
   async () => {
-    nodes = await Nodes.start(root);
+    cluster = await startCluster({ nodes: 3, args: ["--retention-interval", "1s"] });
   },
   { timeout: 120_000 },
 );
-after(() => nodes.kill());
+after(() => cluster?.close());
 
-const rpcs = new JsonRpcs(() => nodes.url(calls++ % 3));
+const rpcs = new JsonRpcs(() => cluster.node(calls++ % 3).url);
 forkCases(rpcs);
 
 // One of the three nodes leads the catalogue, one leads the draft, and one copies.
@@ -30,10 +28,10 @@ test("whichever node is killed during the copy, there is a whole fork or none", 
     [2, 0],
   ] as const) {
     const name = `killed/${killed}`;
-    const { answer } = await slow.begin(nodes.url(copier), slow.request(name), 0.1 + 0.3 * killed);
-    await nodes.running[killed]?.end("SIGKILL");
+    const { answer } = await slow.begin(cluster.node(copier).url, slow.request(name), 0.1 + 0.3 * killed);
+    await cluster.node(killed).end("SIGKILL");
     const isAcknowledged = (await answer)?.stream !== undefined;
-    await nodes.restart(killed);
+    await cluster.node(killed).restart();
     if (!(await slow.exists(name))) assert.equal(isAcknowledged, false);
     assert.equal((await rpcs.fork(slow.request(name))).endOffset, "60");
     assert.equal(await slow.exists(name), true);

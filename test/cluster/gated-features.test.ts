@@ -7,13 +7,13 @@ import type { Operation } from "../../src/access/operations.ts";
 import { formatPolicy } from "../../src/access/policy.ts";
 import { encodeCatalogue, encodeMetaChange, noneChosen } from "../../src/wire/catalogue.ts";
 import { gatedFeatures } from "../../src/wire/features.ts";
-import { bearer, type Credential } from "../protocols/support/secured-node.ts";
+import { ask, askRpc, bearer, type Credential, Credentials } from "../protocols/support/secured-node.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { RestartableCluster } from "./support/restartable-cluster.ts";
 
 const folder = temporaryFolder();
 const options = {
@@ -47,21 +47,23 @@ test(
   "view, backlogs, due times and new dead-letter routes wait for the last upgrade, and old routes keep working",
   options,
   async () => {
-    const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
-    const cluster = await RestartableCluster.start(folder, () => old);
+    const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
+    const known = await Credentials.create(path.join(folder, "certs"));
+    const admin = await known.certificate("root", { roles: ["admin"] });
+    const cluster = await startCluster({ nodes: ["n0", "n1", "n2"], tls: known.authority, program });
     /** Repeats a call while leaders change. */
-    const rpc = async (at: number, name: string, message: object, credential?: Credential) => {
+    const rpc = async (at: number, name: string, message: object, credential = admin) => {
       let answer = { status: 0, body: "" };
       await until(async () => {
-        answer = await cluster.rpc(at, name, message, credential);
+        answer = await askRpc(cluster.node(at).url, name, message, credential);
         return answer.status !== 503 && !answer.body.includes("doesn't answer");
       });
       return { status: answer.status, ...JSON.parse(answer.body) };
     };
     const upgrade = async (at: number) => {
-      await cluster.kill(at);
-      await cluster.start(at, { program: cliCommand });
-      await cluster.ready(at);
+      await cluster.node(at).end("SIGKILL");
+      cluster.node(at).start({ program: cliCommand });
+      await cluster.node(at).ready();
     };
     const route = (at: number, group: string, credential?: Credential) =>
       rpc(
@@ -123,12 +125,12 @@ test(
       let metrics = "";
       for (const at of [0, 1, 2]) {
         const read = { method: "GET", path: "/v1/streams/a/records" };
-        await until(async () => (await cluster.ask(at, read, cluster.known.none)).status === 200);
-        metrics += (await cluster.ask(at, { method: "GET", path: "/metrics" })).body;
+        await until(async () => (await ask(cluster.node(at).url, read, known.none)).status === 200);
+        metrics += (await ask(cluster.node(at).url, { method: "GET", path: "/metrics" }, admin)).body;
         // At least two of these nodes must forward to the leader of `_consumers`.
         const rights = { allow: ["read", "configure", "append"], streams: ["*"] };
         const { token, accessToken } = await rpc(at, "AccessService/CreateToken", rights);
-        assert.equal((await route(at, `g${at}`, bearer(cluster.known.none, token))).status, 200);
+        assert.equal((await route(at, `g${at}`, bearer(known.none, token))).status, 200);
         assert.equal((await rpc(at, "AccessService/RevokeToken", { id: accessToken.id })).status, 200);
         assert.equal(await isMoved(at, `g${at}`), false);
       }
@@ -143,7 +145,7 @@ test(
         "view",
       ]);
     } finally {
-      await cluster.kill(0, 1, 2);
+      await cluster.close();
     }
   },
 );

@@ -1,17 +1,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { askRpc, Credentials } from "../protocols/support/secured-node.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
-import { RestartableCluster } from "./support/restartable-cluster.ts";
 
 test("no node shows the end of a stream to a caller that may only configure it", { timeout: 180_000 }, async () => {
-  const cluster = await RestartableCluster.start(temporaryFolder());
-  const ana = await cluster.known.certificate("ana");
+  const known = await Credentials.create(temporaryFolder());
+  const admin = await known.certificate("root", { roles: ["admin"] });
+  const cluster = await startCluster({ nodes: 3, tls: known.authority });
+  const ana = await known.certificate("ana");
   /** Repeats a call while leaders change. */
-  const rpc = async (at: number, name: string, message: object, credential = cluster.admin) => {
+  const rpc = async (at: number, name: string, message: object, credential = admin) => {
     let answer = { status: 0, body: "" };
     await until(async () => {
-      answer = await cluster.rpc(at, name, message, credential);
+      answer = await askRpc(cluster.node(at).url, name, message, credential);
       return answer.status !== 503;
     });
     assert.equal(answer.status, 200, answer.body);
@@ -37,6 +40,6 @@ test("no node shows the end of a stream to a caller that may only configure it",
       assert.deepEqual(offsets, ["9", "9", "1", "1"]);
     }
   } finally {
-    await cluster.kill(0, 1, 2);
+    await cluster.close();
   }
 });

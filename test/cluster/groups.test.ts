@@ -13,13 +13,13 @@ import { appendBatch } from "../../src/client/append.ts";
 import { toRequestError } from "../../src/client/index.ts";
 import type { ReceivedRecord } from "../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { isLong } from "../support/long.ts";
 import { chooseSeed, type Seeded, seeded } from "../support/seeded.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { lead } from "./support/servers.ts";
 
 const stream = "orders";

@@ -11,7 +11,7 @@ import { metaGroup, metaName } from "../../src/stream/meta-log.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
 import { votesIn } from "./support/servers.ts";
 
@@ -44,8 +44,7 @@ test("a node whose catalogue was trimmed grows to a cluster of three, which surv
   timeout: 300_000,
 }, async () => {
   const data = await trimmedFolder();
-  const dataOf = (id: string) => (id === "a" ? data : undefined);
-  await withCluster({ nodes: 3, voters: 1, dataOf }, async ({ nodes }) => {
+  await withCluster({ nodes: [{ data }, "b", "c"], voters: 1 }, async ({ nodes }) => {
     const [first, second] = nodes;
     assert.ok(first && second);
     for (const node of nodes) await until(() => votesIn(node, stream));

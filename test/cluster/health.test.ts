@@ -6,9 +6,9 @@ import { connectTo } from "../../src/cli/common/connection.ts";
 import { type Server, ServerHealth, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { SmallVolume } from "../durability/support/small-volume.ts";
 import { runCli } from "../support/cli.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { unless } from "../support/skip.ts";
-import { withCluster } from "./support/cluster.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { untilReported } from "./support/servers.ts";
 
 const timeout = 120_000;
@@ -20,8 +20,8 @@ describe("any node reports the health of another node", () => {
     assert.ok(mounted instanceof SmallVolume);
     const volume = mounted;
     volume.clear();
-    const dataOf = (id: string) => (id === "c" ? path.join(volume.folder, "data") : undefined);
-    await withCluster({ nodes: 3, dataOf }, async (cluster) => {
+    const data = path.join(volume.folder, "data");
+    await withCluster({ nodes: ["a", "b", { data }] }, async (cluster) => {
       const full = cluster.node("c");
       for (const asked of cluster.nodes) await untilAll(asked, 3, isWell);
       volume.fill();

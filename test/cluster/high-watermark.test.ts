@@ -7,8 +7,9 @@ import { test } from "node:test";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { toRequestError } from "../../src/client/errors.ts";
 import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
-import { type Cluster, withCluster } from "./support/cluster.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import type { Cluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
+import { withCluster } from "../support/with-cluster.ts";
 
 const streams = ["a", "b"];
 const records = 5;

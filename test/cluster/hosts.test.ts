@@ -4,8 +4,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { unless } from "../support/skip.ts";
-import { client, type Host } from "./support/host.ts";
-import { between, makeHosts, whyNoCuts, whyNoSlowLinks } from "./support/hosts.ts";
+import { between, client, type Host } from "./support/host.ts";
+import { makeHosts, whyNoCuts, whyNoSlowLinks } from "./support/hosts.ts";
 
 const timeout = 30_000;
 const cuts = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { until } from "../support/until.ts";
-import { otherFamily } from "./support/hosts.ts";
+import { otherFamily, separateHosts } from "./support/hosts.ts";
 import { caughtUp } from "./support/judge.ts";
 import { serversAt } from "./support/servers.ts";
 import { backMaxMs, passed, underLoad } from "./support/under-load.ts";
@@ -57,7 +57,8 @@ describe("with more nodes killed than the cluster tolerates", () => {
   test("five nodes, over IPv6, continue without a stream's leader and a node that does not hold it", {
     timeout,
   }, async () => {
-    await underLoad("two of five killed", { nodes: 5, family: otherFamily }, async ({ cluster, load, stream }) => {
+    const options = { nodes: 5, network: separateHosts, family: otherFamily } as const;
+    await underLoad("two of five killed", options, async ({ cluster, load, stream }) => {
       for (let time = 0; time < 2; time++) {
         // Restarted nodes may still have a replica that has been replaced.
         let [leader, idle] = [await cluster.leaderOf(stream), ""];

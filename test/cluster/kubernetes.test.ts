@@ -10,7 +10,7 @@ import { commandWith, createSecrets } from "../deploy/kubernetes/support/page.ts
 import type { Pod } from "../deploy/kubernetes/support/pod.ts";
 import { getSecurely } from "../support/certificates.ts";
 import { unless } from "../support/skip.ts";
-import { between } from "./support/hosts.ts";
+import { between } from "./support/host.ts";
 
 const timeout = 240_000;
 const readyMaxMs = 120_000;

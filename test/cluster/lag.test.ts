@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { unless } from "../support/skip.ts";
-import { withCluster } from "./support/cluster.ts";
-import { whyNoCuts } from "./support/hosts.ts";
+import { withCluster } from "../support/with-cluster.ts";
+import { separateHosts, whyNoCuts } from "./support/hosts.ts";
 
 const options = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout: 120_000 };
 const stream = "s";
@@ -13,7 +13,7 @@ const underWayMs = 200;
 const stepsDownMaxMs = 20_000;
 
 test("an isolated leader reports its lag with each local read, until it steps down", options, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster({ nodes: 3, network: separateHosts }, async (cluster) => {
     const [first] = cluster.nodes;
     assert.ok(first);
     const { client, close } = connectTo(first.url);

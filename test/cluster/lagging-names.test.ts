@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { present } from "../../src/base/assert.ts";
-import { withCluster } from "./support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { Machine } from "./support/figures.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 
 const timeout = 120_000;
 /** Much shorter than the time that a request waits for a leader. */

@@ -11,9 +11,10 @@ import { type Server, ServerState } from "../../src/wire/gen/tailrace/v1/cluster
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { runCli } from "../support/cli.ts";
+import type { Cluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
-import { type Cluster, withCluster } from "./support/cluster.ts";
-import { ClusterNode } from "./support/node-process.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { untilReported } from "./support/servers.ts";
 
 const streams = Array.from({ length: 12 }, (_, i) => `s${i}`);
@@ -100,10 +101,8 @@ test("streams with one copy continue when new nodes reuse the addresses of the l
     await append(asked, streams, "first", 0);
     await Promise.all(lost.map((node) => node.end("SIGKILL")));
     const seeds = [asked.peerAddress];
-    const fresh = lost.map(({ host, data }, i) => new ClusterNode({ id: `new${i}`, host, data: `${data}-new`, seeds }));
-    cluster.nodes.push(...fresh);
-    for (const node of fresh) node.start();
-    for (const node of fresh) await node.ready();
+    await cluster.add(lost.map(({ port }, i) => ({ id: `new${i}`, port, seeds })));
+    await cluster.start(["new0", "new1"]);
 
     const { stdout } = await run(asked, ["cluster", "recover", "d", "e", "--accept-loss"]);
     const recovered = streams.filter((name) => new RegExp(`^${name} .* accepts appends$`, "m").test(stdout));

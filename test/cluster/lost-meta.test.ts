@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { untilReported } from "./support/servers.ts";
 import { flipByte } from "./support/spoil.ts";
 import { smallJournal as args, corruptMeta, fill } from "./support/spoil-meta.ts";

@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runCli } from "../support/cli.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import { withCluster } from "../support/with-cluster.ts";
 
 test("the survivor continues with its data, and grows", { timeout: 120_000 }, async () => {
   await withCluster({ nodes: 4, voters: 3, start: 3 }, async (cluster) => {

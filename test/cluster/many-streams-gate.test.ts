@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { fewStreamsMax } from "../../src/wire/features.ts";
+import { startCluster } from "../support/cluster.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { createStreams, useManyStreams } from "../support/many-streams.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
@@ -13,8 +14,7 @@ import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/re
 import { unless } from "../support/skip.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
-import { DormantCluster, voters } from "./support/dormant-cluster.ts";
-import { LoopbackCluster } from "./support/loopback-cluster.ts";
+import { appendValue, callRpc, metricAt, untilMetric, valuesAt, voters } from "./support/dormancy.ts";
 import { SteadyWriter } from "./support/steady-writer.ts";
 
 const folder = temporaryFolder();
@@ -57,13 +57,10 @@ test("the release starts with 10,000 streams, but never after stream 10,001", { 
 
 test("behind the gate, a stream gets the replicas of a new factor, whichever node leads it", { timeout }, async () => {
   const ids = ["a", "b", "c"];
-  const cluster = await LoopbackCluster.start(
-    folder,
-    ids.map((id) => ({ id, region: "one" })),
-  );
+  const cluster = await startCluster({ nodes: ids, folder });
   try {
-    await useManyStreams(ids.map((id) => cluster.url(id)));
-    const url = cluster.url("a");
+    await useManyStreams(cluster.urls);
+    const url = cluster.node("a").url;
     const votersOf = async (name: string) => (await rpc(url, "GetStream", { name })).stream?.replicas?.voters ?? [];
     // Each node gets one of these streams, so two of the marks are forwarded.
     for (const name of ids) await rpc(url, "CreateStream", { name, settings: { replicationFactor: 1 } });
@@ -82,16 +79,12 @@ test("a rolling upgrade from the release ends with dormant streams, and fails no
 }, async (t) => {
   const program = releasedProgram();
   const root = fs.mkdtempSync(path.join(folder, "upgrade-"));
-  const nodes = await LoopbackCluster.start(
-    root,
-    voters.map((id) => ({ id, region: "one", program })),
-  );
-  t.after(() => nodes.close());
-  const cluster = new DormantCluster(root, nodes);
+  const cluster = await startCluster({ nodes: voters, folder: root, program });
+  t.after(() => cluster.close());
   const idle = Array.from({ length: 12 }, (_, at) => `idle/${at}`);
-  for (const name of idle) await cluster.append("a", name, "old");
+  for (const name of idle) await appendValue(cluster.node("a"), name, "old");
   const writers = voters.map((id) => {
-    const { client, close } = connectTo(nodes.url(id));
+    const { client, close } = connectTo(cluster.node(id).url);
     const stream = `from/${id}`;
     const append = (producer: { id: Buffer; sequence: number }) =>
       appendBatch(client, { stream, payload: payloadOf(`${producer.sequence}`), producer });
@@ -99,27 +92,26 @@ test("a rolling upgrade from the release ends with dormant streams, and fails no
   });
   const roll = async (afterEach: (id: string) => Promise<void>) => {
     for (const id of voters) {
-      await cluster.stop([id]);
-      await nodes.start(id, { program: cliCommand, args: ["--streams-max", "20000"] });
+      await cluster.node(id).restart({ program: cliCommand, args: ["--streams-max", "20000"] });
       await Promise.all(writers.map((writer) => writer.appendMore()));
       await afterEach(id);
     }
   };
-  await roll(async (id) => assert.equal(await cluster.metric(id, "tailrace_groups_dormant"), 0));
-  await useManyStreams(voters.map((id) => nodes.url(id)));
+  await roll(async (id) => assert.equal(await metricAt(cluster.node(id), "tailrace_groups_dormant"), 0));
+  await useManyStreams(cluster.urls);
   await roll(async () => {});
-  for (const id of voters) await cluster.untilMetric(id, "tailrace_groups_dormant", idle.length);
+  for (const id of voters) await untilMetric(cluster.node(id), "tailrace_groups_dormant", idle.length);
 
   for (const writer of writers) await writer.stop();
   for (const { stream, acknowledged } of writers) {
-    const { highWatermark } = await cluster.rpc("b", "LogService/Read", {
+    const { highWatermark } = await callRpc(cluster.node("b"), "LogService/Read", {
       stream,
       consistency: "CONSISTENCY_LINEARIZABLE",
     });
     assert.equal(highWatermark, `${acknowledged}`);
   }
   for (const name of idle) {
-    assert.deepEqual(await cluster.values("c", name), ["old"]);
-    await cluster.append("b", name, "new", { expectedOffset: "1" });
+    assert.deepEqual(await valuesAt(cluster.node("c"), name), ["old"]);
+    await appendValue(cluster.node("b"), name, "new", { expectedOffset: "1" });
   }
 });

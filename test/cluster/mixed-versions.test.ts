@@ -10,7 +10,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { Appender } from "../../src/client/appender.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
@@ -21,8 +20,10 @@ import { storedEntries } from "../protocols/support/audited-node.ts";
 import { Credentials, RpcCaller } from "../protocols/support/secured-node.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
+import { startCluster } from "../support/cluster.ts";
+import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
+import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, releasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf } from "../support/streams.ts";
@@ -36,7 +37,10 @@ if (hasReleased()) unpackReleased(sources);
 const released = [process.execPath, path.join(sources, "src", "cli", "main.ts")];
 
 /** Released nodes have no certificates, so a node that authenticates its callers must accept peers without one. */
-const openPeerPort = ["--insecure-no-tls", "--insecure-no-authentication"];
+async function securedApi(authority: TestAuthority): Promise<Partial<NodeOptions>> {
+  const args = ["--insecure-no-tls", "--insecure-no-authentication"];
+  return { serverCertificate: await authority.server(), clientCa: authority.ca, ca: authority.pem, args };
+}
 
 const options = {
   ...unless(hasReleased(), `this clone does not have the released version, commit ${releasedCommit}`),
@@ -44,20 +48,14 @@ const options = {
 };
 
 test("nodes are upgraded one after the other while clients append", options, async () => {
-  const root = temporaryFolder();
-  const ports = await freePorts("127.0.0.1", 3);
-  const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
-  const start = (port: number, program: readonly string[]) => {
-    const peer = ["--peer-listen", `127.0.0.1:${port}`, "--seeds", seeds, "--bootstrap-expect", "3"];
-    return startNode({ data: path.join(root, String(port)), program, args: [...peer, "--node-id", `n${port}`] });
-  };
-  const nodes = await Promise.all(ports.map((port) => start(port, released)));
+  await using cluster = await startCluster({ nodes: 3, program: released });
+  const { nodes } = cluster;
   const writer = new Writer(nodes);
   await writer.take(20);
-  for (const [i, port] of ports.entries()) {
-    assert.equal(await nodes[i]?.end("SIGTERM"), 0);
+  for (const node of nodes) {
+    assert.equal(await node.end("SIGTERM"), 0);
     await writer.take(20);
-    nodes[i] = await start(port, cliCommand);
+    await node.restart({ program: cliCommand });
     await writer.take(20);
   }
   const count = await writer.stop();
@@ -70,22 +68,12 @@ test("nodes are upgraded one after the other while clients append", options, asy
       return once.length === count && once.every((line, at) => line === String(at));
     });
   }
-  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output());
+  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
 });
 
 test("released and new nodes forward requests to each other, and store each batch once", options, async () => {
-  const root = temporaryFolder();
-  const programs = [released, cliCommand, released];
-  const ports = await freePorts("127.0.0.1", programs.length);
-  const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
-  const nodes = await Promise.all(
-    programs.map(async (program, at) => {
-      const id = `n${at}`;
-      const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "3"];
-      const node = await startNode({ data: path.join(root, id), program, args: [...peer, "--node-id", id] });
-      return Object.assign(node, { id });
-    }),
-  );
+  await using cluster = await startCluster({ nodes: [{ program: released }, "b", { program: released }] });
+  const { nodes } = cluster;
   const [old, current] = nodes;
   assert.ok(old && current);
   const leaders = new Map([
@@ -127,7 +115,7 @@ test("released and new nodes forward requests to each other, and store each batc
       }
     }
   }
-  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output());
+  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
 });
 
 /** The number of streams with a single replica. There are more of them than nodes. */
@@ -141,8 +129,8 @@ const messageMaxBytes = 4 << 20;
 
 /** Reads single-replica streams through every node. Responses from `current` must fit gRPC's default size limit. */
 async function readThroughOthers(
-  nodes: readonly NodeProcess[],
-  { old, current }: { readonly old: NodeProcess; readonly current: NodeProcess },
+  nodes: readonly ClusterNode[],
+  { old, current }: { readonly old: ClusterNode; readonly current: ClusterNode },
 ): Promise<void> {
   const { client, close } = connect("gRPC", old.url);
   const written = new Map<string, readonly string[]>();
@@ -203,21 +191,15 @@ async function valuesIn(url: string, { stream, form, maxBytes }: ValuesRequest):
 }
 
 test("the first access policy waits until the last node is upgraded", options, async () => {
-  const root = temporaryFolder();
-  const ports = await freePorts("127.0.0.1", 3);
-  const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
-  const start = (at: number, program: readonly string[]) => {
-    const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "3"];
-    return startNode({ data: path.join(root, `n${at}`), program, args: [...peer, "--node-id", `n${at}`] });
-  };
-  const nodes = await Promise.all([cliCommand, cliCommand, released].map((program, at) => start(at, program)));
+  await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
+  const { nodes } = cluster;
   const [first, second, old] = nodes;
   assert.ok(first && second && old);
-  const allow = async ({ url }: NodeProcess) => {
+  const allow = async ({ url }: ClusterNode) => {
     const { code, stdout, stderr } = await runCli(url, ["acl", "allow", "anonymous", "administer"]);
     return { code, stdout: stdout.toString(), stderr };
   };
-  const rejected = async (node: NodeProcess, why: string) => {
+  const rejected = async (node: ClusterNode, why: string) => {
     const { code, stderr } = await allow(node);
     assert.equal(code, 1);
     assert.ok(
@@ -228,48 +210,43 @@ test("the first access policy waits until the last node is upgraded", options, a
     );
   };
   // The error names the old node, whichever version leads.
-  for (const leader of [
-    { id: "n2", url: old.url },
-    { id: "n0", url: first.url },
-  ]) {
+  for (const leader of [old, first]) {
     await lead(leader, "_meta");
     for (const asked of [first, second]) await rejected(asked, "n2 (version 0.1.0).");
   }
   assert.equal(await old.end("SIGTERM"), 0);
   await rejected(second, "n2 (doesn't answer).");
 
-  nodes[2] = await start(2, cliCommand);
+  await old.restart({ program: cliCommand });
   const { code, stdout } = await allow(second);
   assert.deepEqual(
     [code, stdout],
     [0, '+ { "subject": "anonymous", "allow": ["administer"] }\nthe access policy has version 1\n'],
   );
-  const shown = async ({ url }: NodeProcess) => (await runCli(url, ["acl", "show", "--json"])).stdout.toString();
+  const shown = async ({ url }: ClusterNode) => (await runCli(url, ["acl", "show", "--json"])).stdout.toString();
   const policy = { roles: {}, rules: [{ subject: "anonymous", allow: ["administer"] }] };
   for (const node of nodes) assert.deepEqual(JSON.parse(await shown(node)), { version: 1, policy });
 
   // The released version must not start again, because it would lose the policy.
-  assert.equal(await nodes[2].end("SIGTERM"), 0);
-  await endsBecauseOfMeta(start(2, released));
-  nodes[2] = await start(2, cliCommand);
+  assert.equal(await old.end("SIGTERM"), 0);
+  await endsBecauseOfMeta(old);
+  await old.restart({ program: cliCommand });
   for (const node of nodes) assert.deepEqual(JSON.parse(await shown(node)), { version: 1, policy });
-  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output());
+  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
 });
 
 test("the first access token waits until the last node is upgraded", options, async () => {
   const root = temporaryFolder();
   const authority = await TestAuthority.create(root);
-  const { cert, key } = await authority.server();
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
-  const ports = await freePorts("127.0.0.1", 2);
-  const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
-  const start = (at: number, program: readonly string[]) => {
-    const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "2"];
-    const tls = ["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca, ...openPeerPort];
-    const args = [...peer, "--node-id", `n${at}`, ...(at === 0 ? tls : [])];
-    return startNode({ data: path.join(root, `n${at}`), program, args, ...(at === 0 ? { ca: authority.pem } : {}) });
-  };
-  const [first, old] = await Promise.all([start(0, cliCommand), start(1, released)]);
+  const secured = await securedApi(authority);
+  await using cluster = await startCluster({
+    nodes: [
+      { id: "n0", ...secured },
+      { id: "n1", program: released },
+    ],
+  });
+  const [first, old] = [cluster.node("n0"), cluster.node("n1")];
   const createToken = () => {
     const files = ["--ca", authority.ca, "--cert", admin.cert, "--key", admin.key];
     return runCli(first.url, ["tokens", "create", "--allow", "read", "--streams", "*", ...files]);
@@ -280,34 +257,24 @@ test("the first access token waits until the last node is upgraded", options, as
   assert.ok(stderr.includes(`Cannot create an access token: ${why}`), stderr);
   assert.equal(await old.end("SIGTERM"), 0);
 
-  const upgraded = await start(1, cliCommand);
+  await old.restart({ program: cliCommand });
   const created = await createToken();
   assert.equal(created.code, 0, created.stderr);
   // The released version must not start again, because it would lose the tokens.
-  assert.equal(await upgraded.end("SIGTERM"), 0);
-  await endsBecauseOfMeta(start(1, released));
-  await first.end("SIGKILL");
+  assert.equal(await old.end("SIGTERM"), 0);
+  await endsBecauseOfMeta(old);
 });
 
 test(
   "cursors and groups are unavailable while a released node leads _consumers, but none is lost",
   options,
   async () => {
-    const root = temporaryFolder();
-    const ports = await freePorts("127.0.0.1", 3);
-    const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
-    const start = async (at: number, program: readonly string[]) => {
-      const id = `n${at}`;
-      const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "3"];
-      const node = await startNode({ data: path.join(root, id), program, args: [...peer, "--node-id", id] });
-      return Object.assign(node, { id });
-    };
-    const [first, second, old] = await Promise.all(
-      [cliCommand, cliCommand, released].map((program, at) => start(at, program)),
-    );
+    await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
+    const { nodes } = cluster;
+    const [first, second, old] = nodes;
     assert.ok(first && second && old);
     /** Runs a command until it prints the expected text. It may have to wait for an election. */
-    const untilPrints = async (node: NodeProcess, args: readonly string[], expected: RegExp, input?: string) => {
+    const untilPrints = async (node: ClusterNode, args: readonly string[], expected: RegExp, input?: string) => {
       let last = "";
       const isPrinted = async () => {
         const { stdout, stderr } = await runCli(node.url, args, input === undefined ? undefined : Buffer.from(input));
@@ -332,16 +299,16 @@ test(
     const received = client.consumers.receiveRecords({ stream: "orders", group: "billing" });
     await assert.rejects(received, /older version/);
     // The released node replicates `_consumers` like any other stream.
-    assert.equal(await old.end("SIGTERM"), 0, old.output());
-    const upgraded = await start(2, cliCommand);
-    await lead(upgraded, "_consumers");
-    for (const node of [first, second, upgraded]) {
+    assert.equal(await old.end("SIGTERM"), 0, old.output);
+    await old.restart({ program: cliCommand });
+    await lead(old, "_consumers");
+    for (const node of nodes) {
       await untilPrints(node, ["cursors", "show", "orders", "billing", "--json"], /"offset":1,/);
     }
     const { records } = await client.consumers.receiveRecords({ stream: "orders", group: "billing" });
     assert.equal(records.length, 3);
     close();
-    for (const node of [first, second, upgraded]) assert.equal(await node.end("SIGTERM"), 0, node.output());
+    for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
   },
 );
 
@@ -349,21 +316,18 @@ test("a released node ignores the audit stream, but replicates it like any other
   const root = temporaryFolder();
   const known = await Credentials.create(path.join(root, "certs"));
   const admin = await known.certificate("root", { roles: ["admin"] });
-  const ports = await freePorts("127.0.0.1", 3);
-  const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
-  const { server, authority } = known;
-  const tls = ["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca, ...openPeerPort];
-  const nodes = await Promise.all(
-    [cliCommand, cliCommand, released].map((program, at) => {
-      const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "3"];
-      const isSecured = program !== released;
-      const args = [...peer, "--node-id", `n${at}`, ...(isSecured ? tls : [])];
-      return startNode({ data: path.join(root, `n${at}`), program, args, ...(isSecured ? { ca: authority.pem } : {}) });
-    }),
-  );
+  const secured = await securedApi(known.authority);
+  await using cluster = await startCluster({
+    nodes: [
+      { id: "n0", ...secured },
+      { id: "n1", ...secured },
+      { id: "n2", program: released },
+    ],
+  });
+  const { nodes } = cluster;
   const [first, , old] = nodes;
   assert.ok(first && old);
-  const output = () => nodes.map((node) => node.output()).join("\n");
+  const output = () => nodes.map((node) => node.output).join("\n");
   const caller = new RpcCaller(first.url, "gRPC", admin);
   const create = async (name: string) => {
     assert.equal((await caller.call(StreamService.method.createStream, { name })).error, undefined);
@@ -383,13 +347,13 @@ test("a released node ignores the audit stream, but replicates it like any other
   await until(async () => (await created()).length === 1, output);
   await ledBy("n2");
   await create("b");
-  await until(() => first.output().includes("Cannot append to the stream _audit"), output);
+  await until(() => first.output.includes("Cannot append to the stream _audit"), output);
   assert.deepEqual(await created(), ["a"]);
   await ledBy("n1");
   await until(async () => (await created()).length === 2, output);
   assert.deepEqual(await created(), ["a", "b"]);
   caller.close();
-  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output());
+  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
 });
 
 interface LoadPlace {
@@ -458,12 +422,12 @@ class ProducerLoad {
 
 /** Appends consecutive numbers, and retries each until a node acknowledges it. */
 class Writer {
-  readonly #nodes: readonly NodeProcess[];
+  readonly #nodes: readonly ClusterNode[];
   readonly #running: Promise<void>;
   #isStopping = false;
   #acknowledged = 0;
 
-  constructor(nodes: readonly NodeProcess[]) {
+  constructor(nodes: readonly ClusterNode[]) {
     this.#nodes = nodes;
     this.#running = this.#write();
   }
@@ -499,13 +463,8 @@ class Writer {
 }
 
 /** A released node exits when it reads an entry of a new kind. That may be just before or just after it is ready. */
-async function endsBecauseOfMeta(starting: Promise<NodeProcess>): Promise<void> {
-  const output = await starting.then(
-    async (node) => {
-      await node.ended;
-      return node.output();
-    },
-    (error: Error) => error.message,
-  );
-  assert.match(output, /Cannot read the catalogue of streams in _meta/);
+async function endsBecauseOfMeta(node: ClusterNode): Promise<void> {
+  node.start({ program: released });
+  await node.process.ended;
+  assert.match(node.process.output(), /Cannot read the catalogue of streams in _meta/);
 }

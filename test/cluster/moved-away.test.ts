@@ -8,11 +8,12 @@ import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { atOffset } from "../../src/client/reader.ts";
 import { runCli } from "../support/cli.ts";
+import type { Cluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
-import { type Cluster, withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed, finalLog, judge } from "./support/judge.ts";
 import { Load } from "./support/load.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead, votesIn } from "./support/servers.ts";
 import { backMaxMs, passed } from "./support/under-load.ts";
 

@@ -10,9 +10,10 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { startCluster } from "../support/cluster.ts";
+import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
+import { cliCommand } from "../support/node-process.ts";
 
 const folder = temporaryFolder();
 const certs = path.join(folder, "certs");
@@ -36,13 +37,8 @@ test("a cluster moves to another authority without a failed append", { timeout: 
   assert.match(renew, /certs\/server\.crt/);
 
   await run(["tailrace certs init", ...ids.slice(1).map((id) => `tailrace certs issue peer ${id}`)].join("\n"));
-  const peerPorts = await freePorts("127.0.0.1", ids.length);
-  const start = (id: string, at: number) => startNode(optionsOf(id, peerPorts, at));
-  const nodes = await Promise.all(ids.map(start));
-  const restart = async (at: number) => {
-    assert.equal(await nodes[at]?.end("SIGTERM"), 0);
-    nodes[at] = await start(ids[at] ?? "", at);
-  };
+  await using cluster = await startCluster({ nodes: ids.map(optionsOf) });
+  const { nodes } = cluster;
   /** Changes files, and waits until each node has reloaded them, for both client and peer connections. */
   const change = async (command: string) => {
     const uses = nodes.flatMap((node) =>
@@ -52,7 +48,7 @@ test("a cluster moves to another authority without a failed append", { timeout: 
     await run(command);
     for (const [at, { node, connections }] of uses.entries()) {
       const isUsed = () => reloads({ node, connections }) > (before[at] ?? 0) || undefined;
-      await node.until(`new ${connections} used the changed files`, isUsed);
+      await node.process.until(`new ${connections} used the changed files`, isUsed);
     }
   };
 
@@ -69,27 +65,28 @@ test("a cluster moves to another authority without a failed append", { timeout: 
   await load.stop();
 
   // Existing connections between nodes stay open. Restart a node to check that a new connection works too.
-  await restart(0);
+  assert.equal(await cluster.node(0).end("SIGTERM"), 0);
+  await cluster.node(0).restart({ ca: read("ca.crt") });
   load = new Load(nodes);
   await load.appends(10);
   await load.stop();
   for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0);
 });
 
-function optionsOf(id: string, peerPorts: readonly number[], at: number) {
+function optionsOf(id: string): Partial<NodeOptions> {
   const file = (name: string) => path.join(certs, name);
-  const args = [
-    ...["--node-id", id, "--peer-listen", `127.0.0.1:${peerPorts[at]}`, "--bootstrap-expect", String(ids.length)],
-    ...["--seeds", peerPorts.map((port) => `127.0.0.1:${port}`).join(",")],
-    ...["--tls-cert", file("server.crt"), "--tls-key", file("server.key"), "--client-ca", file("ca.crt")],
-    ...["--peer-cert", file(`peer-${id}.crt`), "--peer-key", file(`peer-${id}.key`), "--peer-ca", file("ca.crt")],
-  ];
-  return { data: path.join(folder, id), args, ca: read("ca.crt") };
+  return {
+    id,
+    serverCertificate: { cert: file("server.crt"), key: file("server.key") },
+    peerCertificate: { cert: file(`peer-${id}.crt`), key: file(`peer-${id}.key`), ca: file("ca.crt") },
+    clientCa: file("ca.crt"),
+    ca: read("ca.crt"),
+  };
 }
 
 /** How often a node has reloaded changed files. */
-function reloads({ node, connections }: { node: NodeProcess; connections: string }): number {
-  return node.output().split(`New ${connections} use the changed `).length - 1;
+function reloads({ node, connections }: { node: ClusterNode; connections: string }): number {
+  return node.output.split(`New ${connections} use the changed `).length - 1;
 }
 
 /**
@@ -102,7 +99,7 @@ class Load {
   #isStopping = false;
   readonly #running: Promise<unknown>;
 
-  constructor(nodes: readonly NodeProcess[]) {
+  constructor(nodes: readonly ClusterNode[]) {
     this.useFiles();
     this.#running = Promise.all(nodes.map(({ url }) => this.#append(`${url}/v1/streams/s/records`)));
     // `appends` and `stop` report the error.

@@ -7,24 +7,27 @@ import { withClient } from "../../src/cli/common/connection.ts";
 import { findingsOf } from "../../src/cluster/diagnosis/findings.ts";
 import { assembleReports } from "../../src/cluster/diagnosis/overview.ts";
 import type { NodeReport } from "../../src/wire/gen/tailrace/v1/debug_pb.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
-import { LoopbackCluster } from "./support/loopback-cluster.ts";
 
 const timeout = 120_000;
 const folder = temporaryFolder();
-let cluster: LoopbackCluster;
+let cluster: Cluster;
 
 before(
   async () => {
-    cluster = await LoopbackCluster.start(folder, [
-      { id: "a", region: "eu" },
-      { id: "b", region: "eu" },
-      { id: "old", region: "us", ...olderProgram() },
-      { id: "watcher", region: "asia", role: "observer" },
-    ]);
+    cluster = await startCluster({
+      folder,
+      nodes: [
+        { id: "a", region: "eu" },
+        { id: "b", region: "eu" },
+        { id: "old", region: "us", ...olderProgram() },
+        { id: "watcher", region: "asia", role: "observer" },
+      ],
+    });
   },
   { timeout },
 );
@@ -47,7 +50,7 @@ async function reportsWhen(isMet: (reports: NodeReport[]) => boolean): Promise<N
   let reports: NodeReport[] = [];
   await until(
     async () => {
-      reports = await reportsAt(cluster.url("watcher"));
+      reports = await reportsAt(cluster.node("watcher").url);
       return isMet(reports);
     },
     () => [...reports.map(({ nodeId, failure }) => `${nodeId}: ${failure}`), ...findingsIn(reports)].join("\n"),
@@ -92,8 +95,8 @@ test("the nodes that are asked don't count these calls", { timeout }, async () =
 
 test("a node that hangs delays the reports by the limit, and not at all once it is dead", { timeout }, async () => {
   await reportsWhen(isComplete);
-  cluster.process("b").pause();
-  const hung = reportOf("b", await reportsAt(cluster.url("watcher")));
+  cluster.node("b").pause();
+  const hung = reportOf("b", await reportsAt(cluster.node("watcher").url));
   assert.match(hung?.failure ?? "", /^no response within 1500 ms/);
   assert.deepEqual([hung?.status, hung?.activity, hung?.isRefused], [undefined, undefined, false]);
   const reports = await reportsWhen((all) => reportOf("b", all)?.failure === "the node is dead");
@@ -101,7 +104,7 @@ test("a node that hangs delays the reports by the limit, and not at all once it 
 });
 
 test("a killed node is reported as refusing, and the others answer without a majority", { timeout }, async () => {
-  await cluster.process("old").end("SIGKILL");
+  await cluster.node("old").end("SIGKILL");
   const reports = await reportsWhen((all) => reportOf("old", all)?.isRefused === true);
   assert.equal(reportOf("a", reports)?.failure, "");
   await reportsWhen((all) => findingsIn(all).some((what) => what.startsWith("The cluster has no majority: 1 of 3")));

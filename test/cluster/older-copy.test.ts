@@ -5,9 +5,9 @@ import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { toRequestError } from "../../src/client/errors.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
-import { withCluster } from "./support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead } from "./support/servers.ts";
 
 const stream = "s";

@@ -6,9 +6,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { lead, untilReported, votesIn } from "./support/servers.ts";
 
 const stream = "single";

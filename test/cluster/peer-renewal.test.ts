@@ -9,8 +9,9 @@ import { after, before, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";
+import { startCluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 
@@ -25,7 +26,7 @@ after(removeCompiled);
  * Three voters, one on each runtime, with certificates of an intermediate authority. Their peer ports are behind
  * relays, which show the connections between them.
  */
-async function startCluster(trusted: "root" | "intermediate") {
+async function startBehindRelays(trusted: "root" | "intermediate") {
   const folder = temporaryFolder();
   const { authority, root } = await TestAuthority.createIntermediate(path.join(folder, "certs"));
   const ca = path.join(folder, "trusted.crt");
@@ -36,47 +37,48 @@ async function startCluster(trusted: "root" | "intermediate") {
     const { serialNumber, validTo } = new X509Certificate(certificate);
     return { ...authority.write(nodeId, { certificate: chain, key }), serialNumber, expiresMs: Date.parse(validTo) };
   };
-  const ports = await freePorts("127.0.0.1", 2 * ids.length);
+  const ports = await freePorts("127.0.0.1", 3 * ids.length);
   const sockets = new Set<net.Socket>();
-  const start = async (id: string, at: number) => {
-    const [port = 0, relayPort = 0] = ports.slice(2 * at);
+  const relays = ids.map((_, at) => `127.0.0.1:${ports[3 * at + 2]}`);
+  const optionsOf = async (id: string, at: number) => {
+    const [port, peerPort = 0, relayPort = 0] = ports.slice(3 * at);
     const relay = net.createServer((socket) => {
       sockets.add(socket);
-      pipeline(socket, net.connect(port, "127.0.0.1"), socket, () => {});
+      pipeline(socket, net.connect(peerPort, "127.0.0.1"), socket, () => {});
     });
     await new Promise<void>((resolve) => relay.listen(relayPort, "127.0.0.1", resolve).unref());
     const { cert, key } = await issue(id);
-    const args = [
-      ...["--node-id", id, "--peer-listen", `127.0.0.1:${port}`, "--advertise-peer", `127.0.0.1:${relayPort}`],
-      ...["--seeds", ports.flatMap((seed, index) => (index % 2 === 1 ? `127.0.0.1:${seed}` : [])).join(",")],
-      ...["--bootstrap-expect", "3", "--peer-cert", cert, "--peer-key", key, "--peer-ca", ca],
-    ];
+    const args = ["--advertise-peer", `127.0.0.1:${relayPort}`];
     const program = programs[at % programs.length]?.program ?? [];
-    return await startNode({ data: path.join(folder, id), args, program });
+    return { id, port, seeds: relays, peerCertificate: { cert, key, ca }, args, program };
   };
-  const nodes = await Promise.all(ids.map(start));
+  const cluster = await startCluster({ nodes: await Promise.all(ids.map(optionsOf)), folder });
+  const { nodes } = cluster;
   const [first, , third] = nodes;
   assert.ok(first && third);
   /** Resolves with the new certificate once the node uses it. */
   const renew = async (id: string, lifetimeMs?: number) => {
-    const node = nodes[ids.indexOf(id)];
-    const reloads = () => node?.output().split("New connections between nodes use the changed ").length;
+    const node = cluster.node(id);
+    const reloads = () => node.output.split("New connections between nodes use the changed ").length;
     const earlier = reloads();
     const issued = await issue(id, lifetimeMs);
-    await until(() => reloads() !== earlier, node?.output.bind(node));
+    await until(
+      () => reloads() !== earlier,
+      () => node.output,
+    );
     return issued;
   };
   const open = () => [...sockets].filter(({ destroyed }) => !destroyed);
-  return { nodes, first, third, renew, open, end: () => Promise.all(nodes.map((node) => node.end("SIGKILL"))) };
+  return { nodes, first, third, renew, open, end: () => cluster.close() };
 }
 
-async function run({ url }: NodeProcess, args: readonly string[], input = ""): Promise<void> {
+async function run({ url }: ClusterNode, args: readonly string[], input = ""): Promise<void> {
   const { code, stderr } = await runCli(url, args, Buffer.from(input));
   assert.equal(code, 0, stderr);
 }
 
 /** Whether a node serves a record that is appended through `first` now. */
-async function keepsUp(first: NodeProcess, { url }: NodeProcess): Promise<boolean> {
+async function keepsUp(first: ClusterNode, { url }: ClusterNode): Promise<boolean> {
   const value = crypto.randomUUID();
   await until(async () => {
     const headers = { "content-type": "text/plain" };
@@ -87,21 +89,21 @@ async function keepsUp(first: NodeProcess, { url }: NodeProcess): Promise<boolea
   return answer?.ok === true;
 }
 
-async function isReady({ url }: NodeProcess): Promise<boolean> {
+async function isReady({ url }: ClusterNode): Promise<boolean> {
   return (await fetch(`${url}/readyz`)).ok;
 }
 
 /** The node must have been ready before. Otherwise its not being ready says nothing about its connections. */
-async function untilCutOff(first: NodeProcess, node: NodeProcess): Promise<void> {
+async function untilCutOff(first: ClusterNode, node: ClusterNode): Promise<void> {
   await until(
     async () => !(await isReady(node)),
-    () => node.output(),
+    () => node.output,
   );
   assert.deepEqual([await keepsUp(first, node), await keepsUp(first, first)], [false, true]);
 }
 
 test("a renewal replaces all connections, and clients don't notice", { timeout }, async () => {
-  const { nodes, first, renew, open, end } = await startCluster("root");
+  const { nodes, first, renew, open, end } = await startBehindRelays("root");
   await run(first, ["streams", "create", "s", "--replication-factor", "1"]);
   const readers = nodes.map(({ url }) => startCli(url, ["read", "s", "--follow"]));
   const writers = nodes.map(({ url }) => startCli(url, ["append", "s"]));
@@ -128,7 +130,7 @@ test("a renewal replaces all connections, and clients don't notice", { timeout }
 });
 
 test("a node stops replicating when its renewed certificate is blocked or expires", { timeout }, async () => {
-  const { first, third, renew, end } = await startCluster("intermediate");
+  const { first, third, renew, end } = await startBehindRelays("intermediate");
   await run(first, ["acl", "allow", "anonymous", "observe,administer"]);
   await run(first, ["acl", "allow", "anonymous", "append,read,create", "*"]);
   await until(() => keepsUp(first, third));

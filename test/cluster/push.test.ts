@@ -10,13 +10,13 @@ import { type CommandClient, withClient } from "../../src/cli/common/connection.
 import { toRequestError } from "../../src/client/errors.ts";
 import { SubscriptionState } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
 import { backupScene, filesIn, runOk } from "../support/backups.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import { isLong } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { type Pushed, type PushReceiver, startPushReceiver } from "../support/push-receiver.ts";
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until, waitMaxMs } from "../support/until.ts";
-import { LoopbackCluster } from "./support/loopback-cluster.ts";
 
 const scene = backupScene();
 const options = { timeout: 300_000 };
@@ -32,10 +32,10 @@ const faults = ["kill", "short pause", "long pause"] as const;
 test("while the sender is killed and paused, every record arrives, and first deliveries keep their key's order", {
   timeout: 600_000,
 }, async (t) => {
-  const [cluster, endpoint] = await Promise.all([startCluster(t), startEndpoint(t)]);
+  const [cluster, endpoint] = await Promise.all([startVoters(t), startEndpoint(t)]);
   const streams = ["s/0", "s/1", "s/2"];
-  for (const name of streams) await call(cluster.url("a"), (client) => client.streams.createStream({ name }));
-  await call(cluster.url("a"), ({ push }) => push.setSubscription({ ...subscription, url: endpoint.url }));
+  for (const name of streams) await call(cluster.node("a").url, (client) => client.streams.createStream({ name }));
+  await call(cluster.node("a").url, ({ push }) => push.setSubscription({ ...subscription, url: endpoint.url }));
   const times = new Map<Pushed, { arrivedMs: number; answeredMs: number }>();
   let interrupt: ((request: Pushed) => void) | undefined;
   endpoint.answer = async (request) => {
@@ -55,7 +55,7 @@ test("while the sender is killed and paused, every record arrives, and first del
       const records = [0, 1, 2, 3, 0].map((key) => ({ key: Buffer.from(`${Math.floor(count / 5)}-${key}`) }));
       const append = ({ log }: CommandClient) => log.append({ stream, records }, { timeoutMs: 1_000 });
       // The stream's final end tells which appends have succeeded.
-      await withClient(cluster.url(healthy), append).catch(() => {});
+      await withClient(cluster.node(healthy).url, append).catch(() => {});
       await sleep(100);
     }
   });
@@ -64,9 +64,9 @@ test("while the sender is killed and paused, every record arrives, and first del
   });
 
   for (const fault of isLong ? [...faults, ...faults, ...faults, ...faults] : faults) {
-    const sender = await leaderOf(cluster.url(healthy), "_consumers");
+    const sender = await leaderOf(cluster.node(healthy).url, "_consumers");
     healthy = ids.find((id) => id !== sender) ?? assert.fail();
-    const node = cluster.process(sender);
+    const node = cluster.node(sender);
     const interrupted = await new Promise<Pushed>((resolve) => {
       interrupt = (request) => {
         if (fault === "kill") void node.end("SIGKILL");
@@ -74,17 +74,17 @@ test("while the sender is killed and paused, every record arrives, and first del
         resolve(request);
       };
     });
-    await until(async () => (await leaderOf(cluster.url(healthy), "_consumers")) !== sender);
+    await until(async () => (await leaderOf(cluster.node(healthy).url, "_consumers")) !== sender);
     if (fault === "long pause")
       await until(() => endpoint.requests.filter(({ id }) => id === interrupted.id).length > 1);
-    if (fault === "kill") await cluster.start(sender);
+    if (fault === "kill") await cluster.node(sender).restart();
     else node.resume();
     const before = endpoint.requests.length;
     await until(() => endpoint.requests.length > before + 30);
   }
   isWriting = false;
   await Promise.all(writers);
-  await until(async () => (await statusAt(cluster.url(healthy))).lag === 0n);
+  await until(async () => (await statusAt(cluster.node(healthy).url)).lag === 0n);
 
   const firsts = new Map<string, Pushed>();
   const lastOfKey = new Map<string, { offset: number; answeredMs: number }>();
@@ -110,7 +110,7 @@ test("while the sender is killed and paused, every record arrives, and first del
     lastOfKey.set(`${stream} ${record.key}`, { offset, answeredMs });
   }
   for (const name of streams) {
-    const { stream } = await call(cluster.url(healthy), (client) => client.streams.getStream({ name }));
+    const { stream } = await call(cluster.node(healthy).url, (client) => client.streams.getStream({ name }));
     const offsets = Array.from({ length: Number(stream?.highWatermark) }, (_, offset) => offset);
     assert.deepEqual(
       offsets.filter((offset) => !firsts.has(`${name} ${offset}`)),
@@ -125,8 +125,8 @@ test(
   "a closed stream's last record is sent after its hint died with a node, and idle streams expire",
   options,
   async (t) => {
-    const [cluster, endpoint] = await Promise.all([startCluster(t), startEndpoint(t)]);
-    const url = cluster.url("a");
+    const [cluster, endpoint] = await Promise.all([startVoters(t), startEndpoint(t)]);
+    const url = cluster.node("a").url;
     await call(url, ({ push }) => push.setSubscription({ ...subscription, url: endpoint.url }));
     const stream = "s/single";
     await call(url, ({ streams }) => streams.createStream({ name: stream, settings: { replicationFactor: 1n } }));
@@ -147,13 +147,13 @@ test(
       return streams.length === 0;
     });
 
-    await Promise.all(others.map((id) => cluster.process(id).end("SIGKILL")));
-    await call(cluster.url(holder), ({ log }) => log.append({ stream, records: [{}], close: true }));
-    await cluster.process(holder).end("SIGKILL");
-    await Promise.all(others.map((id) => cluster.start(id)));
+    await cluster.end("SIGKILL", others);
+    await call(cluster.node(holder).url, ({ log }) => log.append({ stream, records: [{}], close: true }));
+    await cluster.node(holder).end("SIGKILL");
+    await cluster.start(others);
     // The new sender is working before the only replica returns.
-    await statusAt(cluster.url(others[0] ?? ""));
-    await cluster.start(holder);
+    await statusAt(cluster.node(others[0] ?? "").url);
+    await cluster.node(holder).restart();
     await until(() => has(endpoint, stream, 2));
   },
 );
@@ -165,28 +165,27 @@ test("a node of an earlier release, without a key or with another key fails SetS
   const sources = scene.newPath();
   fs.mkdirSync(sources);
   unpackReleased(sources, secondReleasedCommit);
-  const cluster = await LoopbackCluster.start(scene.newPath(), [
-    { id: "a", region: "test", args },
-    { id: "b", region: "test", role: "observer", program: [process.execPath, path.join(sources, "src/cli/main.ts")] },
-  ]);
+  const cluster = await startCluster({
+    nodes: [{ args }, { role: "observer", program: [process.execPath, path.join(sources, "src/cli/main.ts")] }],
+  });
   t.after(() => cluster.close());
   const { url } = await startEndpoint(t);
   const set = (batch = 1) =>
-    call(cluster.url("a"), ({ push }) => push.setSubscription({ ...subscription, url, batch }));
+    call(cluster.node("a").url, ({ push }) => push.setSubscription({ ...subscription, url, batch }));
   const restartWith = async (args: readonly string[]) => {
-    await cluster.process("b").end("SIGKILL");
-    await cluster.start("b", { program: cliCommand, args });
+    await cluster.node("b").end("SIGKILL");
+    await cluster.node("b").restart({ program: cliCommand, args });
   };
   await assert.rejects(set(), /these nodes can't: b \(version /);
   await restartWith([]);
   await assert.rejects(set(), /these nodes lack it: b \(no key\)/);
-  const atB = call(cluster.url("b"), ({ push }) => push.setSubscription({ ...subscription, url }));
+  const atB = call(cluster.node("b").url, ({ push }) => push.setSubscription({ ...subscription, url }));
   await assert.rejects(atB, /node "b" has no push key/);
   await restartWith(argsWithNewKey());
   await assert.rejects(set(), /these nodes lack it: b \(another key\)/);
   await restartWith(args);
   assert.equal((await set()).created, true);
-  await cluster.process("b").end("SIGKILL");
+  await cluster.node("b").end("SIGKILL");
   assert.equal((await set(2)).subscription?.batch, 2);
 });
 
@@ -237,12 +236,11 @@ function argsWithNewKey(): string[] {
   return ["--push-key", file, "--push-allow", "127.0.0.1/32"];
 }
 
-async function startCluster(t: TestContext): Promise<LoopbackCluster> {
-  const nodes = ids.map((id) => ({ id, region: "test", args }));
-  const cluster = await LoopbackCluster.start(scene.newPath(), nodes);
+async function startVoters(t: TestContext): Promise<Cluster> {
+  const cluster = await startCluster({ nodes: ids, args });
   t.after(async () => {
     await cluster.close();
-    for (const id of ids) assert.doesNotMatch(cluster.process(id).output(), /because of a bug|internal error/i);
+    for (const id of ids) assert.doesNotMatch(cluster.node(id).output, /because of a bug|internal error/i);
   });
   return cluster;
 }

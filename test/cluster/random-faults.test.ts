@@ -3,12 +3,12 @@
  */
 import { test } from "node:test";
 import { present } from "../../src/base/assert.ts";
+import type { Cluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { chooseSeed, type Seeded, seeded } from "../support/seeded.ts";
 import { Changing } from "./support/changing.ts";
-import type { Cluster } from "./support/cluster.ts";
 import type { Link } from "./support/host.ts";
-import { whyNoCuts } from "./support/hosts.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import { separateHosts, whyNoCuts } from "./support/hosts.ts";
 import { passed, underLoad } from "./support/under-load.ts";
 
 const lastsS = Number(process.env["TAILRACE_TEST_FAULTS_S"] ?? 30);
@@ -65,7 +65,7 @@ test(`${lastsS} s of random faults, ${atOnce} at once: all responses are correct
 }, async () => {
   const random = seeded(chooseSeed("which faults"), 16);
   const args = ["--retention-interval", "1s"];
-  await underLoad("random faults", { nodes: 3, args }, async ({ cluster, load }) => {
+  await underLoad("random faults", { nodes: 3, args, network: separateHosts }, async ({ cluster, load }) => {
     const changing = await Changing.start(cluster.nodes, random);
     try {
       const counts = await injectRandomFaults(cluster, random);

@@ -4,9 +4,9 @@ import * as fs from "node:fs";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { StandardClient } from "../protocols/support/standard-services.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { serversAt } from "./support/servers.ts";
 
 const timeout = 120_000;

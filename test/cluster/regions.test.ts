@@ -15,7 +15,8 @@ import { getSecurely } from "../support/certificates.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf } from "../support/streams.ts";
 import { FlyApp, underLoad } from "./support/fly-app.ts";
-import { between, whyNoSlowLinks } from "./support/hosts.ts";
+import { between } from "./support/host.ts";
+import { whyNoSlowLinks } from "./support/hosts.ts";
 import { whyNoNameServer } from "./support/name-server.ts";
 
 const whyNot = whyNoSlowLinks ?? whyNoNameServer();

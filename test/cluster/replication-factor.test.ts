@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { waitMaxMs } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { lead, serversAt } from "./support/servers.ts";
 
 const timeout = 180_000;

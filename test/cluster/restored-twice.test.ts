@@ -4,10 +4,10 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { runCli } from "../support/cli.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
-import type { ClusterNode } from "./support/node-process.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { votesIn } from "./support/servers.ts";
 
 const folder = temporaryFolder();
@@ -40,7 +40,7 @@ const changes = {
 test("nodes that each restored one backup reject changes and say why, until one is left", {
   timeout: 180_000,
 }, async () => {
-  await withCluster({ nodes: 3, voters: 1, start: 1, dataOf: (id) => path.join(folder, id) }, async (cluster) => {
+  await withCluster({ nodes: 3, voters: 1, start: 1, folder }, async (cluster) => {
     const { nodes } = cluster;
     const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
     const place = path.join(folder, "backups");

@@ -7,10 +7,10 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead } from "./support/servers.ts";
 
 const timeout = 180_000;

@@ -8,7 +8,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { Metrics } from "../support/metrics.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
 import { flipByte } from "./support/spoil.ts";
 import { assertValues, changeBatch, fillStream, flipBit, readByRest, values } from "./support/stored-batches.ts";

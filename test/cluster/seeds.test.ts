@@ -5,11 +5,12 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
+import { ClusterNode } from "../support/cluster-node.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { between, makeHosts, whyNoCuts } from "./support/hosts.ts";
+import { between } from "./support/host.ts";
+import { makeHosts, whyNoCuts } from "./support/hosts.ts";
 import { useNameServer } from "./support/name-server.ts";
-import { ClusterNode } from "./support/node-process.ts";
 import { serversAt } from "./support/servers.ts";
 
 /**
@@ -36,10 +37,7 @@ test("unresponsive name servers delay neither startup nor appends, and a seed th
     ...{ id: "a", host, data: `${folder}/a`, seeds: names, bootstrapExpect: 1 },
     args: ["--peer-listen", "0.0.0.0:8401"],
   });
-  const b = new ClusterNode({
-    ...{ id: "b", host, data: `${folder}/b` },
-    args: ["--listen", `${host.ipv4}:8500`, "--peer-listen", `${host.ipv4}:8501`],
-  });
+  const b = new ClusterNode({ id: "b", host, port: 8500, data: `${folder}/b` });
   try {
     const startedMs = performance.now();
     a.start();

@@ -5,14 +5,15 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { LagReason, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { runCli } from "../support/cli.ts";
+import type { Cluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { hasReleased, releasedCommit, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { type Cluster, withCluster } from "./support/cluster.ts";
-import { whyNoSlowLinks } from "./support/hosts.ts";
+import { withCluster } from "../support/with-cluster.ts";
+import { switchedHosts, whyNoSlowLinks } from "./support/hosts.ts";
 import { agreed } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead, untilReported } from "./support/servers.ts";
 import { appendRandom, lagOf, type SlowLink, slowDown, suspectsAny } from "./support/slow-link.ts";
 import { storedEnds } from "./support/stored-ends.ts";
@@ -35,7 +36,7 @@ for (const { role, ...link } of cases) {
   const name = `${role} at ${link.kbitPerSecond} kbit/s and ${link.roundTripMs} ms`;
   test(`${name}: it catches up, shows as behind, serves small streams, and isn't suspected`, options, async () => {
     const nodes = role === "voter" ? 3 : 4;
-    await withCluster({ nodes, voters: 3, start: 3, switched: true }, async (cluster) => {
+    await withCluster({ nodes, voters: 3, start: 3, network: switchedHosts }, async (cluster) => {
       const [near, far] = [cluster.node("a"), cluster.node(role === "voter" ? "c" : "d")];
       for (const stream of ["large", "small"]) await appendRandom(near, stream, { count: 1, bytes: 10 });
       if (role === "voter") await far.end("SIGTERM");
@@ -63,7 +64,7 @@ for (const { role, ...link } of cases) {
 }
 
 test("a voter behind a slow link is ready only when it has stored the few batches it missed", options, async () => {
-  await withCluster({ nodes: 3, switched: true }, async (cluster) => {
+  await withCluster({ nodes: 3, network: switchedHosts }, async (cluster) => {
     const [near, far] = [cluster.node("a"), cluster.node("c")];
     await appendRandom(near, "short", { count: 1, bytes: 10 });
     await far.end("SIGTERM");
@@ -79,7 +80,7 @@ test("a voter behind a slow link is ready only when it has stored the few batche
 // After a crash, the new leader reports an old commit index until a second voter has all its batches.
 for (const signal of ["SIGTERM", "SIGKILL"] as const) {
   test(`a voter that starts alone after ${signal} of the others is ready only with all batches`, options, async () => {
-    await withCluster({ nodes: 3, switched: true }, async (cluster) => {
+    await withCluster({ nodes: 3, network: switchedHosts }, async (cluster) => {
       const [near, far] = [cluster.node("a"), cluster.node("c")];
       await appendRandom(near, "short", { count: 1, bytes: 10 });
       await far.end("SIGTERM");

@@ -1,7 +1,7 @@
 /** A follower that comes back far behind in many streams. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
 import { appendLarge, memoryOptions, Peaks } from "./support/memory.ts";
 

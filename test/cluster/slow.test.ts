@@ -1,11 +1,11 @@
 /** Slow followers delay no append, and neither they nor the leader keep the backlog in memory. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withCluster } from "./support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { Machine } from "./support/figures.ts";
 import { agreed } from "./support/judge.ts";
 import { appendLarge, memoryOptions, Peaks } from "./support/memory.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead } from "./support/servers.ts";
 import { passed } from "./support/under-load.ts";
 

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
-import { whyNoCuts } from "./support/hosts.ts";
+import { withCluster } from "../support/with-cluster.ts";
+import { separateHosts, whyNoCuts } from "./support/hosts.ts";
 import { agreed } from "./support/judge.ts";
 import { lead } from "./support/servers.ts";
 import { appendRandom } from "./support/slow-link.ts";
@@ -21,7 +21,7 @@ const watchMs = 8_000;
 const understatedMaxMs = 1_500;
 
 test("a cut-off observer doesn't claim to be fresh, though it reaches a follower or the leader", options, async () => {
-  await withCluster({ nodes: 4, voters: 3, start: 3 }, async (cluster) => {
+  await withCluster({ nodes: 4, voters: 3, start: 3, network: separateHosts }, async (cluster) => {
     const [a, b, c, observer] = [cluster.node("a"), cluster.node("b"), cluster.node("c"), cluster.node("d")];
     for (const [stream, leader] of Object.entries(leaders)) {
       await appendRandom(a, stream, { count: 1, bytes: 10 });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { runtimeCommand } from "../support/runtime.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { untilReported } from "./support/servers.ts";
 import { passed } from "./support/under-load.ts";
 

@@ -6,12 +6,12 @@ import { wasNotProcessed } from "../../src/base/http2-errors.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { toRequestError } from "../../src/client/errors.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { connect, type Protocol, protocols } from "./support/cluster-client.ts";
 import { agreed, finalLog } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead } from "./support/servers.ts";
 
 const stream = "stopped";

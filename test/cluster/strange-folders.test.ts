@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed, finalLog } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { serversAt } from "./support/servers.ts";
 
 const timeout = 120_000;

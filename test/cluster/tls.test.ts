@@ -9,10 +9,11 @@ import { useCredentials } from "../../src/cli/common/credentials.ts";
 import { defaultTriesMax } from "../../src/client/retry.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
+import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
+import { separateHosts } from "./support/hosts.ts";
 import { caughtUp } from "./support/judge.ts";
-import type { ClusterNode, NodeOptions } from "./support/node-process.ts";
 import { type Scene, underLoad } from "./support/under-load.ts";
 
 /** The number of clients in a load. */
@@ -49,7 +50,7 @@ test("a cluster moves to TLS and an access policy as docs/reference/certificates
     await until(isFinal, () => outcome);
     return outcome;
   };
-  await underLoad("move to TLS", { nodes: 3 }, async (scene) => {
+  await underLoad("move to TLS", { nodes: 3, network: separateHosts }, async (scene) => {
     const { nodes } = scene.cluster;
     const [first, second] = nodes;
     assert.ok(first && second);

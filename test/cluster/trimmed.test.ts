@@ -9,12 +9,12 @@ import { toRequestError } from "../../src/client/errors.ts";
 import { atOffset } from "../../src/client/reader.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { hex } from "./support/cluster-client.ts";
 import { agreed } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead } from "./support/servers.ts";
 
 const segmentMaxBytes = 1 << 20;

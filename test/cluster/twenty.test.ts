@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { Machine } from "./support/figures.ts";
 import { untilDead, untilReported } from "./support/servers.ts";
 

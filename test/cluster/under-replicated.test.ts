@@ -4,7 +4,7 @@ import { connect } from "../../src/client/index.ts";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { until } from "../support/until.ts";
-import { withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { lead, untilReported } from "./support/servers.ts";
 
 test("status and metrics report an under-replicated stream, and metrics report a node that is not ready", {

@@ -7,7 +7,6 @@ import { randomBytes } from "node:crypto";
 import * as path from "node:path";
 import { test } from "node:test";
 import type { DescMethod, JsonObject } from "@bufbuild/protobuf";
-import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { pause } from "../../src/client/retry.ts";
 import { ConsumerService } from "../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -20,8 +19,9 @@ import {
   type RpcProtocol,
 } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
+import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -40,23 +40,9 @@ test("a secured cluster of the second release is upgraded and downgraded under l
   unpackReleased(sources, secondReleasedCommit);
   const released = [process.execPath, path.join(sources, "src", "cli", "main.ts")];
   const known = await Credentials.create(path.join(root, "certs"));
-  const { authority, server } = known;
-  const addresses = (await freePorts("127.0.0.1", 6)).map((port) => `127.0.0.1:${port}`);
-  const urls = addresses.slice(0, 3).map((address) => `https://${address}`);
-  const nodes: NodeProcess[] = [];
-  const restart = async (at: number, program: readonly string[]) => {
-    const running = nodes[at];
-    if (running) assert.equal(await running.end("SIGTERM"), 0, running.output());
-    const peer = await authority.peer(`n${at}`);
-    const args = [
-      ...["--node-id", `n${at}`, "--listen", addresses[at] ?? "", "--peer-listen", addresses[3 + at] ?? ""],
-      ...["--seeds", addresses.slice(3).join(","), "--bootstrap-expect", "3"],
-      ...["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca],
-      ...["--peer-cert", peer.cert, "--peer-key", peer.key, "--peer-ca", authority.ca],
-    ];
-    nodes[at] = await startNode({ data: path.join(root, `n${at}`), program, args, ca: authority.pem });
-  };
-  await Promise.all([0, 1, 2].map((at) => restart(at, released)));
+  const { authority } = known;
+  await using cluster = await startCluster({ nodes: 3, tls: authority, program: released });
+  const { urls } = cluster;
 
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
   const administer = async (...args: string[]) => {
@@ -110,9 +96,10 @@ test("a secured cluster of the second release is upgraded and downgraded under l
     });
   };
   for (const program of [cliCommand, released]) {
-    for (const [at, url] of urls.entries()) {
-      await restart(at, program);
-      await serves(url);
+    for (const node of cluster.nodes) {
+      assert.equal(await node.end("SIGTERM"), 0, node.output);
+      await node.restart({ program });
+      await serves(node.url);
     }
   }
 
@@ -121,7 +108,6 @@ test("a secured cluster of the second release is upgraded and downgraded under l
     const expected = Array.from({ length: acknowledged }, (_, number) => `${number}\n`).join("");
     for (const url of urls) assert.equal(await valuesOf(url, stream), expected);
   }
-  for (const node of nodes) await node.end("SIGKILL");
 });
 
 interface Target {

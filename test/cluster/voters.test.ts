@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { runCli } from "../support/cli.ts";
-import { type Cluster, withCluster } from "./support/cluster.ts";
+import type { Cluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { caughtUp } from "./support/judge.ts";
-import type { ClusterNode } from "./support/node-process.ts";
 import { lead, untilReported } from "./support/servers.ts";
 import { backMaxMs, passed, underLoad } from "./support/under-load.ts";
 

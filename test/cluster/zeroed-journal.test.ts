@@ -4,11 +4,12 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { runCli } from "../support/cli.ts";
+import type { Cluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { appendLines } from "../support/events.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
-import { type Cluster, withCluster } from "./support/cluster.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
 import { lead, votesIn } from "./support/servers.ts";
 

@@ -8,8 +8,8 @@ import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
-import { RestartableCluster } from "../cluster/support/restartable-cluster.ts";
-import { ask, bearer, issuer } from "../protocols/support/secured-node.ts";
+import { ask, askRpc, bearer, Credentials, issuer } from "../protocols/support/secured-node.ts";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -414,33 +414,37 @@ describe("access in the console", ifChromium, () => {
   test("a node that restarted without a majority doesn't claim that permissions are lacking", {
     timeout: 180_000,
   }, async () => {
-    const cluster = await RestartableCluster.start(temporaryFolder(), () => ({}));
+    const known = await Credentials.create(temporaryFolder());
+    const admin = await known.certificate("root", { roles: ["admin"] });
+    const cluster = await startCluster({ nodes: 3, tls: known.authority });
     try {
-      await cluster.rpc(0, "StreamService/CreateStream", { name: "kept" });
-      await cluster.kill(0, 1, 2);
-      await cluster.start(0);
-      await cluster.logs(0, "Serving at");
-      const { certificate, key } = await cluster.known.authority.make({
+      await askRpc(cluster.node(0).url, "StreamService/CreateStream", { name: "kept" }, admin);
+      await cluster.end("SIGKILL");
+      cluster.node(0).start();
+      await cluster.node(0).process.untilPrinted("Serving at");
+      const { certificate, key } = await known.authority.make({
         kind: "client",
         name: "ada",
         roles: ["admin"],
       });
-      const clientCertificates = [{ origin: cluster.url(0), cert: Buffer.from(certificate), key: Buffer.from(key) }];
+      const clientCertificates = [
+        { origin: cluster.node(0).url, cert: Buffer.from(certificate), key: Buffer.from(key) },
+      ];
       const isWaiting = (page: Page) => page.getByText("This node has not caught up with a leader").waitFor();
-      await withConsole(browser, `${cluster.url(0)}/console/`, isWaiting);
+      await withConsole(browser, `${cluster.node(0).url}/console/`, isWaiting);
       const body = async (page: Page) => {
         await isWaiting(page);
         await checkLooks(page, "waiting");
         await page.getByRole("link", { name: "See the state of the cluster" }).click();
         await page.getByText("Nodes up").waitFor();
         await page.goBack();
-        await cluster.start(1);
-        await cluster.ready(0);
+        cluster.node(1).start();
+        await cluster.node(0).ready();
         await page.getByText("No records", { exact: true }).waitFor();
       };
-      await withConsole(browser, `${cluster.url(0)}/console/#/streams/kept`, body, { clientCertificates });
+      await withConsole(browser, `${cluster.node(0).url}/console/#/streams/kept`, body, { clientCertificates });
     } finally {
-      await cluster.kill(0, 1, 2);
+      await cluster.close();
     }
   });
 });

@@ -11,8 +11,8 @@ import { enveloped } from "../../src/server/protocol/framing.ts";
 import { type Server, ServerHealth, ServerRole, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { GetNodeReportsResponseSchema } from "../../src/wire/gen/tailrace/v1/debug_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
-import { LoopbackCluster } from "../cluster/support/loopback-cluster.ts";
 import { runCli } from "../support/cli.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -79,16 +79,16 @@ describe("the cluster view", options, () => {
   describe("of three voters and an observer", () => {
     const regions = { a: "eu-west", b: "eu-west", c: "us-east", watcher: "ap-south" };
     const streams = ["orders/eu", "orders/us", "payments", "clicks", "sensors/berlin", "audit"];
-    let cluster: LoopbackCluster;
+    let cluster: Cluster;
     const open = (body: (page: Page) => Promise<void>) =>
-      withConsole(browser, `${cluster.url("watcher")}/console/#/cluster`, body);
+      withConsole(browser, `${cluster.node("watcher").url}/console/#/cluster`, body);
 
     before(async () => {
       const nodes = Object.entries(regions).map(([id, region]) =>
         id === "watcher" ? { id, region, role: "observer" as const } : { id, region },
       );
-      cluster = await LoopbackCluster.start(folder, nodes);
-      await withClient(cluster.url("a"), async ({ log, consumers }) => {
+      cluster = await startCluster({ nodes, folder });
+      await withClient(cluster.node("a").url, async ({ log, consumers }) => {
         for (const stream of streams) await log.append({ stream, records: [{ value: Buffer.from("1") }] });
         await consumers.commitCursor({ stream: "orders/eu", cursor: "billing", offset: 0n });
       });
@@ -109,7 +109,7 @@ describe("the cluster view", options, () => {
         const id = (await selves()).find(({ leadsStreams }) => leadsStreams.includes("clicks"))?.id ?? "";
         await card(page, id).getByRole("link").press("Enter");
         await page.reload();
-        await shows(fact(page, "API address"), cluster.url(id));
+        await shows(fact(page, "API address"), cluster.node(id).url);
         await shows(fact(page, "Memory"), /\d MB/);
         await shows(fact(page, "CPU"), /\d%/);
         await checkLooks(page, "cluster-node");
@@ -120,7 +120,10 @@ describe("the cluster view", options, () => {
 
     test("charts a known load, and keeps the history while another view is shown", options, async () => {
       const stop = new AbortController();
-      const loads = [load(cluster.url("a"), "orders/eu", stop.signal), load(cluster.url("c"), "clicks", stop.signal)];
+      const loads = [
+        load(cluster.node("a").url, "orders/eu", stop.signal),
+        load(cluster.node("c").url, "clicks", stop.signal),
+      ];
       try {
         await open(async (page) => {
           const chart = page.getByRole("region", { name: "Records a second" });
@@ -157,7 +160,7 @@ describe("the cluster view", options, () => {
       await open(async (page) => {
         await shows(fact(page, "Health"), "Healthy");
         const first = await leader();
-        await cluster.process(first).end("SIGKILL");
+        await cluster.node(first).end("SIGKILL");
         await shows(card(page, first), /voter.*dead for [\d.]+ s/);
         await until(async () => ![first, ""].includes(await leader()));
         const second = await leader();
@@ -166,13 +169,13 @@ describe("the cluster view", options, () => {
         await hasFindingsOfStatus(page, `Warning: Voter ${first} is down`);
         await checkLooks(page, "cluster-dead");
 
-        await cluster.process(second).end("SIGKILL");
+        await cluster.node(second).end("SIGKILL");
         await shows(card(page, second), /dead for/);
         await hasFindingsOfStatus(page, "Problem: The cluster has no majority");
         await page.getByText("1 of 3 voters up, 2 needed. No leader is known.").waitFor();
         await checkLooks(page, "cluster-no-majority");
 
-        await Promise.all([cluster.start(first), cluster.start(second)]);
+        await cluster.start([first, second]);
         await shows(card(page, first), "alive");
         await shows(fact(page, "Health"), "Healthy");
       });
@@ -182,7 +185,7 @@ describe("the cluster view", options, () => {
       let [named, actual]: Record<string, string | undefined>[] = [];
       await until(
         async () => {
-          const listed = await withClient(cluster.url("watcher"), (client) => client.streams.listStreams({}));
+          const listed = await withClient(cluster.node("watcher").url, (client) => client.streams.listStreams({}));
           named = Object.fromEntries(listed.streams.map(({ name, replicas }) => [name, replicas?.leader]));
           const nodes = await selves();
           const leaderOf = (name: string) => nodes.find(({ leadsStreams }) => leadsStreams.includes(name))?.id;
@@ -196,7 +199,7 @@ describe("the cluster view", options, () => {
     test("doesn't pass the last state for current while the page's own node is dead", options, async () => {
       await open(async (page) => {
         await shows(fact(page, "Health"), "Healthy");
-        await cluster.process("watcher").end("SIGKILL");
+        await cluster.node("watcher").end("SIGKILL");
         await shows(fact(page, "Health"), "Unknown");
         await shows(fact(page, "Nodes up"), "–");
         await shows(card(page, "a"), "was: alive");
@@ -204,7 +207,7 @@ describe("the cluster view", options, () => {
         await page.getByText(/^Last known state, from /).waitFor();
         await checkLooks(page, "cluster-stale");
 
-        await cluster.start("watcher");
+        await cluster.node("watcher").restart();
         await shows(fact(page, "Health"), "Healthy");
         await page.getByText(/^Last known state/).waitFor({ state: "detached" });
       });
@@ -217,26 +220,26 @@ describe("the cluster view", options, () => {
         await Promise.all(
           Object.keys(regions)
             .filter((id) => id !== "watcher")
-            .map((id) => cluster.process(id).end("SIGKILL")),
+            .map((id) => cluster.node(id).end("SIGKILL")),
         );
         // The node never becomes ready.
-        cluster.start("a").catch(() => {});
+        cluster.node("a").start();
         const prints = async (text: RegExp) => {
           let printed = "";
           await until(
             async () => {
-              printed = (await runCli(cluster.url("a"), ["cluster", "status"])).stdout.toString();
+              printed = (await runCli(cluster.node("a").url, ["cluster", "status"])).stdout.toString();
               return text.test(printed);
             },
             () => printed,
           );
         };
         await prints(/, 6 streams \+ 1 system\n.*\na +eu-west +voter +alive +0 +7 /s);
-        await withConsole(browser, `${cluster.url("a")}/console/#/cluster`, async (page) => {
+        await withConsole(browser, `${cluster.node("a").url}/console/#/cluster`, async (page) => {
           await shows(fact(page, "Streams"), "6 + 1 system");
           await shows(fact(card(page, "a"), "Holds"), "7");
 
-          await cluster.process("watcher").end("SIGKILL");
+          await cluster.node("watcher").end("SIGKILL");
           await shows(fact(page, "Streams"), "unknown");
           await shows(fact(card(page, "a"), "Holds"), "unknown");
           await shows(fact(page, "Nodes up"), "1 of 4");
@@ -248,7 +251,7 @@ describe("the cluster view", options, () => {
 
     /** Each node that answers, as it sees itself. */
     async function selves(): Promise<Server[]> {
-      const { reports } = await withClient(cluster.url("watcher"), ({ debug }) => debug.getNodeReports({}));
+      const { reports } = await withClient(cluster.node("watcher").url, ({ debug }) => debug.getNodeReports({}));
       return reports.flatMap(({ status }) => status?.servers.filter(({ isSelf }) => isSelf) ?? []);
     }
 
@@ -261,7 +264,7 @@ describe("the cluster view", options, () => {
       let [shown, printed]: string[][] = [];
       await until(
         async () => {
-          const { stdout } = await runCli(cluster.url("watcher"), ["cluster", "status", "--json"]);
+          const { stdout } = await runCli(cluster.node("watcher").url, ["cluster", "status", "--json"]);
           const findings: Finding[] = JSON.parse(stdout.toString()).findings;
           printed = findings.map(({ severity, what, todo }) =>
             timeless(`${severity === "problem" ? "Problem" : "Warning"}: ${what}${todo}`),

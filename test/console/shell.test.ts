@@ -4,10 +4,11 @@ import { after, before, describe, test } from "node:test";
 import type { Browser } from "playwright-core";
 import { connect } from "../../src/client/index.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
-import { withCluster } from "../cluster/support/cluster.ts";
+import { separateHosts } from "../cluster/support/hosts.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { checkLooks, markup, withConsole } from "./support/console.ts";
 
 const options = { timeout: 120_000 };
@@ -115,7 +116,7 @@ describe("the console", ifChromium, () => {
   );
 
   test("doesn't claim that there are no streams on a node that starts without a majority", options, () =>
-    withCluster({ nodes: 3 }, async ({ nodes }) => {
+    withCluster({ nodes: 3, network: separateHosts }, async ({ nodes }) => {
       const [first = assert.fail()] = nodes;
       await using client = connect(first.url);
       await client.stream("orders").create();

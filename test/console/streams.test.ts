@@ -8,13 +8,14 @@ import { present } from "../../src/base/assert.ts";
 import { connect } from "../../src/client/index.ts";
 import { ErrorDetailSchema, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
-import { Nodes } from "../cluster/support/nodes.ts";
+import { rest } from "../cluster/support/rest-calls.ts";
 import { startAuditedNode } from "../protocols/support/audited-node.ts";
 import { Credentials, issuer } from "../protocols/support/secured-node.ts";
 import { archiveArgs, archiveSegments, fillSegments } from "../support/archived-streams.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
+import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { checkLooks, markup, rowsOf, withConsole } from "./support/console.ts";
 
 const options = { timeout: 120_000 };
@@ -388,23 +389,23 @@ describe("the console's streams", ifChromium, () => {
   });
 
   test("a stream shows its replicas, and becomes unavailable when they die", options, () =>
-    Nodes.run(temporaryFolder(), cliCommand, async (nodes) => {
-      await nodes.rest(0, "PUT", "streams/single", '{"replicationFactor": 1}');
-      await nodes.rest(0, "PUT", "streams/triple");
-      await nodes.rest(0, "POST", "streams/single/records", "x");
-      const { leader } = (await nodes.rest(0, "GET", "streams/single")).replicas;
+    withCluster({ nodes: ["n0", "n1", "n2"] }, async (cluster) => {
+      await rest(cluster.node(0), "PUT", "streams/single", '{"replicationFactor": 1}');
+      await rest(cluster.node(0), "PUT", "streams/triple");
+      await rest(cluster.node(0), "POST", "streams/single/records", "x");
+      const { leader } = (await rest(cluster.node(0), "GET", "streams/single")).replicas;
       const holder = Number(leader.slice(1));
-      await withConsole(browser, `${nodes.url((holder + 1) % 3)}/console/`, async (page) => {
+      await withConsole(browser, `${cluster.node((holder + 1) % 3).url}/console/`, async (page) => {
         const shown = async () => (await rowsOf(page, "Streams"))[0]?.filter((_, at) => [1, 2, 7].includes(at));
         await expectSoon(shown, ["Open", "1", "1"]);
         await page.getByText(/^3 led by n\d$/).waitFor();
         await checkLooks(page, "streams-cluster");
-        await nodes.running[holder]?.end("SIGKILL");
+        await cluster.node(holder).end("SIGKILL");
         await expectSoon(shown, ["Unavailable", "–", "1"]);
         await link(page, "single").click();
         await page.getByText(`Its replicas are on ${leader}.`).waitFor();
         await checkLooks(page, "stream-unavailable");
-        await nodes.restart(holder);
+        await cluster.node(holder).restart();
         await page.getByText("Open", { exact: true }).waitFor();
       });
     }),

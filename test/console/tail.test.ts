@@ -8,12 +8,13 @@ import type { Browser, Page } from "playwright-core";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
-import { withCluster } from "../cluster/support/cluster.ts";
+import { separateHosts } from "../cluster/support/hosts.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { startRoundRobinProxy } from "../support/round-robin-proxy.ts";
 import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { withConsole } from "./support/console.ts";
 import { button, bytes, offsetsOf, range, showsOffsets } from "./support/records.ts";
 
@@ -200,7 +201,7 @@ describe("the console's live tail", ifChromium, () => {
   });
 
   test("shows every record once and in order when the leader is killed", { timeout }, async () => {
-    await withCluster({ nodes: 3 }, async (cluster) => {
+    await withCluster({ nodes: 3, network: separateHosts }, async (cluster) => {
       const urls = cluster.nodes.map(({ url }) => url);
       const [client, proxy] = [connect(urls), await startRoundRobinProxy(urls)];
       const stream = client.stream("failover", { codec: text });

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { DurableStream, DurableStreamError, FetchError, IdempotentProducer, stream } from "@durable-streams/client";
-import { withCluster } from "../cluster/support/cluster.ts";
 import { caughtUp } from "../cluster/support/judge.ts";
 import { isLong } from "../support/long.ts";
 import { startRoundRobinProxy } from "../support/round-robin-proxy.ts";
 import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { json, request } from "./requests.ts";
 
 const kills = isLong ? 20 : 3;

@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { withCluster } from "../cluster/support/cluster.ts";
-import { whyNoSlowLinks } from "../cluster/support/hosts.ts";
+import { switchedHosts, whyNoSlowLinks } from "../cluster/support/hosts.ts";
 import { agreed } from "../cluster/support/judge.ts";
-import type { ClusterNode } from "../cluster/support/node-process.ts";
 import { lead } from "../cluster/support/servers.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { unless } from "../support/skip.ts";
+import { withCluster } from "../support/with-cluster.ts";
 
 const options = { ...unless(whyNoSlowLinks === undefined, whyNoSlowLinks ?? ""), timeout: 200_000 };
 const name = "notes";
@@ -16,7 +16,7 @@ const rounds = 3;
 const text = { "content-type": "text/plain" };
 
 test("a follower and an observer that lag answer with everything that was acknowledged", options, async () => {
-  await withCluster({ nodes: 4, voters: 3, start: 3, switched: true }, async (cluster) => {
+  await withCluster({ nodes: 4, voters: 3, start: 3, network: switchedHosts }, async (cluster) => {
     const [leader, follower, observer] = [cluster.node("a"), cluster.node("c"), cluster.node("d")];
     const lagging = [follower, observer];
     let written = "first.";

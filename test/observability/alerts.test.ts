@@ -15,12 +15,13 @@ import { SmallVolume } from "../durability/support/small-volume.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { type LoopbackNode, launchCluster, launchStandalone, withNodes } from "./support/nodes.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { metricsOf, Recording } from "./support/recording.ts";
 import { append, despiteElections, ledByFirst, Scenes, stream, untilAll, untilLed } from "./support/scene.ts";
 
@@ -37,34 +38,37 @@ function assertFired(alerts: Map<string, number>, ...expected: string[]): void {
 
 describe("no alert fires", () => {
   test("in a default cluster: at its start, idle, under load and in a rolling restart", options, async () => {
-    const nodes = await launchCluster(scenes.folder());
-    const recording = new Recording(nodes);
-    await untilAll([nodes[0]], /^tailrace_/m);
-    await recording.scrape();
-    await withNodes(nodes, async () => {
+    await withCluster({ nodes: 3, start: 0, folder: scenes.folder() }, async (cluster) => {
+      const { nodes } = cluster;
+      const recording = new Recording(nodes);
+      for (const node of nodes) node.start();
+      await untilAll([cluster.node("a")], /^tailrace_/m);
+      await recording.scrape();
+      await cluster.ready();
       await untilLed(nodes);
       await recording.hold();
       await recording.hold(undefined, async () => {
         const name = `s${recording.minute}`;
-        await despiteElections(() => withClient(nodes[1].url, ({ streams }) => streams.createStream({ name })));
-        await appendMany(nodes[0], 50);
+        await despiteElections(() =>
+          withClient(cluster.node("b").url, ({ streams }) => streams.createStream({ name })),
+        );
+        await appendMany(cluster.node("a"), 50);
         await untilLed(nodes);
       });
       for (const node of nodes) {
         // A new stream survives a stop only once its other replicas are voters.
         await untilAll(nodes, /^tailrace_groups\{role="observer"\} 0/m);
         await until(async () => (await runCli(node.url, ["cluster", "status"])).code === 0);
-        await node.process.end("SIGTERM");
+        await node.end("SIGTERM");
         await untilLed(nodes.filter((other) => other !== node));
         await recording.hold(2);
-        node.restart();
-        await node.ready();
+        await node.restart();
         await untilLed(nodes);
         await recording.hold(2);
       }
       await recording.hold();
+      assertFired(recording.alerts());
     });
-    assertFired(recording.alerts());
   });
 });
 
@@ -74,7 +78,7 @@ describe("one alert fires when", () => {
       const [a, b, c] = nodes;
       await ledByFirst(nodes);
       await recording.hold(5);
-      await a.process.end("SIGKILL");
+      await a.end("SIGKILL");
       await recording.scrape();
       await untilAll([b, c], /^tailrace_node_state\{node="a",state="dead"/m);
       await untilLed([b, c]);
@@ -88,7 +92,7 @@ describe("one alert fires when", () => {
       const [a, b, c] = nodes;
       await ledByFirst(nodes);
       await recording.hold(5);
-      await c.process.end("SIGTERM");
+      await c.end("SIGTERM");
       await recording.scrape();
       await untilAll([a, b], /^tailrace_node_state\{node="c",state="stopped"/m);
       await appendMany(a, 11_000);
@@ -100,7 +104,7 @@ describe("one alert fires when", () => {
   test("the majority is killed", options, async () => {
     const alerts = await scenes.cluster(async ([a, b, c], recording) => {
       await recording.hold(5);
-      await Promise.all([b.process.end("SIGKILL"), c.process.end("SIGKILL")]);
+      await Promise.all([b.end("SIGKILL"), c.end("SIGKILL")]);
       await untilAll([a], /^tailrace_groups_leaderless [1-9]/m);
       await recording.hold();
     });
@@ -123,7 +127,7 @@ describe("one alert fires when", () => {
       await ledByFirst(nodes);
       await recording.hold(5);
       const hang = ["-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=600s"];
-      const strace = new ServerProcess(["strace", "-f", "-p", `${c.process.pid}`, ...hang]);
+      const strace = new ServerProcess(["strace", "-f", "-p", `${c.pid}`, ...hang]);
       try {
         await strace.until("it was attached", () => /attached/.exec(strace.output()) ?? undefined);
         await appendMany(a, 11_000);
@@ -157,7 +161,7 @@ describe("one alert fires when", () => {
 
   test("leaders pause again and again", options, async () => {
     const leads = /^tailrace_group_role\{stream="_meta",role="leader"\} 1/m;
-    const leaderAmong = async (nodes: readonly LoopbackNode[]) => {
+    const leaderAmong = async (nodes: readonly ClusterNode[]) => {
       const texts = await Promise.all(nodes.map(metricsOf));
       await new Promise((resolve) => setTimeout(resolve, 100));
       return nodes[texts.findIndex((text) => leads.test(text))];
@@ -166,9 +170,9 @@ describe("one alert fires when", () => {
       while (recording.minute < 40) {
         const leader = await leaderAmong(nodes);
         if (leader === undefined) continue;
-        leader.process.pause();
+        leader.pause();
         await until(async () => (await leaderAmong(nodes.filter((node) => node !== leader))) !== undefined);
-        leader.process.resume();
+        leader.resume();
         await untilAll(nodes, /^tailrace_gossip_members\{state="alive"\} 3/m);
         await untilLed(nodes);
         await recording.hold(3);
@@ -192,26 +196,22 @@ describe("one alert fires when", () => {
   });
 
   test("a byte flips in the segment of a standalone node", options, async () => {
-    const node = await launchStandalone(scenes.folder());
-    const recording = new Recording([node]);
-    await withNodes([node], async () => {
+    const alerts = await scenes.standalone({}, async (node, recording) => {
       for (let i = 0; i < 12; i++) await append(node, largeBytes);
       await corrupt(node, /^tailrace_logs_corrupt 1/m);
       await recording.hold();
     });
-    assertFired(recording.alerts(), "TailraceCorruption a");
+    assertFired(alerts, "TailraceCorruption a");
   });
 
   test("a byte flips in the journal, which nobody reads", options, async () => {
-    const node = await launchStandalone(scenes.folder());
-    const recording = new Recording([node]);
-    await withNodes([node], async () => {
+    const alerts = await scenes.standalone({}, async (node, recording) => {
       await append(node, 100);
       flipByte(path.join(node.data, "journal/0"), 20);
       await untilAll([node], /^tailrace_journal_corrupt 1/m);
       await recording.hold();
     });
-    assertFired(recording.alerts(), "TailraceCorruption a");
+    assertFired(alerts, "TailraceCorruption a");
   });
 
   test("the disk of a follower is full, and it falls far behind", options, async () => {
@@ -246,16 +246,14 @@ describe("one alert fires when", () => {
     const data = path.join(folder, "data");
     const id = await storePolicy(data, parsePolicy('{"rules": [{"subject": "anonymous", "allow": ["observe"]}]}'), []);
     const args = ["--jwt-keys", keySet, "--jwt-issuers", issuer, "--jwt-audiences", audience];
-    const node = await launchStandalone(folder, { data, args }, id);
-    const recording = new Recording([node]);
-    await withNodes([node], async () => {
+    const alerts = await scenes.standalone({ id, data, args }, async (node, recording) => {
       await recording.hold(15);
       assertFired(recording.alerts());
       fs.rmSync(keySet);
       await untilAll([node], /^tailrace_jwt_key_set_failures_total [1-9]/m);
       await recording.hold();
     });
-    assertFired(recording.alerts(), `TailraceKeySetUnreadable ${id}`);
+    assertFired(alerts, `TailraceKeySetUnreadable ${id}`);
   });
 
   for (const [status, state] of [
@@ -265,16 +263,13 @@ describe("one alert fires when", () => {
   ] as const) {
     test(`the endpoint of a subscription answers ${status}`, options, async () => {
       await using receiver = await startPushReceiver({ answer: () => status });
-      const folder = scenes.folder();
-      const node = await launchStandalone(folder, { args: pushArgs(folder) });
-      const recording = new Recording([node]);
       const name = "billing";
-      const fail = async () => {
-        await untilAll([node], new RegExp(`^tailrace_subscription_state\\{.*state="${state}"`, "m"));
-        await recording.scrape();
-      };
-      await withNodes([node], () =>
+      const alerts = await scenes.standalone({ args: pushArgs(scenes.folder()) }, (node, recording) =>
         withClient(node.url, async ({ push }) => {
+          const fail = async () => {
+            await untilAll([node], new RegExp(`^tailrace_subscription_state\\{.*state="${state}"`, "m"));
+            await recording.scrape();
+          };
           await push.setSubscription({ name, streams: stream, url: receiver.url, secret: receiver.secret });
           await append(node);
           await fail();
@@ -286,7 +281,7 @@ describe("one alert fires when", () => {
           await recording.hold(20);
         }),
       );
-      assertFired(recording.alerts(), "TailraceSubscriptionFails");
+      assertFired(alerts, "TailraceSubscriptionFails");
     });
   }
 
@@ -338,16 +333,14 @@ describe("one alert fires when", () => {
   test("the seeds belong to other clusters", options, async () => {
     const folder = scenes.folder();
     // Each folder first becomes a cluster of its own, as it does in a restore.
-    for (const id of ["a", "b", "c"]) await withNodes([await launchStandalone(folder, {}, id)], async () => {});
-    const nodes = await launchCluster(folder);
-    const recording = new Recording(nodes);
-    try {
+    await withCluster({ nodes: 3, standalone: true, folder }, async () => {});
+    await withCluster({ nodes: 3, start: 0, folder }, async ({ nodes }) => {
+      const recording = new Recording(nodes);
+      for (const node of nodes) node.start();
       await untilAll(nodes, /^tailrace_seeds_in_other_clusters 2$/m);
       await recording.hold(20);
-    } finally {
-      await Promise.all(nodes.map(({ process }) => process.end("SIGKILL")));
-    }
-    assertFired(recording.alerts(), "TailraceSeedsInOtherCluster");
+      assertFired(recording.alerts(), "TailraceSeedsInOtherCluster");
+    });
   });
 
   test("there are almost streams_max streams", options, async () => {
@@ -366,7 +359,7 @@ describe("one alert fires when", () => {
 });
 
 /** Appends this many batches of one record. */
-async function appendMany({ url }: LoopbackNode, count: number): Promise<void> {
+async function appendMany({ url }: ClusterNode, count: number): Promise<void> {
   await withClient(url, async ({ log }) => {
     let left = count;
     const writer = async () => {
@@ -380,14 +373,13 @@ async function appendMany({ url }: LoopbackNode, count: number): Promise<void> {
  * Flips a byte of the stream's segment while the node is stopped, then reads until the node's metrics show that it has
  * noticed.
  */
-async function corrupt(node: LoopbackNode, noticed: RegExp): Promise<void> {
-  await node.process.end("SIGTERM");
+async function corrupt(node: ClusterNode, noticed: RegExp): Promise<void> {
+  await node.end("SIGTERM");
   const groups = path.join(node.data, "groups");
   const files = fs.readdirSync(groups, { recursive: true, encoding: "utf8" }).map((file) => path.join(groups, file));
   const segment = files.find((file) => file.endsWith(".log") && fs.statSync(file).size > largeBytes);
   flipByte(segment ?? assert.fail(`no segment among ${files}`), largeBytes / 2);
-  node.restart();
-  await node.ready();
+  await node.restart();
   // A read ends before a corrupt batch. Only a read that begins at that batch reports the corruption.
   let offset = 0n;
   await until(async () => {

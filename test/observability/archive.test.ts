@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { archiveArgs, fillSegments, localRetention, piecesIn, untilEvicted } from "../support/archived-streams.ts";
 import { flipBit } from "../support/backups.ts";
-import { launchStandalone, withNodes } from "./support/nodes.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { Recording } from "./support/recording.ts";
 import { Scenes, untilAll } from "./support/scene.ts";
 
@@ -16,10 +16,10 @@ const lag = "tailrace_archive_lag_seconds";
 test("an unmounted folder and a corrupt object each fire their alert", scenes.options, async () => {
   const folder = scenes.folder();
   const archive = path.join(folder, "archive");
-  const node = await launchStandalone(folder, { args: archiveArgs(archive) });
-  const [outage, corruption] = [new Recording([node]), new Recording([node])];
-  await withNodes([node], () =>
-    withClient(node.url, async ({ streams }) => {
+  await withCluster({ nodes: 1, standalone: true, folder, args: archiveArgs(archive) }, async (cluster) => {
+    const node = cluster.node("a");
+    const [outage, corruption] = [new Recording([node]), new Recording([node])];
+    await withClient(node.url, async ({ streams }) => {
       await streams.setDefaults({ prefix: "orders", settings: localRetention });
       fs.renameSync(archive, `${archive}-unmounted`);
       await fillSegments(node.url, "orders");
@@ -39,8 +39,8 @@ test("an unmounted folder and a corrupt object each fire their alert", scenes.op
       reading.abort();
       await corruption.scrape();
       corruption.repeat(10, lag);
-    }),
-  );
-  assert.deepEqual([...outage.alerts()], [["TailraceArchiveLags", 15]]);
-  assert.deepEqual([...corruption.alerts()], [["TailraceArchiveObjectBad", 26]]);
+    });
+    assert.deepEqual([...outage.alerts()], [["TailraceArchiveLags", 15]]);
+    assert.deepEqual([...corruption.alerts()], [["TailraceArchiveObjectBad", 26]]);
+  });
 });

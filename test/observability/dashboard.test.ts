@@ -7,7 +7,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
-import { launchCluster, withNodes } from "./support/nodes.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { needsPrometheus, Prometheus, rulesFile, shippedRules } from "./support/prometheus.ts";
 
 interface Dashboard {
@@ -44,10 +44,8 @@ test("each query and each recording rule returns data", { timeout: 400_000, ...n
   assert.ok(pending.length > 30);
   await using receiver = await startPushReceiver();
   const args = [...pushArgs(folder), "--archive", temporaryFolder()];
-  const nodes = await launchCluster(folder, () => ({ args }));
-  await withNodes(nodes, async () => {
-    const urls = nodes.map(({ url }) => url);
-    const prometheus = await Prometheus.start(folder, urls, { rules: rulesFile });
+  await withCluster({ nodes: 3, folder, args }, async (cluster) => {
+    const prometheus = await Prometheus.start(folder, cluster.urls, { rules: rulesFile });
     const hasData = async ({ expr, legendFormat }: (typeof pending)[number]) => {
       const samples = await prometheus.query(
         expr.replace(/\$(\w+)/g, (_, name) => variables[name] ?? assert.fail(name)),
@@ -57,7 +55,7 @@ test("each query and each recording rule returns data", { timeout: 400_000, ...n
     };
     try {
       const allHaveData = async () => {
-        await withClient(nodes[0].url, async ({ log, consumers, push }) => {
+        await withClient(cluster.node("a").url, async ({ log, consumers, push }) => {
           await push.setSubscription({ name: "hook", streams: "orders", url: receiver.url, secret: receiver.secret });
           await log.append({ stream: "orders", records: [{}] });
           await consumers.commitCursor({ stream: "orders", cursor: "billing" });

@@ -8,11 +8,12 @@ import * as net from "node:net";
 import * as path from "node:path";
 import { afterEach, test } from "node:test";
 import { SmallVolume } from "../durability/support/small-volume.ts";
+import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { Metrics } from "../support/metrics.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { type LoopbackNode, type LoopbackOptions, needsMounts, withControlGroups } from "./support/nodes.ts";
+import { needsMounts, withControlGroups } from "./support/control-groups.ts";
 import { append, ledByFirst, Scenes } from "./support/scene.ts";
 
 const scenes = new Scenes();
@@ -32,8 +33,8 @@ afterEach(() => {
  */
 async function approach(
   alert: string,
-  limited: LoopbackOptions,
-  begin: (node: LoopbackNode) => Promise<() => Promise<boolean>>,
+  limited: Partial<NodeOptions>,
+  begin: (node: ClusterNode) => Promise<() => Promise<boolean>>,
 ): Promise<void> {
   let rejectedMinute = 0;
   const alerts = await scenes.cluster(
@@ -119,7 +120,7 @@ test("C123: the alert comes before the memory limit", { ...options, ...needsMoun
 });
 
 /** Opens connections and leaves them open. Resolves with whether the node serves all of them. */
-async function connect(node: LoopbackNode, count: number): Promise<boolean> {
+async function connect(node: ClusterNode, count: number): Promise<boolean> {
   const served = () =>
     new Promise<boolean>((resolve) => {
       const socket = open(node);
@@ -135,7 +136,7 @@ async function connect(node: LoopbackNode, count: number): Promise<boolean> {
   return (await Promise.all(Array.from({ length: count }, served))).every(Boolean);
 }
 
-function open({ url }: LoopbackNode): net.Socket {
+function open({ url }: ClusterNode): net.Socket {
   const socket = net.connect(Number(new URL(url).port), "127.0.0.1").on("error", () => {});
   sockets.push(socket);
   return socket;

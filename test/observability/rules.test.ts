@@ -6,8 +6,9 @@ import { test } from "node:test";
 import type { Command } from "commander";
 import { createProgram } from "../../src/cli/program.ts";
 import { render, whyNoHelm } from "../deploy/kubernetes/support/chart.ts";
+import { startCluster } from "../support/cluster.ts";
 import { unless } from "../support/skip.ts";
-import { launchStandalone, withNodes } from "./support/nodes.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { needsPrometheus, rulesFile, shippedAlerts, shippedRules } from "./support/prometheus.ts";
 import { Recording } from "./support/recording.ts";
 import { append, Scenes, untilAll } from "./support/scene.ts";
@@ -23,31 +24,33 @@ test("promtool accepts the rules", { timeout, ...needsPrometheus }, () => {
 });
 
 test("no alert fires for a default node: at its start, idle and with appends", scenes.options, async () => {
-  const node = await launchStandalone(scenes.folder());
-  const recording = new Recording([node]);
-  await untilAll([node], /^tailrace_/m);
-  await recording.scrape();
-  await withNodes([node], async () => {
+  await withCluster({ nodes: 1, standalone: true, start: 0, folder: scenes.folder() }, async (cluster) => {
+    const node = cluster.node("a");
+    const recording = new Recording([node]);
+    node.start();
+    await untilAll([node], /^tailrace_/m);
+    await recording.scrape();
+    await node.ready();
     await recording.hold(20);
     await recording.hold(20, () => Promise.all(Array.from({ length: 5 }, () => append(node, 10_000))));
     assert.deepEqual([...recording.alerts().keys()], []);
     // Checks that the recording can show a fault at all.
-    await node.process.end("SIGKILL");
+    await node.end("SIGKILL");
     await recording.hold(10);
     assert.deepEqual([...recording.alerts().keys()], ["TailraceScrapeFails a"]);
   });
 });
 
 test("an outage fires one alert, even if its target disappears or changes", scenes.options, async () => {
-  const node = await launchStandalone(scenes.folder());
-  const replaced = { ...node, id: "b" };
+  await using cluster = await startCluster({ nodes: 1, standalone: true, folder: scenes.folder() });
+  const node = cluster.node("a");
+  const replaced = { id: "b", url: node.url, tls: node.tls };
   const outages = [() => [], () => [replaced], (minute: number) => (minute % 4 < 2 ? [node] : [])].map((targetsAt) => {
     return { targetsAt, recording: new Recording([node]) };
   });
-  await withNodes([node], async () => {
-    await untilAll([node], /^tailrace_streams_max/m);
-    for (const { recording } of outages) await recording.scrape();
-  });
+  await untilAll([node], /^tailrace_streams_max/m);
+  for (const { recording } of outages) await recording.scrape();
+  await node.end("SIGKILL");
   for (const { recording, targetsAt } of outages) {
     while (recording.minute < 20) {
       recording.targets = targetsAt(recording.minute);

@@ -10,7 +10,8 @@ import { Metrics } from "../support/metrics.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { launchCluster, launchStandalone, needsMounts, withControlGroups, withNodes } from "./support/nodes.ts";
+import { withCluster } from "../support/with-cluster.ts";
+import { needsMounts, withControlGroups } from "./support/control-groups.ts";
 import { complaintsAbout, needsPrometheus } from "./support/prometheus.ts";
 
 const timeout = 240_000;
@@ -28,45 +29,47 @@ describe("metrics on each runtime", {
     test(`${runtime}: a node measures stalls, open files and its memory limit`, { timeout }, async () => {
       const groups = path.join(folder, `${runtime}-cgroup`);
       fs.mkdirSync(path.join(groups, "memory"), { recursive: true });
-      const node = await launchStandalone(path.join(folder, runtime), { program: withControlGroups(groups, program) });
-      await withNodes([node], async () => {
-        const scrape = () => Metrics.of(node.url);
-        await use(node.url);
-        assert.deepEqual(complaintsAbout(await (await fetch(`${node.url}/metrics`)).text()), []);
+      await withCluster(
+        { nodes: 1, standalone: true, program: withControlGroups(groups, program) },
+        async (cluster) => {
+          const node = cluster.node("a");
+          const scrape = () => Metrics.of(node.url);
+          await use(node.url);
+          assert.deepEqual(complaintsAbout(await (await fetch(`${node.url}/metrics`)).text()), []);
 
-        const delays = "tailrace_event_loop_delay_seconds";
-        await until(async () => (await scrape()).get(`${delays}_bucket{le="0.01"}`) > 0);
-        const calm = await scrape();
-        node.process.pause();
-        await new Promise((resolve) => setTimeout(resolve, 1_500));
-        node.process.resume();
-        await until(async () => {
-          const since = (await scrape()).since(calm);
-          return since.get(`${delays}_bucket{le="30"}`) > since.get(`${delays}_bucket{le="1"}`);
-        });
+          const delays = "tailrace_event_loop_delay_seconds";
+          await until(async () => (await scrape()).get(`${delays}_bucket{le="0.01"}`) > 0);
+          const calm = await scrape();
+          node.pause();
+          await new Promise((resolve) => setTimeout(resolve, 1_500));
+          node.resume();
+          await until(async () => {
+            const since = (await scrape()).since(calm);
+            return since.get(`${delays}_bucket{le="30"}`) > since.get(`${delays}_bucket{le="1"}`);
+          });
 
-        const open = () => net.connect(Number(new URL(node.url).port), "127.0.0.1").on("error", () => {});
-        const sockets = Array.from({ length: 50 }, open);
-        await until(async () => (await scrape()).since(calm).get("process_open_fds") >= 40);
-        for (const socket of sockets) socket.destroy();
-        const limits = fs.readFileSync(`/proc/${node.process.pid}/limits`, "utf8");
-        assert.equal(`${calm.get("process_max_fds")}`, /Max open files +(\d+)/.exec(limits)?.[1]);
+          const open = () => net.connect(Number(new URL(node.url).port), "127.0.0.1").on("error", () => {});
+          const sockets = Array.from({ length: 50 }, open);
+          await until(async () => (await scrape()).since(calm).get("process_open_fds") >= 40);
+          for (const socket of sockets) socket.destroy();
+          const limits = fs.readFileSync(`/proc/${node.pid}/limits`, "utf8");
+          assert.equal(`${calm.get("process_max_fds")}`, /Max open files +(\d+)/.exec(limits)?.[1]);
 
-        const hasVersion1 = /^\d+:memory:/m.test(fs.readFileSync("/proc/self/cgroup", "utf8"));
-        fs.writeFileSync(path.join(groups, "memory.max"), "max\n");
-        assert.ok((await scrape()).get("tailrace_memory_limit_bytes") > calm.get("process_resident_memory_bytes"));
-        const files = ["memory.max", ...(hasVersion1 ? ["memory/memory.limit_in_bytes"] : [])];
-        for (const [at, file] of files.entries()) {
-          fs.writeFileSync(path.join(groups, file), `${(900 - at) << 20}\n`);
-          assert.equal((await scrape()).get("tailrace_memory_limit_bytes"), (900 - at) << 20);
-        }
-      });
+          const hasVersion1 = /^\d+:memory:/m.test(fs.readFileSync("/proc/self/cgroup", "utf8"));
+          fs.writeFileSync(path.join(groups, "memory.max"), "max\n");
+          assert.ok((await scrape()).get("tailrace_memory_limit_bytes") > calm.get("process_resident_memory_bytes"));
+          const files = ["memory.max", ...(hasVersion1 ? ["memory/memory.limit_in_bytes"] : [])];
+          for (const [at, file] of files.entries()) {
+            fs.writeFileSync(path.join(groups, file), `${(900 - at) << 20}\n`);
+            assert.equal((await scrape()).get("tailrace_memory_limit_bytes"), (900 - at) << 20);
+          }
+        },
+      );
     });
   }
 
   test("promtool accepts the metrics of a cluster with a node on each", { timeout }, async () => {
-    const nodes = await launchCluster(folder, (id) => runtimePrograms["abc".indexOf(id)] ?? {});
-    await withNodes(nodes, async () => {
+    await withCluster({ nodes: runtimePrograms }, async ({ nodes }) => {
       for (const { url } of nodes) await use(url);
       for (const { url } of nodes) assert.deepEqual(complaintsAbout(await (await fetch(`${url}/metrics`)).text()), []);
     });

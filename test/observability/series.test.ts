@@ -4,22 +4,21 @@ import { test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { runCli } from "../support/cli.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
 import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
-import { type LoopbackNode, launchCluster, launchStandalone, withNodes } from "./support/nodes.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { despiteElections } from "./support/scene.ts";
 
 const timeout = 900_000;
-const [folder, otherFolder, standaloneFolder] = [temporaryFolder(), temporaryFolder(), temporaryFolder()];
 
 test("C119: the series of 5,000 deleted streams are gone", { timeout }, async () => {
-  const nodes = await launchCluster(folder);
-  await withNodes(nodes, async () => {
+  await withCluster({ nodes: 3 }, async (cluster) => {
+    const { nodes } = cluster;
     // The leader of a stream has more series than its followers, so the test adds up the lines of all nodes.
     const count = async () => (await linesOf(nodes, /^[a-z]/)).length;
     const createAndDelete = (streams: number) =>
-      withClient(nodes[0].url, async (client) => {
+      withClient(cluster.node("a").url, async (client) => {
         await forEach(streams, (name) => client.streams.createStream({ name }));
         await forEach(Math.min(streams, 150), async (stream) => {
           await client.consumers.commitCursor({ stream, cursor: "c" });
@@ -45,8 +44,8 @@ test("C119: the series of 5,000 deleted streams are gone", { timeout }, async ()
 });
 
 test("a scrape of 10,000 streams with a cursor each stays small and cheap", { timeout }, async () => {
-  const node = await launchStandalone(standaloneFolder);
-  await withNodes([node], async () => {
+  await withCluster({ nodes: 1, standalone: true }, async (cluster) => {
+    const node = cluster.node("a");
     await withClient(node.url, ({ log, consumers }) =>
       forEach(10_000, async (stream) => {
         await log.append({ stream, records: [{}] });
@@ -65,9 +64,9 @@ test("a scrape of 10,000 streams with a cursor each stays small and cheap", { ti
 test("one node reports each consumer, wherever its stream is, and no node reports a removed one", {
   timeout,
 }, async () => {
-  const nodes = await launchCluster(otherFolder);
-  const [a, b, c] = nodes;
-  await withNodes(nodes, async () => {
+  await withCluster({ nodes: 3 }, async ({ nodes }) => {
+    const [a, b, c] = nodes;
+    assert.ok(a && b && c);
     const names = Array.from({ length: 6 }, (_, at) => `s${at}`);
     await withClient(a.url, async ({ streams, log, consumers }) => {
       for (const stream of names) {
@@ -80,7 +79,7 @@ test("one node reports each consumer, wherever its stream is, and no node report
       await until(async () => (await linesOf(nodes, /^tailrace_cursor_lag/)).sort().join() === expected.join());
       for (const name of names) await streams.deleteStream({ name });
     });
-    await c.process.end("SIGKILL");
+    await c.end("SIGKILL");
     await until(async () => (await linesOf([a, b], /^tailrace_node_state\{node="c",state="dead"/)).length === 2);
     const { code, stderr } = await runCli(a.url, ["cluster", "remove", "c"]);
     assert.equal(code, 0, stderr);
@@ -98,7 +97,7 @@ function unlessDeleted(error: unknown): void {
   if (ConnectError.from(error).code !== Code.NotFound) throw error;
 }
 
-async function linesOf(nodes: readonly LoopbackNode[], pattern: RegExp): Promise<string[]> {
+async function linesOf(nodes: readonly ClusterNode[], pattern: RegExp): Promise<string[]> {
   const texts = await Promise.all(nodes.map(async ({ url }) => await (await fetch(`${url}/metrics`)).text()));
   return texts.flatMap((text) => text.split("\n").filter((line) => pattern.test(line)));
 }

@@ -7,10 +7,10 @@ import { present } from "../../src/base/assert.ts";
 import { SortedNames } from "../../src/stream/sorted-names.ts";
 import type { Streams } from "../../src/stream/types.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
-import { Nodes } from "../cluster/support/nodes.ts";
+import { rest } from "../cluster/support/rest-calls.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { cliCommand } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { Credentials, RpcCaller, type SecuredNode, startSecuredNode } from "./support/secured-node.ts";
 
 const options = { timeout: 120_000 };
@@ -138,11 +138,12 @@ describe("a standalone node", () => {
 });
 
 test("a node without a replica names a stream's voters and leader, and the voters of an unavailable one", options, () =>
-  Nodes.run(folder, cliCommand, async (nodes) => {
-    await nodes.rest(0, "PUT", "streams/a/one", '{"replicationFactor": 1}');
-    await nodes.rest(0, "PUT", "streams/three");
-    await nodes.rest(0, "POST", "streams/a/one/records", "x");
-    const replicasAt = async (at: number, name: string) => (await nodes.rest(at, "GET", `streams/${name}`)).replicas;
+  withCluster({ nodes: ["n0", "n1", "n2"] }, async (cluster) => {
+    await rest(cluster.node(0), "PUT", "streams/a/one", '{"replicationFactor": 1}');
+    await rest(cluster.node(0), "PUT", "streams/three");
+    await rest(cluster.node(0), "POST", "streams/a/one/records", "x");
+    const replicasAt = async (at: number, name: string) =>
+      (await rest(cluster.node(at), "GET", `streams/${name}`)).replicas;
     await until(async () => (await replicasAt(0, "three")).leader !== "");
     assert.deepEqual((await replicasAt(0, "three")).voters, ["n0", "n1", "n2"]);
     const { leader } = await replicasAt(0, "a/one");
@@ -152,13 +153,13 @@ test("a node without a replica names a stream's voters and leader, and the voter
 
     const list = async (request: JsonObject) => {
       const headers = { "content-type": "application/json" };
-      const url = `${nodes.url(other)}/tailrace.v1.StreamService/ListStreams`;
+      const url = `${cluster.node(other).url}/tailrace.v1.StreamService/ListStreams`;
       return JSON.parse(await (await fetch(url, { method: "POST", headers, body: JSON.stringify(request) })).text());
     };
     assert.deepEqual((await list({ fold: true })).prefixes, [{ prefix: "a/", streams: "1" }]);
     assert.deepEqual((await list({ nameContains: "ONE" })).streams[0].replicas, { voters: [leader], leader });
 
-    await nodes.running[holder]?.end("SIGKILL");
+    await cluster.node(holder).end("SIGKILL");
     const [{ state, replicas }] = (await list({ prefix: "a/" })).streams;
     assert.deepEqual([state, replicas], ["STREAM_STATE_UNAVAILABLE", { voters: [leader] }]);
   }),

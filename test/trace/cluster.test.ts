@@ -2,17 +2,19 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { after, test } from "node:test";
+import { startCluster } from "../support/cluster.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
-import { startReceiver } from "./support/receiver.ts";
 import {
   checkForwardedAppend,
   replicatedBatch,
-  startTracedCluster,
+  rolesOf,
   stream,
+  untilAllAppend,
   withRoles,
-} from "./support/traced-cluster.ts";
+} from "./support/forwarded-append.ts";
+import { startReceiver } from "./support/receiver.ts";
 import { callerSpan, grpcClient, logLines, records, restAppend, treeOf } from "./support/traces.ts";
 
 const slow = { timeout: 180_000 };
@@ -23,7 +25,8 @@ const commands = runtimePrograms.map(({ runtime, program }) => ({
   program: runtime === "node" || (runtime === "deno" && hasDeno) ? program : cliCommand,
   args: [...args, "--trace-headers", `x-runtime=${runtime}%2C1`],
 }));
-const cluster = await startTracedCluster(commands);
+const cluster = await startCluster({ nodes: commands });
+await untilAllAppend(cluster);
 
 after(async () => {
   await cluster.close();
@@ -38,7 +41,7 @@ test("a forwarded, replicated append leaves one trace over three processes", slo
 });
 
 test("each append of a forwarded AppendStream has its spans", slow, async () => {
-  const roles = await cluster.roles();
+  const roles = await rolesOf(cluster);
   const caller = callerSpan();
   const { client, close } = grpcClient(roles.entry.url);
   const requests = async function* () {
@@ -58,7 +61,7 @@ test("each append of a forwarded AppendStream has its spans", slow, async () => 
 });
 
 test("a forwarded request has the same ids in the logs of both nodes, even if it isn't sampled", slow, async () => {
-  const { entry, leader } = await cluster.roles();
+  const { entry, leader } = await rolesOf(cluster);
   const caller = callerSpan("00");
   const requestId = (await restAppend(entry.url, stream, caller.headers)).headers.get("tailrace-request-id");
 

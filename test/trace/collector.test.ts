@@ -8,10 +8,11 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import { cliCommand, ServerProcess } from "../support/node-process.ts";
+import { startCluster } from "../support/cluster.ts";
+import { ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
+import { checkForwardedAppend, untilAllAppend } from "./support/forwarded-append.ts";
 import { startReceiver } from "./support/receiver.ts";
-import { checkForwardedAppend, startTracedCluster } from "./support/traced-cluster.ts";
 
 const sources = fileURLToPath(new URL("collector/", import.meta.url));
 const configuration = fileURLToPath(new URL("../../deploy/observability/otel-collector.yaml", import.meta.url));
@@ -31,9 +32,9 @@ test("a trace of one forwarded, replicated append is collected from three proces
   const collector = new ServerProcess([program, "--config", configuration], { env });
   try {
     await collector.until("it was ready", () => collector.output().includes("Everything is ready") || undefined);
-    const node = { program: cliCommand, args: ["--trace-endpoint", `http://${listen}`] };
-    const cluster = await startTracedCluster([node, node, node]);
-    await checkForwardedAppend(cluster, backend).finally(cluster.close);
+    await using cluster = await startCluster({ nodes: 3, args: ["--trace-endpoint", `http://${listen}`] });
+    await untilAllAppend(cluster);
+    await checkForwardedAppend(cluster, backend);
     assert.equal(backend.requests[0]?.headers.authorization, "Bearer of-the-test");
     assert.doesNotMatch(collector.output(), /\t(warn|error)\t/);
   } finally {

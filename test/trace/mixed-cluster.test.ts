@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
+import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
+import { untilAllAppend } from "./support/forwarded-append.ts";
 import { startReceiver } from "./support/receiver.ts";
-import { startTracedCluster } from "./support/traced-cluster.ts";
 import { callerSpan, restAppend } from "./support/traces.ts";
 
 const folder = temporaryFolder();
@@ -16,24 +16,25 @@ const options = { ...unless(hasReleased(), "this clone lacks the released versio
 test("a node of the released version serves traced calls and acknowledges traced batches", options, async () => {
   unpackReleased(folder);
   const receiver = await startReceiver();
-  const traced = { program: cliCommand, args: ["--trace-endpoint", receiver.url] };
-  const released = { program: [process.execPath, path.join(folder, "src/cli/main.ts")], args: [] };
-  const cluster = await startTracedCluster([traced, traced, released]);
+  const traced = { args: ["--trace-endpoint", receiver.url] };
+  const released = { program: [process.execPath, path.join(folder, "src/cli/main.ts")] };
+  const cluster = await startCluster({ nodes: [traced, traced, released] });
   try {
+    await untilAllAppend(cluster);
     const succeeded = (name: string) =>
       receiver.spans.some(
         (span) =>
           span.name === name &&
-          span.attributes["tailrace.peer"] === "n3" &&
+          span.attributes["tailrace.peer"] === "c" &&
           span.error === undefined &&
           (name !== "forward" || span.attributes["rpc.method"] === "LogService/Append"),
       );
     // Some of the streams are led by the released node, and some by the others.
     const streams = Array.from({ length: 9 }, (_, at) => `s${at}`);
-    for (const [at, stream] of streams.entries()) await restAppend(cluster.nodes[at % 3]?.url ?? "", stream);
+    for (const [at, stream] of streams.entries()) await restAppend(cluster.node(at % 3).url, stream);
     await until(async () => {
       for (const stream of streams) {
-        assert.equal((await restAppend(cluster.nodes[0]?.url ?? "", stream, callerSpan().headers)).status, 200);
+        assert.equal((await restAppend(cluster.node(0).url, stream, callerSpan().headers)).status, 200);
       }
       return succeeded("forward") && succeeded("replica.send");
     });

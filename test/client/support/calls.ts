@@ -2,8 +2,8 @@
  * Uses the nodes' metrics to find out which nodes a client calls.
  * @module
  */
-import type { Cluster } from "../../cluster/support/cluster.ts";
-import type { ClusterNode } from "../../cluster/support/node-process.ts";
+import type { Cluster } from "../../support/cluster.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 
 /** Calls that clients have made at a node. */
 async function callsAt({ url }: ClusterNode, rpc: "Append" | "Read"): Promise<number> {

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import type { Cluster } from "../../cluster/support/cluster.ts";
+import type { Cluster } from "../../support/cluster.ts";
 import { until } from "../../support/until.ts";
 
 type ClientLibrary = Pick<typeof import("../../../src/client/index.ts"), "connect" | "json">;

@@ -14,10 +14,10 @@ import { atOffset } from "../../../src/client/reader.ts";
 import { backoffMs } from "../../../src/client/retry.ts";
 import { Reason } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Form } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import type { Seeded } from "../../support/seeded.ts";
 import { connect, type Protocol, protocols, seen } from "./cluster-client.ts";
 import { agreed } from "./judge.ts";
-import type { ClusterNode } from "./node-process.ts";
 
 /** The stream for trims and retention. Its records are large, so that segments are deleted during the faults. */
 const kept = "changing/kept";

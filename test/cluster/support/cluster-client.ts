@@ -23,8 +23,8 @@ import type { AppendResponse, ReadResponse } from "../../../src/wire/gen/tailrac
 import { Form, Consistency as WireConsistency } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { type Batch, RecordsSchema } from "../../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../../../src/wire/position.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { Http2Session } from "../../support/http2-session.ts";
-import type { ClusterNode } from "./node-process.ts";
 import type { Recorder } from "./recorder.ts";
 
 export const protocols = ["gRPC", "gRPC-Web", "JSON"] as const;

@@ -21,7 +21,8 @@ import { until } from "../../support/until.ts";
 import { FlyMachine, writeCommand } from "./fly-machine.ts";
 import type { WriterOptions, Written } from "./fly-writer.ts";
 import type { Host, Hosts } from "./host.ts";
-import { between, makeHosts } from "./hosts.ts";
+import { between } from "./host.ts";
+import { makeHosts } from "./hosts.ts";
 import { NameServer } from "./name-server.ts";
 
 export const appName = "tailrace-test";

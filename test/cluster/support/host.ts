@@ -54,3 +54,15 @@ export interface Hosts {
 
 /** The name of the host on which the test itself runs. */
 export const client = "client";
+
+/** The links in both directions between every host of one side and every host of the other. */
+export function between(one: readonly string[], other: readonly string[]): Link[] {
+  return one.flatMap((a) =>
+    other
+      .filter((b) => b !== a)
+      .flatMap((b) => [
+        { from: a, to: b },
+        { from: b, to: a },
+      ]),
+  );
+}

@@ -7,7 +7,7 @@
  * @module
  */
 import * as fs from "node:fs";
-import type { Host, Hosts, Link } from "./host.ts";
+import type { Host, Hosts } from "./host.ts";
 import { Namespaces, whyNoNamespaces } from "./namespaces.ts";
 
 const isLoopbackWanted = process.env["TAILRACE_TEST_HOSTS"] === "loopback";
@@ -32,17 +32,11 @@ export async function makeHosts(options: { readonly switched?: boolean } = {}): 
   return whyNoCuts === undefined ? await Namespaces.make(options.switched ?? false) : new LoopbackHosts();
 }
 
-/** The links in both directions between every host of one side and every host of the other. */
-export function between(one: readonly string[], other: readonly string[]): Link[] {
-  return one.flatMap((a) =>
-    other
-      .filter((b) => b !== a)
-      .flatMap((b) => [
-        { from: a, to: b },
-        { from: b, to: a },
-      ]),
-  );
-}
+/** A `network` for `startCluster` whose links can be cut. */
+export const separateHosts = (): Promise<Hosts> => makeHosts();
+
+/** A `network` for `startCluster` whose links can also have delay and loss. */
+export const switchedHosts = (): Promise<Hosts> => makeHosts({ switched: true });
 
 class LoopbackHosts implements Hosts {
   readonly kind = "loopback addresses";

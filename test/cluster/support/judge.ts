@@ -16,10 +16,10 @@ import { checkHistory } from "../../../src/sim/history/check.ts";
 import type { LogBatch, SeenBatch } from "../../../src/sim/history/history.ts";
 import { Form } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../../src/wire/gen/tailrace/v1/record_pb.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { waitMaxMs } from "../../support/until.ts";
 import { connect, hex, seen } from "./cluster-client.ts";
 import type { Load } from "./load.ts";
-import type { ClusterNode } from "./node-process.ts";
 import { votesIn } from "./servers.ts";
 
 const printedMax = 10;

@@ -11,10 +11,10 @@ import { atOffset } from "../../../src/client/reader.ts";
 import { backoffMs } from "../../../src/client/retry.ts";
 import type { AppendOutcome, Consistency, SeenBatch } from "../../../src/sim/history/history.ts";
 import { fromPosition } from "../../../src/wire/position.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import type { Seeded } from "../../support/seeded.ts";
 import { waitMaxMs } from "../../support/until.ts";
 import { type AppendOptions, ClusterClient, connect, type Protocol, protocols, seen } from "./cluster-client.ts";
-import type { ClusterNode } from "./node-process.ts";
 import { Recorder } from "./recorder.ts";
 
 /** Pause between two operations of a client, which leaves CPU time for the nodes. */

@@ -2,12 +2,14 @@
  * Measures the memory of nodes while followers are slow, and generates the load for that.
  * @module
  */
+
 import assert from "node:assert/strict";
+import * as fs from "node:fs";
 import { present } from "../../../src/base/assert.ts";
 import { connectTo } from "../../../src/cli/common/connection.ts";
 import { lanSettings } from "../../../src/raft/types.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { unless } from "../../support/skip.ts";
-import type { ClusterNode } from "./node-process.ts";
 
 /** Settings for tests that measure the memory of nodes. */
 export const memoryOptions = {
@@ -31,12 +33,12 @@ export class Peaks {
   readonly #before: ReadonlyMap<ClusterNode, number>;
 
   constructor(nodes: readonly ClusterNode[]) {
-    this.#before = new Map(nodes.map((node) => [node, node.peakBytes]));
+    this.#before = new Map(nodes.map((node) => [node, peakBytes(node)]));
   }
 
   /** Asserts that memory grew no more than expected. */
   check(): void {
-    const more = [...this.#before].map(([{ id, peakBytes }, before]) => ({ id, before, bytes: peakBytes - before }));
+    const more = [...this.#before].map(([node, before]) => ({ id: node.id, before, bytes: peakBytes(node) - before }));
     const summary = more.map(({ id, before, bytes }) => `${id} ${inMiB(before)} and ${inMiB(bytes)} more`).join(", ");
     console.log(`memory, MiB: ${summary}; at most ${inMiB(boundBytes)} more`);
     for (const { id, bytes } of more)
@@ -73,4 +75,11 @@ export async function appendLarge(node: ClusterNode, streams: readonly string[],
     close();
   }
   return longestMs;
+}
+
+/** The peak memory of a node's current process. Linux only. */
+function peakBytes({ id, pid }: ClusterNode): number {
+  const [, kib] = /^VmHWM:\s+(\d+) kB$/m.exec(fs.readFileSync(`/proc/${pid}/status`, "utf8")) ?? [];
+  if (kib === undefined) throw new Error(`cannot read the peak memory of node ${id}`);
+  return Number(kib) * 1024;
 }

@@ -5,8 +5,8 @@
 import { connectTo } from "../../../src/cli/common/connection.ts";
 import { type GetServersResponse, ServerState } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { getSecurely, getText } from "../../support/certificates.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { waitMaxMs } from "../../support/until.ts";
-import type { ClusterNode } from "./node-process.ts";
 
 const answerMaxMs = 2_000;
 const transferMaxMs = 10_000;

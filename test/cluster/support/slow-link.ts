@@ -6,9 +6,9 @@ import { randomBytes } from "node:crypto";
 import { connectTo } from "../../../src/cli/common/connection.ts";
 import type { GetServersResponse, Lag } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { getText } from "../../support/certificates.ts";
+import type { Cluster } from "../../support/cluster.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { until } from "../../support/until.ts";
-import type { Cluster } from "./cluster.ts";
-import type { ClusterNode } from "./node-process.ts";
 import { serversAt } from "./servers.ts";
 
 export interface SlowLink {

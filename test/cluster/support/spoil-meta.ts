@@ -6,10 +6,10 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { connectTo } from "../../../src/cli/common/connection.ts";
+import type { Cluster } from "../../support/cluster.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { until } from "../../support/until.ts";
-import type { Cluster } from "./cluster.ts";
 import { agreed } from "./judge.ts";
-import type { ClusterNode } from "./node-process.ts";
 import { lead } from "./servers.ts";
 
 /** A journal so small that its contents soon move to segments. */

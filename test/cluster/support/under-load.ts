@@ -1,8 +1,9 @@
+import type { Cluster, ClusterOptions } from "../../support/cluster.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { chooseSeed, seeded } from "../../support/seeded.ts";
-import { type Cluster, type ClusterOptions, withCluster } from "./cluster.ts";
+import { withCluster } from "../../support/with-cluster.ts";
 import { judge } from "./judge.ts";
 import { Load, type LoadOptions } from "./load.ts";
-import type { ClusterNode } from "./node-process.ts";
 
 /** Appends succeed again within this time after a fault is over, on a slow machine too. */
 export const backMaxMs = 60_000;

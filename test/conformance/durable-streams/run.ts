@@ -8,8 +8,8 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import { freePorts } from "../../../src/cli/serve/free-ports.ts";
-import { ServerProcess, startNode } from "../../support/node-process.ts";
+import { startCluster } from "../../support/cluster.ts";
+import { startNode } from "../../support/node-process.ts";
 import { startRoundRobinProxy } from "../../support/round-robin-proxy.ts";
 import type { Outcomes } from "../outcomes.ts";
 
@@ -45,21 +45,13 @@ export function runOnStandaloneNode({ program, only }: RunOptions): Promise<Outc
 
 export function runOnCluster({ program, only }: RunOptions): Promise<Outcomes> {
   return withFolder(async (folder) => {
-    const addresses = (await freePorts("127.0.0.1", 6)).map((port) => `127.0.0.1:${port}`);
-    const peers = addresses.splice(3);
-    const nodes = addresses.map((address, i) => {
-      const own = ["--data", path.join(folder, `n${i}`), "--listen", address, "--node-id", `n${i}`];
-      const cluster = ["--peer-listen", peers[i] ?? "", "--seeds", peers.join(), "--bootstrap-expect", "3"];
-      const node = new ServerProcess([...program, "serve", ...own, ...cluster, ...serveFlags]);
-      return Object.assign(node, { url: `http://${address}` });
-    });
-    const proxy = await startRoundRobinProxy(nodes.map(({ url }) => url));
+    const cluster = await startCluster({ nodes: 3, program, args: serveFlags, folder });
+    const proxy = await startRoundRobinProxy(cluster.urls);
     try {
-      for (const node of nodes) await node.ready(node.url);
       return await runCases({ url: proxy.url, folder, only });
     } finally {
       await proxy.close();
-      await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+      await cluster.close();
     }
   });
 }

@@ -12,7 +12,7 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { getSecurely } from "../../support/certificates.ts";
-import type { LoopbackNode } from "./nodes.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { rulesFile } from "./prometheus.ts";
 
 /** Longer than the longest `for` of any rule plus the window of its expression. */
@@ -22,7 +22,7 @@ const pauseMs = 100;
 const electionMaxMs = 15_000;
 const usedNames = new Set(fs.readFileSync(rulesFile, "utf8").match(/\b(tailrace|process)_\w+/g));
 
-type Target = Pick<LoopbackNode, "id" | "url" | "ca">;
+type Target = Pick<ClusterNode, "id" | "url" | "tls">;
 
 export class Recording {
   /** The targets of Prometheus. A test may change them, as service discovery would. */
@@ -31,7 +31,7 @@ export class Recording {
   /** Values by series, for each minute. */
   readonly #scrapes: Map<string, number>[] = [];
 
-  constructor(nodes: readonly LoopbackNode[]) {
+  constructor(nodes: readonly ClusterNode[]) {
     this.targets = nodes;
   }
 
@@ -122,7 +122,7 @@ export class Recording {
 }
 
 /** @throws {Error} if the node doesn't return its metrics. */
-export async function metricsOf({ url, ca }: Target): Promise<string> {
+export async function metricsOf({ url, tls: { ca } }: Target): Promise<string> {
   const page = `${url}/metrics`;
   const answer = ca === undefined ? await fetch(page) : await getSecurely(page, { ca });
   const text = answer instanceof Response ? await answer.text() : answer.body;

@@ -8,13 +8,16 @@ import * as path from "node:path";
 import { withClient } from "../../../src/cli/common/connection.ts";
 import { lead } from "../../cluster/support/servers.ts";
 import { SmallVolume } from "../../durability/support/small-volume.ts";
+import type { ClusterNode, NodeOptions } from "../../support/cluster-node.ts";
 import { unless } from "../../support/skip.ts";
 import { until } from "../../support/until.ts";
-import { type LoopbackNode, launchCluster, type ThreeNodes, withNodes } from "./nodes.ts";
+import { withCluster } from "../../support/with-cluster.ts";
 import { needsPrometheus } from "./prometheus.ts";
 import { metricsOf, Recording } from "./recording.ts";
 
 export const stream = "orders";
+
+type ThreeNodes = readonly [ClusterNode, ClusterNode, ClusterNode];
 
 export class Scenes {
   /** A separate volume, because the machine's own disk may be almost full, which would fire an alert. */
@@ -35,17 +38,32 @@ export class Scenes {
   /** Records three nodes while `body` runs, and returns the alerts that fired. */
   async cluster(
     body: (nodes: ThreeNodes, recording: Recording) => Promise<void>,
-    optionsOf?: Parameters<typeof launchCluster>[1],
+    optionsOf: (id: string, peerPort: number) => Partial<NodeOptions> | Promise<Partial<NodeOptions>> = () => ({}),
   ): Promise<Map<string, number>> {
     const folder = this.folder();
-    const nodes = await launchCluster(folder, optionsOf);
-    const recording = new Recording(nodes);
-    await withNodes(nodes, async () => {
+    const recording = await withCluster({ nodes: 3, start: 0, folder }, async (cluster) => {
+      const nodes = [cluster.node("a"), cluster.node("b"), cluster.node("c")] as const;
+      for (const node of nodes) node.start(await optionsOf(node.id, node.peerPort));
+      await cluster.ready();
       await untilLed(nodes);
+      const recording = new Recording(nodes);
       await body(nodes, recording);
+      return recording;
     });
     fs.rmSync(folder, { recursive: true });
     return recording.alerts();
+  }
+
+  /** Like `cluster`, for a standalone node. */
+  standalone(
+    options: Partial<NodeOptions>,
+    body: (node: ClusterNode, recording: Recording) => Promise<void>,
+  ): Promise<Map<string, number>> {
+    return withCluster({ nodes: [options], standalone: true, folder: this.folder() }, async (cluster) => {
+      const recording = new Recording(cluster.nodes);
+      await body(cluster.node(0), recording);
+      return recording.alerts();
+    });
   }
 }
 
@@ -59,7 +77,7 @@ export async function ledByFirst(nodes: ThreeNodes): Promise<void> {
   await untilLed(nodes);
 }
 
-export async function append({ url }: LoopbackNode, valueBytes = 10): Promise<void> {
+export async function append({ url }: ClusterNode, valueBytes = 10): Promise<void> {
   const records = [{ value: new Uint8Array(valueBytes) }];
   await despiteElections(() => withClient(url, ({ log }) => log.append({ stream, records })));
 }
@@ -79,12 +97,12 @@ export async function despiteElections(call: () => Promise<unknown>): Promise<vo
   await until(succeeds, () => String(failure));
 }
 
-export async function untilLed(nodes: readonly LoopbackNode[]): Promise<void> {
+export async function untilLed(nodes: readonly ClusterNode[]): Promise<void> {
   await untilAll(nodes, /^tailrace_groups_leaderless 0$/m);
 }
 
 /** Resolves when the metrics of each node match. */
-export async function untilAll(nodes: readonly LoopbackNode[], pattern: RegExp): Promise<void> {
+export async function untilAll(nodes: readonly ClusterNode[], pattern: RegExp): Promise<void> {
   for (const node of nodes) {
     const matches = async () => {
       if (pattern.test(await metricsOf(node).catch(() => ""))) return true;

@@ -255,3 +255,9 @@ export function ask(
     request.end(body);
   });
 }
+
+/** Like `ask`, for an RPC with Connect and JSON. @param name `Service/Method` */
+export function askRpc(baseUrl: string, name: string, message: object, credential: Credential): ReturnType<typeof ask> {
+  const body = JSON.stringify(message);
+  return ask(baseUrl, { method: "POST", path: `/tailrace.v1.${name}`, type: "application/json", body }, credential);
+}

@@ -1,62 +1,24 @@
 /**
- * Three processes that trace, and the trace that a forwarded append must leave.
+ * The trace that a forwarded append must leave in a cluster of three.
  * @module
  */
 import assert from "node:assert/strict";
-import * as fs from "node:fs";
-import * as os from "node:os";
-import * as path from "node:path";
-import { freePorts } from "../../../src/cli/serve/free-ports.ts";
-import { ServerProcess } from "../../support/node-process.ts";
+import type { Cluster } from "../../support/cluster.ts";
+import type { ClusterNode } from "../../support/cluster-node.ts";
 import { until } from "../../support/until.ts";
 import type { ReceivedSpan, Receiver } from "./receiver.ts";
 import { callerSpan, grpcClient, records, restAppend, treeOf } from "./traces.ts";
 
 export const stream = "orders";
 
-export interface TracedNode {
-  readonly id: string;
-  readonly url: string;
-  readonly process: ServerProcess;
+/** Creates `stream`, and waits until each node accepts appends to it. */
+export async function untilAllAppend({ urls }: Cluster): Promise<void> {
+  for (const url of urls) await until(async () => (await restAppend(url, stream)).ok);
 }
 
-export interface TracedCluster {
-  readonly nodes: readonly TracedNode[];
-  /** The leader of `stream`, a follower for clients to call, and the other follower. */
-  roles(): Promise<Record<"leader" | "entry" | "other", TracedNode>>;
-  close(): Promise<void>;
-}
-
-/** @param commands For each node, the program and its flags in addition to the cluster's. */
-export async function startTracedCluster(
-  commands: readonly { readonly program: readonly string[]; readonly args: readonly string[] }[],
-): Promise<TracedCluster> {
-  const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-traces-"));
-  const addresses = (await freePorts("127.0.0.1", 2 * commands.length)).map((port) => `127.0.0.1:${port}`);
-  const peers = addresses.slice(commands.length);
-  const nodes = commands.map(({ program, args }, at) => {
-    const id = `n${at + 1}`;
-    const place = ["--data", path.join(folder, id), "--node-id", id, "--listen", `${addresses[at]}`];
-    const cluster = ["--peer-listen", `${peers[at]}`, "--seeds", peers.join(","), "--bootstrap-expect", "3"];
-    const process = new ServerProcess([...program, "serve", ...place, ...cluster, ...args]);
-    return { id, url: `http://${addresses[at]}`, process };
-  });
-  const close = async () => {
-    await Promise.all(nodes.map(({ process }) => process.end("SIGKILL")));
-    fs.rmSync(folder, { recursive: true });
-  };
-  try {
-    await Promise.all(nodes.map(({ process, url }) => process.ready(url)));
-    for (const { url } of nodes) await until(async () => (await restAppend(url, stream)).ok);
-  } catch (error) {
-    await close();
-    throw error;
-  }
-  return { nodes, roles: () => rolesOf(nodes), close };
-}
-
-async function rolesOf(nodes: readonly TracedNode[]): ReturnType<TracedCluster["roles"]> {
-  let leader: TracedNode | undefined;
+/** The leader of `stream`, a follower for clients to call, and the other follower. */
+export async function rolesOf({ nodes }: Cluster): Promise<Record<"leader" | "entry" | "other", ClusterNode>> {
+  let leader: ClusterNode | undefined;
   await until(async () => {
     for (const node of nodes) {
       const request = { method: "POST", headers: { "content-type": "text/plain" }, body: "x" };
@@ -72,7 +34,7 @@ async function rolesOf(nodes: readonly TracedNode[]): ReturnType<TracedCluster["
 }
 
 /** Names each span with the role of its node and of its peer. */
-export function withRoles(roles: Readonly<Record<string, TracedNode>>): (span: ReceivedSpan) => string {
+export function withRoles(roles: Readonly<Record<string, ClusterNode>>): (span: ReceivedSpan) => string {
   const roleOf = (id: unknown) => Object.keys(roles).find((role) => roles[role]?.id === id);
   return ({ name, node, attributes }) => {
     const peer = roleOf(attributes["tailrace.peer"]);
@@ -92,8 +54,8 @@ export const replicatedBatch = [
 ];
 
 /** Appends by gRPC at a follower, and compares the whole trace. */
-export async function checkForwardedAppend(cluster: TracedCluster, receiver: Receiver): Promise<void> {
-  const roles = await cluster.roles();
+export async function checkForwardedAppend(cluster: Cluster, receiver: Receiver): Promise<void> {
+  const roles = await rolesOf(cluster);
   const caller = callerSpan();
   const { client, close } = grpcClient(roles.entry.url);
   let traceresponse: string | null = null;

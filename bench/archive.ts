@@ -15,12 +15,15 @@ import { openStore } from "../src/archive/open-store.ts";
 import { wholePieceBytes } from "../src/archive/pieces.ts";
 import { type CommandClient, withClient } from "../src/cli/common/connection.ts";
 import { Form, TailRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
+import { startCluster } from "../test/support/cluster.ts";
+import type { ClusterNode } from "../test/support/cluster-node.ts";
 import { type S3Server, startS3Server } from "../test/support/s3-servers.ts";
 import { coldRead } from "./archive/cold-read.ts";
 import { PlainTransfers } from "./archive/plain.ts";
 import { framed } from "./cluster/grpc-method.ts";
 import { percentiles } from "./cluster/load.ts";
-import { type BenchNode, startStandalone } from "./cluster/node.ts";
+import { oneNode } from "./cluster/setups.ts";
+import { cpuS, residentBytes } from "./cluster/usage.ts";
 import { batchOf } from "./cluster.ts";
 import { http2Load } from "./peers/http2-load.ts";
 import { machineFacts } from "./peers/machine.ts";
@@ -76,12 +79,13 @@ class Run {
   }
 
   /** Each part gets a new process on the same folder. Returns its peak memory. */
-  async withNode(url: string, work: (node: BenchNode, client: CommandClient) => Promise<void>): Promise<number> {
+  async withNode(url: string, work: (node: ClusterNode, client: CommandClient) => Promise<void>): Promise<number> {
     Object.assign(process.env, this.#server.environment, { AWS_ENDPOINT_URL: url });
-    const node = await startStandalone(this.#folder, ["--archive", this.#server.place]);
+    const args = ["--archive", this.#server.place];
+    const node = (await startCluster({ ...oneNode, folder: this.#folder, args })).node(0);
     let peakBytes = 0;
     const sampler = setInterval(() => {
-      peakBytes = Math.max(peakBytes, node.residentBytes());
+      peakBytes = Math.max(peakBytes, residentBytes(node.pid));
     }, 100);
     try {
       await withClient(node.url, (client) => work(node, client));
@@ -100,19 +104,19 @@ class Run {
     await Promise.all(["large", "second", "third"].map(appendTo));
   }
 
-  async readLocally(node: BenchNode): Promise<void> {
+  async readLocally(node: ClusterNode): Promise<void> {
     say("sequential read from the disk", `${Math.round(await this.#tail(node, 0, this.#batches))} MB/s`);
     await this.#tailConcurrently(node);
   }
 
-  async upload(node: BenchNode, client: CommandClient): Promise<void> {
+  async upload(node: ClusterNode, client: CommandClient): Promise<void> {
     const { megabytesPerS, bytes, cpuS } = await this.#archive(node, client, "large");
     const body = new Uint8Array(wholePieceBytes).fill(7);
     const plain = await this.#plain.upload(this.#server.url, Math.round(bytes / wholePieceBytes), body);
     say("upload", `${ratio(megabytesPerS, plain)}; ${((1e9 * cpuS) / bytes).toFixed(1)} ms of the node's CPU per MB`);
   }
 
-  async append(node: BenchNode, client: CommandClient): Promise<void> {
+  async append(node: ClusterNode, client: CommandClient): Promise<void> {
     const append = await tailraceAt(node).smallAppends();
     const p99During = async (work: Promise<unknown>, isCounted = () => true) => {
       const times: number[] = [];
@@ -156,7 +160,7 @@ class Run {
     }
   }
 
-  async read(node: BenchNode, url: string): Promise<void> {
+  async read(node: ClusterNode, url: string): Promise<void> {
     const stream = await withClient(
       node.url,
       async ({ streams }) => (await streams.getStream({ name: "large" })).stream,
@@ -167,21 +171,21 @@ class Run {
     store.close();
     const keys = listed.flatMap(({ key }) => (rangeOfKey(key) && !key.endsWith(".page") ? key : []));
     const plain = await this.#plain.download(url, keys);
-    const cpuBeforeS = node.cpuS();
+    const cpuBeforeS = cpuS(node.pid);
     const ours = await this.#tail(node, 0, archived);
-    const cpu = `${((1e4 * (node.cpuS() - cpuBeforeS)) / archived).toFixed(1)} ms of the node's CPU per MB`;
+    const cpu = `${((1e4 * (cpuS(node.pid) - cpuBeforeS)) / archived).toFixed(1)} ms of the node's CPU per MB`;
     say(`sequential read, ${latencyMs} ms for each request`, `${ratio(ours, plain)}; ${cpu}`);
     await this.#tailConcurrently(node);
   }
 
   /** Archives and evicts a stream. The rate counts from its first list with pieces to its last. */
-  async #archive(node: BenchNode, { streams }: CommandClient, name: string, begun = () => {}) {
+  async #archive(node: ClusterNode, { streams }: CommandClient, name: string, begun = () => {}) {
     await streams.updateStream({ name, settings: { localRetentionBytes: 1n << 20n } });
     let first: { bytes: number; atMs: number; cpuS: number } | undefined;
     for (; ; await sleep(pollMs)) {
       const { archive, settings } = (await streams.getStream({ name })).stream ?? {};
       if (!archive?.bytes) continue;
-      const now = { bytes: Number(archive.bytes), atMs: performance.now(), cpuS: node.cpuS() };
+      const now = { bytes: Number(archive.bytes), atMs: performance.now(), cpuS: cpuS(node.pid) };
       first ??= now;
       begun();
       if (archive.totalBytes - archive.bytes > (settings?.segmentMaxBytes ?? 0n)) continue;
@@ -190,7 +194,7 @@ class Run {
     }
   }
 
-  async #tailConcurrently(node: BenchNode): Promise<void> {
+  async #tailConcurrently(node: ClusterNode): Promise<void> {
     const part = Math.floor(this.#batches / concurrentReaders);
     await Promise.all(
       Array.from({ length: concurrentReaders }, (_, at) => this.#tail(node, at * part, (at + 1) * part)),
@@ -198,7 +202,7 @@ class Run {
   }
 
   /** Follows the stream over these batches. Returns MB/s. */
-  async #tail(node: BenchNode, first: number, end: number): Promise<number> {
+  async #tail(node: ClusterNode, first: number, end: number): Promise<number> {
     const start = { at: { case: "offset", value: BigInt(first * recordsPerBatch) } } as const;
     const streams = [{ stream: "large", start, endOffset: BigInt(end * recordsPerBatch) }];
     const request = toBinary(TailRequestSchema, create(TailRequestSchema, { streams, form: Form.PAYLOAD }));

@@ -7,7 +7,8 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { http2 } from "../src/client/http2.ts";
 import { connect, type Tailrace } from "../src/client/index.ts";
-import { startStandalone } from "./cluster/node.ts";
+import { startCluster } from "../test/support/cluster.ts";
+import { oneNode } from "./cluster/setups.ts";
 import { compare, type Rounds, type Subject } from "./peers/compare.ts";
 import { compared, type Measurement } from "./peers/report.ts";
 import { rate, throughput } from "./peers/subjects.ts";
@@ -22,7 +23,7 @@ const batch = Array.from({ length: largeBytes / smallValue.length }, () => ({ va
 export async function benchClient(parent: string, rounds: Rounds): Promise<void> {
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   try {
-    const node = await startStandalone(folder);
+    const node = (await startCluster({ ...oneNode, folder })).node(0);
     const raw = tailraceAt(node);
     const appendLarge = await raw.largeAppends();
     for (let i = 0; i < storedBatches; i++) await appendLarge();

@@ -11,13 +11,16 @@ import { toRequestError } from "../src/client/errors.ts";
 import { RecordsWriter } from "../src/model/records-writer.ts";
 import { Reason } from "../src/wire/gen/tailrace/v1/error_pb.ts";
 import { AppendRequestSchema, Routing } from "../src/wire/gen/tailrace/v1/log_pb.ts";
+import { type Cluster, startCluster } from "../test/support/cluster.ts";
+import type { ClusterNode } from "../test/support/cluster-node.ts";
 import { measureFailover, measureRestart } from "./cluster/failover.ts";
 import { grpcMethod } from "./cluster/grpc-method.ts";
 import { measureIdle } from "./cluster/idle.ts";
 import { measureLag } from "./cluster/lag.ts";
 import { type Figures, formatFigures, measure } from "./cluster/load.ts";
-import { type BenchNode, startObserver, startStandalone, startThree } from "./cluster/node.ts";
 import { peerBytes } from "./cluster/peer-bytes.ts";
+import { oneNode, threeNodes } from "./cluster/setups.ts";
+import { segmentBytes } from "./cluster/usage.ts";
 
 const valueBytes = 100;
 const batchRecords = 1_000;
@@ -48,7 +51,7 @@ interface OfOne {
 
 async function ofOne(folder: string): Promise<OfOne> {
   fs.mkdirSync(folder);
-  const node = await startStandalone(folder);
+  const node = (await startCluster({ ...oneNode, folder })).node(0);
   const figures = await throughput(node, "one");
   say("standalone, appends of 1,000 records", formatFigures(figures.batches, megabytes));
   say("standalone, appends of one record", formatFigures(figures.unary, appends));
@@ -58,7 +61,8 @@ async function ofOne(folder: string): Promise<OfOne> {
 
 async function ofThree(folder: string, one: OfOne): Promise<void> {
   fs.mkdirSync(folder);
-  const nodes = await startThree(folder);
+  const cluster = await startCluster({ ...threeNodes, folder });
+  const { nodes } = cluster;
   const leader = await leaderOf(nodes, "three");
   const figures = await throughput(leader, "three");
   say("three nodes, appends of 1,000 records", formatFigures(figures.batches, megabytes, one.batches));
@@ -72,24 +76,24 @@ async function ofThree(folder: string, one: OfOne): Promise<void> {
   const each = before === undefined || after === undefined ? undefined : (after - before) / catchUpBytes;
   const between = each === undefined ? "unknown, because ss is not installed" : `${each.toFixed(2)} per byte of values`;
   say("bytes between nodes", between);
-  await catchUp(folder, nodes, leader);
-  await Promise.all(nodes.map((node) => node.end("SIGTERM")));
+  await catchUp(cluster, leader);
+  await cluster.end("SIGTERM");
 }
 
-async function throughput(node: BenchNode, stream: string): Promise<OfOne> {
+async function throughput(node: ClusterNode, stream: string): Promise<OfOne> {
   return { batches: await batches(node, stream), unary: await unary(node, stream) };
 }
 
-function batches(node: BenchNode, stream: string): Promise<Figures> {
+function batches(node: ClusterNode, stream: string): Promise<Figures> {
   return appendsOf(node, batchesInFlight, { stream, batch: batchOf(batchRecords) });
 }
 
-function unary(node: BenchNode, stream: string): Promise<Figures> {
+function unary(node: ClusterNode, stream: string): Promise<Figures> {
   return appendsOf(node, unaryInFlight, { stream, records: [{ value: new Uint8Array(valueBytes).fill(7) }] });
 }
 
 async function appendsOf(
-  node: BenchNode,
+  node: ClusterNode,
   inFlight: number,
   request: MessageInitShape<typeof AppendRequestSchema>,
 ): Promise<Figures> {
@@ -102,7 +106,7 @@ async function appendsOf(
   }
 }
 
-async function fill(node: BenchNode, stream: string): Promise<void> {
+async function fill(node: ClusterNode, stream: string): Promise<void> {
   const batch = batchOf(batchRecords);
   await connected(node, async ({ client }) => {
     let left = Math.ceil(catchUpBytes / (batchRecords * valueBytes));
@@ -114,11 +118,13 @@ async function fill(node: BenchNode, stream: string): Promise<void> {
 }
 
 /** Starts an observer with an empty disk, and times it until its segments are about as large as the leader's. */
-async function catchUp(folder: string, nodes: readonly BenchNode[], leader: BenchNode): Promise<void> {
-  const targetBytes = 0.98 * leader.segmentBytes();
-  const observer = await startObserver(folder, nodes);
+async function catchUp(cluster: Cluster, leader: ClusterNode): Promise<void> {
+  const targetBytes = 0.98 * segmentBytes(leader);
+  await cluster.add([{ id: "observer", role: "observer" }]);
+  const observer = cluster.node("observer");
+  observer.start();
   let beginMs = Number.NaN;
-  for (let bytes = 0; bytes < targetBytes; bytes = observer.segmentBytes()) {
+  for (let bytes = 0; bytes < targetBytes; bytes = segmentBytes(observer)) {
     if (Number.isNaN(beginMs) && bytes > 0) beginMs = performance.now();
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
@@ -133,15 +139,16 @@ async function catchUp(folder: string, nodes: readonly BenchNode[], leader: Benc
 /** Measures the cost of thousands of streams while they are idle, and when a node dies. */
 async function ofMany(folder: string): Promise<void> {
   fs.mkdirSync(folder);
-  const nodes = await startThree(folder);
+  const cluster = await startCluster({ ...threeNodes, folder });
+  const { nodes } = cluster;
   await measureIdle(nodes, streams, say);
   await measureFailover(nodes, say);
   await measureRestart(nodes, say);
-  await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+  await cluster.end("SIGKILL");
 }
 
 /** Creates the stream, then finds its leader with an append that always fails: only the leader rejects its offset. */
-export async function leaderOf(nodes: readonly BenchNode[], stream: string): Promise<BenchNode> {
+export async function leaderOf(nodes: readonly ClusterNode[], stream: string): Promise<ClusterNode> {
   const [first] = nodes;
   if (first !== undefined) await connected(first, ({ client }) => client.streams.createStream({ name: stream }));
   for (;;) {
@@ -158,7 +165,7 @@ export async function leaderOf(nodes: readonly BenchNode[], stream: string): Pro
   }
 }
 
-async function connected<T>(node: BenchNode, work: (connection: Connection) => Promise<T>): Promise<T> {
+async function connected<T>(node: ClusterNode, work: (connection: Connection) => Promise<T>): Promise<T> {
   const connection = connectTo(node.url);
   try {
     return await work(connection);

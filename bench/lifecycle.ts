@@ -6,8 +6,11 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { type Cluster, type ClusterOptions, startCluster } from "../test/support/cluster.ts";
+import type { ClusterNode } from "../test/support/cluster-node.ts";
 import { percentiles } from "./cluster/load.ts";
-import { type BenchNode, startStandalone, startThree } from "./cluster/node.ts";
+import { oneNode, threeNodes } from "./cluster/setups.ts";
+import { cpuS } from "./cluster/usage.ts";
 import { type Appends, withAppends } from "./lifecycle/appends.ts";
 import { formatFailures, formatLateness, idleTtlS, runCycles } from "./lifecycle/cycles.ts";
 import { measureGrowth } from "./lifecycle/growth.ts";
@@ -32,13 +35,12 @@ export interface LifecycleOptions {
 
 interface Setup {
   readonly name: string;
-  readonly start: (folder: string) => Promise<BenchNode[]>;
+  readonly options: ClusterOptions;
   readonly goal: { readonly cyclesPerS: number; readonly firstAppendMs: number };
 }
 
 interface Run {
-  readonly nodes: readonly BenchNode[];
-  readonly folder: string;
+  readonly cluster: Cluster;
   readonly goal: Setup["goal"];
   readonly seconds: number;
   readonly say: (what: string, figures: string) => void;
@@ -46,10 +48,10 @@ interface Run {
 
 const standalone: Setup = {
   name: "standalone",
-  start: async (folder) => [await startStandalone(folder)],
+  options: oneNode,
   goal: { cyclesPerS: 500, firstAppendMs: 10 },
 };
-const three: Setup = { name: "three nodes", start: startThree, goal: { cyclesPerS: 100, firstAppendMs: 50 } };
+const three: Setup = { name: "three nodes", options: threeNodes, goal: { cyclesPerS: 100, firstAppendMs: 50 } };
 
 const firstAppendsPerS = 50;
 /** Lets the nodes finish the background work of one first append before the next. */
@@ -66,14 +68,10 @@ export async function benchLifecycle(parent: string, options: LifecycleOptions):
   const { seconds, cycles, streams, idle, data, servers } = options;
   const root = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   // Each measurement gets new nodes, so that it doesn't pay for the streams of the one before.
-  const on = async ({ name, start, goal }: Setup, measure: (run: Run) => Promise<void>) => {
+  const on = async ({ name, options, goal }: Setup, measure: (run: Run) => Promise<void>) => {
     const folder = fs.mkdtempSync(path.join(root, "part-"));
-    const nodes = await start(folder);
-    try {
-      await measure({ nodes, folder, goal, seconds, say: (what, figures) => say(`${name}, ${what}`, figures) });
-    } finally {
-      await Promise.all(nodes.map((node) => node.end("SIGKILL")));
-    }
+    await using cluster = await startCluster({ ...options, folder });
+    await measure({ cluster, goal, seconds, say: (what, figures) => say(`${name}, ${what}`, figures) });
   };
   try {
     for (const [fact, value] of Object.entries(await machineFacts(root, 1))) say(fact, value.toLocaleString("en"));
@@ -91,7 +89,7 @@ export async function benchLifecycle(parent: string, options: LifecycleOptions):
   }
 }
 
-async function firstAppends({ nodes, goal, seconds, say }: Run): Promise<void> {
+async function firstAppends({ cluster: { nodes }, goal, seconds, say }: Run): Promise<void> {
   const count = Math.ceil(firstAppendsPerS * seconds);
   await withAppends(nodes, async (appends) => {
     // The first stream with a lifetime also opens the cluster's feature gate.
@@ -103,7 +101,7 @@ async function firstAppends({ nodes, goal, seconds, say }: Run): Promise<void> {
   });
 }
 
-async function cyclesAndExpiries({ nodes, goal, seconds, say }: Run): Promise<void> {
+async function cyclesAndExpiries({ cluster: { nodes }, goal, seconds, say }: Run): Promise<void> {
   const measuredMs = 1000 * seconds;
   const idle = await runCycles(nodes, { prefix: "idle", perS: idleCyclesPerS, count: idleCyclesPerS * seconds });
   say("expiries when idle", formatLateness(idle) + formatFailures(idle));
@@ -123,7 +121,7 @@ async function cyclesAndExpiries({ nodes, goal, seconds, say }: Run): Promise<vo
   say(`expiries at ${startedPerS} cycles a second`, formatLateness(paced) + formatFailures(paced));
 }
 
-async function creationCost({ nodes, seconds, say }: Run, streams: number): Promise<void> {
+async function creationCost({ cluster: { nodes }, seconds, say }: Run, streams: number): Promise<void> {
   const count = Math.ceil(firstAppendsPerS * seconds);
   // Otherwise the first measurement would pay for compiling the code, and hide a cost that grows.
   await runCycles(nodes, { prefix: "warm", count: 4 * count });
@@ -169,8 +167,8 @@ function formatTimes(times: readonly number[]): string {
   return `p50 ${p50Ms.toFixed(1)} ms, p99 ${p99Ms.toFixed(1)} ms`;
 }
 
-function cpuOf(nodes: readonly BenchNode[]): number {
-  return nodes.reduce((sum, node) => sum + node.cpuS(), 0);
+function cpuOf(nodes: readonly ClusterNode[]): number {
+  return nodes.reduce((sum, node) => sum + cpuS(node.pid), 0);
 }
 
 function say(what: string, figures: string): void {

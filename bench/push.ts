@@ -11,9 +11,12 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { present } from "../src/base/assert.ts";
 import { type CommandClient, withClient } from "../src/cli/common/connection.ts";
 import { RecordsSchema } from "../src/wire/gen/tailrace/v1/record_pb.ts";
+import { type ClusterOptions, startCluster } from "../test/support/cluster.ts";
+import type { ClusterNode } from "../test/support/cluster-node.ts";
 import { chosen } from "./chosen.ts";
 import { percentiles } from "./cluster/load.ts";
-import { type BenchNode, host, startStandalone, startThree } from "./cluster/node.ts";
+import { host, oneNode, threeNodes } from "./cluster/setups.ts";
+import { cpuS } from "./cluster/usage.ts";
 import { withAppends } from "./lifecycle/appends.ts";
 import { machineFacts } from "./peers/machine.ts";
 import { delayedMemory } from "./push/delayed.ts";
@@ -29,12 +32,12 @@ export interface PushOptions {
 
 interface Setup {
   readonly name: string;
-  readonly start: (folder: string, args: readonly string[]) => Promise<BenchNode[]>;
+  readonly cluster: ClusterOptions;
   readonly goal: { readonly requestsPerS: number; readonly recordsPerS: number; readonly latencyMs: number };
 }
 
 interface Run {
-  readonly nodes: readonly BenchNode[];
+  readonly nodes: readonly ClusterNode[];
   readonly client: CommandClient;
   readonly receiver: Receiver;
   readonly goal: Setup["goal"];
@@ -45,12 +48,12 @@ interface Run {
 const setups: Readonly<Record<string, Setup>> = {
   standalone: {
     name: "standalone",
-    start: async (folder, args) => [await startStandalone(folder, args)],
+    cluster: oneNode,
     goal: { requestsPerS: 1_500, recordsPerS: 25_000, latencyMs: 5 },
   },
   "three-nodes": {
     name: "three nodes",
-    start: (folder, args) => startThree(folder, undefined, args),
+    cluster: threeNodes,
     goal: { requestsPerS: 700, recordsPerS: 15_000, latencyMs: 20 },
   },
 };
@@ -84,11 +87,11 @@ export async function benchPush(parent: string, options: PushOptions): Promise<v
   const args = ["--push-key", keyFile, "--push-allow", `${host}/32`];
   try {
     for (const [fact, value] of Object.entries(await machineFacts(root, 1))) say(fact, value.toLocaleString("en"));
-    for (const { name, start, goal } of servers) {
+    for (const { name, cluster, goal } of servers) {
       // Each measurement gets new nodes, so that it doesn't pay for the backlog of the one before.
       for (const measure of measures) {
         const folder = fs.mkdtempSync(path.join(root, "part-"));
-        const [nodes, receiver] = await Promise.all([start(folder, args), startReceiver()]);
+        const [{ nodes }, receiver] = await Promise.all([startCluster({ ...cluster, folder, args }), startReceiver()]);
         const run = { nodes, receiver, goal, seconds: options.seconds };
         try {
           await withClient(present(nodes[0], "there is a node").url, (client) =>
@@ -164,8 +167,8 @@ async function latency({ nodes, client, receiver, goal, seconds, say }: Run): Pr
   });
 }
 
-function cpuOf(nodes: readonly BenchNode[]): number {
-  return nodes.reduce((sum, node) => sum + node.cpuS(), 0);
+function cpuOf(nodes: readonly ClusterNode[]): number {
+  return nodes.reduce((sum, node) => sum + cpuS(node.pid), 0);
 }
 
 function say(what: string, figures: string): void {

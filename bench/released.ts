@@ -7,13 +7,15 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { AppendRequestSchema, AppendStreamRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
+import { startCluster } from "../test/support/cluster.ts";
+import type { ClusterNode } from "../test/support/cluster-node.ts";
 import { releasedCommit, unpackReleased } from "../test/support/released.ts";
 import { chosen } from "./chosen.ts";
 import { grpcMethod, grpcStreams } from "./cluster/grpc-method.ts";
 import { measure } from "./cluster/load.ts";
-import { BenchNode, host, startThree } from "./cluster/node.ts";
+import { oneNode, programIn, threeNodes } from "./cluster/setups.ts";
+import { cpuS, residentBytes } from "./cluster/usage.ts";
 import { leaderOf } from "./cluster.ts";
 import type { Rounds, Subject } from "./peers/compare.ts";
 import { oneAtATime, throughput } from "./peers/subjects.ts";
@@ -79,11 +81,11 @@ async function compareReads(folder: string, run: Run): Promise<void> {
   const megabytes = async (subject: Subject) => ({ "MB/s": await subject.run(run.seconds) });
   await compare("reads of 1 MB", pair, run, async (node) => {
     const call = await tailraceAt(node).longReads(batches);
-    return await megabytes(throughput({ name: node.name, call }, longReadBytes));
+    return await megabytes(throughput({ name: node.id, call }, longReadBytes));
   });
   await compare("tails", pair, run, async (node) => {
     const call = await tailraceAt(node).tails(batches);
-    return await megabytes(oneAtATime({ name: node.name, call }, batches * largeBytes));
+    return await megabytes(oneAtATime({ name: node.id, call }, batches * largeBytes));
   });
   for (const node of pair) await node.end("SIGTERM");
 }
@@ -97,31 +99,31 @@ async function compareStarts(folder: string, run: Run): Promise<void> {
     node.start();
     await node.ready();
     const readyMs = performance.now() - beginMs;
-    return { "ms until ready": readyMs, "ms of CPU": 1000 * node.cpuS(), "MB of memory": node.residentBytes() / 1e6 };
+    return {
+      "ms until ready": readyMs,
+      "ms of CPU": 1000 * cpuS(node.pid),
+      "MB of memory": residentBytes(node.pid) / 1e6,
+    };
   });
   for (const node of pair) await node.end("SIGTERM");
 }
 
 /** A node of this version, and one of the released version. */
-type Pair = readonly [BenchNode, BenchNode];
+type Pair = readonly [ClusterNode, ClusterNode];
 
 async function startPair(folder: string, sources: string): Promise<Pair> {
-  const [one = 0, other = 0] = await freePorts(host, 2);
-  const pair: Pair = [
-    new BenchNode("new", { port: one, peerPort: 0, folder }, []),
-    new BenchNode("released", { port: other, peerPort: 0, folder, sources }, []),
-  ];
-  await Promise.all(pair.map((node) => node.ready()));
-  return pair;
+  const nodes = ["new", { id: "released", program: programIn(sources) }];
+  const pair = await startCluster({ ...oneNode, nodes, folder });
+  return [pair.node("new"), pair.node("released")];
 }
 
 /** Two clusters of three nodes. Requests go to their leaders. */
 async function compareClusters(folder: string, run: Run): Promise<void> {
-  const folders = ["new-cluster", "released-cluster"].map((name) => path.join(folder, name));
-  for (const name of folders) fs.mkdirSync(name);
-  const [now = [], then = []] = await Promise.all(
-    folders.map((name, i) => startThree(name, i === 0 ? undefined : run.sources)),
-  );
+  const newFolder = () => fs.mkdtempSync(path.join(folder, "cluster-"));
+  const [{ nodes: now }, { nodes: then }] = await Promise.all([
+    startCluster({ ...threeNodes, folder: newFolder() }),
+    startCluster({ ...threeNodes, folder: newFolder(), program: programIn(run.sources) }),
+  ]);
   const leaders: Pair = [await leaderOf(now, "s0"), await leaderOf(then, "s0")];
   await compare("unary appends to three nodes", leaders, run, (node) => unary(node, 1, run));
   await compare("streaming appends to three nodes", leaders, run, (node) => streaming(node, 1, run));
@@ -136,7 +138,7 @@ async function compare(
   what: string,
   pair: Pair,
   { rounds, commit }: Run,
-  measured: (node: BenchNode) => Promise<Figures>,
+  measured: (node: ClusterNode) => Promise<Figures>,
 ): Promise<void> {
   const [now, then]: readonly [Figures[], Figures[]] = [[], []];
   for (let round = 0; round < rounds; round++) {
@@ -158,7 +160,7 @@ function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
 }
 
-async function unary(node: BenchNode, streams: number, { seconds }: Rounds): Promise<Figures> {
+async function unary(node: ClusterNode, streams: number, { seconds }: Rounds): Promise<Figures> {
   const messages = Array.from({ length: streams }, (_, i) =>
     toBinary(AppendRequestSchema, create(AppendRequestSchema, { stream: `s${i}`, records: [record] })),
   );
@@ -172,7 +174,7 @@ async function unary(node: BenchNode, streams: number, { seconds }: Rounds): Pro
 }
 
 /** Opens one call per stream. A single stream has 64 requests in flight; with many streams, each has one. */
-async function streaming(node: BenchNode, streams: number, { seconds }: Rounds): Promise<Figures> {
+async function streaming(node: ClusterNode, streams: number, { seconds }: Rounds): Promise<Figures> {
   const connection = grpcStreams(node.url, "/tailrace.v1.LogService/AppendStream");
   const calls = Array.from({ length: streams }, () => connection.open());
   const messages = calls.map((_, i) =>
@@ -190,22 +192,22 @@ async function streaming(node: BenchNode, streams: number, { seconds }: Rounds):
 }
 
 async function appends(
-  node: BenchNode,
+  node: ClusterNode,
   { inFlight, seconds }: { inFlight: number; seconds: number },
   append: (worker: number) => Promise<unknown>,
 ): Promise<Figures> {
-  const beginS = node.cpuS();
+  const beginS = cpuS(node.pid);
   let count = 0;
   const counted = async (worker: number) => {
     await append(worker);
     count += 1;
   };
   const { perS } = await measure(inFlight, counted, { warmMs: 250 * seconds, measuredMs: 1_000 * seconds });
-  return { "a second": perS, "µs of CPU each": (1e6 * (node.cpuS() - beginS)) / count };
+  return { "a second": perS, "µs of CPU each": (1e6 * (cpuS(node.pid) - beginS)) / count };
 }
 
 /** Creates streams with one record each. */
-async function makeStreams(node: BenchNode): Promise<void> {
+async function makeStreams(node: ClusterNode): Promise<void> {
   const method = grpcMethod(node.url, "/tailrace.v1.LogService/Append");
   let next = 0;
   const work = async () => {

@@ -12,13 +12,14 @@ import { Access } from "../src/access/access.ts";
 import { parsePolicy } from "../src/access/policy.ts";
 import type { Subject } from "../src/access/subject.ts";
 import { administratorRole } from "../src/certs/identity.ts";
-import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { AppendStreamRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { TestAuthority } from "../test/support/certificates.ts";
+import { startCluster } from "../test/support/cluster.ts";
+import type { ClusterNode } from "../test/support/cluster-node.ts";
 import { keySetText, signingKey, signToken } from "../test/support/key-server.ts";
 import { type Credentials, grpcStreams } from "./cluster/grpc-method.ts";
 import { measure } from "./cluster/load.ts";
-import { BenchNode, host, startStandalone } from "./cluster/node.ts";
+import { oneNode } from "./cluster/setups.ts";
 import { batchOf } from "./cluster.ts";
 
 const rounds = 7;
@@ -46,12 +47,12 @@ export async function benchSecured(parent: string): Promise<void> {
   timeDecisions();
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   try {
-    const [plain, secured] = [await startStandalone(folder), await startSecured(folder)];
+    const [plain, secured] = [(await startCluster({ ...oneNode, folder })).node(0), await startSecured(folder)];
     for (const { name, records, inFlight } of works) {
       const ratios: number[] = [];
       for (let round = 0; round < rounds; round++) {
         // Alternate the order, because a node may be slowed down by the other node's pending disk writes.
-        const rates = new Map<BenchNode, number>();
+        const rates = new Map<ClusterNode, number>();
         const order = [plain, secured.node];
         for (const node of round % 2 === 0 ? order : order.reverse()) {
           const credentials = node === plain ? undefined : secured.credentials;
@@ -69,7 +70,7 @@ export async function benchSecured(parent: string): Promise<void> {
 }
 
 /** Starts a node whose policy allows the token to append to `bench/*`. */
-async function startSecured(folder: string): Promise<{ node: BenchNode; credentials: Credentials }> {
+async function startSecured(folder: string): Promise<{ node: ClusterNode; credentials: Credentials }> {
   const certificates = await TestAuthority.create(path.join(folder, "certs"));
   const server = await certificates.server();
   const administrator = certificates.write(
@@ -80,12 +81,9 @@ async function startSecured(folder: string): Promise<{ node: BenchNode; credenti
   const [keys, rules] = [path.join(folder, "keys.json"), path.join(folder, "policy.json")];
   fs.writeFileSync(keys, keySetText(key.jwk));
   fs.writeFileSync(rules, policy);
-  const [port = 0] = await freePorts(host, 1);
-  const node = new BenchNode("secured", { port, peerPort: 0, folder, ca: certificates.pem }, [
-    ...["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", certificates.ca],
-    ...["--jwt-keys", keys, "--jwt-issuers", issuer, "--jwt-audiences", audience],
-  ]);
-  await node.ready();
+  const secured = { id: "secured", serverCertificate: server, clientCa: certificates.ca, ca: certificates.pem };
+  const args = ["--jwt-keys", keys, "--jwt-issuers", issuer, "--jwt-audiences", audience];
+  const node = (await startCluster({ ...oneNode, nodes: [secured], folder, args })).node(0);
   const main = fileURLToPath(new URL("../src/cli/main.ts", import.meta.url));
   const call = [
     "--server",

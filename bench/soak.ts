@@ -8,14 +8,14 @@ import * as path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { openStore } from "../src/archive/open-store.ts";
 import { present } from "../src/base/assert.ts";
-import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { audience, Credentials, issuer } from "../test/protocols/support/secured-node.ts";
-import { ServerProcess } from "../test/support/node-process.ts";
+import { type Cluster, type ClusterOptions, startCluster } from "../test/support/cluster.ts";
+import type { ClusterNode } from "../test/support/cluster-node.ts";
 import { pushArgs } from "../test/support/push-node.ts";
 import { compileForNode, programsOf, removeCompiled } from "../test/support/runtimes.ts";
 import { type S3Server, startS3Server } from "../test/support/s3-servers.ts";
 import { chosen } from "./chosen.ts";
-import { cpuS, host, residentBytes } from "./cluster/node.ts";
+import { cpuS, residentBytes } from "./cluster/usage.ts";
 import { startLoad } from "./soak/load.ts";
 
 const nodeSource = "bench/soak/node.ts";
@@ -32,13 +32,6 @@ const metaMaxMegabytes = 9;
 /** One value for each node, or one for the bucket. */
 type Sample = Record<(typeof resources)[number], readonly number[]>;
 
-interface SoakNode {
-  readonly id: string;
-  readonly url: string;
-  readonly data: string;
-  readonly server: ServerProcess;
-}
-
 /** @throws {Error} if something has grown, a node has ended, or the load has failed. */
 export async function benchSoak(parent: string, options: { minutes: number; runtime: string }): Promise<void> {
   const { minutes, runtime } = options;
@@ -48,64 +41,48 @@ export async function benchSoak(parent: string, options: { minutes: number; runt
   if (runtime === "node") compileForNode(nodeSource);
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   const bucket = await startS3Server("MinIO", folder);
-  const nodes: SoakNode[] = [];
+  let cluster: Cluster | undefined;
   try {
     const credentials = await Credentials.create(folder);
-    nodes.push(...(await spawnNodes(folder, program, credentials, bucket)));
-    await Promise.all(nodes.map(({ server, url }) => server.ready(url, credentials.authority.pem)));
-    const urls = nodes.map(({ url }) => url);
-    await using load = await startLoad(urls, credentials);
-    const peaks = await watch(nodes, bucket, minutes);
+    cluster = await startCluster({ ...securedWithArchive(folder, credentials, bucket), program });
+    await using load = await startLoad(cluster.urls, credentials);
+    const peaks = await watch(cluster.nodes, bucket, minutes);
     await load.finish();
     judge(peaks);
   } finally {
-    for (const { id, server } of nodes)
-      if (server.ending !== undefined) console.log(`soak: ${id} has ended:\n${server.output().slice(-logShownBytes)}`);
-    await Promise.all(nodes.map(({ server }) => server.end("SIGKILL")));
+    for (const { id, isUp, output } of cluster?.nodes ?? [])
+      if (!isUp) console.log(`soak: ${id} has ended:\n${output.slice(-logShownBytes)}`);
+    await cluster?.close();
     await bucket.stop();
     removeCompiled();
     fs.rmSync(folder, { recursive: true });
   }
 }
 
-async function spawnNodes(folder: string, program: string[], known: Credentials, bucket: S3Server) {
-  const addresses = (await freePorts(host, 6)).map((port) => `${host}:${port}`);
-  const peers = addresses.splice(3);
-  const { authority, server, keySet } = known;
-  const shared = [
-    ...["--seeds", peers.join(), "--bootstrap-expect", "3", ...pushArgs(folder)],
-    ...["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca, "--peer-ca", authority.ca],
+function securedWithArchive(folder: string, { authority, keySet }: Credentials, bucket: S3Server): ClusterOptions {
+  const args = [
+    ...pushArgs(folder),
     ...["--jwt-keys", keySet, "--jwt-issuers", issuer, "--jwt-audiences", audience],
     ...["--archive", bucket.place, "--archive-cache-bytes", "16MiB", "--archive-sweep-interval", "20s"],
     ...["--journal-file-bytes", "4MiB", "--segment-max-bytes", "1MiB"],
   ];
   const env = { ...process.env, ...bucket.environment };
-  return await Promise.all(
-    ["eu", "us", "asia"].map(async (id, at): Promise<SoakNode> => {
-      const { cert, key } = await authority.peer(id);
-      const data = path.join(folder, id);
-      const own = [
-        ...["--data", data, "--node-id", id, "--region", id, "--listen", present(addresses[at], "a node has a port")],
-        ...["--peer-listen", present(peers[at], "a node has a peer port"), "--peer-cert", cert, "--peer-key", key],
-      ];
-      const server = new ServerProcess([...program, "serve", ...own, ...shared], { env });
-      return { id, url: `https://${addresses[at]}`, data, server };
-    }),
-  );
+  const nodes = ["eu", "us", "asia"].map((id) => ({ id, region: id }));
+  return { nodes, tls: authority, folder, args, processOptions: () => ({ env }) };
 }
 
 /** Prints the nodes' warnings, and the peaks of each minute. Returns those peaks. */
-async function watch(nodes: SoakNode[], bucket: S3Server, minutes: number): Promise<Sample[]> {
+async function watch(nodes: ClusterNode[], bucket: S3Server, minutes: number): Promise<Sample[]> {
   const store = openStore(bucket.place, { usedBy: "command", environment: bucket.environment });
   const printed = new Set<string>();
-  const pids = [process.pid, bucket.process.pid, ...nodes.map(({ server }) => server.pid)];
+  const pids = [process.pid, bucket.process.pid, ...nodes.map(({ pid }) => pid)];
   const allCpuS = () => pids.reduce((sum, pid) => sum + cpuS(pid), 0);
   const peaks: Sample[] = [];
   for (let minute = 1, cpuBeforeS = allCpuS(); minute <= minutes; minute++, cpuBeforeS = allCpuS()) {
     const samples: Sample[] = [];
     while (samples.length < samplesPerMinute) {
       await sleep(60_000 / samplesPerMinute);
-      for (const { id, server } of nodes) {
+      for (const { id, process: server } of nodes) {
         // The first and the last line may be incomplete.
         for (const line of server.output().split("\n").slice(1, -1)) {
           if (/^(\{"level":30,|live heap)/.test(line) || printed.has(line)) continue;
@@ -127,13 +104,13 @@ async function watch(nodes: SoakNode[], bucket: S3Server, minutes: number): Prom
   return peaks;
 }
 
-function sampleNodes(nodes: readonly SoakNode[]): Omit<Sample, "bucket MB"> {
+function sampleNodes(nodes: readonly ClusterNode[]): Omit<Sample, "bucket MB"> {
   const sizes = nodes.map(({ data }) => fileSizes(data));
   const meta = nodes.map(({ data }) => megabytes(fileSizes(path.join(data, "groups", "0"))));
   return {
-    "resident MB": nodes.map(({ server }) => residentBytes(server.pid) / 1e6),
-    "heap MB": nodes.map(({ server }) => liveHeapBytes(server.output()) / 1e6),
-    handles: nodes.map(({ server }) => fs.readdirSync(`/proc/${server.pid}/fd`).length),
+    "resident MB": nodes.map(({ pid }) => residentBytes(pid) / 1e6),
+    "heap MB": nodes.map((node) => liveHeapBytes(node.process.output()) / 1e6),
+    handles: nodes.map(({ pid }) => fs.readdirSync(`/proc/${pid}/fd`).length),
     "disk MB": meta.map((metaMegabytes, at) => megabytes(sizes[at] ?? []) - metaMegabytes),
     "_meta MB": meta,
     files: sizes.map((files) => files.length),

@@ -10,10 +10,12 @@ import * as http from "node:http";
 import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { enveloped } from "../src/server/protocol/framing.ts";
 import { AppendRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
-import { BenchNode, host, startStandalone } from "./cluster/node.ts";
+import { startCluster } from "../test/support/cluster.ts";
+import type { ClusterNode } from "../test/support/cluster-node.ts";
+import { host, oneNode } from "./cluster/setups.ts";
+import { cpuS } from "./cluster/usage.ts";
 import { http2Load } from "./peers/http2-load.ts";
 
 const ratioMin = 0.9;
@@ -37,11 +39,9 @@ export async function benchTracing(
 ): Promise<void> {
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   const collector = await startCollector();
-  const [port = 0] = await freePorts(host, 1);
   const tracing = ["--trace-endpoint", collector.url, "--trace-sample-ratio", "0.01"];
-  const traced = new BenchNode("traced", { port, peerPort: 0, folder }, tracing);
-  await traced.ready();
-  const plain = await startStandalone(folder);
+  const both = await startCluster({ ...oneNode, nodes: ["plain", { id: "traced", args: tracing }], folder });
+  const [plain, traced] = [both.node("plain"), both.node("traced")];
   const pair = { plain: await appenderOf(plain), traced: await appenderOf(traced) };
   const results: { plain: Round; traced: Round }[] = [];
   try {
@@ -74,7 +74,7 @@ export async function benchTracing(
 }
 
 interface Appender {
-  readonly node: BenchNode;
+  readonly node: ClusterNode;
   append(): Promise<unknown>;
   close(): void;
 }
@@ -84,7 +84,7 @@ interface Appender {
  * than usual.
  */
 async function runRound(pair: Record<"plain" | "traced", Appender>, seconds: number) {
-  const totalsOf = (appender: Appender) => ({ appender, calls: 0, ms: 0, beginCpuS: appender.node.cpuS() });
+  const totalsOf = (appender: Appender) => ({ appender, calls: 0, ms: 0, beginCpuS: cpuS(appender.node.pid) });
   const [plain, traced] = [totalsOf(pair.plain), totalsOf(pair.traced)];
   for (let turn = 0; turn < (1000 * seconds) / turnMs; turn++) {
     // The second node may run while the first is still collecting garbage or writing.
@@ -101,12 +101,12 @@ async function runRound(pair: Record<"plain" | "traced", Appender>, seconds: num
   }
   const roundOf = ({ appender, calls, ms, beginCpuS }: typeof plain): Round => ({
     perS: (1000 * calls) / ms,
-    cpuMicros: (1e6 * (appender.node.cpuS() - beginCpuS)) / calls,
+    cpuMicros: (1e6 * (cpuS(appender.node.pid) - beginCpuS)) / calls,
   });
   return { plain: roundOf(plain), traced: roundOf(traced) };
 }
 
-async function appenderOf(node: BenchNode): Promise<Appender> {
+async function appenderOf(node: ClusterNode): Promise<Appender> {
   const headers = {
     ":path": "/tailrace.v1.LogService/Append",
     "content-type": "application/grpc+proto",

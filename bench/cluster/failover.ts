@@ -4,7 +4,7 @@
  * @module
  */
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
-import type { BenchNode } from "./node.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
 
 const pollMs = 20;
 const waitMaxMs = 120_000;
@@ -13,13 +13,13 @@ const settleMaxMs = 60_000;
 
 /** Kills the last node. */
 export async function measureFailover(
-  nodes: readonly BenchNode[],
+  nodes: readonly ClusterNode[],
   say: (what: string, figures: string) => void,
 ): Promise<void> {
   const killed = nodes.at(-1);
   const others = nodes.slice(0, -1).map(({ url }) => connectTo(url));
   if (killed === undefined) return;
-  const led = await stableLeadCount(connectTo(killed.url), killed.name);
+  const led = await stableLeadCount(connectTo(killed.url), killed.id);
   await killed.end("SIGKILL");
   const beginMs = performance.now();
   // Wait until the survivors notice the failure. Until then, all streams seem to have a leader.
@@ -32,7 +32,7 @@ export async function measureFailover(
 
 /** Kills all running nodes, and restarts the cluster. */
 export async function measureRestart(
-  nodes: readonly BenchNode[],
+  nodes: readonly ClusterNode[],
   say: (what: string, figures: string) => void,
 ): Promise<void> {
   await Promise.all(nodes.map((node) => node.end("SIGKILL")));

@@ -6,7 +6,8 @@ import { Code } from "@connectrpc/connect";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import type { TailraceClient } from "../../src/client/client.ts";
 import { toRequestError } from "../../src/client/errors.ts";
-import type { BenchNode } from "./node.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
+import { cpuS, residentBytes } from "./usage.ts";
 
 const creationsInFlight = 64;
 const triesMax = 20;
@@ -17,7 +18,7 @@ const measuredMs = 10_000;
 
 /** Measures with one stream, then with the requested number of streams. */
 export async function measureIdle(
-  nodes: readonly BenchNode[],
+  nodes: readonly ClusterNode[],
   streams: number,
   say: (what: string, figures: string) => void,
 ): Promise<void> {
@@ -33,7 +34,7 @@ export async function measureIdle(
   say("memory per stream", `${(bytes / 1024).toFixed(1)} KiB on each node`);
 }
 
-async function createStreams(nodes: readonly BenchNode[], end: number, start: number): Promise<void> {
+async function createStreams(nodes: readonly ClusterNode[], end: number, start: number): Promise<void> {
   const connections = nodes.map(({ url }) => connectTo(url));
   let next = start;
   const work = async (_: unknown, i: number) => {
@@ -57,14 +58,14 @@ async function create({ streams }: TailraceClient, name: string): Promise<void> 
   }
 }
 
-async function cpuOf(nodes: readonly BenchNode[]): Promise<string> {
+async function cpuOf(nodes: readonly ClusterNode[]): Promise<string> {
   await new Promise((resolve) => setTimeout(resolve, settleMs));
-  const before = nodes.map((node) => node.cpuS());
+  const before = nodes.map((node) => cpuS(node.pid));
   await new Promise((resolve) => setTimeout(resolve, measuredMs));
-  const percents = nodes.map((node, i) => (100 * (node.cpuS() - (before[i] ?? 0))) / (measuredMs / 1000));
+  const percents = nodes.map((node, i) => (100 * (cpuS(node.pid) - (before[i] ?? 0))) / (measuredMs / 1000));
   return `${percents.map((percent) => percent.toFixed(1)).join(", ")} % of a core on each node`;
 }
 
-function residentOf(nodes: readonly BenchNode[]): number {
-  return nodes.reduce((sum, node) => sum + node.residentBytes(), 0);
+function residentOf(nodes: readonly ClusterNode[]): number {
+  return nodes.reduce((sum, node) => sum + residentBytes(node.pid), 0);
 }

@@ -1,12 +1,12 @@
 import { connectTo } from "../../src/cli/common/connection.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
 import { percentiles } from "./load.ts";
-import type { BenchNode } from "./node.ts";
 
 const samples = 1_000;
 const betweenMs = 10;
 
 /** Time from the acknowledgement of an append until a follower returns it to a reader, with one append every 10 ms. */
-export async function measureLag(leader: BenchNode, follower: BenchNode, stream: string): Promise<string> {
+export async function measureLag(leader: ClusterNode, follower: ClusterNode, stream: string): Promise<string> {
   const [writer, reader] = [connectTo(leader.url), connectTo(follower.url)];
   try {
     const { nextOffset: first = 0n } = await writer.client.log.append({ stream, records: [{}] });

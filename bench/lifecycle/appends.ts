@@ -6,8 +6,8 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { present } from "../../src/base/assert.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
 import { framed } from "../cluster/grpc-method.ts";
-import type { BenchNode } from "../cluster/node.ts";
 import { type Http2Load, http2Load } from "../peers/http2-load.ts";
 
 export interface Append {
@@ -28,7 +28,10 @@ const records = [{ value: new Uint8Array(100).fill(7) }];
 const headers = { ":path": "/tailrace.v1.LogService/Append", "content-type": "application/grpc+proto", te: "trailers" };
 
 /** Keeps a connection to each node open while `work` runs. */
-export async function withAppends<T>(nodes: readonly BenchNode[], work: (appends: Appends) => Promise<T>): Promise<T> {
+export async function withAppends<T>(
+  nodes: readonly ClusterNode[],
+  work: (appends: Appends) => Promise<T>,
+): Promise<T> {
   const connections = await Promise.all(nodes.map(async ({ url }) => ({ url, load: await connectForAppends(url) })));
   let sent = 0;
   const send = async ({ stream, ttlS, offset = 0, close = false }: Append) => {

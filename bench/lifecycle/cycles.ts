@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/base/assert.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
 import type { WatchResponse } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
-import type { BenchNode } from "../cluster/node.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
 import { type Appends, withAppends } from "./appends.ts";
 
 /** With a shorter lifetime, a stream on a saturated cluster may expire before it has elected a leader. */
@@ -50,7 +50,7 @@ export interface CyclesResult {
 }
 
 /** @throws {Error} if streams stop expiring, or too many appends fail. */
-export async function runCycles(nodes: readonly BenchNode[], options: CyclesOptions): Promise<CyclesResult> {
+export async function runCycles(nodes: readonly ClusterNode[], options: CyclesOptions): Promise<CyclesResult> {
   const { url } = present(nodes[0], "there is a node");
   return await withAppends(nodes, (appends) =>
     withClient(url, async ({ streams }) => {

@@ -6,7 +6,9 @@
 import { execFile } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { withClient } from "../../src/cli/common/connection.ts";
-import { type BenchNode, startObserver } from "../cluster/node.ts";
+import type { Cluster } from "../../test/support/cluster.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
+import { residentBytes } from "../cluster/usage.ts";
 import { formatFailures, formatLateness, runCycles } from "./cycles.ts";
 
 const sampleEveryMs = 1_000;
@@ -24,14 +26,14 @@ interface Sample {
   readonly bytes: Readonly<Record<Resource, readonly number[]>>;
 }
 
-interface Cluster {
-  readonly nodes: readonly BenchNode[];
-  readonly folder: string;
+interface Run {
+  readonly cluster: Cluster;
   readonly say: (what: string, figures: string) => void;
 }
 
 /** Runs the cycles at full load, compares the peaks, then adds a node. */
-export async function measureGrowth({ nodes, folder, say }: Cluster, count: number): Promise<void> {
+export async function measureGrowth({ cluster, say }: Run, count: number): Promise<void> {
+  const { nodes } = cluster;
   const samples: Sample[] = [];
   let progress = { ended: 0, streams: 0 };
   let isRunning = true;
@@ -59,7 +61,9 @@ export async function measureGrowth({ nodes, folder, say }: Cluster, count: numb
     say(`peak ${resource}, last to second quarter`, formatRatios(peaksOf(second, resource), peaksOf(last, resource)));
 
   const beginMs = performance.now();
-  const observer = await startObserver(folder, nodes);
+  await cluster.add([{ id: "observer", role: "observer" }]);
+  const observer = cluster.node("observer");
+  observer.start();
   try {
     await observer.ready();
     say("a new observer is ready after", `${((performance.now() - beginMs) / 1000).toFixed(1)} s`);
@@ -68,14 +72,14 @@ export async function measureGrowth({ nodes, folder, say }: Cluster, count: numb
   }
 }
 
-async function bytesOf(nodes: readonly BenchNode[]): Promise<Sample["bytes"]> {
-  const memory = nodes.map((node) => node.residentBytes());
+async function bytesOf(nodes: readonly ClusterNode[]): Promise<Sample["bytes"]> {
+  const memory = nodes.map((node) => residentBytes(node.pid));
   const [disk, _meta] = await Promise.all([Promise.all(nodes.map(diskBytes)), Promise.all(nodes.map(metaBytes))]);
   return { disk, memory, _meta };
 }
 
 /** Uses `du`, because a scan in this process would delay the load and the watch. */
-function diskBytes({ data }: BenchNode): Promise<number> {
+function diskBytes({ data }: ClusterNode): Promise<number> {
   return new Promise((resolve, reject) => {
     // If a file is deleted during its scan, `du` fails, but still prints the total.
     execFile("du", ["-sk", data], (error, total) => {
@@ -86,7 +90,7 @@ function diskBytes({ data }: BenchNode): Promise<number> {
 }
 
 /** 0 if the node doesn't respond, as during an election: one missing sample must not end a long run. */
-function metaBytes({ url }: BenchNode): Promise<number> {
+function metaBytes({ url }: ClusterNode): Promise<number> {
   return withClient(url, ({ streams }) => streams.getStream({ name: "_meta" })).then(
     ({ stream }) => Number(stream?.storedBytes ?? 0),
     () => 0,

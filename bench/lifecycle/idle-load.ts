@@ -10,8 +10,8 @@ import { withClient } from "../../src/cli/common/connection.ts";
 import { connect } from "../../src/client/index.ts";
 import { whenAnswered } from "../../src/client/retry.ts";
 import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
 import { framed } from "../cluster/grpc-method.ts";
-import type { BenchNode } from "../cluster/node.ts";
 import type { Http2Load } from "../peers/http2-load.ts";
 import { connectForAppends } from "./appends.ts";
 
@@ -41,11 +41,11 @@ export function appendOf(stream: string, { records = 1, bytes = recordBytes } = 
 
 /** Sends appends to some nodes in turn. */
 export class Sender {
-  readonly #nodes: readonly BenchNode[];
-  readonly #connections = new Map<BenchNode, Promise<Http2Load>>();
+  readonly #nodes: readonly ClusterNode[];
+  readonly #connections = new Map<ClusterNode, Promise<Http2Load>>();
   #sent = 0;
 
-  constructor(nodes: readonly BenchNode[]) {
+  constructor(nodes: readonly ClusterNode[]) {
     this.#nodes = nodes;
   }
 
@@ -68,7 +68,7 @@ export class Sender {
         return await this.send(append);
       } catch (error) {
         // `ready` rejects with the log of a node that has exited.
-        for (const node of this.#nodes) if (!node.isRunning) await node.ready();
+        for (const node of this.#nodes) if (!node.isUp) await node.ready();
         if (performance.now() > endMs) throw new Error(`An append has failed for ${retryMaxMs} ms: ${error}`);
       }
     }
@@ -80,7 +80,7 @@ export class Sender {
   }
 }
 
-export async function withSender<T>(nodes: readonly BenchNode[], work: (sender: Sender) => Promise<T>): Promise<T> {
+export async function withSender<T>(nodes: readonly ClusterNode[], work: (sender: Sender) => Promise<T>): Promise<T> {
   const sender = new Sender(nodes);
   try {
     return await work(sender);
@@ -91,7 +91,7 @@ export async function withSender<T>(nodes: readonly BenchNode[], work: (sender: 
 
 /** Creates the busy and idle streams that don't exist yet, each with one append. */
 export async function fill(
-  nodes: readonly BenchNode[],
+  nodes: readonly ClusterNode[],
   idle: number,
   onProgress: (created: number, perS: number) => void,
 ): Promise<void> {
@@ -166,7 +166,7 @@ export async function appendDuring(
 
 /** Like `appendDuring`, with the client library and its default retries. */
 export async function appendAsClientDuring(
-  nodes: readonly BenchNode[],
+  nodes: readonly ClusterNode[],
   during: () => Promise<void>,
 ): Promise<Outcomes> {
   const tailrace = connect(nodes.map(({ url }) => url));

@@ -10,12 +10,16 @@ import { present } from "../../src/base/assert.ts";
 import { formatCount } from "../../src/base/units.ts";
 import { overview } from "../../src/cli/cluster/ask-nodes.ts";
 import { pagesOf, withClient } from "../../src/cli/common/connection.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { namesMax } from "../../src/cluster/diagnosis/overview.ts";
 import { defaultLimits } from "../../src/model/limits.ts";
 import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
+import { type ClusterOptions, startCluster } from "../../test/support/cluster.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
 import { chosen } from "../chosen.ts";
 import { measure, percentiles } from "../cluster/load.ts";
-import { type BenchNode, spawnStandalone, spawnThree } from "../cluster/node.ts";
+import { host, oneNode, threeNodes } from "../cluster/setups.ts";
+import { cpuS, residentBytes } from "../cluster/usage.ts";
 import { appendAsClientDuring, appendDuring, appendOf, busyNames, fill, idleName, withSender } from "./idle-load.ts";
 
 export interface IdleOptions {
@@ -32,11 +36,11 @@ export interface IdleOptions {
 
 interface Setup {
   readonly name: string;
-  readonly spawn: (folder: string, args: readonly string[]) => Promise<BenchNode[]>;
+  readonly options: ClusterOptions & { readonly nodes: readonly string[] };
 }
 
 interface Run extends Pick<IdleOptions, "idle" | "seconds" | "say"> {
-  readonly nodes: readonly BenchNode[];
+  readonly nodes: readonly ClusterNode[];
   /** More than a file of the journal holds. */
   readonly bulkBytes: number;
   /** Undefined while the baseline itself is measured. */
@@ -50,8 +54,8 @@ interface Baseline {
 }
 
 const setups: Record<string, Setup> = {
-  standalone: { name: "standalone", spawn: async (folder, args) => [await spawnStandalone(folder, args)] },
-  "three-nodes": { name: "three nodes", spawn: spawnThree },
+  standalone: { name: "standalone", options: oneNode },
+  "three-nodes": { name: "three nodes", options: threeNodes },
 };
 
 const busyAppends = busyNames.map((name) => appendOf(name));
@@ -71,14 +75,14 @@ export async function benchIdle({ idle, seconds, servers, scratch, data, say }: 
   const args = ["--streams-max", `${Math.max(idle + busyNames.length + 1, defaultLimits.streamsMax)}`];
   const bulkBytes = Math.max(bulkMinBytes, idle * bulkBytesPerStream);
   const failures: string[] = [];
-  for (const { name, spawn } of chosen("servers", setups, servers)) {
+  for (const { name, options } of chosen("servers", setups, servers)) {
     let baseline: Baseline | undefined;
     for (const count of [0, idle]) {
       const folder = path.join(count === 0 ? scratch : data, `${name.replace(" ", "-")}-${count}`);
       const sayHere: Run["say"] = (what, figures) => say(`${name}, ${formatCount(count)} idle, ${what}`, figures);
-      await prepare(folder, () => spawn(folder, args), { idle: count, say: sayHere });
+      await prepare(folder, () => spawnOnKeptPorts({ ...options, args }, folder), { idle: count, say: sayHere });
       fs.rmSync(path.join(folder, stoppedName));
-      const nodes = await spawn(folder, args);
+      const nodes = await spawnOnKeptPorts({ ...options, args }, folder);
       try {
         const run = { nodes, idle: count, seconds, bulkBytes, baseline, say: sayHere };
         baseline = await measureAll(run);
@@ -94,10 +98,24 @@ export async function benchIdle({ idle, seconds, servers, scratch, data, say }: 
   if (failures.length > 0) throw new Error(`${failures.length} appends failed in a rolling restart: ${failures[0]}`);
 }
 
+/**
+ * Doesn't wait for the nodes. Nodes that restart on a folder get their earlier ports, or they would first have to find
+ * each other again.
+ */
+async function spawnOnKeptPorts(options: Setup["options"], folder: string): Promise<ClusterNode[]> {
+  const file = path.join(folder, "ports");
+  if (!fs.existsSync(file)) fs.writeFileSync(file, (await freePorts(host, 2 * options.nodes.length)).join(" "));
+  const ports = fs.readFileSync(file, "utf8").split(" ").map(Number);
+  const nodes = options.nodes.map((id, at) => ({ id, port: ports[2 * at] }));
+  const cluster = await startCluster({ ...options, nodes, folder, start: 0 });
+  for (const node of cluster.nodes) node.start();
+  return cluster.nodes;
+}
+
 /** Leaves a full folder whose nodes were stopped cleanly. Continues an interrupted run. */
 async function prepare(
   folder: string,
-  spawn: () => Promise<BenchNode[]>,
+  spawn: () => Promise<ClusterNode[]>,
   { idle, say }: Pick<Run, "idle" | "say">,
 ): Promise<void> {
   if (fs.existsSync(path.join(folder, stoppedName))) return;
@@ -115,7 +133,7 @@ async function prepare(
   }
 }
 
-async function stop(nodes: readonly BenchNode[], folder: string): Promise<void> {
+async function stop(nodes: readonly ClusterNode[], folder: string): Promise<void> {
   await Promise.all(nodes.map((node) => node.end("SIGTERM")));
   fs.writeFileSync(path.join(folder, stoppedName), "");
 }
@@ -145,15 +163,15 @@ async function atRest(run: Run): Promise<number> {
   const { nodes, idle, seconds, say } = run;
   await sleep(500 * seconds);
   const observedS = idle === 0 ? seconds : 6 * seconds;
-  const before = nodes.map((node) => node.cpuS());
+  const before = nodes.map((node) => cpuS(node.pid));
   await sleep(1000 * observedS);
-  const percents = nodes.map((node, i) => ((100 * (node.cpuS() - (before[i] ?? 0))) / observedS).toFixed(1));
+  const percents = nodes.map((node, i) => ((100 * (cpuS(node.pid) - (before[i] ?? 0))) / observedS).toFixed(1));
   say("CPU of an idle node", `${percents.join(", ")} % of a core over ${observedS} s (goal: 10 %)`);
   return memory(run, "memory");
 }
 
 function memory({ nodes, idle, baseline, say }: Run, what: string): number {
-  const bytes = nodes.reduce((sum, node) => sum + node.residentBytes(), 0) / nodes.length;
+  const bytes = nodes.reduce((sum, node) => sum + residentBytes(node.pid), 0) / nodes.length;
   const eachKiB = baseline && ((bytes - baseline.residentBytes) / idle / 1024).toFixed(1);
   const each = eachKiB === undefined ? "" : `, ${eachKiB} KiB for each idle stream (goal: 12 KiB)`;
   say(what, `${(bytes / 2 ** 20).toFixed(0)} MiB a node${each}`);
@@ -222,7 +240,7 @@ async function longestPause({ nodes, bulkBytes, say }: Run): Promise<void> {
 async function crash({ nodes, say }: Run): Promise<void> {
   const { servers } = await withClient(urlOf(nodes), ({ cluster }) => cluster.getServers({}));
   const [busiest] = servers.toSorted((a, b) => Number(b.leads - a.leads));
-  const killed = present(nodes.find(({ name }) => name === busiest?.id) ?? nodes[0], "there is a node");
+  const killed = present(nodes.find(({ id }) => id === busiest?.id) ?? nodes[0], "there is a node");
   const others = nodes.filter((node) => node !== killed);
   await killed.end("SIGKILL");
   if (others.length > 0) {
@@ -278,11 +296,11 @@ function busyAppend(busy: number): Uint8Array {
   return present(busyAppends[busy], "the stream is busy");
 }
 
-function urlOf(nodes: readonly BenchNode[]): string {
+function urlOf(nodes: readonly ClusterNode[]): string {
   return present(nodes[0], "there is a node").url;
 }
 
-async function allReady(nodes: readonly BenchNode[]): Promise<void> {
+async function allReady(nodes: readonly ClusterNode[]): Promise<void> {
   await Promise.all(nodes.map((node) => node.ready()));
 }
 

@@ -3,7 +3,8 @@ import { randomInt, randomUUID } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import { startStandalone } from "../cluster/node.ts";
+import { startCluster } from "../../test/support/cluster.ts";
+import { oneNode } from "../cluster/setups.ts";
 import { compare, type Rounds, type Subject } from "./compare.ts";
 import type { FoundPrograms } from "./programs.ts";
 import type { Measurement } from "./report.ts";
@@ -14,7 +15,7 @@ const linesPerS = 2_500_000;
 
 /** Compares `tailrace append` and `tailrace read` of a text file with compressing that file with `zstd`. */
 export async function compareCommandLine(folder: string, _: FoundPrograms, rounds: Rounds): Promise<Measurement[]> {
-  const node = await startStandalone(folder);
+  const node = (await startCluster({ ...oneNode, folder })).node(0);
   const file = path.join(folder, "lines");
   writeLogLines(file, Math.ceil(linesPerS * rounds.seconds));
   const megabytes = fs.statSync(file).size / 1e6;

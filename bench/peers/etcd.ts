@@ -2,7 +2,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { loadSync } from "@grpc/proto-loader";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import { host } from "../cluster/node.ts";
+import { host } from "../cluster/setups.ts";
 import { grpcCalls } from "./calls.ts";
 import { PeerProcess } from "./peer-process.ts";
 import type { FoundProgram, Program } from "./programs.ts";

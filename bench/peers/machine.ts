@@ -2,7 +2,7 @@ import * as fs from "node:fs";
 import * as net from "node:net";
 import * as os from "node:os";
 import { Worker } from "node:worker_threads";
-import { host } from "../cluster/node.ts";
+import { host } from "../cluster/setups.ts";
 import { measureDisk } from "../limits.ts";
 
 /** `f_type` of a tmpfs, from statfs(2). */

@@ -1,6 +1,5 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import * as fs from "node:fs";
-import { cpuS, residentBytes } from "../cluster/node.ts";
 import type { ServerProcess } from "./system.ts";
 
 const readyMaxMs = 60_000;
@@ -61,11 +60,7 @@ export class PeerProcess implements ServerProcess {
     await this.#ended;
   }
 
-  cpuS(): number {
-    return cpuS(this.#child.pid);
-  }
-
-  residentBytes(): number {
-    return residentBytes(this.#child.pid);
+  get pid(): number | undefined {
+    return this.#child.pid;
   }
 }

@@ -1,6 +1,6 @@
 import * as path from "node:path";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import { host } from "../cluster/node.ts";
+import { host } from "../cluster/setups.ts";
 import { PeerProcess } from "./peer-process.ts";
 import type { FoundProgram, Program } from "./programs.ts";
 import { type BulkSystem, largeValue, smallValue } from "./system.ts";

@@ -1,4 +1,5 @@
 import { measure, measureAtRate } from "../cluster/load.ts";
+import { residentBytes } from "../cluster/usage.ts";
 import type { Subject } from "./compare.ts";
 import type { Call, System } from "./system.ts";
 
@@ -64,7 +65,7 @@ export function restart({ name, process, ready }: System): Subject {
 
 /** The current memory of the process, in MB. */
 export function memory({ name, process }: System): Subject {
-  return { name, run: async () => process.residentBytes() / 1e6 };
+  return { name, run: async () => residentBytes(process.pid) / 1e6 };
 }
 
 function durations(seconds: number): { warmMs: number; measuredMs: number } {

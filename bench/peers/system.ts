@@ -22,11 +22,8 @@ export interface BulkSystem extends System {
 export interface ServerProcess {
   /** Restarts the server after it has exited. */
   start(): void;
-  end(signal: "SIGKILL" | "SIGTERM"): Promise<void>;
-  /** Excludes file-backed pages. */
-  residentBytes(): number;
-  /** CPU time of all threads so far, in seconds. */
-  cpuS(): number;
+  end(signal: "SIGKILL" | "SIGTERM"): Promise<unknown>;
+  readonly pid: number | undefined;
 }
 
 export const smallValue = new Uint8Array(100).fill(7);

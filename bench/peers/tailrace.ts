@@ -6,8 +6,10 @@ import {
   ReadRequestSchema,
   TailRequestSchema,
 } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { startCluster } from "../../test/support/cluster.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
 import { grpcStreams } from "../cluster/grpc-method.ts";
-import { type BenchNode, startStandalone } from "../cluster/node.ts";
+import { oneNode } from "../cluster/setups.ts";
 import { batchOf } from "../cluster.ts";
 import { grpcCalls, restCalls } from "./calls.ts";
 import { type BulkSystem, type Call, largeBytes, smallValue } from "./system.ts";
@@ -31,11 +33,11 @@ export interface Tailrace extends BulkSystem {
 }
 
 export async function startTailrace(folder: string): Promise<Tailrace> {
-  return tailraceAt(await startStandalone(folder));
+  return tailraceAt((await startCluster({ ...oneNode, folder })).node(0));
 }
 
 /** A node as one of the compared systems. */
-export function tailraceAt(node: BenchNode): Tailrace {
+export function tailraceAt(node: ClusterNode): Tailrace {
   const appendsTo = (streams: readonly string[]) =>
     grpcCalls(node.url, "/tailrace.v1.LogService/Append", streams.map(appendRequest));
   const reads = (count: number, { batches, maxBytes }: { batches: number; maxBytes: number }) =>

@@ -1,5 +1,5 @@
 import * as net from "node:net";
-import { host } from "../cluster/node.ts";
+import { host } from "../cluster/setups.ts";
 import type { Call } from "./system.ts";
 
 /** A protocol in which the server responds to requests in order. */

@@ -1,4 +1,5 @@
-import { startThree } from "../cluster/node.ts";
+import { startCluster } from "../../test/support/cluster.ts";
+import { threeNodes } from "../cluster/setups.ts";
 import { leaderOf } from "../cluster.ts";
 import { compare, type Rounds } from "./compare.ts";
 import { startEtcd } from "./etcd.ts";
@@ -16,7 +17,7 @@ export async function compareThreeNodes(
   programs: FoundPrograms,
   rounds: Rounds,
 ): Promise<Measurement[]> {
-  const nodes = await startThree(folder);
+  const { nodes } = await startCluster({ ...threeNodes, folder });
   const leader = await leaderOf(nodes, smallStream);
   const follower = nodes.find((node) => node !== leader) ?? leader;
   const etcd = programs.etcd ? [await startEtcd(programs.etcd, folder, 3)] : [];

@@ -6,6 +6,7 @@
 import type * as net from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { measure, percentiles } from "../cluster/load.ts";
+import { cpuS, residentBytes } from "../cluster/usage.ts";
 import { followEvents, RequestConnection, requestBytes } from "./http1-load.ts";
 import type { Unit } from "./report.ts";
 import type { WebServer, WebStream } from "./web-servers.ts";
@@ -88,11 +89,11 @@ async function measureAppends({ process }: WebServer, { appendUrl }: WebStream, 
     await connections[worker]?.send(request);
     count += 1;
   };
-  const beginS = process.cpuS();
+  const beginS = cpuS(process.pid);
   const { perS } = await measure(appendConnections, append, { warmMs: 200 * seconds, measuredMs: 1_000 * seconds });
-  const cpuS = process.cpuS() - beginS;
+  const usedS = cpuS(process.pid) - beginS;
   for (const connection of connections) connection.close();
-  return [perS, (1e6 * cpuS) / count];
+  return [perS, (1e6 * usedS) / count];
 }
 
 /** Runs twice as long as other loads, because a stream gets only ten records a second. */
@@ -105,12 +106,12 @@ async function measureDelays(
   await live.addReaders(readersEach);
   // The first records pay for the writers' connections.
   await live.deliver(0.2);
-  const beginS = process.cpuS();
+  const beginS = cpuS(process.pid);
   const delaysMs = await live.deliver(2 * seconds);
-  const cpuS = process.cpuS() - beginS;
+  const usedS = cpuS(process.pid) - beginS;
   live.close();
   const { p50Ms, p99Ms } = percentiles(delaysMs);
-  return [p50Ms, p99Ms, (1e6 * cpuS) / delaysMs.length];
+  return [p50Ms, p99Ms, (1e6 * usedS) / delaysMs.length];
 }
 
 /** The first readers also pay for what a process needs only once, such as compiled code and a larger young heap. */
@@ -118,10 +119,10 @@ async function measureMemory({ process }: WebServer, stream: WebStream): Promise
   const live = new LiveStreams([stream]);
   const kilobytes: number[] = [];
   for (const count of [readers, furtherReaders]) {
-    const beforeBytes = process.residentBytes();
+    const beforeBytes = residentBytes(process.pid);
     await live.addReaders(count);
     await live.deliver(1);
-    kilobytes.push((process.residentBytes() - beforeBytes) / count / 1e3);
+    kilobytes.push((residentBytes(process.pid) - beforeBytes) / count / 1e3);
   }
   live.close();
   return kilobytes;

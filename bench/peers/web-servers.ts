@@ -5,7 +5,8 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import { host, startStandalone } from "../cluster/node.ts";
+import { startCluster } from "../../test/support/cluster.ts";
+import { host, oneNode } from "../cluster/setups.ts";
 import { PeerProcess } from "./peer-process.ts";
 import type { FoundProgram, Program } from "./programs.ts";
 import type { ServerProcess } from "./system.ts";
@@ -42,7 +43,7 @@ export interface WebStream {
 }
 
 export async function startRest(folder: string): Promise<WebServer> {
-  const node = await startStandalone(folder);
+  const node = (await startCluster({ ...oneNode, folder })).node(0);
   return {
     process: node,
     async create(name) {
@@ -54,7 +55,7 @@ export async function startRest(folder: string): Promise<WebServer> {
 }
 
 export async function startDurableStreams(folder: string): Promise<WebServer> {
-  const node = await startStandalone(folder);
+  const node = (await startCluster({ ...oneNode, folder })).node(0);
   return durableStreamsAt(`${node.url}/v1/stream`, node);
 }
 

@@ -7,11 +7,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type CommandClient, withClient } from "../../src/cli/common/connection.ts";
 import { RecordFields } from "../../src/model/record-fields.ts";
 import { RecordsWriter } from "../../src/model/records-writer.ts";
-import type { BenchNode } from "../cluster/node.ts";
+import type { ClusterNode } from "../../test/support/cluster-node.ts";
+import { residentBytes } from "../cluster/usage.ts";
 
 export interface DelayedRun {
   /** New nodes: a standalone one, or a cluster. */
-  readonly nodes: readonly BenchNode[];
+  readonly nodes: readonly ClusterNode[];
   readonly client: CommandClient;
   readonly say: (what: string, figures: string) => void;
 }
@@ -31,12 +32,12 @@ export async function delayedMemory({ nodes, client, say }: DelayedRun): Promise
   await setAside(client, "warm", warmCount);
   const heapBefore = await Promise.all(nodes.map(heapBytes));
   await sleep(settleMs);
-  const residentBefore = nodes.map((node) => node.residentBytes());
+  const residentBefore = nodes.map((node) => residentBytes(node.pid));
   const startMs = performance.now();
   await setAside(client, "delayed", recordCount);
   const perS = Math.round((1000 * recordCount) / (performance.now() - startMs));
   await sleep(settleMs);
-  const residentAfter = nodes.map((node) => node.residentBytes());
+  const residentAfter = nodes.map((node) => residentBytes(node.pid));
   const heap = largestGrowth(heapBefore, await Promise.all(nodes.map(heapBytes)));
   const resident = largestGrowth(residentBefore, residentAfter);
   say(
@@ -63,7 +64,7 @@ async function setAside({ consumers }: CommandClient, stream: string, count: num
 }
 
 /** The size of the objects that survive a full collection. */
-async function heapBytes({ url }: BenchNode): Promise<number> {
+async function heapBytes({ url }: ClusterNode): Promise<number> {
   const { heapTypes } = await withClient(url, ({ debug }) => debug.profile({ kind: { case: "heap", value: true } }));
   return heapTypes.reduce((sum, { bytes }) => sum + Number(bytes), 0);
 }

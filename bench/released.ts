@@ -11,6 +11,7 @@ import { AppendRequestSchema, AppendStreamRequestSchema } from "../src/wire/gen/
 import { startCluster } from "../test/support/cluster.ts";
 import type { ClusterNode } from "../test/support/cluster-node.ts";
 import { releasedCommit, unpackReleased } from "../test/support/released.ts";
+import { dependenciesAt } from "../test/tools/downloads.ts";
 import { chosen } from "./chosen.ts";
 import { grpcMethod, grpcStreams } from "./cluster/grpc-method.ts";
 import { measure } from "./cluster/load.ts";
@@ -52,6 +53,7 @@ export async function benchReleased(parent: string, options: ReleasedOptions): P
       sources: path.join(folder, "released-sources"),
     };
     fs.mkdirSync(run.sources);
+    dependenciesAt(run.commit)?.install();
     unpackReleased(run.sources, run.commit);
     for (const load of chosen("loads", loads, options.loads))
       await load(fs.mkdtempSync(path.join(folder, "load-")), run);

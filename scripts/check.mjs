@@ -3,8 +3,7 @@
  * changes need `npm run test:long`.
  */
 import { staticChecks } from "./checks.mjs";
-import { buildConsole, report, run, shortRunEnvironment, testTimeout } from "./run.mjs";
-import { slowUnits } from "./suite.mjs";
+import { buildConsole, report, run, shortRunEnvironment } from "./run.mjs";
 
 /** Folders whose bugs may show only in thousands of random runs. */
 const riskyFolders = ["src/log", "src/raft", "src/gossip"];
@@ -29,9 +28,8 @@ async function runSteps(steps) {
 }
 
 async function unitTests() {
-  const omitted = slowUnits.map((file) => `--path-ignore-patterns=${file}`);
-  const files = ["./src", "./test/project/layers.test.ts", ...omitted];
-  const flags = ["--parallel=2", "--no-isolate", "--only-failures", testTimeout];
+  const files = ["./src", "./test/project/layers.test.ts", "--path-ignore-patterns=**/*.slow.test.ts"];
+  const flags = ["--parallel=2", "--no-isolate", "--only-failures"];
   const { status, output } = await run("bun", ["test", ...files, ...flags], { env: shortRunEnvironment });
   return status === 0 ? "" : output;
 }

@@ -8,9 +8,6 @@ import { fileURLToPath } from "node:url";
 /** The checkout's folder. */
 export const root = fileURLToPath(new URL("..", import.meta.url));
 
-/** The default timeout for `bun test`. A test that takes longer is hanging, even on a slow machine. */
-export const testTimeout = "--timeout=60000";
-
 /**
  * Processes of tests end before Bun's slowest compiler pays off: with it, they take up to half as much CPU time again.
  * `npm run test:long` and the benchmarks keep it.

@@ -5,7 +5,8 @@
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { report, run, testTimeout } from "./run.mjs";
+import { report, run } from "./run.mjs";
+import { hasTag, isDeterministic, isHeavy } from "./tiers.mjs";
 
 /** A file that takes longer is killed and counts as failed. */
 const fileTimeoutMs = 15 * 60_000;
@@ -13,13 +14,14 @@ const longFileTimeoutMs = 90 * 60_000;
 
 /**
  * Runs several files at a time, because most of them spend half their time waiting. Half of the lanes run the heavy
- * files first. A repeatable file that fails runs again at the end, on its own. If it then passes, `unstable` in its
- * result holds the output of the first run.
+ * files first. Unless it is deterministic, a file that fails runs again at the end, on its own. If it then passes,
+ * `unstable` in its result holds the output of the first run.
  */
-export async function runTestFiles(files, { isHeavy, isIsolated, isRepeatable, isLong }) {
+export async function runTestFiles(files, { isLong }) {
   const reports = await mkdtemp(join(tmpdir(), "tailrace-test-"));
   const timeoutMs = isLong ? longFileTimeoutMs : fileTimeoutMs;
-  const runOne = (file) => runFile(file, { reports, timeoutMs, isIsolated: isIsolated(file) });
+  const isolation = await findIsolation();
+  const runOne = (file) => runFile(file, { reports, timeoutMs, wrapper: hasTag(file, "online") ? [] : isolation });
   const results = [];
   const runNext = async (queue) => {
     for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
@@ -37,7 +39,7 @@ export async function runTestFiles(files, { isHeavy, isIsolated, isRepeatable, i
     : [heavyLane(), runNext(light), heavyLane(), runNext(light)];
   await Promise.all(lanes);
 
-  for (const first of results.filter((result) => result.failed > 0 && isRepeatable(result.name))) {
+  for (const first of results.filter((result) => result.failed > 0 && !isDeterministic(result.name))) {
     console.log(`${first.name} failed: running it again by itself`);
     const second = await runOne(first.name);
     printResult(second);
@@ -47,21 +49,24 @@ export async function runTestFiles(files, { isHeavy, isIsolated, isRepeatable, i
   return results;
 }
 
-/** An isolated file gets a network namespace with only a loopback interface, if this machine can create one. */
-async function runBun(args, { timeoutMs, isIsolated }) {
-  const inNamespace = ["--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
-  const hasNamespace = isIsolated && (await run("unshare", [...inNamespace, "true"])).status === 0;
-  return await (hasNamespace
-    ? run("unshare", [...inNamespace, "bun", ...args], { timeoutMs })
-    : run("bun", args, { timeoutMs }));
+/**
+ * The command that runs a file in a network namespace with only a loopback interface. Empty if this user can't create
+ * one. There a test can't download anything, be reached by another machine, or take another file's port. Chromium
+ * also needs it: it aborts its requests when another test adds or removes a network interface.
+ */
+async function findIsolation() {
+  const args = ["--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
+  return (await run("unshare", [...args, "true"])).status === 0 ? ["unshare", ...args] : [];
 }
 
 /** Runs one file. The counts come from the report that `bun test` writes, never from the tests' output. */
-async function runFile(file, { reports, ...options }) {
+async function runFile(file, { reports, timeoutMs, wrapper }) {
   const junit = join(reports, `${file.replaceAll("/", "_")}.xml`);
   await rm(junit, { force: true });
-  const args = ["test", `./${file}`, testTimeout, "--reporter=junit", `--reporter-outfile=${junit}`];
-  const { status, output, seconds } = await runBun(args, options);
+  // The empty pattern overrides bunfig.toml, which hides all but the quick tier.
+  const flags = ["--path-ignore-patterns=", "--reporter=junit", `--reporter-outfile=${junit}`];
+  const [command, ...args] = [...wrapper, "bun", "test", `./${file}`, ...flags];
+  const { status, output, seconds } = await run(command, args, { timeoutMs });
   const xml = await readFile(junit, "utf8").catch(() => "");
   const [, head = ""] = /<testsuites ([^>]*)>/.exec(xml) ?? [];
   const count = (attribute) => Number(new RegExp(`\\b${attribute}="(\\d+)"`).exec(head)?.[1] ?? 0);

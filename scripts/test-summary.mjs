@@ -6,9 +6,16 @@
 /** Limits for the output of a failed file that the summary repeats: lines, and characters per line. */
 const repeatedLinesMax = 12;
 const repeatedLineMax = 300;
+const slowestFiles = 10;
 
 /** Prints the summary. @returns whether nothing failed. */
 export function printSummary(results) {
+  const timed = results.filter(({ seconds }) => seconds !== undefined).sort((a, b) => b.seconds - a.seconds);
+  printPart(
+    "Slowest files:",
+    timed.slice(0, slowestFiles).map(({ name, seconds }) => `${seconds.toFixed(1).padStart(7)} s  ${name}`),
+  );
+
   const skips = results.flatMap(({ name, skips }) => skips.map((skip) => `  ${name} > ${skip}`));
   printPart(`Skipped on this machine: ${skips.length}`, skips);
 

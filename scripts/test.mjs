@@ -1,34 +1,49 @@
 /**
  * Runs tests, and ends with a summary whose last line is `N passed, N failed`. The exit status is 0 if nothing failed.
  *
- *     npm test                      the static checks and all test files, except those that take long
- *     npm run test:long             the files that take long, and more random runs (scripts/suite.mjs lists them)
- *     node scripts/test.mjs PATH…   the test files at these paths, without the static checks
+ *     npm test               the static checks and the quick tier
+ *     npm run test:system    the system tier
+ *     npm run test:long      the long tier
+ *     … -- PATH…             instead, the files at these paths, whatever their tier
+ *     … -- --list            prints the files, and runs nothing
  */
-import { chmod, mkdtemp, readdir, rm, stat } from "node:fs/promises";
+import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { isAbsolute, join, relative, sep } from "node:path";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
 import { staticChecks } from "./checks.mjs";
 import { buildExecutable } from "./executable.mjs";
-import { buildConsole, report, root, shortRunEnvironment } from "./run.mjs";
-import { heavy, inProcess, isolated, long, longer, slowUnits } from "./suite.mjs";
+import { buildConsole, report, shortRunEnvironment } from "./run.mjs";
 import { runTestFiles } from "./test-files.mjs";
 import { printSummary } from "./test-summary.mjs";
-import { installTools } from "./tools.mjs";
+import { filesAt, tiers } from "./tiers.mjs";
 
-const paths = process.argv.slice(2);
-const isLong = paths[0] === "--long";
-if (isLong) process.env.TAILRACE_TEST_LONG = "1";
-else Object.assign(process.env, shortRunEnvironment);
+const { files, isLong, isListing, hasStaticChecks } = await readArguments().catch((error) => {
+  console.error(`Cannot run the tests: ${error.message}\nUsage: npm test -- [--system | --long] [--list] [PATH…]`);
+  process.exit(2);
+});
 
-installTools();
-await buildConsole();
-const results = isLong || paths.length > 0 ? [] : await runStaticChecks();
-const files = isLong || paths.length === 0 ? await suiteFiles(isLong) : await filesAt(paths);
-const isRepeatable = (file) => !isIn(inProcess)(file);
-const options = { isHeavy: isIn(heavy), isIsolated: isIn(isolated), isRepeatable, isLong };
-results.push(...(await withExecutable(() => runTestFiles(files, options))));
-process.exitCode = printSummary(results) ? 0 : 1;
+if (isListing) console.log(files.join("\n"));
+else {
+  Object.assign(process.env, isLong ? { TAILRACE_TEST_LONG: "1" } : shortRunEnvironment);
+  await buildConsole();
+  const [checks, tests] = await withExecutable(() =>
+    Promise.all([hasStaticChecks ? runStaticChecks() : [], runTestFiles(files, { isLong })]),
+  );
+  process.exitCode = printSummary([...checks, ...tests]) ? 0 : 1;
+}
+
+async function readArguments() {
+  const options = { system: { type: "boolean" }, long: { type: "boolean" }, list: { type: "boolean" } };
+  const { values, positionals: paths } = parseArgs({ options, allowPositionals: true });
+  const tier = ["long", "system"].find((name) => values[name]) ?? "quick";
+  return {
+    files: paths.length > 0 ? await filesAt(paths) : (await filesAt(["src", "test"])).filter(tiers[tier]),
+    isLong: tier === "long",
+    isListing: values.list === true,
+    hasStaticChecks: tier === "quick" && paths.length === 0,
+  };
+}
 
 /** Tests run the executable instead of the sources: see test/support/node-process.ts. */
 async function withExecutable(runTests) {
@@ -47,10 +62,6 @@ async function withExecutable(runTests) {
   }
 }
 
-function isIn(list) {
-  return (file) => list.some((start) => file.startsWith(start));
-}
-
 async function runStaticChecks() {
   const results = [];
   for (const { name, findProblems } of staticChecks) {
@@ -62,24 +73,4 @@ async function runStaticChecks() {
     results.push({ name, passed: 1 - failed, failed, skips: [], output });
   }
   return results;
-}
-
-async function suiteFiles(isLong) {
-  const files = await filesAt(["src", "test"]);
-  const gone = [...long, ...longer, ...heavy, ...inProcess, ...isolated, ...slowUnits].filter(
-    (start) => !files.some((file) => file.startsWith(start)),
-  );
-  if (gone.length > 0) throw new Error(`scripts/suite.mjs lists paths that match no test file: ${gone.join(", ")}`);
-  return files.filter((file) => (isLong ? isIn([...long, ...longer])(file) : !isIn(long)(file)));
-}
-
-/** Finds the test files at these paths, which may be outside the checkout. Returns paths relative to the checkout. */
-async function filesAt(paths) {
-  const found = [];
-  for (const path of paths) {
-    const start = isAbsolute(path) ? path : join(root, path);
-    const names = (await stat(start)).isDirectory() ? await readdir(start, { recursive: true }) : [""];
-    found.push(...names.map((name) => relative(root, join(start, name)).split(sep).join("/")));
-  }
-  return [...new Set(found)].filter((name) => name.endsWith(".test.ts")).sort();
 }

@@ -45,5 +45,5 @@ test("CI runs the README's test command, and no other command is left out", () =
     "npm ci && npm start",
     "npm ci && npm test",
   ]);
-  assert.ok(read(".ci/run").includes("\nnpm ci && npm test\n"));
+  assert.ok(read(".ci/run").includes("\nrun 'npm ci && npm test'\n"));
 });

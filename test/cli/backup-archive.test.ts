@@ -22,7 +22,7 @@ import {
 } from "../support/backups.ts";
 import { startCli } from "../support/cli.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
-import { hasReleased, secondReleasedCommit } from "../support/released.ts";
+import { needsRelease, secondReleasedCommit } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
@@ -229,23 +229,19 @@ test("--keep prunes a copy of the archive, but not the archive itself, nor a cop
   assert.deepEqual([archive, copy, adopted].map(piecesIn), [pieces, [pieces[1], pieces[4], pieces[5]], pieces]);
 });
 
-test(
-  "the second release removes nothing at the archive's location",
-  unless(hasReleased(), "this clone lacks the released commits"),
-  async () => {
-    const program = releasedProgram(secondReleasedCommit);
-    const { archive, node } = await original();
-    const [other, pieces] = [await start(), piecesIn(archive)];
-    for (const key of pieces) makeOld(path.join(archive, key));
-    for (const _ of [1, 2]) await runOk(other.url, ["backup", archive, "--keep", "1"], program);
-    await backUp(node, archive);
-    assert.match(
-      (await run("", ["restore", archive, newPath()], program)).stderr,
-      /\.json in .* written by a newer version/,
-    );
-    assert.deepEqual(piecesIn(archive), pieces);
-  },
-);
+test("the second release removes nothing at the archive's location", needsRelease(), async () => {
+  const program = releasedProgram(secondReleasedCommit);
+  const { archive, node } = await original();
+  const [other, pieces] = [await start(), piecesIn(archive)];
+  for (const key of pieces) makeOld(path.join(archive, key));
+  for (const _ of [1, 2]) await runOk(other.url, ["backup", archive, "--keep", "1"], program);
+  await backUp(node, archive);
+  assert.match(
+    (await run("", ["restore", archive, newPath()], program)).stderr,
+    /\.json in .* written by a newer version/,
+  );
+  assert.deepEqual(piecesIn(archive), pieces);
+});
 
 test("a backup beside --keep gets all its archived objects, although they are trimmed before it holds them", async () => {
   const { node, streams } = await original();

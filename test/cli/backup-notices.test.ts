@@ -6,12 +6,11 @@ import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { backUp, backupScene, fill, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
 import { startNode } from "../support/node-process.ts";
-import { hasReleased, releasedCommit, secondReleasedCommit } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, releasedCommit, secondReleasedCommit } from "../support/released.ts";
 import { until } from "../support/until.ts";
 
 const { newPath, start, restored, releasedProgram, running } = backupScene();
-const needsReleased = unless(hasReleased(), "this clone lacks the released commits");
+const needsReleased = needsRelease();
 
 test("a backup of chosen streams says so, and displaces no backup of all", async () => {
   const [node, location] = [await start(), newPath()];

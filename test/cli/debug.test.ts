@@ -13,9 +13,8 @@ import { parseCpuProfile, unpackBundle } from "../support/bundle.ts";
 import { runCli } from "../support/cli.ts";
 import { check, stepsIn } from "../support/console-steps.ts";
 import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../support/node-process.ts";
-import { hasReleased, unpackReleased } from "../support/released.ts";
+import { needsRelease, unpackReleased } from "../support/released.ts";
 import { runtimeCommand } from "../support/runtime.ts";
-import { unless } from "../support/skip.ts";
 import { Tmux, withTmux } from "../support/tmux.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
@@ -164,7 +163,7 @@ test("a bundle can be collected from a node that waits for its cluster, also on 
 
 test("a node of the released version gets a note in top and in a bundle", {
   timeout,
-  ...unless(hasReleased(), "this clone lacks the released commit"),
+  ...needsRelease(),
 }, async () => {
   const sources = fs.mkdtempSync(path.join(folder, "released-"));
   unpackReleased(sources);

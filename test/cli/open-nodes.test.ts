@@ -8,6 +8,7 @@ import { before, describe, test } from "node:test";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { cliCommand, ServerProcess } from "../support/node-process.ts";
+import { needsIsolation } from "../support/skip.ts";
 import { temporaryFolder } from "./support.ts";
 
 const timeout = 60_000;
@@ -32,7 +33,7 @@ async function startOpen(args: readonly string[]): Promise<Started> {
   return { node, url: `${scheme}://127.0.0.1:${port}`, warnings };
 }
 
-describe("a node that other machines can reach", () => {
+describe("a node that other machines can reach", needsIsolation(), () => {
   let secured: readonly string[] = [];
   before(async () => {
     const authority = await TestAuthority.create(path.join(folder, "certs"));

@@ -18,14 +18,13 @@ import {
 import { runCli } from "../support/cli.ts";
 import { keySetText } from "../support/key-server.ts";
 import { startNode } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
 const options = {
   timeout: 120_000,
-  ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
+  ...needsRelease(secondReleasedCommit),
 };
 
 test("routes stop with their setter's key, and those without a known key are marked", options, async () => {

@@ -6,8 +6,7 @@ import * as path from "node:path";
 import { before, describe, test } from "node:test";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
-import { hasReleased, repository, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, repository, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 
 const released = temporaryFolder();
 const program = path.join("test", "client", "support", "released-program.ts");
@@ -24,7 +23,7 @@ const given = [
   ...["RequestError", "StoredRecord<string>", "Stream<string>", "Tailrace"],
 ];
 
-describe("the client of 1e7a800", unless(hasReleased(secondReleasedCommit), "this clone lacks the release"), () => {
+describe("the client of 1e7a800", needsRelease(secondReleasedCommit), () => {
   before(() => {
     unpackReleased(released, secondReleasedCommit);
     fs.copyFileSync(path.join(repository, program), path.join(released, program));

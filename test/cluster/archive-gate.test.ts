@@ -19,14 +19,13 @@ import { type Cluster, startCluster } from "../support/cluster.ts";
 import type { NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 import { lead } from "./support/servers.ts";
 
 const folder = temporaryFolder();
 const timeout = 240_000;
-const released = unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`);
+const released = needsRelease(secondReleasedCommit);
 const ids = ["a", "b", "c"];
 const newFolder = () => fs.mkdtempSync(path.join(folder, "f-"));
 

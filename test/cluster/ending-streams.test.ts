@@ -11,8 +11,7 @@ import type { Cluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { isGone, rest } from "./support/rest-calls.ts";
@@ -123,7 +122,7 @@ async function fillCatalogue(cluster: Cluster): Promise<void> {
   });
 }
 
-const withRelease = { timeout, ...unless(hasReleased(secondReleasedCommit), "this clone lacks the released commit") };
+const withRelease = { timeout, ...needsRelease(secondReleasedCommit) };
 
 test(
   "under load, the features wait for the last upgrade, and a downgrade works until their first use",

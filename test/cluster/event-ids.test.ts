@@ -7,13 +7,12 @@ import { atOffset, connect, readParts, toRequestError } from "../../src/client/i
 import { temporaryFolder } from "../support/data-folder.ts";
 import { appendLines, EventReader, restCall, withoutDigests } from "../support/events.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 
 const options = {
-  ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
+  ...needsRelease(secondReleasedCommit),
   timeout: 180_000,
 };
 

@@ -11,14 +11,13 @@ import { ask, askRpc, bearer, type Credential, Credentials } from "../protocols/
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { hasReleased, needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 
 const folder = temporaryFolder();
 const options = {
   timeout: 300_000,
-  ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
+  ...needsRelease(secondReleasedCommit),
 };
 
 const sources = path.join(folder, "released");

@@ -10,8 +10,7 @@ import { startCluster } from "../support/cluster.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { createStreams, useManyStreams } from "../support/many-streams.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 import { appendValue, callRpc, metricAt, untilMetric, valuesAt, voters } from "./support/dormancy.ts";
@@ -19,7 +18,7 @@ import { SteadyWriter } from "./support/steady-writer.ts";
 
 const folder = temporaryFolder();
 const timeout = 480_000;
-const released = unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`);
+const released = needsRelease(secondReleasedCommit);
 
 async function rpc(url: string, name: string, message: object) {
   const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(message) };

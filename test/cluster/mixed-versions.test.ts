@@ -24,8 +24,7 @@ import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, releasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { hasReleased, needsRelease, unpackReleased } from "../support/released.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until, waitMaxMs } from "../support/until.ts";
 import { connect, type Protocol, protocols } from "./support/cluster-client.ts";
@@ -43,7 +42,7 @@ async function securedApi(authority: TestAuthority): Promise<Partial<NodeOptions
 }
 
 const options = {
-  ...unless(hasReleased(), `this clone does not have the released version, commit ${releasedCommit}`),
+  ...needsRelease(),
   timeout: 300_000,
 };
 

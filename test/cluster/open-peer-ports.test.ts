@@ -13,6 +13,7 @@ import { rawRequest } from "../protocols/support/raw-call.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, ServerProcess, startNode } from "../support/node-process.ts";
+import { needsIsolation } from "../support/skip.ts";
 import { readAnswer } from "../transport/support/http1.ts";
 
 const timeout = 60_000;
@@ -70,12 +71,13 @@ describe("a node does not start with an open peer port", () => {
     {
       name: "that other machines can reach, if there is an access policy",
       args: () => ["--peer-listen", "0.0.0.0:0"],
+      options: needsIsolation(),
       hasPolicy: true,
       says: /can't enforce the access policy, because anyone .* Add --peer-cert, /,
     },
   ];
-  for (const [at, { name, args, hasPolicy = false, says }] of cases.entries())
-    test(`${name}, unless flags say that this is intended`, { timeout }, async () => {
+  for (const [at, { name, args, hasPolicy = false, says, options }] of cases.entries())
+    test(`${name}, unless flags say that this is intended`, { timeout, ...options }, async () => {
       const data = path.join(folder, `data-${at}`);
       if (hasPolicy) await storePolicy(data, policy, []);
       const serve = [...cliCommand, "serve", "--data", data, "--listen", "127.0.0.1:0", ...args()];

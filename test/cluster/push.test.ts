@@ -14,8 +14,7 @@ import { type Cluster, startCluster } from "../support/cluster.ts";
 import { isLong } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { type Pushed, type PushReceiver, startPushReceiver } from "../support/push-receiver.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until, waitMaxMs } from "../support/until.ts";
 
 const scene = backupScene();
@@ -160,7 +159,7 @@ test(
 
 test("a node of an earlier release, without a key or with another key fails SetSubscription; a dead one doesn't", {
   ...options,
-  ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
+  ...needsRelease(secondReleasedCommit),
 }, async (t) => {
   const sources = scene.newPath();
   fs.mkdirSync(sources);

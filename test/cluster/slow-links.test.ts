@@ -8,7 +8,7 @@ import { runCli } from "../support/cli.ts";
 import type { Cluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { hasReleased, releasedCommit, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, releasedCommit, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -98,7 +98,7 @@ for (const signal of ["SIGTERM", "SIGKILL"] as const) {
 }
 
 for (const commit of [releasedCommit, secondReleasedCommit]) {
-  const skip = unless(hasReleased(commit), `this clone does not have commit ${commit}`);
+  const skip = needsRelease(commit);
   test(`large batches are replicated to and from a node of ${commit}`, { ...skip, timeout: 200_000 }, async () => {
     const folder = fs.mkdtempSync(path.join(temporaryFolder(), "released-"));
     unpackReleased(folder, commit);

@@ -12,15 +12,14 @@ import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { hasReleased, releasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, unpackReleased } from "../support/released.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 120_000;
 const dayMicros = 86_400e6;
 
-describe("a downgrade", unless(hasReleased(), `this clone does not have commit ${releasedCommit}`), () => {
+describe("a downgrade", needsRelease(), () => {
   const [root, sources] = [temporaryFolder(), temporaryFolder()];
   const released = [process.execPath, path.join(sources, "src", "cli", "main.ts")];
   let startSecured: (data: string) => Promise<NodeProcess>;

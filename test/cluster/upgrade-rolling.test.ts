@@ -12,13 +12,12 @@ import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, releasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { hasReleased, needsRelease, unpackReleased } from "../support/released.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 import { SteadyWriter } from "./support/steady-writer.ts";
 
-const options = { ...unless(hasReleased(), `this clone does not have commit ${releasedCommit}`), timeout: 480_000 };
+const options = { ...needsRelease(), timeout: 480_000 };
 const nodes = ["n0", "n1", "n2"];
 const sources = temporaryFolder();
 if (hasReleased()) unpackReleased(sources);

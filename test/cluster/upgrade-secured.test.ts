@@ -22,13 +22,12 @@ import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 import { SteadyWriter } from "./support/steady-writer.ts";
 
 const options = {
-  ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
+  ...needsRelease(secondReleasedCommit),
   timeout: 600_000,
 };
 const retryEveryMs = 100;

@@ -8,12 +8,11 @@ import { startCluster } from "../support/cluster.ts";
 import { type ClusterNode, mutualTls } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 
 test("earlier tokens survive the upgrade, and the recipe for a stolen ca.key ends all tokens", {
-  ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
+  ...needsRelease(secondReleasedCommit),
   timeout: 300_000,
 }, async () => {
   const [folder, sources] = [temporaryFolder(), temporaryFolder()];

@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import type { RuntimeProgram } from "../support/runtimes.ts";
-import { connectConformance } from "./go-programs.ts";
+import { downloads } from "../tools/downloads.ts";
 import type { Outcomes } from "./outcomes.ts";
 
 /** The parts of the suite that apply to tailrace. */
@@ -18,7 +18,7 @@ const skippedOnNode = ["--skip", "**/Compression:COMPRESSION_ZSTD/**"];
 export async function runConnectSuite({ runtime, program }: RuntimeProgram): Promise<Outcomes> {
   const skipped = runtime === "node" ? skippedOnNode : [];
   const args = ["--mode", "server", "--conf", features, ...skipped, "--", ...program];
-  const child = spawn(connectConformance, args, { stdio: ["ignore", "pipe", "pipe"] });
+  const child = spawn(downloads.conformance.path("connectconformance"), args, { stdio: ["ignore", "pipe", "pipe"] });
   let output = "";
   for (const stream of [child.stdout, child.stderr]) {
     stream.setEncoding("utf8").on("data", (text: string) => {

@@ -9,7 +9,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { startNode } from "../support/node-process.ts";
 import type { RuntimeProgram } from "../support/runtimes.ts";
-import { h2spec } from "./go-programs.ts";
+import { downloads } from "../tools/downloads.ts";
 import type { Outcomes } from "./outcomes.ts";
 
 /**
@@ -47,7 +47,7 @@ type Results = ReadonlyMap<string, string>;
 
 async function resultsOf(report: string, args: readonly string[]): Promise<Results> {
   fs.rmSync(report, { force: true });
-  const child = spawn(h2spec, args, { stdio: ["ignore", "pipe", "inherit"] });
+  const child = spawn(downloads.conformance.path("h2spec"), args, { stdio: ["ignore", "pipe", "inherit"] });
   let output = "";
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     output += text;

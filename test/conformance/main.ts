@@ -8,10 +8,11 @@
 import "../support/aws-environment.ts";
 import { parseArgs } from "node:util";
 import { compileForNode, hasDeno, programsOf, type RuntimeProgram, removeCompiled } from "../support/runtimes.ts";
+import type { Download } from "../tools/download.ts";
+import { downloads } from "../tools/downloads.ts";
 import { runConnectSuite } from "./connect.ts";
 import { type RunOptions, runOnCluster, runOnStandaloneNode } from "./durable-streams/run.ts";
 import { connectExceptions, durableStreamsExceptions, type Exception, h2specExceptions } from "./exceptions.ts";
-import { buildPrograms } from "./go-programs.ts";
 import { runH2spec } from "./h2spec.ts";
 import { judge, type Outcomes } from "./outcomes.ts";
 
@@ -21,14 +22,23 @@ interface Suite {
   readonly setup?: string;
   /** The program under test. */
   readonly source: string;
+  /** The suite's own program, unless `npm ci` installs it. */
+  readonly download?: Download;
   readonly run: (options: RuntimeProgram & RunOptions) => Promise<Outcomes>;
   readonly exceptions: readonly Exception[];
 }
 
 const cli = "src/cli/main.ts";
+const download = downloads.conformance;
 const suites: readonly Suite[] = [
-  { name: "h2spec", source: cli, run: runH2spec, exceptions: h2specExceptions },
-  { name: "connect", source: "test/conformance/server.ts", run: runConnectSuite, exceptions: connectExceptions },
+  { name: "h2spec", source: cli, download, run: runH2spec, exceptions: h2specExceptions },
+  {
+    name: "connect",
+    source: "test/conformance/server.ts",
+    download,
+    run: runConnectSuite,
+    exceptions: connectExceptions,
+  },
   {
     name: "durable-streams",
     setup: "standalone",
@@ -58,28 +68,34 @@ async function main(words: readonly string[], only: string | undefined): Promise
   if (!hasDeno && chosenRuntimes.includes("deno")) {
     throw new Error("npm did not install Deno, which is an optional package. Name the other runtimes: bun node");
   }
-  if (chosen(names, words).some((name) => name !== "durable-streams")) {
-    if (only !== undefined) throw new Error("Only durable-streams can select cases: name it, or remove --only");
-    buildPrograms();
+  if (only !== undefined && chosen(names, words).some((name) => name !== "durable-streams")) {
+    throw new Error("Only durable-streams can select cases: name it, or remove --only");
   }
-  let isGood = true;
+  let [passed, failed] = [0, 0];
   try {
-    for (const { name, setup, source, run, exceptions } of suites) {
+    for (const { name, setup, source, download, run, exceptions } of suites) {
       if (!chosen(names, words).includes(name)) continue;
       if (setup !== undefined && !chosen(setups, words).includes(setup)) continue;
+      if (download?.isInstalled === false) {
+        console.log(`${name} is skipped: ${download.hint}`);
+        continue;
+      }
       if (chosenRuntimes.includes("node")) compileForNode(source);
       for (const program of programsOf(source)) {
         if (!chosenRuntimes.includes(program.runtime)) continue;
-        const { summary, faults } = judge(await run({ ...program, only }), only === undefined ? exceptions : []);
+        const outcomes = await run({ ...program, only });
+        const { summary, faults } = judge(outcomes, only === undefined ? exceptions : []);
         console.log(`${name}${setup === undefined ? "" : ` (${setup})`} on ${program.runtime}: ${summary}`);
         for (const fault of faults) console.log(fault.replace(/^/gm, "  "));
-        if (faults.length > 0) isGood = false;
+        passed += outcomes.cases - outcomes.failures.size;
+        failed += faults.length;
       }
     }
   } finally {
     removeCompiled();
   }
-  return isGood;
+  console.log(`\n${passed} passed, ${failed} failed`);
+  return passed > 0 && failed === 0;
 }
 
 /** The choices that the arguments name, or all if they name none. */

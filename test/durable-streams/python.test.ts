@@ -5,15 +5,14 @@ import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { pythonEnvironment } from "../support/python.ts";
-import { unless } from "../support/skip.ts";
+import { needs } from "../support/skip.ts";
+import { downloads } from "../tools/downloads.ts";
 import { type NodeWithTokens, startNodeWithTokens } from "./clients-node.ts";
 
 const timeout = 60_000;
 const script = fileURLToPath(new URL("python-client.py", import.meta.url));
-const { python, install } = pythonEnvironment("durable-streams-0.1.0", ["durable-streams==0.1.0", "httpx==0.29.0"]);
-const whyNoPython = install();
-const ifPython = { timeout, ...unless(whyNoPython === undefined, whyNoPython ?? "") };
+const python = downloads.durableStreams.path("bin/python");
+const ifPython = { timeout, ...needs(downloads.durableStreams) };
 
 describe("the Python client", () => {
   const folder = temporaryFolder();

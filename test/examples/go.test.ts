@@ -1,3 +1,12 @@
+import { downloads } from "../tools/downloads.ts";
 import { testExample } from "./support/example.ts";
 
-testExample({ language: "Go", folder: "go", tools: ["go"], program: "go run ." });
+const download = downloads.goExample;
+
+testExample({
+  language: "Go",
+  folder: "go",
+  download,
+  variables: { GOMODCACHE: download.path("modules"), GOPROXY: "off" },
+  program: "go run .",
+});

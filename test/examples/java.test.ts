@@ -1,12 +1,14 @@
+import { downloads } from "../tools/downloads.ts";
 import { testExample } from "./support/example.ts";
 
+const download = downloads.javaExample;
 // These programs end before the JVM's optimizing compiler pays off.
 const quickStart = "-XX:TieredStopAtLevel=1";
-process.env["MAVEN_OPTS"] = `${process.env["MAVEN_OPTS"] ?? ""} ${quickStart}`;
 
 testExample({
   language: "Java",
   folder: "java",
-  tools: ["java", "javac", "mvn"],
+  download,
+  variables: { MAVEN_OPTS: `${quickStart} -Dmaven.repo.local=${download.path("repository")}` },
   program: `java ${quickStart} -cp 'target/classes:target/lib/*' Main`,
 });

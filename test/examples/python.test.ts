@@ -1,3 +1,13 @@
+import { pathToFileURL } from "node:url";
+import { downloads } from "../tools/downloads.ts";
 import { testExample } from "./support/example.ts";
 
-testExample({ language: "Python", folder: "python", tools: ["python3"], program: ".venv/bin/python main.py" });
+const download = downloads.pythonExample;
+
+testExample({
+  language: "Python",
+  folder: "python",
+  download,
+  variables: { PIP_NO_INDEX: "1", PIP_FIND_LINKS: pathToFileURL(download.path("wheels")).href },
+  program: ".venv/bin/python main.py",
+});

@@ -9,7 +9,8 @@ import { install, run } from "../support/commands.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { hasDeno } from "../support/runtimes.ts";
-import { unless } from "../support/skip.ts";
+import { needs, unless } from "../support/skip.ts";
+import { downloads, olderTypeScript } from "../tools/downloads.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const { version, dependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
@@ -18,8 +19,7 @@ const app = path.join(folder, "app");
 const installed = path.join(app, "node_modules", "tailrace-client");
 const tool = (name: string) => path.join(root, "node_modules", ".bin", name);
 
-/** Generous, because installing may have to contact the registry. */
-const slow = { timeout: 240_000 };
+const slow = { timeout: 240_000, ...needs(downloads.npmPackages) };
 
 let node: NodeProcess;
 before(async () => {
@@ -38,7 +38,7 @@ test("installs three packages, itself included", slow, () => {
   );
 });
 
-test("has a licence and a README, and nothing of the server", () => {
+test("has a licence and a README, and nothing of the server", slow, () => {
   assert.deepEqual(fs.readdirSync(installed).sort(), ["LICENSE", "README.md", "cjs", "esm", "package.json"]);
   const files = fs.readdirSync(installed, { recursive: true, encoding: "utf8" });
   assert.deepEqual(
@@ -106,7 +106,7 @@ test("has types for nodenext, bundler and commonjs, which need neither skipLibCh
   run(app, tool("tsc"), ...flags, "--module", "nodenext", "user.mts", "user.cts");
   run(app, tool("tsc"), ...flags, "--module", "esnext", "--moduleResolution", "bundler", "user.ts");
   // TypeScript 5 is the last version in which commonjs ignores the `exports` of a package.
-  const older = install(path.join(folder, "typescript-5"), "typescript@5.9.3");
+  const older = install(path.join(folder, "typescript-5"), `typescript@${olderTypeScript}`);
   run(app, path.join(older, "tsc"), ...flags, "--module", "commonjs", "user.ts");
 });
 

@@ -6,8 +6,10 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { install } from "../support/commands.ts";
 import { startNode } from "../support/node-process.ts";
-import { unless } from "../support/skip.ts";
+import { needs, unless } from "../support/skip.ts";
+import { downloads } from "../tools/downloads.ts";
 import { assertServes } from "./support/installed.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -19,16 +21,16 @@ const program = path.join(folder, "node_modules", ".bin", "tailrace");
 const hasBusybox = unless(spawnSync("busybox", ["true"]).status === 0, "BusyBox is not installed");
 const hasTasks = unless(fs.existsSync("/proc/self/task"), "only Linux lists the threads of a process");
 
-/** Generous, because packing runs the build, and installing may have to contact the registry. */
+/** Generous, because packing runs the build. */
 const timeout = 240_000;
 
-describe("the published package", () => {
+describe("the published package", needs(downloads.npmPackages), () => {
   test("is packed and installed", { timeout }, () => {
     run("npm", ["pack", "--pack-destination", folder], root);
     const [tarball = ""] = fs.readdirSync(folder);
     assert.equal(tarball, `tailrace-${manifest.version}.tgz`);
     fs.writeFileSync(path.join(folder, "package.json"), '{ "private": true, "type": "module" }');
-    run("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", `./${tarball}`], folder);
+    install(folder, `./${tarball}`);
   });
   after(() => fs.rmSync(folder, { recursive: true, force: true }));
 

@@ -9,12 +9,13 @@ import type { AddressInfo } from "node:net";
 import * as os from "node:os";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
+import { makeHosts, whyNoCuts } from "../cluster/support/hosts.ts";
 import { getSecurely, TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
-import { unless } from "../support/skip.ts";
+import { needsIsolation, unless } from "../support/skip.ts";
 
 const folder = temporaryFolder();
 const timeout = 60_000;
@@ -97,15 +98,14 @@ describe("behind a trusted proxy", unless(process.platform === "linux", oneAddre
   });
 });
 
-/** A non-loopback address of this machine. */
-const ownAddress = Object.values(os.networkInterfaces())
-  .flatMap((found) => found ?? [])
-  .find(({ family, internal }) => family === "IPv4" && !internal)?.address;
-
 describe("a node without a certificate, behind trusted proxies", () => {
-  const options = { timeout, ...unless(ownAddress !== undefined, "this machine has only loopback addresses") };
-  test("serves the proxies and its own machine; other clients get only the health probes", options, async () => {
-    const address = ownAddress ?? "";
+  const options = { timeout, ...needsIsolation(), ...unless(whyNoCuts === undefined, whyNoCuts ?? "") };
+  test("serves the proxies and its own machine; other clients get only the health probes", options, async (t) => {
+    // The network of the hosts gives this process an address beyond loopback.
+    const hosts = await makeHosts();
+    t.after(() => hosts.close());
+    const own = Object.values(os.networkInterfaces()).flatMap((found) => found ?? []);
+    const { address } = own.find(({ family, internal }) => family === "IPv4" && !internal) ?? assert.fail("no address");
     const start = async (proxies: string) => {
       const args = ["--listen", `${address}:0`, "--insecure-no-authentication", "--trusted-proxies", proxies];
       return await startNode({ data: path.join(folder, `plain-${proxies}`), args });

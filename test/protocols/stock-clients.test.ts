@@ -14,11 +14,11 @@ import { check, stepsIn } from "../support/console-steps.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { hasNginx, type Nginx, startGrpcNginx, startNginx } from "../support/nginx.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { pythonEnvironment } from "../support/python.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
-import { unless } from "../support/skip.ts";
+import { needs, unless } from "../support/skip.ts";
 import { toolPath } from "../support/tools.ts";
 import { until } from "../support/until.ts";
+import { downloads } from "../tools/downloads.ts";
 import { allCallers, type Caller } from "./support/callers.ts";
 import { protocols, publicServices, StandardClient } from "./support/standard-services.ts";
 
@@ -27,10 +27,8 @@ const fileAt = (relative: string) => fileURLToPath(new URL(relative, import.meta
 const buf = fileAt("../../node_modules/.bin/buf");
 const grpcurl = toolPath("grpcurl");
 const ifGrpcurl = { timeout, ...unless(grpcurl !== undefined, "grpcurl is not installed") };
-const packages = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0", "protobuf==7.37.1"];
-const { python, install } = pythonEnvironment("grpcio-1.86.1", packages);
-const whyNoPython = install();
-const ifPython = { timeout, ...unless(whyNoPython === undefined, whyNoPython ?? "") };
+const python = downloads.grpcio.path("bin/python");
+const ifPython = { timeout, ...needs(downloads.grpcio) };
 /** A folder without .proto files. */
 const cwd = temporaryFolder();
 

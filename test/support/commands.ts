@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
+import { downloads } from "../tools/downloads.ts";
 
 /** Returns the output of a command, which must succeed. */
 export function run(cwd: string, ...[command = "", ...args]: string[]): string {
@@ -15,9 +16,12 @@ export function run(cwd: string, ...[command = "", ...args]: string[]): string {
   return stdout;
 }
 
-/** Installs a package into a project, which it creates if necessary. Returns the folder of the installed programs. */
+/**
+ * Unpacks a package into a project, which it creates if necessary. Dependencies come from `downloads.npmPackages`.
+ * @returns the folder of the package's programs.
+ */
 export function install(project: string, what: string): string {
   if (fs.mkdirSync(project, { recursive: true })) fs.writeFileSync(path.join(project, "package.json"), "{}");
-  run(project, "npm", "install", "--prefer-offline", "--no-audit", "--no-fund", what);
+  run(project, "npm", "install", "--offline", `--cache=${downloads.npmPackages.path("cache")}`, "--no-audit", what);
   return path.join(project, "node_modules", ".bin");
 }

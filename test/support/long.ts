@@ -1,5 +1,6 @@
 /**
- * Some files test more in `npm run test:long` than in `npm test`: scripts/suite.mjs lists them.
+ * Some files test more in `npm run test:long` than in their own tier. Outside src/ and test/sim/, their names have
+ * the tag `scaled`.
  * @module
  */
 

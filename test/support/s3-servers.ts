@@ -1,5 +1,5 @@
 /**
- * Real S3 servers on loopback, for tests and benchmarks. scripts/tools.mjs installs them.
+ * Real S3 servers on loopback, for tests and benchmarks. `npm run test:tools` installs them.
  * @module
  */
 import * as fs from "node:fs";
@@ -39,7 +39,8 @@ export function hasS3Server(name: S3ServerName): boolean {
  */
 export async function startS3Server(name: S3ServerName, parent = os.tmpdir()): Promise<S3Server> {
   const program = toolPath(programs[name]);
-  if (program === undefined) throw new Error(`${name} is not installed. With micromamba, \`npm test\` installs it.`);
+  if (program === undefined)
+    throw new Error(`${name} is not installed. With micromamba, \`npm run test:tools\` installs it.`);
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-s3-"));
   const [port = 0, ...otherPorts] = await freePorts(host, name === "MinIO" ? 1 : 8);
   const server = name === "MinIO" ? startMinio(program, folder, port) : startSeaweed(program, folder, port, otherPorts);

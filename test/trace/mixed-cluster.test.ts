@@ -3,15 +3,14 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { hasReleased, unpackReleased } from "../support/released.ts";
-import { unless } from "../support/skip.ts";
+import { needsRelease, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 import { untilAllAppend } from "./support/forwarded-append.ts";
 import { startReceiver } from "./support/receiver.ts";
 import { callerSpan, restAppend } from "./support/traces.ts";
 
 const folder = temporaryFolder();
-const options = { ...unless(hasReleased(), "this clone lacks the released version"), timeout: 180_000 };
+const options = { ...needsRelease(), timeout: 180_000 };
 
 test("a node of the released version serves traced calls and acknowledges traced batches", options, async () => {
   unpackReleased(folder);

@@ -7,6 +7,7 @@ import { ask as askSecurely } from "../protocols/support/secured-node.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../support/node-process.ts";
+import { needsIsolation } from "../support/skip.ts";
 import { type Http1Answer, readAnswer } from "./support/http1.ts";
 
 const folder = temporaryFolder();
@@ -200,23 +201,27 @@ test("a node on loopback serves pages of the origins that --cors-origins names",
   await node.end("SIGTERM");
 });
 
-test("nodes with --cors-origins '*' and nodes that listen beyond loopback serve pages of every origin", async () => {
-  for (const args of [
-    ["--cors-origins", "*"],
-    ["--listen", "0.0.0.0:0"],
-  ]) {
-    const node = await startNode({ data: path.join(folder, args[0] ?? ""), args });
-    const answer = await ask(node, "POST", records, { ...text, origin: otherPage, "sec-fetch-site": "cross-site" });
-    assert.deepEqual([answer.status, answer.headers.get("access-control-allow-origin")], [200, "*"]);
-    await node.end("SIGTERM");
-  }
-});
+test(
+  "nodes with --cors-origins '*' and nodes that listen beyond loopback serve pages of every origin",
+  needsIsolation(),
+  async () => {
+    for (const args of [
+      ["--cors-origins", "*"],
+      ["--listen", "0.0.0.0:0"],
+    ]) {
+      const node = await startNode({ data: path.join(folder, args[0] ?? ""), args });
+      const answer = await ask(node, "POST", records, { ...text, origin: otherPage, "sec-fetch-site": "cross-site" });
+      assert.deepEqual([answer.status, answer.headers.get("access-control-allow-origin")], [200, "*"]);
+      await node.end("SIGTERM");
+    }
+  },
+);
 
-for (const [host, otherOrigin] of [
-  ["0.0.0.0", otherPage],
-  ["127.0.0.1", "http://localhost:5173"],
+for (const [host, otherOrigin, options] of [
+  ["0.0.0.0", otherPage, needsIsolation()],
+  ["127.0.0.1", "http://localhost:5173", {}],
 ] as const)
-  test(`pages of other origins can't use the certificate in the user's browser, on ${host}`, async () => {
+  test(`pages of other origins can't use the certificate in the user's browser, on ${host}`, options, async () => {
     const authority = await TestAuthority.create(path.join(folder, `certs-${host}`));
     const server = await authority.server();
     const client = await authority.client("ana");

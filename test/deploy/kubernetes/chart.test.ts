@@ -11,12 +11,13 @@ import { parse } from "yaml";
 import { TestAuthority } from "../../support/certificates.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
 import { cliCommand, ServerProcess, startNode } from "../../support/node-process.ts";
-import { unless } from "../../support/skip.ts";
+import { needs, unless } from "../../support/skip.ts";
 import { until } from "../../support/until.ts";
+import { downloads } from "../../tools/downloads.ts";
 import type { Manifest, PodTemplate, Values } from "./support/chart.ts";
 import { all, chart, helm, helmPath, only, readValues, render, selects, whyNoHelm } from "./support/chart.ts";
 import { commands, page } from "./support/page.ts";
-import { installSchemas, validate } from "./support/schemas.ts";
+import { validate } from "./support/schemas.ts";
 
 const timeout = 120_000;
 const bucket = { credentialsSecretName: "bucket" };
@@ -80,9 +81,8 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     }
   });
 
-  const whyNoSchemas = whyNoHelm ?? installSchemas();
   for (const version of ["1.30", "1.34", "1.37"]) {
-    const options = { timeout, ...unless(whyNoSchemas === undefined, whyNoSchemas ?? "") };
+    const options = { timeout, ...needs(downloads.kubernetesSchemas) };
     test(`fits the schemas of Kubernetes ${version} with each set`, options, () => {
       const objects = rendered()
         .flat()

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { type ChildProcessWithoutNullStreams, spawn, spawnSync } from "node:child_process";
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import * as fs from "node:fs";
 import { after, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -12,8 +12,10 @@ import { present } from "../../../src/base/assert.ts";
 import { check, stepsIn } from "../../support/console-steps.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
 import { type DevCluster, startDev } from "../../support/dev-cluster.ts";
-import { unless } from "../../support/skip.ts";
+import { needs, unless } from "../../support/skip.ts";
+import { toolPath } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
+import type { Download } from "../../tools/download.ts";
 
 const examples = fileURLToPath(new URL("../../../examples", import.meta.url));
 const page = fs.readFileSync(`${examples}/README.md`, "utf8");
@@ -22,20 +24,25 @@ export interface Example {
   /** Its chapter in the README. */
   readonly language: string;
   readonly folder: string;
-  /** Commands that it needs. */
-  readonly tools: readonly string[];
+  /** Its dependencies, and the variables that make its package manager take them from there. */
+  readonly download: Download;
+  readonly variables: Readonly<Record<string, string>>;
   /** Runs its program. */
   readonly program: string;
 }
 
-/** Downloads and compilations take a while. */
+/** Compilations take a while. */
 const timeout = 300_000;
 const stream = "lines";
 const linesPerLeader = 50;
 
-export function testExample({ language, folder, tools, program }: Example): void {
-  const missing = tools.filter((tool) => spawnSync("which", [tool]).status !== 0);
-  const options = { timeout, ...unless(missing.length === 0, `not installed: ${missing.join(", ")}`) };
+export function testExample({ language, folder, download, variables, program }: Example): void {
+  const missing = download.recipe.needs.filter((tool) => toolPath(tool) === undefined);
+  const options = {
+    timeout,
+    ...needs(download),
+    ...unless(missing.length === 0, `not installed: ${missing.join(", ")}`),
+  };
   const cwd = `${examples}/${folder}`;
   const data = temporaryFolder();
   let cluster: DevCluster | undefined;
@@ -47,7 +54,7 @@ export function testExample({ language, folder, tools, program }: Example): void
   });
 
   const start = (args: string, nodes: readonly string[]) => {
-    const env = { ...process.env, TAILRACE_NODES: nodes.join() };
+    const env = { ...process.env, ...variables, TAILRACE_NODES: nodes.join() };
     const started = startProgram(`${program} ${args}`, { cwd, env });
     programs.push(started);
     return started;
@@ -62,7 +69,7 @@ export function testExample({ language, folder, tools, program }: Example): void
     test("has its steps", () => assert.ok(steps.length >= 4));
     for (const step of steps) {
       test(step.command, options, () =>
-        check(step, step.command, { ...process.env, TAILRACE_NODES: urls().join() }, cwd),
+        check(step, step.command, { ...process.env, ...variables, TAILRACE_NODES: urls().join() }, cwd),
       );
     }
 

@@ -73,7 +73,6 @@ const markers = await findMarkers(join(root, "src"));
 
 /** A process that prints nothing for this long is considered hung, even on a slow machine. */
 const silenceMaxMs = 60_000;
-const testMaxMs = 30_000;
 
 /**
  * Runs the test or the simulated runs that must detect a mutant.
@@ -112,7 +111,7 @@ async function runTest(edits: Edits, test: string, calm: string): Promise<Outcom
   const other = locate(calm);
   const files = [...new Set([expected.file, other.file])];
   const pattern = `${expected.pattern.source}|${other.pattern.source}`;
-  const { output, hangs } = await runBun(edits, ["test", `--timeout=${testMaxMs}`, ...files, "-t", pattern]);
+  const { output, hangs } = await runBun(edits, ["test", "--path-ignore-patterns=", ...files, "-t", pattern]);
   const count = (what: string) => Number(new RegExp(`^ *(\\d+) ${what}$`, "m").exec(output)?.[1] ?? 0);
   const failures = [...output.matchAll(/^\(fail\) (.*)$/gm)].map(([, name = ""]) => name.replace(/ \[[\d.]+ms\]$/, ""));
   const error = (why: string) => new Error(`"${test}" proves nothing: ${why}\n${output}`);

@@ -6,13 +6,9 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { temporaryFolder } from "../../../support/data-folder.ts";
-import { pythonEnvironment } from "../../../support/python.ts";
+import { downloads } from "../../../tools/downloads.ts";
 
-const version = "1.37.0";
-const { python, install } = pythonEnvironment(`kubernetes-validate-${version}`, [`kubernetes-validate==${version}`]);
-
-/** Installs the package unless it is there. Returns why that failed, or undefined. */
-export const installSchemas = install;
+const python = downloads.kubernetesSchemas.path("bin/python");
 
 /** Returns a line for each object that is invalid or has no schema. Unknown fields are invalid. */
 export function validate(objects: readonly unknown[], kubernetesVersion: string): string[] {

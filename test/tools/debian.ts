@@ -1,0 +1,44 @@
+/**
+ * The system's programs that some tests need.
+ * @module
+ */
+import * as fs from "node:fs";
+import { toolPath } from "../support/tools.ts";
+import { runInstaller } from "./download.ts";
+
+/** Commands, and the Debian packages that provide them. */
+const packages = {
+  strace: "strace", // counts system calls and makes them fail
+  ip: "iproute2", // creates the hosts of a cluster
+  dnsmasq: "dnsmasq-base", // the name server for those hosts
+  tmux: "tmux", // a terminal whose screen can be read
+  busybox: "busybox", // the commands of Alpine Linux
+  chromium: "chromium", // opens web pages that use the client
+  "chromium-headless-shell": "chromium-headless-shell", // the same, faster
+  "mkfs.ext4": "e2fsprogs", // makes small volumes
+  "update-ca-certificates": "ca-certificates", // the root certificates of the container image
+  zsh: "zsh", // runs its completion script
+  fish: "fish", // runs its completion script
+  curl: "curl", // runs the examples of docs/reference/ingest.md
+  promtool: "prometheus", // evaluates the rules and the dashboard of deploy/observability/
+};
+
+/** Installing one of these would also start it as a service, unless the machine forbids that, as containers do. */
+const services = fs.existsSync("/usr/sbin/policy-rc.d")
+  ? { nginx: "nginx", haproxy: "haproxy", "syslog-ng": "syslog-ng-mod-http", "systemd-analyze": "systemd" }
+  : {};
+
+export function missingPackages(): string[] {
+  return Object.entries({ ...packages, ...services }).flatMap(([command, name]) => (toolPath(command) ? [] : [name]));
+}
+
+/** @throws {Error} with the output of apt-get, after it has installed the packages that it could. */
+export function installPackages(names: readonly string[]): void {
+  // One at a time, because other distributions lack some of these names.
+  const script = `
+    export DEBIAN_FRONTEND=noninteractive SYSTEMD_OFFLINE=1
+    apt-get update -qq || true
+    for name in ${names.join(" ")}; do apt-get install -y -qq --no-install-recommends "$name" > /dev/null || status=1; done
+    exit "\${status:-0}"`;
+  runInstaller({ what: "some of the system's packages", script, cwd: "/" });
+}

@@ -1,0 +1,95 @@
+/**
+ * The recipes of all downloads.
+ * @module
+ */
+import { spawnSync } from "node:child_process";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { fileURLToPath } from "node:url";
+import { Download } from "./download.ts";
+
+const root = fileURLToPath(new URL("../../", import.meta.url));
+const { dependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
+const npmFlags = "--prefix . --ignore-scripts --no-audit --no-fund";
+
+/** The client's types must also work with this version. */
+export const olderTypeScript = "5.9.3";
+
+/** For the system tests and the conformance suites. */
+export const downloads = {
+  programs: new Download("programs", {
+    what: "Helm, rclone, MinIO, SeaweedFS, grpcurl and actionlint, from conda-forge",
+    needs: ["micromamba"],
+    script:
+      'micromamba create -y -q -p "$PWD/env" -c conda-forge ' +
+      "kubernetes-helm rclone minio-server=2025.01.20.14.49.07 seaweedfs=4.18 grpcurl actionlint",
+  }),
+  grpcio: pythonEnvironment("grpcio", [
+    "grpcio==1.86.1",
+    "grpcio-health-checking==1.86.0",
+    "grpcio-reflection==1.86.0",
+    "protobuf==7.37.1",
+  ]),
+  durableStreams: pythonEnvironment("durable-streams", ["durable-streams==0.1.0", "httpx==0.29.0"]),
+  kubernetesSchemas: pythonEnvironment("kubernetes-validate", ["kubernetes-validate==1.37.0"]),
+  npmPackages: new Download("npm-packages", {
+    what: "an npm cache with the package's dependencies and TypeScript 5",
+    needs: ["npm"],
+    files: { "package.json": JSON.stringify({ dependencies: { ...dependencies, typescript: olderTypeScript } }) },
+    script: `npm install ${npmFlags} --cache cache && rm -r node_modules`,
+  }),
+  goExample: new Download("go-example", {
+    what: "the Go modules of examples/go",
+    needs: ["go"],
+    files: filesIn("examples/go", ["go.mod", "go.sum"]),
+    script: 'GOMODCACHE="$PWD/modules" go mod download -modcacherw',
+  }),
+  pythonExample: new Download("python-example", {
+    what: "the Python packages of examples/python",
+    needs: ["python3"],
+    files: filesIn("examples/python", ["requirements.txt"]),
+    script: "python3 -m venv env && env/bin/python -m pip download -q -d wheels -r requirements.txt && rm -r env",
+  }),
+  javaExample: new Download("java-example", {
+    what: "the Maven artifacts of examples/java",
+    needs: ["mvn", "javac"],
+    files: filesIn("examples/java", ["pom.xml"]),
+    script: 'mvn -q -B "-Dmaven.repo.local=$PWD/repository" dependency:copy-dependencies compile && rm -r target',
+  }),
+  conformance: new Download("conformance", {
+    what: "h2spec and Connect's conformance suite, built with Go",
+    needs: ["go"],
+    files: filesIn("test/conformance", ["go.mod", "go.sum"]),
+    script: 'GOBIN="$PWD" go install tool',
+  }),
+};
+
+/** Only a long test needs it. Compiler optimizations are off, and the build still takes minutes. */
+export const collector = new Download("collector", {
+  what: "the OpenTelemetry Collector, built with Go (only with --long)",
+  needs: ["go"],
+  files: filesIn("test/trace/collector", ["go.mod", "go.sum", "main.go"]),
+  script: 'CGO_ENABLED=0 go build -gcflags="all=-N -l" -ldflags="-s -w" -o otelcol .',
+});
+
+/** The packages that an earlier commit needs to run. Undefined if the checkout's history lacks the commit. */
+export function dependenciesAt(commit: string): Download | undefined {
+  const files: Record<string, string> = {};
+  for (const name of ["package.json", "package-lock.json"]) {
+    const { status, stdout } = spawnSync("git", ["show", `${commit}:${name}`], { cwd: root, encoding: "utf8" });
+    if (status !== 0) return undefined;
+    files[name] = stdout;
+  }
+  const what = `the npm packages that commit ${commit} depends on`;
+  return new Download("released", { what, needs: ["npm"], files, script: `npm ci --omit=dev ${npmFlags}` });
+}
+
+/** Its interpreter is `bin/python`. */
+function pythonEnvironment(name: string, packages: readonly string[]): Download {
+  const script = `python3 -m venv . && bin/python -m pip install -q ${packages.join(" ")}`;
+  return new Download(name, { what: `the Python package ${name}`, needs: ["python3"], script });
+}
+
+function filesIn(folder: string, names: readonly string[]): Record<string, string> {
+  return Object.fromEntries(names.map((name) => [name, fs.readFileSync(path.join(root, folder, name), "utf8")]));
+}

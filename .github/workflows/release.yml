@@ -19,20 +19,7 @@ defaults:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-          # Tests run the released version from the history.
-          fetch-depth: 0
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
-          package-manager-cache: false
-      # As root, because tests of clusters and containers need namespaces.
-      - run: sudo env "PATH=$PATH" .ci/run
+    uses: ./.github/workflows/test.yml
 
   build:
     runs-on: ubuntu-24.04

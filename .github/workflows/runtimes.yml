@@ -1,5 +1,5 @@
-# A patch release of a runtime can break gRPC clients. This runs stock clients against a node on the newest patch of each runtime.
-# `npm test` does the same with the pinned versions.
+# Even a patch release of a runtime can break gRPC clients. This tests the newest Bun, Deno and Node, and the newest patches
+# of the versions that we pin or support.
 name: runtimes
 
 on:
@@ -15,34 +15,40 @@ defaults:
     shell: bash
 
 jobs:
-  newest-patch:
+  newest:
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 40
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24]
+        include:
+          - { node: 20, others: patch }
+          - { node: 22, others: patch }
+          - { node: 24, others: patch }
+          - { node: latest, others: latest }
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/toolchains
       - uses: actions/setup-node@v5
         with:
           node-version: ${{ matrix.node }}
           check-latest: true
           package-manager-cache: false
       - run: npm ci
-      - name: Install the newest patches of Bun and Deno
+      - name: Install the newest Bun and Deno
+        env:
+          OTHERS: ${{ matrix.others }}
         run: |
-          pinned() { node -p "require('./package.json').devDependencies.$1"; }
-          npm install --no-save "bun@~$(pinned bun)" "deno@~$(pinned deno)"
+          range() { if [[ $OTHERS == latest ]]; then echo latest; else node -p "'~' + require('./package.json').devDependencies.$1"; fi; }
+          npm install --no-save "bun@$(range bun)" "deno@$(range deno)"
           node --version && npx bun --version && npx deno --version
-      - name: Install grpcurl
-        run: |
-          go install github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.3
-          echo "$(go env GOPATH)/bin" >> "$GITHUB_PATH"
+      - run: npm run test:tools
       - name: Call a node on each runtime
         run: |
-          npx bun test --timeout 120000 ./test/protocols/stock-clients.test.ts 2>&1 | tee output.txt
+          npm test -- test/protocols/stock-clients.test.ts test/transport/upgrade.test.ts | tee output.txt
           # Fails the job if a client is missing, so that a skipped test doesn't count as a pass.
-          if grep '^# skip' output.txt; then exit 1; fi
+          if grep '^Skipped' output.txt; then exit 1; fi
+      - if: ${{ !cancelled() }}
+        run: npm test

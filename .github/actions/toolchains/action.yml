@@ -1,0 +1,17 @@
+name: toolchains
+description: Sets up Node, and the package managers that "npm run test:tools" needs beyond the runner's own.
+
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-node@v5
+      with:
+        node-version: 24
+        package-manager-cache: false
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: examples/go/go.mod
+        cache: false
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none

@@ -1,0 +1,25 @@
+name: long
+
+on:
+  schedule:
+    - cron: "43 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        script: ["test:long", "test:conformance"]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - uses: ./.github/actions/toolchains
+      - run: sudo env "PATH=$PATH" sh -c 'npm ci && npm run test:tools -- --long && npm run ${{ matrix.script }}'

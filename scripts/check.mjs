@@ -28,7 +28,7 @@ async function runSteps(steps) {
 }
 
 async function unitTests() {
-  const files = ["./src", "./test/project/layers.test.ts", "--path-ignore-patterns=**/*.slow.test.ts"];
+  const files = ["./src", "./test/project/layers.quick.test.ts", "--path-ignore-patterns=**/*.slow.test.ts"];
   const flags = ["--parallel=2", "--no-isolate", "--only-failures"];
   const { status, output } = await run("bun", ["test", ...files, ...flags], { env: shortRunEnvironment });
   return status === 0 ? "" : output;

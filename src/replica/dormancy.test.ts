@@ -1,4 +1,4 @@
-/** When one replica sleeps and wakes. Whole groups are in `test/sim/dormancy.test.ts`. */
+/** When one replica sleeps and wakes. Whole groups are in `test/sim/dormancy.quick.test.ts`. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import {

@@ -1,5 +1,5 @@
 /**
- * `tailrace/client/http2`. full-batches.test.ts covers its pipelined appends, and restarts.test.ts runs it on each
+ * `tailrace/client/http2`. full-batches.quick.test.ts covers its pipelined appends, and restarts.scaled.quick.test.ts runs it on each
  * runtime.
  */
 import assert from "node:assert/strict";

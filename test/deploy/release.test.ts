@@ -1,4 +1,4 @@
-/** The release workflow, as far as it can be checked quickly. release-build.test.ts runs its builds. */
+/** The release workflow, as far as it can be checked quickly. release-build.online.long.test.ts runs its builds. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import * as fs from "node:fs";

@@ -17,7 +17,7 @@ const leftToScripts: Partial<Readonly<Record<RaftEvent, string>>> = {
   "stepped down: cannot write":
     "rules/cannot-write: only one run in 5,000 has enough disk space to start up, but not to write a leader's frame",
   "skipped corruption in trimmed batches":
-    "src/replica/raft-driver.test.ts: the other replicas would have to trim just as the corruption occurs",
+    "src/replica/raft-driver.slow.test.ts: the other replicas would have to trim just as the corruption occurs",
   "stopped: the leader lost data": "why/10-leads-on-in-its-term: needs a broken disk or core, and the run would fail",
   "stopped: two valid logs conflict": "rules/corruption-both-valid: needs a broken core",
   "stopped: two leaders of a term": "impossible while votes are durable, and the run would fail",

@@ -49,7 +49,7 @@ export class Image {
   #user = "0:0";
   #command: readonly string[] = [];
 
-  /** @param executable Stands in for the result of the stage `build`, which image-build.test.ts runs. */
+  /** @param executable Stands in for the result of the stage `build`, which image-build.online.long.test.ts runs. */
   constructor(folder: string, executable: string) {
     this.#root = folder;
     for (const name of ["etc", "proc", "dev", "sys"]) fs.mkdirSync(path.join(folder, name), { recursive: true });

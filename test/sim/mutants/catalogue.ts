@@ -5,7 +5,7 @@ const cameBack = /an append to the deleted stream/;
 /** Mutants of the creation and deletion of logs in a cluster. Each breaks one rule. */
 export const catalogue: Mutants = {
   simulator: "catalogue",
-  calm: "src/raft/scripts.test.ts > only-voter",
+  calm: "src/raft/scripts.slow.test.ts > only-voter",
   mutants: [
     {
       broken: "a starting node creates missing logs from an outdated catalogue",
@@ -35,7 +35,7 @@ export const catalogue: Mutants = {
       broken: "stream 10,001 is created without asking the other nodes",
       rule: "many-streams-needs-the-gate",
       instead: "",
-      fails: "src/stream/many-streams.test.ts > stream 10,001 passes the gate",
+      fails: "src/stream/many-streams.slow.test.ts > stream 10,001 passes the gate",
     },
     {
       broken: "checkpoints are compact before the gate is set",
@@ -47,7 +47,7 @@ export const catalogue: Mutants = {
       broken: "a replication factor changes without a mark",
       rule: "mark-before-factor-changes",
       instead: "",
-      fails: "src/stream/many-streams.test.ts > reaches the leader of the catalogue",
+      fails: "src/stream/many-streams.slow.test.ts > reaches the leader of the catalogue",
     },
   ],
 };

@@ -1,6 +1,6 @@
 import type { Mutants } from "./runner.ts";
 
-const scenes = "test/sim/dormancy.test.ts";
+const scenes = "test/sim/dormancy.quick.test.ts";
 const replica = "src/replica/dormancy.test.ts";
 const sweep = "src/placement/sweep.test.ts";
 const streams = "src/stream/dormant-streams.test.ts";
@@ -8,7 +8,7 @@ const streams = "src/stream/dormant-streams.test.ts";
 /** Mutants of dormant groups. Each breaks one rule. */
 export const dormancy: Mutants = {
   simulator: "cluster",
-  calm: "src/raft/scripts.test.ts > only-voter",
+  calm: "src/raft/scripts.slow.test.ts > only-voter",
   mutants: [
     {
       broken: "groups are dormant before the gate is set",

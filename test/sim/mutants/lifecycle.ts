@@ -10,7 +10,7 @@ const restored = "src/cli/offline/new-catalogue.test.ts";
 /** Mutants of closing, expiry and the bounded catalogue. Each breaks one rule. */
 export const lifecycle: Mutants = {
   simulator: "lifecycle",
-  calm: "src/raft/scripts.test.ts > only-voter",
+  calm: "src/raft/scripts.slow.test.ts > only-voter",
   mutants: [
     {
       broken: "an open stream is deleted without a batch in its log",

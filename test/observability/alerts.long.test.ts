@@ -1,5 +1,5 @@
 /**
- * The alert matrix: each fault is injected into real nodes, and fires only its own alert. `limits.test.ts` covers the
+ * The alert matrix: each fault is injected into real nodes, and fires only its own alert. `limits.long.test.ts` covers the
  * alerts for limits.
  */
 import assert from "node:assert/strict";

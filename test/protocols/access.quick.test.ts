@@ -268,7 +268,7 @@ for (const { name, gets, make } of kinds) {
             assert.equal(verdicts[rpc], "served");
             verdicts[rpc] = gets;
           }
-          // Rights on other streams may cover a subscription, and the request names none. See push-access.test.ts.
+          // Rights on other streams may cover a subscription, and the request names none. See push-access.quick.test.ts.
           if (rpcRequirements.get(rpc)?.of === "subscription" && name === "an access token for other streams") {
             assert.equal(outcome.error?.code, "invalid_argument");
             verdicts[rpc] = gets;

@@ -4,7 +4,7 @@
  * `testdata/commands.ts` lists the commands.
  * `why/` has the numbered scenarios behind the rules. The missing numbers are tested elsewhere:
  * - 7 (ii and iii), 8, 28, and the part of 5 about deleted files: in the tests of the log. Memory of groups:
- *   `memory.test.ts`.
+ *   `memory.slow.test.ts`.
  * - 9, 13, 23 and 31: in the stream layer. 9 and 13 are scripted simulator runs (`test/sim/steered-runs.test.ts`).
  * - 24: `bootstrap.test.ts`.
  * - 14 (duplicates of forwarded requests) and 15 (the cluster's own log) concern parts above the core.

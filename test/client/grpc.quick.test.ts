@@ -1,4 +1,4 @@
-/** `tailrace/client/grpc`. restarts.test.ts and http2.test.ts run it on each runtime. */
+/** `tailrace/client/grpc`. restarts.scaled.quick.test.ts and http2.test.ts run it on each runtime. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as http2 from "node:http2";

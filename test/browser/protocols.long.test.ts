@@ -1,5 +1,5 @@
 /**
- * A page of another origin calls a node with stock clients. test/protocols/pages.test.ts checks the preflight's
+ * A page of another origin calls a node with stock clients. test/protocols/pages.quick.test.ts checks the preflight's
  * headers.
  */
 import assert from "node:assert/strict";

@@ -1,4 +1,4 @@
-/** A node is started on a data folder of another cluster. copied-folders.test.ts covers copies of a folder. */
+/** A node is started on a data folder of another cluster. copied-folders.scaled.test.ts covers copies of a folder. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";

@@ -1,4 +1,4 @@
-/** The text form of gRPC-Web. test/browser/protocols.test.ts tests it with Google's client. */
+/** The text form of gRPC-Web. test/browser/protocols.long.test.ts tests it with Google's client. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";

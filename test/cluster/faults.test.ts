@@ -1,6 +1,6 @@
 /**
- * One fault of each kind in turn, while clients append and read. This is the part of the cluster tests that `npm test`
- * runs. The other files try each kind of fault more often, in more ways and on more nodes.
+ * One fault of each kind in turn, while clients append and read. The long tests try each kind more often, in more
+ * ways and on more nodes.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";

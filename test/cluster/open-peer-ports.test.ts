@@ -13,7 +13,7 @@ import { rawRequest } from "../protocols/support/raw-call.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, ServerProcess, startNode } from "../support/node-process.ts";
-import { needsIsolation } from "../support/skip.ts";
+import { needsIsolation, type Skip } from "../support/skip.ts";
 import { readAnswer } from "../transport/support/http1.ts";
 
 const timeout = 60_000;
@@ -50,7 +50,13 @@ describe("a node does not start with an open peer port", () => {
   });
   const policy = { roles: new Map(), rules: [] };
   const meant = ["--insecure-no-tls", "--insecure-no-authentication"];
-  const cases: readonly { name: string; args: () => readonly string[]; hasPolicy?: boolean; says: RegExp }[] = [
+  const cases: readonly {
+    name: string;
+    args: () => readonly string[];
+    hasPolicy?: boolean;
+    options?: Skip;
+    says: RegExp;
+  }[] = [
     {
       name: "if it authenticates callers by certificates",
       args: () => {

@@ -1,4 +1,4 @@
-/** The protocol's streams are tailrace's streams. The protocol's own suite is in conformance.test.ts. */
+/** The protocol's streams are tailrace's streams. The protocol's own suite is in test/conformance/. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as net from "node:net";

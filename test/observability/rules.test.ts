@@ -61,7 +61,9 @@ test("an outage fires one alert, even if its target disappears or changes", scen
 });
 
 test("each alert has a fault in the matrix", () => {
-  const matrix = ["alerts", "limits", "rules", "backup-age", "archive"].map((name) => read(`./${name}.test.ts`)).join();
+  const matrix = ["alerts.long", "limits.long", "rules", "backup-age", "archive"]
+    .map((name) => read(`./${name}.test.ts`))
+    .join();
   const expected = new Set(matrix.match(/\bTailrace[A-Z]\w+/g));
   assert.deepEqual(
     [...expected].sort(),

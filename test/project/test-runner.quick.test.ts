@@ -83,6 +83,14 @@ test("a skipped test is listed with its reason", { timeout }, () => {
   assert.match(summary, /^\nSkipped on this machine: 1\n {2}\S+a\.test\.ts > needs a moon: there is no moon here$/);
 });
 
+test("a run names its ten slowest files, the slowest first", { timeout }, () => {
+  const { stdout } = run("slowest", Object.fromEntries([..."abcdefghijk"].map((name) => [name, passes])));
+  const times = (pattern: RegExp) => [...stdout.matchAll(pattern)].map(([, seconds]) => Number(seconds));
+  const all = times(/^ok .* \(([\d.]+) s\)$/gm).sort((a, b) => b - a);
+  assert.equal(all.length, 11);
+  assert.deepEqual(times(/^ +([\d.]+) s {2}.*\.test\.ts$/gm), all.slice(0, 10));
+});
+
 test("a folder without test files is an error", { timeout }, () => {
   const { status, lastLine } = run("empty", {});
   assert.equal(status, 1);

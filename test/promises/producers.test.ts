@@ -30,7 +30,7 @@ describe("producers' appends", () => {
       const { failure, tally } = await runProducers(seed, trace);
       for (const [what, count] of tally) counts.set(what, (counts.get(what) ?? 0) + count);
       if (failure === undefined) continue;
-      const replay = `TAILRACE_TEST_SEED=${seed} npx bun test ./test/promises/producers.test.ts`;
+      const replay = `TAILRACE_TEST_SEED=${seed} npm test -- test/promises/producers.test.ts`;
       failed.push(`seed ${seed}: ${failure.message}; replay it: ${replay}`);
     }
     console.log(`runs from seed ${from} on, in ${((performance.now() - sinceMs) / 1000).toFixed(1)} s`);

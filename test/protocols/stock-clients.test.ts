@@ -1,6 +1,6 @@
 /**
  * Stock clients and tools without .proto files, against a node in a process of its own: on each runtime, and behind
- * nginx. .github/workflows/runtimes.yml runs this file on the newest patch of each runtime.
+ * nginx. .github/workflows/runtimes.yml runs this file on the newest version of each runtime.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

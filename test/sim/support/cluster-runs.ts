@@ -6,7 +6,7 @@ import { clusterSimulation } from "../../../src/sim/cluster/simulation.ts";
 import { isLong } from "../../support/long.ts";
 import { randomRuns } from "./random-runs.ts";
 
-/** The runs of `npm test`. `mustCover` lists the events that they must cover together. */
+/** The runs of `npm run test:system`. `mustCover` lists the events that they must cover together. */
 export interface ClusterRuns {
   readonly parts: readonly { readonly from: number; readonly seeds: number; readonly profile?: ClusterProfile }[];
   readonly mustCover: readonly string[];

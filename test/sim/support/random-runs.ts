@@ -6,7 +6,7 @@ import type { Simulation } from "../../../src/sim/simulation.ts";
 import { freshSeed, isLong } from "../../support/long.ts";
 
 export interface RandomRuns<Profile extends string> {
-  /** The first seed and the number of seeds in `npm test`. */
+  /** The first seed and the number of seeds in `npm run test:system`. */
   readonly from: number;
   readonly seeds: number;
   readonly profile?: Profile;

@@ -49,14 +49,14 @@ describe("lockFolder()", () => {
     assert.equal(locks.filter((lock) => lock !== undefined).length, 1);
   });
 
-  test("excludes another process until released", { timeout: 20_000 }, async () => {
+  test("excludes another process until released", async () => {
     const lock = present(await lockFolder(folder), "free");
     assert.equal(otherProcess(), '"held"\n');
     await lock.release();
     assert.equal(otherProcess(), '"taken"\n');
   });
 
-  test("is released when its process ends, even by a kill", { timeout: 20_000 }, async () => {
+  test("is released when its process ends, even by a kill", async () => {
     const child = await holder();
     assert.equal(await lockFolder(folder), undefined);
     child.kill("SIGKILL");
@@ -71,7 +71,7 @@ describe("lockFolderToRead()", () => {
     assert.deepEqual(fs.readdirSync(folder), []);
   });
 
-  test("is shared by readers, and excludes a node while they read", { timeout: 20_000 }, async () => {
+  test("is shared by readers, and excludes a node while they read", async () => {
     await present(await lockFolder(folder), "free").release();
     const locks = [await lockFolderToRead(folder), await lockFolderToRead(folder)];
     if (process.platform === "linux") assert.equal(otherProcess(), '"held"\n');
@@ -79,7 +79,7 @@ describe("lockFolderToRead()", () => {
     assert.equal(otherProcess(), '"taken"\n');
   });
 
-  test("fails while a node has the folder, in this process or another", { timeout: 20_000 }, async () => {
+  test("fails while a node has the folder, in this process or another", async () => {
     const lock = present(await lockFolder(folder), "free");
     assert.equal(await lockFolderToRead(folder), undefined);
     await lock.release();

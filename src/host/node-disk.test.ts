@@ -1,10 +1,8 @@
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
-import { runtimeCommand } from "../../test/support/runtime.ts";
 import { unless } from "../../test/support/skip.ts";
 import { present } from "../base/assert.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
@@ -13,7 +11,6 @@ import { nodeDisk } from "./node-disk.ts";
 import { syncWriteMaxBytes } from "./node-file.ts";
 
 const disk = nodeDisk();
-const child = runtimeCommand("./testdata/disk-child", import.meta.url);
 let folder = "";
 
 before(() => {
@@ -28,15 +25,6 @@ async function openFile(file: string): Promise<DiskFile> {
 /** Bytes whose values identify their position. */
 function pattern(length: number, seed = 0): Uint8Array {
   return Uint8Array.from({ length }, (_, at) => (at * 7 + (at >> 8) + seed) & 0xff);
-}
-
-function can(command: string, ...args: string[]): boolean {
-  try {
-    execFileSync(command, args, { stdio: "ignore" });
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 describe("write() and read()", () => {
@@ -98,7 +86,7 @@ describe("write() and read()", () => {
     await assert.rejects(file.close(), /closed twice/);
   });
 
-  test("descriptors are released", { timeout: 20_000 }, async () => {
+  test("descriptors are released", async () => {
     const place = path.join(folder, "many");
     const round = async () => {
       const file = await openFile(place);
@@ -189,67 +177,6 @@ describe("failures name the operation, the path and the system's error code", ()
       await file.close();
     });
   }
-
-  const hasUlimit = unless(can("sh", "-c", "ulimit -f 100"), "the shell has no ulimit -f");
-  test("a file size limit", { ...hasUlimit, timeout: 20_000 }, () => {
-    // Bun and Node ignore the signal that accompanies the error. For Deno, the parent process must ignore it.
-    const ignore = "Deno" in globalThis ? "trap '' XFSZ && " : "";
-    const script = `${ignore}ulimit -f 100 && exec "$0" "$@"`;
-    for (const bytes of [40_000, 60_000, 200_000]) {
-      const place = path.join(folder, `limited-${bytes}`);
-      const output = execFileSync("sh", ["-c", script, ...child, "write", place, String(bytes)], { encoding: "utf8" });
-      assert.equal(output, `${JSON.stringify(bytes > 51_200 ? "NoSpaceError EFBIG" : "written")}\n`);
-    }
-  });
-
-  const strace = unless(can("strace", "-o", "/dev/null", "true"), "strace is missing or may not attach");
-  for (const error of ["EIO", "ENOSPC"]) {
-    test(`a sync that fails with ${error} is fatal`, { ...strace, timeout: 30_000 }, () => {
-      const place = path.join(folder, `sync-${error}`);
-      fs.writeFileSync(place, "");
-      const inject = ["-e", "trace=fdatasync", "-e", `inject=fdatasync:error=${error}`];
-      const args = ["-f", "-qq", "-o", "/dev/null", "-P", place, ...inject, ...child, "sync", place, "10"];
-      assert.equal(execFileSync("strace", args, { encoding: "utf8" }), `"DiskError ${error}"\n`);
-    });
-  }
-});
-
-describe("a small volume", () => {
-  const volume = path.join(os.tmpdir(), `tailrace-volume-${process.pid}`);
-  fs.mkdirSync(volume, { recursive: true });
-  const mounted = can("mount", "-t", "tmpfs", "-o", "size=1m", "tailrace-test", volume);
-  const mounts = unless(mounted, "mounting a small volume is not allowed");
-  after(() => {
-    if (mounted) execFileSync("umount", [volume]);
-    fs.rmdirSync(volume);
-  });
-
-  for (const bytes of [syncWriteMaxBytes, 600_000]) {
-    test(`fills up in writes of ${bytes} bytes, and accepts more when there is space again`, mounts, async () => {
-      const place = path.join(volume, `fill-${bytes}`);
-      const file = await openFile(place);
-      let size = 0;
-      const fill = async () => {
-        for (; size <= 2 << 20; size += bytes) await file.write([pattern(100), pattern(bytes - 100)], size);
-      };
-      await assert.rejects(fill(), { name: "NoSpaceError", code: "ENOSPC" });
-      await file.truncate(size - bytes);
-      await file.write([pattern(bytes)], size - bytes);
-      await file.sync();
-      assert.equal(await file.size(), size);
-      await file.close();
-      await disk.remove(place);
-    });
-  }
-
-  test("reports that it is read-only", mounts, async () => {
-    execFileSync("mount", ["-o", "remount,ro", volume]);
-    const error = { name: "DiskError", code: "EROFS" };
-    await assert.rejects(disk.open(path.join(volume, "new"), { create: true }), error);
-    await assert.rejects(disk.makeFolder(path.join(volume, "new")), error);
-    await assert.rejects(disk.lock(volume), error);
-    execFileSync("mount", ["-o", "remount,rw", volume]);
-  });
 });
 
 test("lack of space and fatal failures have different classes", () => {

@@ -1,0 +1,21 @@
+/** A few seeds of each simulator. The other tiers run enough of them to cover each fault. */
+import { describe } from "node:test";
+import { loadSimulation } from "../../src/sim/command/load-simulation.ts";
+import { type SimulationName, simulationNames } from "../../src/sim/simulation.ts";
+import { randomRuns } from "./support/random-runs.ts";
+
+const seeds: Record<SimulationName, number> = {
+  log: 30,
+  cluster: 10,
+  catalogue: 3,
+  lifecycle: 2,
+  archive: 2,
+  gossip: 5,
+};
+
+for (const name of simulationNames) {
+  const simulation = await loadSimulation(name);
+  describe(`the ${name} simulator`, () => {
+    randomRuns(simulation, { from: 1, seeds: seeds[name], mustCover: [], longFactor: 1 });
+  });
+}

@@ -9,6 +9,7 @@ import { backUp, backupScene, valuesOf } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
+import { untilMetric } from "./support/dormancy.ts";
 
 const scene = backupScene();
 const options = { timeout: 120_000 };
@@ -31,6 +32,10 @@ before(async () => {
   await writer.close();
   await cluster.end("SIGTERM", ids);
   await cluster.start(ids);
+  // A follower that lagged at the stop wakes its groups to catch up. They are dormant again some seconds later.
+  for (const node of cluster.nodes) await untilMetric(node, "tailrace_groups_queued", 0);
+  for (const node of cluster.nodes)
+    await untilMetric(node, "tailrace_groups_dormant", prefixes.flatMap(namesBelow).length);
   client = connect(cluster.node("a").url);
 }, options);
 

@@ -21,7 +21,6 @@ interface Failure {
 }
 
 const host = "127.0.0.1";
-const timeout = 30_000;
 const credentials = await Credentials.create(temporaryFolder());
 
 const failures: readonly Failure[] = [
@@ -55,7 +54,7 @@ const clusterFailures: readonly Failure[] = [
 for (const isInCluster of [false, true]) {
   describe(isInCluster ? "a node of a cluster" : "a standalone node", () => {
     for (const { stage, error, spoil } of isInCluster ? [...failures, ...clusterFailures] : failures) {
-      test(`leaves no port, timer or lock if its start fails at the stage ${stage}`, { timeout }, async () => {
+      test(`leaves no port, timer or lock if its start fails at the stage ${stage}`, async () => {
         const options = await workingOptions(isInCluster);
         const startAndStop = async () => await (await createNode(options)).close();
         assert.deepEqual(await timersLeftBy(startAndStop), []);

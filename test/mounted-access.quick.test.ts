@@ -83,7 +83,7 @@ for (const { name, app } of mounts) {
     });
 
     for (const [what, request] of Object.entries(requests)) {
-      test(`${what}: only for authorized callers`, { timeout: 30_000 }, async () => {
+      test(`${what}: only for authorized callers`, async () => {
         const statuses = [];
         for (const headers of Object.values(callers)) {
           const { init } = request;
@@ -95,7 +95,7 @@ for (const { name, app } of mounts) {
       });
     }
 
-    test("the headers of forwarded requests are ignored", { timeout: 30_000 }, async () => {
+    test("the headers of forwarded requests are ignored", async () => {
       const headers = {
         "tailrace-forwarded": "n1",
         "tailrace-forwarded-caller": "{}",
@@ -104,7 +104,7 @@ for (const { name, app } of mounts) {
       assert.equal((await fetch(`${url}/v1/streams/open/records`, { headers })).status, 401);
     });
 
-    test("two credentials are rejected, although the first one is valid", { timeout: 30_000 }, async () => {
+    test("two credentials are rejected, although the first one is valid", async () => {
       const { hostname, port } = new URL(url);
       const [valid] = Object.values(callers.reader);
       const headers = ["host: x", "connection: close", `authorization: ${valid}`, "authorization: Bearer other"];
@@ -115,13 +115,13 @@ for (const { name, app } of mounts) {
       socket.destroy();
     });
 
-    test("an anonymous caller learns only whether the node is ready", { timeout: 30_000 }, async () => {
+    test("an anonymous caller learns only whether the node is ready", async () => {
       assert.deepEqual(await (await fetch(`${url}/readyz`)).json(), { ready: true });
     });
   });
 }
 
-test("routes below a path have the same checks", { timeout: 30_000 }, async () => {
+test("routes below a path have the same checks", async () => {
   const apps = [new Hono().route("/log", node.app), new Hono().mount("/log", node.app.fetch)];
   for (const app of apps) {
     for (const { path, init, statuses } of Object.values(requests)) {
@@ -140,7 +140,7 @@ test("the other server's routes need no token, wherever they are added", async (
   assert.equal((await node.app.request("/v1/users")).status, 401);
 });
 
-test("a server other than @hono/node-server checks tokens too", { timeout: 30_000 }, async () => {
+test("a server other than @hono/node-server checks tokens too", async () => {
   const statuses = [];
   for (const headers of Object.values(callers)) {
     const request = new Request("http://localhost/v1/streams/open/records", { headers });

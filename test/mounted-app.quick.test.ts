@@ -32,7 +32,7 @@ const json = (message: object) => ({
   body: JSON.stringify(message),
 });
 
-test("a server of @hono/node-server serves REST and RPCs", { timeout: 30_000 }, async () => {
+test("a server of @hono/node-server serves REST and RPCs", async () => {
   const appended = await fetch(`${mounted}/v1/streams/a/records`, text("first"));
   assert.equal(appended.status, 200, await appended.text());
   const records = [{ value: btoa("second") }];
@@ -52,7 +52,7 @@ const mounts = {
   "as a function": { prefix: "/log", app: new Hono().mount("/log", node.app.fetch) },
 };
 for (const [name, { prefix, app }] of Object.entries(mounts)) {
-  test(`mounted ${name}, it serves REST and RPCs in any server`, { timeout: 30_000 }, async () => {
+  test(`mounted ${name}, it serves REST and RPCs in any server`, async () => {
     const stream = `s/${name.replaceAll(" ", "-")}`;
     const records = `${prefix}/v1/streams/${stream}/records`;
     assert.equal((await app.request(records, text("first"))).status, 200);
@@ -63,7 +63,7 @@ for (const [name, { prefix, app }] of Object.entries(mounts)) {
   });
 }
 
-test("the other server's middleware runs around REST and RPCs", { timeout: 30_000 }, async () => {
+test("the other server's middleware runs around REST and RPCs", async () => {
   const app = new Hono().use(async (c, next) => {
     await next();
     c.header("x-seen", String(c.res.status));
@@ -74,7 +74,7 @@ test("the other server's middleware runs around REST and RPCs", { timeout: 30_00
   assert.equal(called.headers.get("x-seen"), "404");
 });
 
-test("gRPC and AppendStream work below a prefix in a server of node:http2", { timeout: 30_000 }, async () => {
+test("gRPC and AppendStream work below a prefix in a server of node:http2", async () => {
   const server = http2.createServer(getRequestListener(mounts["below a prefix"].app.fetch));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const baseUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}/a/log`;
@@ -98,7 +98,7 @@ test("a server without trailers rejects gRPC, and says what works", async () => 
   assert.match(headers.get("grpc-message") ?? "", /gRPC needs trailers/);
 });
 
-test("a client that reads nothing of a long response is disconnected", { timeout: 30_000 }, async () => {
+test("a client that reads nothing of a long response is disconnected", async () => {
   const strict = await start({ limits: { answerStallMaxMs: 1 } });
   await strict.app.request("/v1/streams/a/records", text("x".repeat(500_000)));
   const answer = await strict.app.request("/tailrace.v1.LogService/Read", json({ stream: "a" }));
@@ -127,7 +127,7 @@ test("a node of a cluster needs no port for clients, if its URL is configured", 
   await member.close();
 });
 
-test("a second node in the process has its own streams, and closes independently", { timeout: 30_000 }, async () => {
+test("a second node in the process has its own streams, and closes independently", async () => {
   const other = await start({ listen: { host: "127.0.0.1", port: 0 } });
   assert.equal((await fetch(`${other.url}/v1/streams/other/records`, text("first"))).status, 200);
   assert.equal((await other.app.request("/v1/streams/other/records")).status, 200);
@@ -137,7 +137,7 @@ test("a second node in the process has its own streams, and closes independently
   assert.deepEqual([node.url, node.addresses], ["", []]);
 });
 
-test("any other server streams a body of several batches", { timeout: 30_000 }, async () => {
+test("any other server streams a body of several batches", async () => {
   const request = new Request("http://localhost/v1/streams/c/records?split=lines", text("x\n".repeat(10_001)));
   assert.match(await (await node.app.fetch(request)).text(), /"recordCount":"10001"/);
 });

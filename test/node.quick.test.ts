@@ -49,7 +49,7 @@ function hasHint(message: RegExp): (error: unknown) => boolean {
 }
 
 describe("createNode()", () => {
-  test("keeps all acknowledged records through a restart", { timeout: 30_000 }, async () => {
+  test("keeps all acknowledged records through a restart", async () => {
     const data = temporaryFolder();
     let node = await start(data);
     assert.equal((await fetch(`${node.url}/readyz`)).status, 200);
@@ -80,7 +80,7 @@ describe("createNode()", () => {
     server.close();
   });
 
-  test("rejects a folder that another node uses", { timeout: 30_000 }, async () => {
+  test("rejects a folder that another node uses", async () => {
     const data = temporaryFolder();
     const node = await start(data);
     await assert.rejects(start(data), hasHint(/in use by another node/));
@@ -104,7 +104,7 @@ describe("createNode()", () => {
     await assert.rejects(start(data, { log: { journalFiles: 1 } }), hasHint(/journal/));
   });
 
-  test("creates no stream on append if that is turned off", { timeout: 30_000 }, async () => {
+  test("creates no stream on append if that is turned off", async () => {
     const node = await start(temporaryFolder(), { createOnAppend: false });
     const answer = await fetch(`${node.url}/v1/streams/a/records`, {
       method: "POST",

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError, createRouterTransport, type Transport } from "@connectrpc/connect";
-import { until } from "../../test/support/until.ts";
+import { until, waitMaxMs } from "../../test/support/until.ts";
 import { ClusterService, ServerState } from "../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, LogService, Routing } from "../wire/gen/tailrace/v1/log_pb.ts";
@@ -350,7 +350,7 @@ describe("a client of a cluster", () => {
     cluster.dead.delete("a");
     cluster.dead.add("b");
     cluster.ids = ["a"];
-    await tailrace.stream("s").append(new Uint8Array(1), { signal: AbortSignal.timeout(20_000) });
+    await tailrace.stream("s").append(new Uint8Array(1), { signal: AbortSignal.timeout(waitMaxMs) });
     assert.deepEqual(cluster.taken(), ["a Append"]);
   });
 

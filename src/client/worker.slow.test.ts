@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { Code, ConnectError, createRouterTransport, type ServiceImpl } from "@connectrpc/connect";
+import { ManualClock } from "../../test/support/manual-clock.ts";
 import { ConsumerService } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { connect, type WorkOptions } from "./index.ts";
@@ -33,11 +34,43 @@ function aborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => signal.addEventListener("abort", () => resolve()));
 }
 
-test("a lease is extended in time although one response is lost", { timeout: 60_000 }, async () => {
+/** Runs `Date.now` and the global timers on a manual clock until the test ends. */
+function mockTime(t: TestContext): ManualClock {
+  const clock = new ManualClock();
+  const real = { setTimeout, setInterval, clearTimeout, clearInterval };
+  const { now } = Date;
+  const pending = new Set<unknown>();
+  const start = (repeats: boolean) => (wake: () => void, delayMs: number) => {
+    const timer = {};
+    const fire = () => {
+      if (!pending.has(timer)) return;
+      if (repeats) clock.after(delayMs, fire);
+      wake();
+    };
+    pending.add(timer);
+    clock.after(delayMs, fire);
+    return timer;
+  };
+  const clear = (timer: NodeJS.Timeout) => pending.delete(timer) || real.clearTimeout(timer);
+  Object.assign(globalThis, {
+    setTimeout: start(false),
+    setInterval: start(true),
+    clearTimeout: clear,
+    clearInterval: clear,
+  });
+  Date.now = () => clock.nowMicros() / 1_000;
+  t.after(() => {
+    Object.assign(globalThis, real);
+    Date.now = now;
+  });
+  return clock;
+}
+
+test("a lease is extended in time although one response is lost", { timeout: 60_000 }, async (t) => {
+  const clock = mockTime(t);
   const stop = new AbortController();
-  const beginMs = Date.now();
   let tries = 0;
-  let extendedMs = 0;
+  let extendedMs = Number.POSITIVE_INFINITY;
   let extended = () => {};
   const isExtended = new Promise<void>((resolve) => {
     extended = resolve;
@@ -46,13 +79,15 @@ test("a lease is extended in time although one response is lost", { timeout: 60_
     tries += 1;
     if (tries === 1) await aborted(signal);
     else {
-      extendedMs = Date.now() - beginMs;
+      extendedMs = Math.min(extendedMs, clock.monotonicMs());
       extended();
     }
     return { leaseMs };
   };
   const working = workOnOne(() => isExtended, { signal: stop.signal }, { extendLease });
-  await isExtended;
+  await new Promise((resolve) => setImmediate(resolve));
+  await clock.pass(leaseMs);
+  extended();
   stop.abort();
   await working;
   assert.ok(extendedMs < leaseMs, `after ${extendedMs} ms`);

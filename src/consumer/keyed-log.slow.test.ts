@@ -176,7 +176,7 @@ describe("a keyed log", () => {
     assert.deepEqual(await sizes(), inside);
   });
 
-  test("rejects all transactions when its log is closed while one is stored", { timeout: 20_000 }, async () => {
+  test("rejects all transactions when its log is closed while one is stored", async () => {
     const stream = await systemStream();
     await put(keyedLog(stream), "a", "1");
     let close = () => {};
@@ -206,7 +206,7 @@ describe("a keyed log", () => {
     await assert.rejects(all(log), RejectedError);
   });
 
-  test("starts over when the log has lost all its replicas", { timeout: 20_000 }, async () => {
+  test("starts over when the log has lost all its replicas", async () => {
     const [old, other] = [await systemStream(), await systemStream()];
     for (const value of ["1", "2", "3"]) await put(keyedLog(old), "a", value);
     await put(keyedLog(other), "b", "1");

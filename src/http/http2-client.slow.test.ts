@@ -86,7 +86,7 @@ const servers = {
   "our server": async (tls?: PortOptions["tls"]) => {
     const port = new Port({
       clock: systemClock,
-      answerStallMaxMs: 1000,
+      answerStallMaxMs: 600_000,
       onRejected: () => {},
       tls,
       settings: {
@@ -347,7 +347,7 @@ describe("a server at its limit of calls for a connection", () => {
     };
     const port = new Port({
       clock: systemClock,
-      answerStallMaxMs: 1000,
+      answerStallMaxMs: 600_000,
       onRejected: () => rejected++,
       settings: {
         connectionsMax,

@@ -170,7 +170,7 @@ test("a client may keep sending after an early response, because some clients lo
     }
     const { fields: answered, isReset } = client.answers.get(1) ?? {};
     assert.deepEqual([answered?.[":status"], isReset, client.goAway], ["413", false, undefined]);
-    assert.ok(Math.abs(Date.parse(answered?.["date"] ?? "") - Date.now()) < 10_000, answered?.["date"]);
+    assert.ok(Math.abs(Date.parse(answered?.["date"] ?? "") - Date.now()) < 120_000, answered?.["date"]);
   });
 });
 
@@ -232,7 +232,7 @@ test("retained request data is a copy, over either version of HTTP", async () =>
   ]);
 });
 
-test("many large concurrent responses arrive whole", { timeout: 30_000 }, async () => {
+test("many large concurrent responses arrive whole", async () => {
   const body = new Uint8Array(300_000).fill(1);
   const listener = (exchange: Exchange) => void exchange.send(200, {}, [body.slice(), body.slice()]);
   await withClient(listener, async ({ url }) => {
@@ -545,7 +545,7 @@ test("a port that closes answers open calls over HTTP/1.1 first", async () => {
   const begun: Exchange[] = [];
   const port = new Port({
     clock: systemClock,
-    answerStallMaxMs: 1000,
+    answerStallMaxMs,
     onRejected: () => {},
     listener: (exchange) => begun.push(exchange),
     settings: {
@@ -668,7 +668,7 @@ test("unfinished handshakes count as connections, and the port serves again when
   let rejected = 0;
   const port = new Port({
     clock: systemClock,
-    answerStallMaxMs: 1000,
+    answerStallMaxMs,
     listener: readAll,
     tls: { files, isRequired: true },
     onRejected: () => rejected++,

@@ -93,6 +93,14 @@ function killed(data: string): string {
   return copy;
 }
 
+/** Waits until all batches are in segments, and the journal says so. */
+async function flushRecorded(folder: DataFolder): Promise<void> {
+  await until(() => folder.metrics.unflushedBytes === 0);
+  // Any frame includes the flushed positions that are waiting.
+  const log = logIn(folder);
+  await log.save({ vote: log.vote });
+}
+
 async function until(holds: () => boolean): Promise<void> {
   while (!holds()) await new Promise((resolve) => setTimeout(resolve, 2));
 }
@@ -499,8 +507,7 @@ describe("a torn write", () => {
     const folder = await open(data, flushedAtOnce);
     const log = make(folder);
     await append(log, 3);
-    await until(() => folder.metrics.unflushedBytes === 0);
-    await new Promise((resolve) => setTimeout(resolve, 150));
+    await flushRecorded(folder);
     const journal = killed(data);
     const from = fs.statSync(activeSegment(data)).size;
     await append(log, 3, 400);
@@ -553,8 +560,7 @@ describe("a log that ends below its flushed position", () => {
         note: new Uint8Array(0),
       });
       await other.made;
-      await until(() => folder.metrics.unflushedBytes === 0);
-      await new Promise((resolve) => setTimeout(resolve, 150));
+      await flushRecorded(folder);
       const copy = killed(data);
       await folder.close();
       spoil(activeSegment(copy));
@@ -591,8 +597,7 @@ describe("unflushed batches of a corrupt log", () => {
       const folder = await open(data, settings);
       const log = make(folder);
       await append(log, 5);
-      await until(() => folder.metrics.unflushedBytes === 0);
-      await new Promise((resolve) => setTimeout(resolve, 150));
+      await flushRecorded(folder);
       await folder.close();
       const again = await open(data, { journalFiles: 4 });
       const firstUnflushed = logIn(again).durableEnd.index;
@@ -633,7 +638,7 @@ describe("an invalid batch above the flushed position", () => {
     { name: "ends the log if no batch follows more than two flushes further on", batches: 3, corrupt: false },
     { name: "is corruption if a valid batch follows more than two flushes further on", batches: 6, corrupt: true },
   ]) {
-    test(name, { timeout: 20_000 }, async () => {
+    test(name, async () => {
       const data = newPath();
       const folder = await open(data, { flushedPositionDelayMs: 1e6, journalFileBytes: 4 << 20 });
       const log = make(folder, 1 << 30);

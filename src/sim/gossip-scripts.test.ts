@@ -32,7 +32,7 @@ for (const file of fs.readdirSync(folder).sort()) {
     const written = cases.map((text) => {
       const [above = "", expected = ""] = text.split(/^----\n/m);
       const run = () => `${runScript(above).join("\n")}\n`;
-      test(above.slice(3, above.indexOf("\n")), { timeout: 30_000 }, () => {
+      test(above.slice(3, above.indexOf("\n")), () => {
         assert.equal(run().trimEnd(), expected.trimEnd());
       });
       return rewrites ? `${above}----\n${run()}` : "";

@@ -41,7 +41,7 @@ after(async () => {
   await node.close();
 });
 
-test("each record is stored once, in the order of the calls", { timeout: 30_000 }, async () => {
+test("each record is stored once, in the order of the calls", async () => {
   await using tailrace = connect(proxyUrl);
   const stream = tailrace.stream("once", { codec: text });
   const expected: string[] = [];

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { bytes, connect, json, RequestError, type StoredRecord, type Stream, text } from "../../src/client/index.ts";
+import { type Clock, systemClock } from "../../src/host/clock.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 
 interface Order {
@@ -151,16 +152,17 @@ test("reading starts at the given position", async () => {
   assert.equal(await from(second?.appendTime), "bc");
 });
 
-test("reading after an append doesn't wait for records that nobody appends", async () => {
-  await using tailrace = connect(node.url);
+test("reading after an append doesn't wait for records that nobody appends", async (t) => {
+  // A node waits for an offset for 10 s. This one would wait for an hour.
+  const apiClock: Clock = { ...systemClock, after: (ms, wake) => systemClock.after(ms > 5_000 ? 3_600_000 : ms, wake) };
+  const patient = await startTestNode({ apiClock });
+  t.after(() => patient.close());
+  await using tailrace = connect(patient.url);
   const stream = tailrace.stream("new", { codec: text });
   const appended = await stream.append("a");
-  const beginMs = performance.now();
   for (const from of ["latest", appended.nextOffset] as const) {
     assert.deepEqual(await all(stream.read({ from, after: appended })), []);
   }
-  // A node waits for an offset for 10 s.
-  assert.ok(performance.now() - beginMs < 9_000);
 });
 
 test("the error for an undecodable record names its offset", async () => {

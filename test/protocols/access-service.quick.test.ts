@@ -8,7 +8,6 @@ import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { allCallers, type Caller, callerKinds } from "./support/callers.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
 
-const timeout = 20_000;
 let node: TestNode;
 let callers: Caller[] = [];
 /** Without this rule, the policy would lock out the callers. */
@@ -34,7 +33,7 @@ for (const [number, { name }] of callerKinds().entries())
       return error === undefined ? answers[0] : { reason: error.detail?.reason, field: error.detail?.field };
     };
 
-    test("sets, returns and explains the policy", { timeout }, async () => {
+    test("sets, returns and explains the policy", async () => {
       const rule = { subject: `cert:${number}`, allow: ["read"], streams: ["orders/*"] };
       const lines = [
         ...["{", '  "roles": {},', '  "rules": ['],
@@ -95,7 +94,7 @@ for (const [number, { name }] of callerKinds().entries())
       },
     ];
     for (const { name: what, rpc, request, reason, field } of rejected) {
-      test(`rejects ${what}`, { timeout }, async () => {
+      test(`rejects ${what}`, async () => {
         assert.deepEqual(await call(rpc, request), { reason, field });
       });
     }

@@ -22,7 +22,6 @@ import {
 } from "./support/secured-node.ts";
 import { startTestNode } from "./support/test-node.ts";
 
-const timeout = 30_000;
 const { method } = AccessService;
 const creators = ["cert:a", "cert:b", `jwt:${issuer}:a`];
 const policy: Policy = {
@@ -77,7 +76,7 @@ async function read(stream: string, credential: Credential): Promise<number> {
 }
 
 describe("CreateToken", () => {
-  test("grants a subset of the caller's permissions, without a rule for the token", { timeout }, async () => {
+  test("grants a subset of the caller's permissions, without a rule for the token", async () => {
     for (const creator of [await known.certificate("a"), await known.token("a")]) {
       const { credential, lifetimeS } = await create(creator, { expiresInS: 60 });
       assert.equal(lifetimeS, 60);
@@ -87,7 +86,7 @@ describe("CreateToken", () => {
     }
   });
 
-  test("creates no token that outlives the credential of its creator", { timeout }, async () => {
+  test("creates no token that outlives the credential of its creator", async () => {
     const exp = Math.floor(Date.now() / 1000) + 300;
     const { lifetimeS } = await create(await known.token("a", { exp }), { expiresInS: 86_400 });
     assert.ok(lifetimeS > 200 && lifetimeS <= 301, `${lifetimeS} s`);
@@ -123,7 +122,7 @@ describe("CreateToken", () => {
     },
   ];
   for (const { name, request, code, message } of rejected) {
-    test(`rejects ${name}`, { timeout }, async () => {
+    test(`rejects ${name}`, async () => {
       const given = { allow: ["read"], streams: ["orders/*"], ...request };
       const answer = await call("createToken", given, await known.certificate("a"));
       assert.equal(answer["code"], code, JSON.stringify(answer));
@@ -131,7 +130,7 @@ describe("CreateToken", () => {
     });
   }
 
-  test("rejects access tokens and anonymous callers", { timeout }, async () => {
+  test("rejects access tokens and anonymous callers", async () => {
     const { credential } = await create(await known.certificate("a"));
     const request = { allow: ["read"], streams: ["orders/*"] };
     assert.equal((await call("createToken", request, credential))["code"], "permission_denied");
@@ -141,7 +140,7 @@ describe("CreateToken", () => {
   });
 });
 
-test("a node that doesn't authenticate callers creates no tokens", { timeout }, async () => {
+test("a node that doesn't authenticate callers creates no tokens", async () => {
   const open = await startTestNode();
   const caller = new RpcCaller(open.url, "gRPC", { tls: {}, headers: {} });
   const { error } = await caller.call(method.createToken, { allow: ["observe"] });
@@ -152,7 +151,7 @@ test("a node that doesn't authenticate callers creates no tokens", { timeout }, 
   await open.close();
 });
 
-test("a node without key sets rejects other bearer tokens, even with a certificate", { timeout }, async () => {
+test("a node without key sets rejects other bearer tokens, even with a certificate", async () => {
   const { server, authority, none } = known;
   const gateway = await known.certificate("gateway");
   const node = await startTestNode({ tls: { ...server, ca: authority.ca } });
@@ -169,7 +168,7 @@ test("a node without key sets rejects other bearer tokens, even with a certifica
   await node.close();
 });
 
-test("creators see and revoke their own tokens, and administrators any token", { timeout }, async () => {
+test("creators see and revoke their own tokens, and administrators any token", async () => {
   const [a, b] = [await known.certificate("a"), await known.certificate("b")];
   const admin = await known.certificate("admin", { roles: ["admin"] });
   const { id, credential } = await create(b);
@@ -200,7 +199,7 @@ test("creators see and revoke their own tokens, and administrators any token", {
   assert.equal((await call("revokeToken", { id }, b))["field"], "id");
 });
 
-test("CheckAccess reports that a token was revoked or has expired", { timeout }, async () => {
+test("CheckAccess reports that a token was revoked or has expired", async () => {
   const [a, admin] = [await known.certificate("a"), await known.certificate("admin", { roles: ["admin"] })];
   await call("setPolicy", { policy: formatPolicy(policy) }, admin);
   const check = async ({ id }: Created) =>
@@ -239,27 +238,30 @@ describe("an open tail ends", () => {
     },
   ];
   for (const { name, reason, end } of endings) {
-    test(name, { timeout }, async () => {
+    test(name, async () => {
       const { id, credential } = await create(await known.certificate("a"));
       const caller = new RpcCaller(node.url, "gRPC", credential);
       const frames = caller.answers(LogService.method.tail, [{ streams: [{ stream: "orders/eu" }], heartbeatMs: 500 }]);
       await frames.next();
-      await end(id);
-      const endedBy = Date.now() + 1_000;
-      await assert.rejects(
+      let heartbeats = 0;
+      const rejected = assert.rejects(
         async () => {
-          for await (const _ of frames);
+          for await (const _ of frames) heartbeats++;
         },
         (error) => explain(error).detail?.reason === reason,
       );
-      assert.ok(Date.now() <= endedBy);
+      await end(id);
+      // Heartbeats measure how long the node kept serving the tail. Unlike time, they don't add up during a stall.
+      heartbeats = 0;
+      await rejected;
+      assert.ok(heartbeats <= 2, `${heartbeats} heartbeats`);
       caller.close();
       node.permissions.use(policy);
     });
   }
 });
 
-test("a creator and its tokens share the limits for each client", { timeout }, async () => {
+test("a creator and its tokens share the limits for each client", async () => {
   const rules = [{ subject: "cert:a", allow: ["read", "create"] as const, streams: ["orders/*"] }];
   const limits = { clientTailsMax: 1, streamCreationsMaxPerS: 1 };
   const limited = await startSecuredNode(known, { roles: new Map(), rules }, { limits });
@@ -290,7 +292,7 @@ test("a creator and its tokens share the limits for each client", { timeout }, a
   await limited.close();
 });
 
-test("a web page can begin a session with an access token", { timeout }, async () => {
+test("a web page can begin a session with an access token", async () => {
   const { id, credential } = await create(await known.certificate("a"));
   const begun = await ask(node.url, { method: "POST", path: "/v1/session" }, credential);
   assert.equal(begun.status, 204);

@@ -249,7 +249,7 @@ describe("every RPC has a requirement", () => {
 for (const { name, gets, make } of kinds) {
   describe(name, () => {
     for (const protocol of rpcProtocols) {
-      test(`gets ${gets} from every RPC over ${protocol}`, { timeout: 30_000 }, async () => {
+      test(`gets ${gets} from every RPC over ${protocol}`, async () => {
         const caller = new RpcCaller(node.url, protocol, await make());
         const verdicts: Record<string, string> = {};
         for (const [rpc, method] of allRpcs) {
@@ -285,7 +285,7 @@ for (const { name, gets, make } of kinds) {
       });
     }
 
-    test(`gets ${gets} from every REST route and page`, { timeout: 30_000 }, async () => {
+    test(`gets ${gets} from every REST route and page`, async () => {
       const credential = await make();
       const verdicts: Record<string, string> = {};
       const expected: Record<string, string> = {};
@@ -350,7 +350,7 @@ describe("a rejection has the form of its protocol", () => {
     { path: stream, type: "application/connect+json", status: 200, answers: "application/connect+json" },
   ];
   for (const { path, type, status, grpcStatus, answers = type } of forms) {
-    test(`${type} for ${path}`, { timeout: 30_000 }, async () => {
+    test(`${type} for ${path}`, async () => {
       const session = http2.connect(node.url, known.none.tls);
       const answer = await rawRequest(node.url, { path, headers: { "content-type": type, te: "trailers" } }, session);
       assert.equal(answer.status, status);
@@ -365,7 +365,7 @@ describe("a rejection has the form of its protocol", () => {
 
 describe("each RPC needs the operation that docs/reference/access.md names, and no other", () => {
   for (const operation of operations) {
-    test(operation, { timeout: 30_000 }, async () => {
+    test(operation, async () => {
       const caller = new RpcCaller(node.url, "gRPC", await known.certificate(operation));
       const served: string[] = [];
       for (const [rpc, method] of allRpcs) {
@@ -391,7 +391,7 @@ describe("a caller without rights on a stream can't tell whether it exists", () 
   });
 
   for (const protocol of rpcProtocols) {
-    test(`over ${protocol}`, { timeout: 30_000 }, async () => {
+    test(`over ${protocol}`, async () => {
       const caller = new RpcCaller(node.url, protocol, await known.certificate("guest"));
       for (const [rpc, method] of allRpcs) {
         if (rpcRequirements.get(rpc)?.of !== "request") continue;
@@ -407,7 +407,7 @@ describe("a caller without rights on a stream can't tell whether it exists", () 
     });
   }
 
-  test("over REST", { timeout: 30_000 }, async () => {
+  test("over REST", async () => {
     const guest = await known.certificate("guest");
     for (const [route, rpc] of restRpcs) {
       if (rpcRequirements.get(rpc)?.of !== "request") continue;
@@ -423,7 +423,7 @@ describe("a caller without rights on a stream can't tell whether it exists", () 
     }
   });
 
-  test("in a tail with other streams", { timeout: 30_000 }, async () => {
+  test("in a tail with other streams", async () => {
     await node.streams.getForAppend("open/a");
     const caller = new RpcCaller(node.url, "gRPC", await known.certificate("guest"));
     for (const at of [0, 1, 2]) {
@@ -492,7 +492,7 @@ describe("a caller who may change a stream, but not read it, learns nothing else
     },
   ];
   for (const { name, by, method, request, gets } of cases) {
-    test(name, { timeout: 30_000 }, async () => {
+    test(name, async () => {
       const caller = new RpcCaller(node.url, "gRPC", await known.certificate(by));
       const { answers, error } = await caller.call(method, request);
       caller.close();
@@ -503,14 +503,14 @@ describe("a caller who may change a stream, but not read it, learns nothing else
     });
   }
 
-  test("over REST", { timeout: 30_000 }, async () => {
+  test("over REST", async () => {
     const request = { method: "PATCH", path: `/v1/streams/${stream}/settings`, body: '{"retentionAgeS":"1000"}' };
     const { status, body } = await ask(node.url, request, await known.certificate("configure"));
     assert.deepEqual([status, JSON.parse(body)], [200, { name: stream, id, settings: { retentionAgeS: "1000" } }]);
   });
 });
 
-test("only callers who may observe the cluster see why a node is not ready", { timeout: 30_000 }, async () => {
+test("only callers who may observe the cluster see why a node is not ready", async () => {
   const { state } = node;
   assert.ok(state.kind === "serving");
   node.state = { ...state, notReadyFor: () => "the node is catching up with open/a" };
@@ -536,7 +536,7 @@ describe("an append that isn't allowed writes nothing", () => {
     { name: "to a name that no stream can have", by: "guest", stream: "open/../secret", ...invalid },
   ];
   for (const { name, by, stream, code, reason } of cases) {
-    test(name, { timeout: 30_000 }, async () => {
+    test(name, async () => {
       const credential = await known.certificate(by, { roles: by === "admin" ? ["admin"] : [] });
       for (const protocol of rpcProtocols) {
         const caller = new RpcCaller(node.url, protocol, credential);
@@ -556,7 +556,7 @@ describe("an append that isn't allowed writes nothing", () => {
   }
 });
 
-test("a caller without a credential gets what the policy allows to anonymous", { timeout: 30_000 }, async () => {
+test("a caller without a credential gets what the policy allows to anonymous", async () => {
   await node.streams.getForAppend("open/a");
   await node.streams.getForAppend("news");
   const rule = { subject: "anonymous", allow: ["read"] as const, streams: ["news"] };
@@ -603,7 +603,7 @@ describe("a list", () => {
   });
 
   for (const pageSize of [1, 2, 3, 100]) {
-    test(`with pages of ${pageSize} names only what the caller may read`, { timeout: 30_000 }, async () => {
+    test(`with pages of ${pageSize} names only what the caller may read`, async () => {
       node.permissions.use({
         ...policy,
         rules: [...policy.rules, { subject: "cert:lister", allow: ["read"], streams: ["list/a", "list/b", "list/z"] }],

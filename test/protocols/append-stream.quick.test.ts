@@ -12,6 +12,7 @@ import { limitExceeded, TailraceError } from "../../src/model/errors.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import type { AppendStreamRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { Http2Session } from "../support/http2-session.ts";
+import { until } from "../support/until.ts";
 import { type Gate, gated, passed } from "./support/slow-streams.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
 
@@ -79,7 +80,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       return found;
     };
 
-    test("responds in order, however many requests there are", { timeout: 20_000 }, async () => {
+    test("responds in order, however many requests there are", async () => {
       const { offsets, code } = await send(client(), requests(200));
       assert.equal(code, undefined);
       assert.deepEqual(
@@ -88,13 +89,14 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       );
     });
 
-    test("accepts requests while earlier ones wait for the disk, up to the limit", { timeout: 20_000 }, async () => {
+    test("accepts requests while earlier ones wait for the disk, up to the limit", async () => {
       let release = () => {};
       const held = new Promise<void>((resolve) => {
         release = resolve;
       });
       gate.beforeAppend = () => held;
       const sent = send(client(), requests(10));
+      await until(() => gate.passedOn.length >= 4);
       await passed(500);
       assert.equal(gate.passedOn.length, 4);
       release();
@@ -127,7 +129,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.equal(node.streams.get(all[0]?.stream ?? "").highWatermark, 2);
     });
 
-    test("a storage failure is reported with its request's number", { timeout: 20_000 }, async () => {
+    test("a storage failure is reported with its request's number", async () => {
       let count = 0;
       gate.beforeAppend = async () => {
         if (count++ < 2) return;
@@ -141,7 +143,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.deepEqual(errorFacts(detail), [Reason.DISK_FULL, 2n, Fate.NOTHING_WRITTEN]);
     });
 
-    test("an internal error is reported without its cause, and logged", { timeout: 20_000 }, async () => {
+    test("an internal error is reported without its cause, and logged", async () => {
       node.logged.length = 0;
       gate.beforeAppend = () => Promise.reject(new Error("secret inner state"));
       const { detail, code } = await send(client(), requests(1));
@@ -153,23 +155,19 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.equal(line?.callId, detail?.requestId);
     });
 
-    test("each response is sent as soon as it is ready, while the client keeps the call open", {
-      timeout: 20_000,
-    }, async () => {
+    test("each response is sent as soon as it is ready, while the client keeps the call open", async () => {
       let end = () => {};
       const last = new Promise<void>((resolve) => {
         end = resolve;
       });
       const all = requests(2);
       const sent = send(client(), all, last);
-      for (let tries = 0; tries < 100 && gate.passedOn.length < 2; tries++) await passed(20);
-      await passed(50);
-      assert.equal(node.streams.get(all[0]?.stream ?? "").highWatermark, 2);
+      await until(() => gate.passedOn.length >= 2 && node.streams.get(all[0]?.stream ?? "").highWatermark === 2);
       end();
       assert.deepEqual((await sent).offsets, [0n, 1n]);
     });
   });
 
-test("a call without requests gets no responses", { timeout: 20_000 }, async () => {
+test("a call without requests gets no responses", async () => {
   for (const client of clients) assert.deepEqual((await send(client, [])).offsets, []);
 });

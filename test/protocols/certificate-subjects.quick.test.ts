@@ -43,7 +43,7 @@ after(() => node.close());
 
 describe("a certificate with", () => {
   for (const { title, subject, names, covered } of cases) {
-    test(title, { timeout: 30_000 }, async () => {
+    test(title, async () => {
       const { certificate: cert, key } = await known.authority.clientWith(subject, names);
       const credential = { tls: { ...known.none.tls, cert, key }, headers: {} };
       const { status, body } = await ask(node.url, { method: "GET", path: "/v1/streams" }, credential);

@@ -136,8 +136,6 @@ after(async () => {
   await node.close();
 });
 
-const timeout = 20_000;
-
 for (const [number, { name }] of callerKinds().entries())
   describe(name, () => {
     const call = async (rpc: string, request: JsonObject) => {
@@ -149,14 +147,14 @@ for (const [number, { name }] of callerKinds().entries())
       return { answers, ...(error && { code, message, reason: detail?.reason, field: detail?.field }) };
     };
 
-    test("reports the nodes", { timeout }, async () => {
+    test("reports the nodes", async () => {
       assert.deepEqual(await call("GetServers", {}), { answers: [statusJson] });
       assert.deepEqual(cluster.asked, [10]);
       await call("GetServers", { namesMax: 3 });
       assert.deepEqual(cluster.asked, [3]);
     });
 
-    test("adds and removes voters", { timeout }, async () => {
+    test("adds and removes voters", async () => {
       assert.deepEqual(await call("AddVoter", { nodeId: "b" }), { answers: [{ voters: ["a", "b"] }] });
       assert.deepEqual(await call("RemoveVoter", { nodeId: "b" }), { answers: [{ voters: ["a"] }] });
       assert.deepEqual(cluster.asked, [{ node: "b", force: false }]);
@@ -164,7 +162,7 @@ for (const [number, { name }] of callerKinds().entries())
       assert.deepEqual(cluster.asked, [{ node: "b", force: true }]);
     });
 
-    test("says why a voter can't be added", { timeout }, async () => {
+    test("says why a voter can't be added", async () => {
       const { answers, code, message, reason } = await call("AddVoter", { nodeId: "z" });
       assert.deepEqual(
         { answers, code, reason },
@@ -180,7 +178,7 @@ for (const [number, { name }] of callerKinds().entries())
       { request: { spread: true }, asked: { kind: "spread" } },
     ];
     for (const { request, asked } of transfers)
-      test(`transfers leadership: ${JSON.stringify(request)}`, { timeout }, async () => {
+      test(`transfers leadership: ${JSON.stringify(request)}`, async () => {
         const answer = { moved: "3", failed: "1", failure: "nobody holds it" };
         assert.deepEqual(await call("TransferLeadership", request), { answers: [answer] });
         assert.deepEqual(cluster.asked, [asked]);
@@ -200,7 +198,7 @@ for (const [number, { name }] of callerKinds().entries())
       { rpc: "TransferLeadership", request: { stream: "orders", to: " " }, field: "to" },
     ];
     for (const { rpc, request, field } of rejected)
-      test(`${rpc} rejects ${JSON.stringify(request)}`, { timeout }, async () => {
+      test(`${rpc} rejects ${JSON.stringify(request)}`, async () => {
         const { answers, code, reason, field: named } = await call(rpc, request);
         assert.deepEqual(
           { answers, code, reason, named },
@@ -238,7 +236,7 @@ describe("WatchServers", () => {
     return { seen, ended, close };
   }
 
-  test("reports at once and after each change, and stops when the client leaves", { timeout }, async () => {
+  test("reports at once and after each change, and stops when the client leaves", async () => {
     const watched = watch(node.url, 60_000);
     await until(() => watched.seen.length === 1 && cluster.listeners.size === 1);
     cluster.status = { ...status, leader: "c", term: 5 };
@@ -258,13 +256,13 @@ describe("WatchServers", () => {
     assert.equal(watched.seen.length, 2);
   });
 
-  test("repeats the status after a while if nothing changes", { timeout }, async () => {
+  test("repeats the status after a while if nothing changes", async () => {
     const watched = watch(node.url, 200);
     await until(() => watched.seen.length === 3);
     watched.close();
   });
 
-  test("ends when the node stops", { timeout }, async () => {
+  test("ends when the node stops", async () => {
     const other = await startTestNode({ cluster });
     const watched = watch(other.url, 60_000);
     await until(() => watched.seen.length === 1);
@@ -274,7 +272,7 @@ describe("WatchServers", () => {
 });
 
 describe("REST", () => {
-  test("reports the nodes", { timeout }, async () => {
+  test("reports the nodes", async () => {
     const response = await fetch(`${node.url}/v1/cluster?names_max=5`);
     assert.equal(response.headers.get("cache-control"), "no-store");
     const body = (await response.json()) as JsonObject;
@@ -282,7 +280,7 @@ describe("REST", () => {
     assert.equal(cluster.asked.at(-1), 5);
   });
 
-  test("rejects unknown parameters", { timeout }, async () => {
+  test("rejects unknown parameters", async () => {
     const response = await fetch(`${node.url}/v1/cluster?names=5`);
     assert.equal(response.status, 400);
   });
@@ -304,7 +302,7 @@ describe("a standalone node", () => {
     return await caller.call(`ClusterService/${rpc}`, request);
   };
 
-  test("reports a cluster of one", { timeout }, async () => {
+  test("reports a cluster of one", async () => {
     for (const stream of ["one", "two", "three"]) await standalone.streams.create(stream, {});
     const { answers } = await call("GetServers", { namesMax: 2 });
     assert.deepEqual(answers, [
@@ -335,7 +333,7 @@ describe("a standalone node", () => {
     ["RemoveVoter", { nodeId: "n1" }],
     ["TransferLeadership", { stream: "one", to: "n2" }],
   ] as const)
-    test(`rejects ${rpc}, and says how to form a cluster`, { timeout }, async () => {
+    test(`rejects ${rpc}, and says how to form a cluster`, async () => {
       const { error } = await call(rpc, request);
       assert.equal(error?.code, "failed_precondition");
       assert.match(error.message, /this is a standalone node/);

@@ -64,7 +64,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       });
     };
 
-    test("a repeated append gets the original receipt", { timeout: 20_000 }, async () => {
+    test("a repeated append gets the original receipt", async () => {
       const first = await answer({ producer: producer(0) });
       assert.equal(first["duplicate"] ?? false, false);
       assert.deepEqual(await answer({ producer: producer(0) }), { ...first, duplicate: true });
@@ -72,7 +72,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       assert.deepEqual(await answer({ producer: producer(1) }), { ...second, duplicate: true });
     });
 
-    test("an out-of-order append is rejected with the expected values", { timeout: 20_000 }, async () => {
+    test("an out-of-order append is rejected with the expected values", async () => {
       // JSON omits fields that are 0.
       await rejected({ producer: producer(5) }, "SEQUENCE_GAP", { producer: { id, sequence: "2" } });
       await answer({ producer: producer(0, 3) });
@@ -82,14 +82,12 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       await rejected({ producer: unknown }, "UNKNOWN_PRODUCER", { producer: { id: stranger, epoch: 1 } });
     });
 
-    test("a taken offset is rejected with the next offset", { timeout: 20_000 }, async () => {
+    test("a taken offset is rejected with the next offset", async () => {
       await answer({ expectedOffset: "3" });
       for (const expectedOffset of ["3", "9"]) await rejected({ expectedOffset }, "OFFSET_TAKEN", { nextOffset: "4" });
     });
 
-    test("a fence admits only its holder, and retries of earlier appends are still duplicates", {
-      timeout: 20_000,
-    }, async () => {
+    test("a fence admits only its holder, and retries of earlier appends are still duplicates", async () => {
       const { answers } = await call("Fence", { stream, token: mine });
       assert.equal(answers[0]?.["nextOffset"], "4");
       await rejected({}, "FENCED", { fence: mine });
@@ -102,7 +100,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       await answer({});
     });
 
-    test("C053: a conditional append whose response was lost is stored once", { timeout: 20_000 }, async () => {
+    test("C053: a conditional append whose response was lost is stored once", async () => {
       for (const condition of [{ producer: producer(0) }, {}]) {
         const lost = `${stream}/lost/${Object.keys(condition).length}`;
         await answer({ stream: lost, records: Array(5).fill({}) });
@@ -128,9 +126,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
 
     if (!canStreamRequests) return;
 
-    test("in AppendStream, duplicates don't end the call, and nothing after a rejection is stored", {
-      timeout: 20_000,
-    }, async () => {
+    test("in AppendStream, duplicates don't end the call, and nothing after a rejection is stored", async () => {
       const other = `${stream}/streamed`;
       const request = (more: JsonObject) => ({ stream: other, records, ...more });
       const outcome = await call("AppendStream", [
@@ -167,9 +163,7 @@ for (const { stream, code, says } of [
   { stream: "a\nb", code: "invalid_argument", says: '"\\n"' },
   { stream: "a🌊", code: "invalid_argument", says: '"🌊"' },
 ])
-  test(`C036: each protocol and REST give the same code, message and detail: ${says}`, {
-    timeout: 20_000,
-  }, async () => {
+  test(`C036: each protocol and REST give the same code, message and detail: ${says}`, async () => {
     await callers[0]?.call("LogService/Append", { stream: "taken", records, expectedOffset: "0" });
     const url = `${node.url}/v1/streams/${encodeURIComponent(stream)}/records?expected_offset=7`;
     const rest = await (await fetch(url, { method: "POST", body: "x" })).json();
@@ -192,7 +186,7 @@ describe("REST", () => {
   const uuid = "01234567-89ab-cdef-0123-456789abcdef";
   const restId = Buffer.from(uuid.replaceAll("-", ""), "hex").toString("base64");
 
-  test("a repeated append gets the original receipt", { timeout: 20_000 }, async () => {
+  test("a repeated append gets the original receipt", async () => {
     const first = await post(`producer_id=${uuid}&producer_sequence=0`);
     assert.equal(first.status, 200);
     const same = [`producer_id=${uuid}&producer_epoch=0`, `producer_id=${uuid.replaceAll("-", "").toUpperCase()}`];
@@ -217,14 +211,14 @@ describe("REST", () => {
     { query: "fence=t", reason: "FENCED", detail: { fence: "" } },
   ];
   for (const { query, reason, detail } of rejections)
-    test(`${query} is rejected: ${reason}`, { timeout: 20_000 }, async () => {
+    test(`${query} is rejected: ${reason}`, async () => {
       const { status, body } = await post(query);
       assert.deepEqual([status, body["code"]], [400, "failed_precondition"]);
       const expected = { reason: `REASON_${reason}`, stream: "rest", fate: "FATE_NOTHING_WRITTEN", ...detail };
       assert.deepEqual({ ...body.detail, ...expected }, body.detail);
     });
 
-  test("the fence is the token's text", { timeout: 20_000 }, async () => {
+  test("the fence is the token's text", async () => {
     const [caller] = callers;
     await caller?.call("LogService/Fence", { stream: "rest", token: Buffer.from("t/1").toString("base64") });
     assert.equal((await post("fence=t")).status, 400);

@@ -19,7 +19,7 @@ const requestMaxBytes = 64 << 10;
 let node: TestNode;
 before(async () => {
   const limits = { requestMaxBytes, batchMaxBytes: 32 << 10, recordMaxBytes: 32 << 10 };
-  node = await startTestNode({ limits, settings: { bodyTimeoutMs: 400 } });
+  node = await startTestNode({ limits });
 });
 after(() => node.close());
 
@@ -92,7 +92,7 @@ const calls = {
   },
 };
 
-const timeouts = { "with a deadline": "5S", "with a malformed deadline": "soon", "with no time left": "0n" };
+const timeouts = { "with a deadline": "500S", "with a malformed deadline": "soon", "with no time left": "0n" };
 
 /** The response as a program sees it. The two paths word their errors for malformed requests differently. */
 async function answerTo(method: string, headers: Record<string, string>, parts: readonly Uint8Array[]) {

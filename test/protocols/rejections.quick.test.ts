@@ -485,7 +485,7 @@ after(async () => {
 for (const [number, { name: callerName, canStreamRequests }] of callerKinds().entries())
   describe(callerName, () => {
     for (const { name, rpc, request, code, detail } of canStreamRequests ? [...cases, ...streamed] : cases)
-      test(`${rpc} rejects ${name}`, { timeout: 20_000 }, async () => {
+      test(`${rpc} rejects ${name}`, async () => {
         const { error } = (await callers[number]?.call(rpc, request)) ?? {};
         assert.ok(error?.detail !== undefined, error?.message ?? "no error");
         const { todo, requestId, ...rest } = plain(error.detail);
@@ -495,7 +495,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
         assert.ok(typeof requestId === "string" && requestId !== "");
       });
 
-    test("an oversized request is rejected with the name of the limit", { timeout: 20_000 }, async () => {
+    test("an oversized request is rejected with the name of the limit", async () => {
       const request = { stream: "s", batch: zeros(9000) };
       const { error } = (await callers[number]?.call("LogService/Append", request)) ?? {};
       const { limit: passed, reason, fate } = plain(error?.detail);

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { gunzipSync } from "node:zlib";
+import { until } from "../support/until.ts";
 import { rawRequest } from "./support/raw-call.ts";
 import { type RealNode, startRealNode } from "./support/real-node.ts";
-import { passed } from "./support/slow-streams.ts";
 
 let node: RealNode;
 before(async () => {
@@ -193,11 +193,17 @@ describe("REST", () => {
     assert.deepEqual([cluster.leaderless, cluster.leaderlessStreams], ["0", []]);
   });
 
-  test("waits for a record", { timeout: 10_000 }, async () => {
+  test("waits for a record", async () => {
     await post("waits", "old");
-    const waiting = lines("waits", "?from=latest&wait_ms=8000");
-    await passed(100);
-    await post("waits", "new");
+    let isAnswered = false;
+    const waiting = lines("waits", "?from=latest&wait_ms=30000&max_records=1").finally(() => {
+      isAnswered = true;
+    });
+    // A record that overtakes the read is not new to it.
+    await until(async () => {
+      await post("waits", "new");
+      return isAnswered;
+    });
     assert.deepEqual(await waiting, ["new", ""]);
     const begin = performance.now();
     assert.deepEqual(await lines("waits", "?from=latest&wait_ms=200"), [""]);

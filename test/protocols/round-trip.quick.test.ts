@@ -60,7 +60,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       return answer;
     };
 
-    test("appends records and a batch, and reads both", { timeout: 20_000 }, async () => {
+    test("appends records and a batch, and reads both", async () => {
       const first = await one("LogService/Append", { stream, records });
       assert.deepEqual(
         { ...first, streamId: "", appendTime: "", digest: "" },
@@ -83,7 +83,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       });
     });
 
-    test("reads a part, as records and as payload", { timeout: 20_000 }, async () => {
+    test("reads a part, as records and as payload", async () => {
       const part = { stream, start: { offset: "1" }, maxRecords: 3 };
       const cut = await one("LogService/Read", part);
       assert.deepEqual(
@@ -107,7 +107,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       assert.deepEqual(headers, [128, 128]);
     });
 
-    test("tails up to an end offset", { timeout: 20_000 }, async () => {
+    test("tails up to an end offset", async () => {
       const frames = await call("LogService/Tail", {
         streams: [{ stream, start: { earliest: true }, endOffset: "4" }],
       });
@@ -121,7 +121,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       assert.deepEqual(rest[2], { end: { reason: "TAIL_END_REASON_REACHED_END", nextOffset: "4" } });
     });
 
-    test("creates, describes, lists and deletes", { timeout: 20_000 }, async () => {
+    test("creates, describes, lists and deletes", async () => {
       const created = `made/by/${number}`;
       const settings = { segmentMaxBytes: "2097152" };
       const answer = await one("StreamService/CreateStream", { name: created, settings });
@@ -167,7 +167,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
     });
 
     if (!canStreamRequests) return;
-    test("appends with AppendStream", { timeout: 20_000 }, async () => {
+    test("appends with AppendStream", async () => {
       const requests = [{ stream: `${stream}/s`, records }, { records }, { stream: `${stream}/s`, batch }];
       const answers = await call("LogService/AppendStream", requests);
       const offsets = answers.map(({ appended }) => {

@@ -41,7 +41,7 @@ for (const contentType of contentTypes)
   describe(contentType, () => {
     const stream = contentType.replaceAll(/[^a-z]/g, "-");
     for (const { name, bytes } of requests(stream))
-      test(`stores records unchanged, when they come ${name}`, { timeout: 20_000 }, async () => {
+      test(`stores records unchanged, when they come ${name}`, async () => {
         const before = node.streams.list({ prefix: stream, limit: 1 }).streams[0]?.highWatermark ?? 0;
         const appended = await rawCall(node.url, "LogService/Append", contentType, Uint8Array.from(bytes));
         assert.equal(appended.error, undefined);
@@ -49,7 +49,7 @@ for (const contentType of contentTypes)
         assert.deepEqual([...(stored.batches[0]?.batch.payload ?? [])], [...payload]);
       });
 
-    test("returns the requested records as they are stored", { timeout: 20_000 }, async () => {
+    test("returns the requested records as they are stored", async () => {
       const request = { stream, start: { at: { case: "offset" as const, value: 0n } }, maxRecords: 3 };
       const { message } = await rawCall(
         node.url,

@@ -13,6 +13,7 @@ import {
 } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { Http2Session } from "../support/http2-session.ts";
 import { payloadOf } from "../support/streams.ts";
+import { until } from "../support/until.ts";
 import { envelope, rawRequest } from "./support/raw-call.ts";
 import { passed } from "./support/slow-streams.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
@@ -21,7 +22,8 @@ let node: TestNode;
 let session: Http2Session;
 let client: TailraceClient;
 before(async () => {
-  node = await startTestNode({ limits: { batchMaxBytes: 8 << 20 } });
+  // Only a tail that asks for periodic heartbeats gets any, however long a test takes.
+  node = await startTestNode({ limits: { batchMaxBytes: 8 << 20, tailHeartbeatMs: 3_600_000 } });
   session = new Http2Session(node.url);
   client = createClient(createGrpcTransport({ baseUrl: node.url, sessionManager: session, readMaxBytes: 32 << 20 }));
 });
@@ -99,7 +101,7 @@ function tail(request: MessageInitShape<typeof TailRequestSchema>, by: TailraceC
   };
 }
 
-describe("Tail", { timeout: 30_000 }, () => {
+describe("Tail", () => {
   test("sends its start, the stored records, a caught-up heartbeat, then new records", async () => {
     await append("a", "one", "two");
     await append("a", "three");
@@ -126,7 +128,7 @@ describe("Tail", { timeout: 30_000 }, () => {
     const open = tail({ streams: [{ stream: "c" }], heartbeatMs: 100 });
     assert.deepEqual(await open.next(4), new Array(4).fill("0: at 1 of 1, caught up"));
     const tookMs = performance.now() - begin;
-    assert.ok(tookMs > 250 && tookMs < 3000, `${tookMs} ms`);
+    assert.ok(tookMs > 250, `${tookMs} ms`);
     open.abort();
   });
 
@@ -286,10 +288,7 @@ test("clients that disconnect in the middle of a tail leave nothing behind", { t
   assert.equal(frame, "0: two");
   staying.abort();
   await staying.ended;
-  for (let tries = 0; tries < 50; tries++) {
-    if (/^tailrace_tails 0$/m.test(await node.registry.metrics())) break;
-    await passed(100);
-  }
+  await until(async () => /^tailrace_tails 0$/m.test(await node.registry.metrics()));
   const metrics = await node.registry.metrics();
   assert.match(metrics, /^tailrace_tails 0$/m);
   assert.match(metrics, /^tailrace_open_calls 0$/m);

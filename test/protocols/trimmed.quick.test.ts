@@ -8,11 +8,12 @@ import { TailraceError } from "../../src/model/errors.ts";
 import type { Stream, Streams } from "../../src/stream/types.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { payloadOf } from "../support/streams.ts";
+import { until } from "../support/until.ts";
 import { allCallers, type Caller, callerKinds, type Outcome } from "./support/callers.ts";
-import { passed } from "./support/slow-streams.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
 
 let logStart = 0;
+let finishedReads = 0;
 let node: TestNode;
 let callers: Caller[] = [];
 before(async () => {
@@ -43,7 +44,9 @@ function trimmed(streams: Streams): Streams {
         if (name === "read") {
           return async (...[request]: Parameters<Stream["read"]>) => {
             check(request.startOffset, target);
-            return target.read(request);
+            const read = await target.read(request);
+            finishedReads++;
+            return read;
           };
         }
         if (name === "resolve") {
@@ -89,7 +92,7 @@ for (const [number, { name }] of callerKinds().entries())
       return caller.call(rpc, request);
     };
 
-    test("a read below the log start is rejected with the log start", { timeout: 20_000 }, async () => {
+    test("a read below the log start is rejected with the log start", async () => {
       logStart = 2;
       const read = await call("LogService/Read", { stream: "s", start: { offset: "1" } });
       assert.deepEqual(errorFacts(read), ["out_of_range", Reason.BELOW_LOG_START, 2n, 5n, ""]);
@@ -98,7 +101,8 @@ for (const [number, { name }] of callerKinds().entries())
     });
   });
 
-test("a gap is a frame of its own, and reading continues after it", { timeout: 20_000 }, async () => {
+test("a gap is a frame of its own, and reading continues after it", async () => {
+  finishedReads = 0;
   logStart = 0;
   const [caller] = callers;
   assert.ok(caller);
@@ -106,7 +110,7 @@ test("a gap is a frame of its own, and reading continues after it", { timeout: 2
     streams: [{ stream: "s", start: { earliest: true }, endOffset: "7" }],
     heartbeatMs: 100,
   });
-  await passed(300);
+  await until(() => finishedReads > 0);
   const stream = node.streams.get("s");
   logStart = 6;
   await stream.append(payloadOf("5"));

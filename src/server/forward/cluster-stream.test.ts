@@ -21,8 +21,6 @@ import { describe as describeStream } from "./describe.ts";
 import { UnreachableError } from "./peers.ts";
 import { type AskedRead, routeContext, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
 
-const timeout = 10_000;
-
 /** A stream whose log may be on this node or not. */
 function streamOf(
   group: ScriptedGroup,
@@ -77,7 +75,7 @@ function streamOf(
 const readFrom = (startOffset: number) => ({ startOffset, maxBytes: 1, controlBatches: false });
 
 describe("a read on a follower", () => {
-  test("past its end waits for the leader's read index", { timeout }, async () => {
+  test("past its end waits for the leader's read index", async () => {
     const group = new ScriptedGroup();
     group.follow("a");
     group.commit(3, 2);
@@ -94,7 +92,7 @@ describe("a read on a follower", () => {
     assert.deepEqual(await read, { batches: [], nextOffset: 5 });
   });
 
-  test("is past the end if the leader confirms it, and unavailable without a leader", { timeout }, async () => {
+  test("is past the end if the leader confirms it, and unavailable without a leader", async () => {
     const group = new ScriptedGroup();
     group.commit(3, 2);
     const { stream } = streamOf(group, { confirm: async () => 3 });
@@ -108,7 +106,7 @@ describe("a read on a follower", () => {
     await assertRejectsWith(stream.read(readFrom(5)), { reason: "not_ready" });
   });
 
-  test("times out if the confirmed batches don't arrive", { timeout }, async () => {
+  test("times out if the confirmed batches don't arrive", async () => {
     const group = new ScriptedGroup();
     group.follow("a");
     group.commit(3, 2);
@@ -121,7 +119,7 @@ describe("a read on a follower", () => {
   });
 });
 
-test("a leader confirms its leadership before it reports that an offset is past the end", { timeout }, async () => {
+test("a leader confirms its leadership before it reports that an offset is past the end", async () => {
   const group = new ScriptedGroup();
   group.lead();
   group.commit(3, 2);
@@ -132,9 +130,7 @@ test("a leader confirms its leadership before it reports that an offset is past 
   assert.equal(group.confirmed, 1);
 });
 
-test("a linearizable read detects a deleted stream at once if the leader no longer has its log", {
-  timeout,
-}, async () => {
+test("a linearizable read detects a deleted stream at once if the leader no longer has its log", async () => {
   const group = new ScriptedGroup();
   group.follow("a");
   const { stream } = streamOf(group, {
@@ -147,9 +143,7 @@ test("a linearizable read detects a deleted stream at once if the leader no long
   await assertRejectsWith(stream.confirm(), { reason: "stream_replaced", facts: { streamId: 9 } });
 });
 
-test("a stream with a closed log is not reported as replaced by itself while the catalogue still has it", {
-  timeout,
-}, async () => {
+test("a stream with a closed log is not reported as replaced by itself while the catalogue still has it", async () => {
   const group = new ScriptedGroup();
   group.lead();
   const { stream } = streamOf(group, {});
@@ -162,7 +156,7 @@ for (const [what, change] of [
   ["append", (stream) => stream.append(payloadOf("0"))],
   ["fence", (stream) => stream.fence(new Uint8Array(1))],
 ] satisfies [string, (stream: Stream) => Promise<unknown>][]) {
-  test(`an append in flight when its stream is deleted has an unknown outcome: ${what}`, { timeout }, async () => {
+  test(`an append in flight when its stream is deleted has an unknown outcome: ${what}`, async () => {
     const group = new ScriptedGroup();
     group.lead();
     const { stream, log } = streamOf(group, {});
@@ -182,7 +176,7 @@ for (const [what, change] of [
 describe("a stream without a local copy", () => {
   const answerWith = (highWatermark: number) => ({ batches: [], nextOffset: 0, logStart: 0, highWatermark, lagMs: 7 });
 
-  test("is read from another node, and reads stay monotonic", { timeout }, async () => {
+  test("is read from another node, and reads stay monotonic", async () => {
     const asked: [string, number | "all" | undefined][] = [];
     const isDown = new Set(["a"]);
     const read = async (node: string, _stream: unknown, { atLeastOffset, linearizable }: AskedRead) => {
@@ -206,13 +200,13 @@ describe("a stream without a local copy", () => {
     ]);
   });
 
-  test("fails a forwarded request at once, so that its sender tries another node", { timeout }, async () => {
+  test("fails a forwarded request at once, so that its sender tries another node", async () => {
     const forwarded = { address: "", routing: "forwarded" } as const;
     const { stream } = streamOf(new ScriptedGroup(false), {}, ["a"], forwarded);
     await assertRejectsWith(stream.ready(), { reason: "not_ready" });
   });
 
-  test("passes on another node's rejection, and detects its deletion", { timeout }, async () => {
+  test("passes on another node's rejection, and detects its deletion", async () => {
     let rejection = pastEnd("s", 9, { logStart: 0, nextOffset: 4 });
     const read = () => Promise.reject(rejection);
     const { stream } = streamOf(new ScriptedGroup(false), { read }, ["a", "b"]);
@@ -223,7 +217,7 @@ describe("a stream without a local copy", () => {
     assert.equal(stream.deleted, true);
   });
 
-  test("is described only by a node that has the same stream under its name", { timeout }, async () => {
+  test("is described only by a node that has the same stream under its name", async () => {
     const read = async () => answerWith(9);
     const describedAs = (id: number) =>
       describeStream(streamOf(new ScriptedGroup(false), { read, describe: async () => id }, ["a"]).stream);
@@ -234,7 +228,7 @@ describe("a stream without a local copy", () => {
     await assertRejectsWith(describedAs(9), { reason: "stream_replaced", facts: { streamId: 9 } });
   });
 
-  test("serves new records to all its tails with a single read", { timeout }, async () => {
+  test("serves new records to all its tails with a single read", async () => {
     let end = 2;
     let reads = 0;
     const read = async (_node: string, _stream: unknown, { atLeastOffset = 0 }: AskedRead) => {
@@ -260,7 +254,7 @@ describe("a stream without a local copy", () => {
     end = 9;
   });
 
-  test("is followed with a long poll at another node", { timeout }, async () => {
+  test("is followed with a long poll at another node", async () => {
     const group = new ScriptedGroup(false);
     let end = 2;
     const waits: number[] = [];
@@ -307,7 +301,7 @@ describe("a stream whose log moves away from this node", () => {
     { how: "fails locally", fail: true },
     { how: "finds nothing locally", fail: false },
   ]) {
-    test(`a read that was in progress, and ${how}, is served by another node`, { timeout }, async () => {
+    test(`a read that was in progress, and ${how}, is served by another node`, async () => {
       const { group, stream, log } = followed();
       let settle = () => {};
       group.reading = new Promise((resolve, reject) => {
@@ -321,7 +315,7 @@ describe("a stream whose log moves away from this node", () => {
     });
   }
 
-  test("reads stay monotonic", { timeout }, async () => {
+  test("reads stay monotonic", async () => {
     const { stream, log, asked } = followed();
     await log.leave();
     assert.deepEqual([stream.highWatermark, stream.logStart], [2, 0]);
@@ -330,7 +324,7 @@ describe("a stream whose log moves away from this node", () => {
     assert.deepEqual([stream.highWatermark, stream.logStart], [9, 1]);
   });
 
-  test("a read that waits for the leader's read index goes to other nodes instead", { timeout }, async () => {
+  test("a read that waits for the leader's read index goes to other nodes instead", async () => {
     const { stream, log, asked } = followed();
     const confirmed = stream.confirm();
     await new Promise((resolve) => setImmediate(resolve));
@@ -339,7 +333,7 @@ describe("a stream whose log moves away from this node", () => {
     assert.equal(asked[0]?.linearizable, true);
   });
 
-  test("a tail continues on other nodes, and returns here once the local copy has caught up", { timeout }, async () => {
+  test("a tail continues on other nodes, and returns here once the local copy has caught up", async () => {
     const { group, stream, log, asked } = followed();
     let wakes = 0;
     const stop = stream.watch(() => {
@@ -366,9 +360,7 @@ describe("a stream whose log moves away from this node", () => {
     stop();
   });
 
-  test("a lagging local copy is served if no other node responds, unless it was never complete", {
-    timeout,
-  }, async () => {
+  test("a lagging local copy is served if no other node responds, unless it was never complete", async () => {
     const { group, stream, log, peers } = followed();
     await log.leave();
     await stream.read(readFrom(0));

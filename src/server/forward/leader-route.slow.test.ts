@@ -14,11 +14,11 @@ import { quickLimits, Responses, routeContext, ScriptedGroup, ScriptedMembers } 
 import { Waits } from "./waits.ts";
 
 const label = { what: 'Cannot append to stream "s"', stream: "s" };
-const timeout = 10_000;
 
 interface Fixture {
   readonly group: ScriptedGroup;
   readonly answers: Responses;
+  elapsedMs(): number;
   lead(options?: {
     repeats?: boolean;
     isRead?: boolean;
@@ -35,6 +35,7 @@ function setUp(holders: readonly string[] = [], isHeld = true): Fixture {
   return {
     group,
     answers,
+    elapsedMs: () => context.clock.monotonicMs(),
     lead: ({ repeats = true, isRead = false, routing = "pass_on", here = notHere } = {}) =>
       new LeaderRoute(context, group, { address: "", routing }).lead({
         label: { ...label, isRead },
@@ -51,9 +52,7 @@ const redirectTo = (to: string | undefined) =>
   fail(notLeader(label, to === undefined ? undefined : { nodeId: to, url: "" }));
 
 describe("a request for a leader", () => {
-  test("waits for the next leader if the leader's log is corrupt, unless that is the only replica", {
-    timeout,
-  }, async () => {
+  test("waits for the next leader if the leader's log is corrupt, unless that is the only replica", async () => {
     const corrupt = fail(new TailraceError("damaged", { what: "Cannot append", why: "bit rot", todo: "Repair it" }));
     const replicated = setUp(["a", "b", "c"]);
     replicated.group.lead();
@@ -65,7 +64,7 @@ describe("a request for a leader", () => {
     await assert.rejects(single.lead({ here: corrupt }), { reason: "damaged" });
   });
 
-  test("fails with the leader's own error if the archive is the cause", { timeout }, async () => {
+  test("fails with the leader's own error if the archive is the cause", async () => {
     for (const reason of ["damaged", "not_ready"] as const) {
       const words = { what: "Cannot read", why: "an object is missing", todo: "Check the archive" };
       const error = new TailraceError(reason, words, { needsArchive: true });
@@ -78,21 +77,21 @@ describe("a request for a leader", () => {
     }
   });
 
-  test("is served locally if this node leads", { timeout }, async () => {
+  test("is served locally if this node leads", async () => {
     const { group, answers, lead } = setUp();
     group.lead();
     assert.equal(await lead({ here: say("done here") }), "done here");
     assert.deepEqual(answers.asked, []);
   });
 
-  test("goes to the node that is known to lead", { timeout }, async () => {
+  test("goes to the node that is known to lead", async () => {
     const { group, answers, lead } = setUp();
     group.follow("a");
     answers.of("a", say("done"));
     assert.equal(await lead({ repeats: false }), "done");
   });
 
-  test("follows the leader hint in a rejection", { timeout }, async () => {
+  test("follows the leader hint in a rejection", async () => {
     const { group, answers, lead } = setUp();
     group.follow("a");
     answers.of("a", redirectTo("b")).of("b", say("done by b"));
@@ -100,16 +99,14 @@ describe("a request for a leader", () => {
     assert.deepEqual(answers.asked, ["a", "b"]);
   });
 
-  test("ignores a hint that names this node if it does not have the stream", {
-    timeout,
-  }, async () => {
+  test("ignores a hint that names this node if it does not have the stream", async () => {
     const { answers, lead } = setUp(["a"], false);
     answers.of("a", redirectTo("here")).of("a", say("done by a"));
     assert.equal(await lead({ here: fail(new Error("a log would be made")), repeats: false }), "done by a");
     assert.deepEqual(answers.asked, ["a", "a"]);
   });
 
-  test("caches the leaders of at most streams_max streams", { timeout }, async () => {
+  test("caches the leaders of at most streams_max streams", async () => {
     const context = routeContext({}, ["a"], { ...quickLimits, streamsMax: 2 });
     for (const id of [1, 2, 1, 3]) {
       const group = { id, replica: undefined, gone: () => streamNotFound("s") };
@@ -119,14 +116,14 @@ describe("a request for a leader", () => {
     assert.deepEqual([...context.leaders.keys()], [1, 3]);
   });
 
-  test("that is rejected locally follows the hint", { timeout }, async () => {
+  test("that is rejected locally follows the hint", async () => {
     const { group, answers, lead } = setUp();
     group.lead();
     answers.of("b", say("done by b"));
     assert.equal(await lead({ here: fail(new NotLeaderError(7, "b/00/0")), repeats: false }), "done by b");
   });
 
-  test("requests a leader, and waits for it", { timeout }, async () => {
+  test("requests a leader, and waits for it", async () => {
     const { group, lead } = setUp();
     const led = lead({ here: say("done") });
     assert.equal(group.leaderRequests, 1);
@@ -134,7 +131,7 @@ describe("a request for a leader", () => {
     assert.equal(await led, "done");
   });
 
-  test("is retried if the first attempt had no effect", { timeout }, async () => {
+  test("is retried if the first attempt had no effect", async () => {
     for (const error of [new UnreachableError("down"), notLeader(label, undefined)]) {
       const { group, answers, lead } = setUp();
       group.follow("a");
@@ -143,7 +140,7 @@ describe("a request for a leader", () => {
     }
   });
 
-  test("can be served locally after an attempt on another node", { timeout }, async () => {
+  test("can be served locally after an attempt on another node", async () => {
     const { group, answers, lead } = setUp();
     group.follow("a");
     answers.of("a", () => {
@@ -153,7 +150,7 @@ describe("a request for a leader", () => {
     assert.equal(await lead({ here: say("done here"), repeats: false }), "done here");
   });
 
-  test("tries the nodes that hold the stream if this one doesn't", { timeout }, async () => {
+  test("tries the nodes that hold the stream if this one doesn't", async () => {
     const { answers, lead } = setUp(["a", "b"], false);
     answers.of("b", say("done by b"));
     assert.equal(await lead({ repeats: false }), "done by b");
@@ -163,18 +160,17 @@ describe("a request for a leader", () => {
     assert.deepEqual(answers.asked, ["a", "b", "b"], "the last known leader is asked first");
   });
 
-  test("gives up in time, and reports that nothing was written", { timeout }, async () => {
-    const { lead } = setUp();
-    const beginMs = performance.now();
+  test("gives up in time, and reports that nothing was written", async () => {
+    const { lead, elapsedMs } = setUp();
     await assertRejectsWith(lead(), {
       reason: "not_ready",
       message: /the stream had no leader for 300 ms \(the limit leader_max_wait_ms\)/,
       facts: { fate: "nothing_written", stream: "s", retryAfterMs: 200 },
     });
-    assert.ok(performance.now() - beginMs >= 290);
+    assert.ok(elapsedMs() >= quickLimits.leaderMaxWaitMs);
   });
 
-  test("fails with the leader's rejection", { timeout }, async () => {
+  test("fails with the leader's rejection", async () => {
     const { group, answers, lead } = setUp();
     group.follow("a");
     const limit = new TailraceError(
@@ -187,7 +183,7 @@ describe("a request for a leader", () => {
     assert.deepEqual(answers.asked, ["a"]);
   });
 
-  test("reports a closed stream only once that is committed", { timeout }, async () => {
+  test("reports a closed stream only once that is committed", async () => {
     const { group, lead } = setUp();
     group.lead();
     await assertRejectsWith(lead({ here: fail(new ClosedError(7, 4)) }), {
@@ -201,9 +197,7 @@ describe("a request for a leader", () => {
 describe("a lost response", () => {
   const losses = [new NoResponseError("cut"), outcomeUnknown(label)];
 
-  test("leaves a request that is not idempotent with an unknown outcome, and it is not retried", {
-    timeout,
-  }, async () => {
+  test("leaves a request that is not idempotent with an unknown outcome, and it is not retried", async () => {
     for (const loss of losses) {
       const { group, answers, lead } = setUp();
       group.follow("a");
@@ -216,7 +210,7 @@ describe("a lost response", () => {
     }
   });
 
-  test("leads to a retry of an idempotent request", { timeout }, async () => {
+  test("leads to a retry of an idempotent request", async () => {
     for (const loss of losses) {
       const { group, answers, lead } = setUp();
       group.follow("a");
@@ -226,7 +220,7 @@ describe("a lost response", () => {
     }
   });
 
-  test("makes the outcome unknown in all later errors", { timeout }, async () => {
+  test("makes the outcome unknown in all later errors", async () => {
     const { group, answers, lead } = setUp();
     group.follow("a");
     const fenced = new TailraceError(
@@ -238,7 +232,7 @@ describe("a lost response", () => {
     await assertRejectsWith(lead(), { reason: "fenced", message: /^Cannot: no$/, facts: { fate: "unknown" } });
   });
 
-  test("leaves no unknown outcome for a read", { timeout }, async () => {
+  test("leaves no unknown outcome for a read", async () => {
     for (const routing of ["pass_on", "forwarded"] as const) {
       const { group, answers, lead } = setUp();
       if (routing === "forwarded") group.lead();
@@ -250,14 +244,14 @@ describe("a lost response", () => {
     }
   });
 
-  test("leaves the outcome unknown if no node responds in time", { timeout }, async () => {
+  test("leaves the outcome unknown if no node responds in time", async () => {
     const { group, answers, lead } = setUp();
     group.follow("a");
     answers.of("a", fail(new NoResponseError("cut")));
     await assertRejectsWith(lead(), { reason: "fate_unknown", facts: { fate: "unknown" } });
   });
 
-  test("is not awaited once another node leads", { timeout }, async () => {
+  test("is not awaited once another node leads", async () => {
     const { group, answers } = setUp();
     group.follow("a");
     const context = routeContext({});
@@ -275,7 +269,7 @@ describe("a lost response", () => {
     assert.deepEqual(answers.asked, ["b"]);
   });
 
-  test("is not awaited by a node that stops", { timeout }, async () => {
+  test("is not awaited by a node that stops", async () => {
     const { group } = setUp();
     group.follow("a");
     const context = routeContext({});
@@ -292,7 +286,7 @@ describe("a lost response", () => {
     await assertRejectsWith(later, { reason: "not_ready", facts: { fate: "nothing_written" } });
   });
 
-  test("of the local log times out when no leader is known any more", { timeout }, async () => {
+  test("of the local log times out when no leader is known any more", async () => {
     const { group, lead } = setUp();
     group.lead();
     const never = () => {
@@ -305,9 +299,7 @@ describe("a lost response", () => {
     });
   });
 
-  test("is handled the same way locally: only an append that certainly had no effect is retried", {
-    timeout,
-  }, async () => {
+  test("is handled the same way locally: only an append that certainly had no effect is retried", async () => {
     const { group, lead } = setUp();
     group.lead();
     const lost = fail(new OutcomeUnknownError("the node stopped"));
@@ -342,7 +334,7 @@ describe("a leader that stops responding", () => {
   };
   const request = label;
 
-  test("isn't awaited by a node without the stream", { timeout }, async () => {
+  test("isn't awaited by a node without the stream", async () => {
     const { members, asked, lead } = scene();
     const led = lead();
     await until(() => asked.length === 1);
@@ -351,14 +343,14 @@ describe("a leader that stops responding", () => {
     assert.deepEqual(asked, ["a", "b"]);
   });
 
-  test("isn't asked by a node without the stream", { timeout }, async () => {
+  test("isn't asked by a node without the stream", async () => {
     const { members, asked, lead } = scene();
     members.fallSilent("a");
     assert.equal(await lead(), "done by b");
     assert.deepEqual(asked, ["b"]);
   });
 
-  test("isn't asked even if another node still names it", { timeout }, async () => {
+  test("isn't asked even if another node still names it", async () => {
     const { group, answers } = setUp([], false);
     const members = new ScriptedMembers();
     members.fallSilent("a");
@@ -368,7 +360,7 @@ describe("a leader that stops responding", () => {
     assert.deepEqual(answers.asked, ["b", "b"]);
   });
 
-  test("is asked if no other node with the stream is alive", { timeout }, async () => {
+  test("is asked if no other node with the stream is alive", async () => {
     const { members, asked, lead } = scene();
     members.fallSilent("b");
     members.fallSilent("a");
@@ -379,15 +371,14 @@ describe("a leader that stops responding", () => {
 });
 
 describe("a request that must not be forwarded", () => {
-  test("is rejected at once if the log is not local, naming a node that holds it", { timeout }, async () => {
-    const { lead } = setUp(["b", "c"], false);
-    const beginMs = performance.now();
+  test("is rejected at once if the log is not local, naming a node that holds it", async () => {
+    const { lead, elapsedMs } = setUp(["b", "c"], false);
     const facts = { leader: { nodeId: "b", url: "http://b:8400" } };
     await assertRejectsWith(lead({ routing: "refuse" }), { reason: "not_leader", facts });
-    assert.ok(performance.now() - beginMs < quickLimits.leaderMaxWaitMs / 2);
+    assert.equal(elapsedMs(), 0);
   });
 
-  test("is rejected, naming the leader", { timeout }, async () => {
+  test("is rejected, naming the leader", async () => {
     const { group, answers, lead } = setUp();
     group.follow("a");
     for (const routing of ["refuse", "forwarded"] as const) {
@@ -400,7 +391,7 @@ describe("a request that must not be forwarded", () => {
     assert.deepEqual(answers.asked, []);
   });
 
-  test("waits for a leader if it comes from a client, but not if it comes from a node", { timeout }, async () => {
+  test("waits for a leader if it comes from a client, but not if it comes from a node", async () => {
     const { group, lead } = setUp();
     await assertRejectsWith(lead({ routing: "forwarded" }), { reason: "not_leader" });
     const led = lead({ routing: "refuse", here: say("done") });
@@ -410,7 +401,7 @@ describe("a request that must not be forwarded", () => {
     await assertRejectsWith(lead({ routing: "refuse" }), { reason: "not_ready", facts: { fate: "nothing_written" } });
   });
 
-  test("reports an unknown outcome, and is never retried", { timeout }, async () => {
+  test("reports an unknown outcome, and is never retried", async () => {
     const { group, lead } = setUp();
     group.lead();
     let tries = 0;
@@ -439,7 +430,7 @@ describe("a request at an observer", () => {
     return { answers, route, lead: (routing?: Routing) => route(routing).lead(work) };
   }
 
-  test("is forwarded at once, and the next ones go straight to the node that answered", { timeout }, async () => {
+  test("is forwarded at once, and the next ones go straight to the node that answered", async () => {
     const { answers, route, lead } = observer();
     answers.of("a", redirectTo("b")).of("b", say("first")).of("b", say("second"));
     assert.deepEqual([await lead(), await lead()], ["first", "second"]);
@@ -447,7 +438,7 @@ describe("a request at an observer", () => {
     assert.equal(route().elsewhere, "b", "pipelined appends go there too");
   });
 
-  test("abandons a leader that stops responding", { timeout }, async () => {
+  test("abandons a leader that stops responding", async () => {
     const members = new ScriptedMembers();
     const { answers, route, lead } = observer(members);
     answers.of("a", say("done by a")).of("b", say("done by b"));
@@ -459,7 +450,7 @@ describe("a request at an observer", () => {
     assert.deepEqual([changes, route().hasLeft("a"), await lead()], [1, true, "done by b"]);
   });
 
-  test("that must not be forwarded is rejected at once, naming a voter", { timeout }, async () => {
+  test("that must not be forwarded is rejected at once, naming a voter", async () => {
     await assert.rejects(observer().lead("refuse"), { todo: /^Send the request to a at / });
   });
 });

@@ -4,6 +4,7 @@ import * as http2 from "node:http2";
 import { after, before, describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
+import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { assertRejectsWith } from "../../../test/support/rejection.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
@@ -34,7 +35,7 @@ describe("a forwarded request", () => {
     forward = new Forward({
       clusterId: "test",
       node: "here",
-      clock: systemClock,
+      clock: new ManualClock(),
       answerMaxMs: 10_000,
       addressOf: () => `http://127.0.0.1:${address.port}`,
       apiUrlOf: () => "",

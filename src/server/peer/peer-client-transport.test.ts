@@ -4,6 +4,7 @@ import * as http2 from "node:http2";
 import { after, before, describe, test } from "node:test";
 import { type CallOptions, Code, ConnectError, createClient, type HandlerContext } from "@connectrpc/connect";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
+import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { until } from "../../../test/support/until.ts";
 import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
@@ -46,7 +47,8 @@ describe("a Connect client over a peer connection", () => {
     server.close();
   });
 
-  const log = () => createClient(LogService, new PeerClient(connection, systemClock).transport);
+  const clock = new ManualClock();
+  const log = () => createClient(LogService, new PeerClient(connection, clock).transport);
 
   test("delivers the request, and returns the response or error", async () => {
     assert.equal((await log().append({ batch: new Uint8Array(3) })).nextOffset, 3n);
@@ -76,7 +78,9 @@ describe("a Connect client over a peer connection", () => {
   });
 
   test("a call that times out is cancelled at the server, too", async () => {
-    const { ended } = await pending({ timeoutMs: 500 });
+    const timeoutMs = 3_600_000;
+    const { ended } = await pending({ timeoutMs });
+    await clock.pass(timeoutMs);
     assert.equal((await ended).code, Code.DeadlineExceeded);
     await until(() => call?.signal.aborted === true);
   });

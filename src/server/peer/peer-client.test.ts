@@ -6,6 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
+import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
@@ -39,9 +40,10 @@ describe("a unary call to another node", () => {
     server.close();
   });
 
+  const clock = new ManualClock();
   const call = async (more: { timeoutMs?: number; signal?: AbortSignal; connection?: Http2Client } = {}) => {
     const request = create(AppendRequestSchema, { stream: "s", batch: new Uint8Array([1, 2, 3]) });
-    const response = await new PeerClient(more.connection ?? connection, systemClock).unary(
+    const response = await new PeerClient(more.connection ?? connection, clock).unary(
       "/tailrace.v1.LogService/Append",
       toBinary(AppendRequestSchema, request),
       {
@@ -129,7 +131,10 @@ describe("a unary call to another node", () => {
     const address = silent.address();
     assert.ok(typeof address === "object" && address);
     const connection = new Http2Client(`http://127.0.0.1:${address.port}`, { clock: systemClock });
-    await assert.rejects(call({ connection, timeoutMs: 50 }), (error: unknown) => wasNotProcessed(error));
+    const rejected = assert.rejects(call({ connection, timeoutMs: 50 }), (error: unknown) => wasNotProcessed(error));
+    await once(silent, "connection");
+    await clock.pass(50);
+    await rejected;
     connection.close();
     silent.close();
   });
@@ -158,11 +163,11 @@ describe("a unary call to another node", () => {
   });
 
   test("times out, and is cancelled at the server too", async () => {
-    // Opens the connection, so that the next request is sent at once.
-    serve = (stream) => answered(stream, new Uint8Array(0));
-    await call();
     const closed = new Promise<void>((resolve) => {
-      serve = (stream) => stream.once("close", resolve);
+      serve = (stream) => {
+        stream.once("close", resolve);
+        void clock.pass(50);
+      };
     });
     await assert.rejects(call({ timeoutMs: 50 }), { code: Code.DeadlineExceeded });
     await closed;

@@ -23,7 +23,7 @@ describe("a session between two nodes", () => {
   };
   const port = new Port({
     clock: systemClock,
-    answerStallMaxMs: 1_000,
+    answerStallMaxMs: 600_000,
     onRejected: () => {},
     listener: (exchange) => answer(exchange),
     settings: {

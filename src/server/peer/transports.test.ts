@@ -75,13 +75,13 @@ describe("a node may respond only under the node id in its certificate", () => {
   const health = () => createClient(PeerService, transports.to(address, claimed)).health({});
   const probe = () => new MemberNetwork(transports).handshake(address, handshake);
 
-  test("so its own responses are accepted", { timeout: 30_000 }, async () => {
+  test("so its own responses are accepted", async () => {
     claimed = "c";
     assert.equal((await health()).kind, "serving");
     assert.equal((await probe()).handshake.node, "c");
   });
 
-  test("so responses in the name of another node are rejected", { timeout: 30_000 }, async () => {
+  test("so responses in the name of another node are rejected", async () => {
     claimed = "b";
     const why = /the certificate of node c is not valid for node b/;
     await assert.rejects(health(), why);

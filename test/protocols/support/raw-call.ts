@@ -9,6 +9,7 @@ import { errorFromJson } from "@connectrpc/connect/protocol-connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerParse } from "@connectrpc/connect/protocol-grpc-web";
 import { type ErrorDetail, ErrorDetailSchema } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
+import { waitMaxMs } from "../../support/until.ts";
 
 export interface RawAnswer {
   readonly status: number;
@@ -32,7 +33,7 @@ export interface RawRequest {
 
 /** One request on a connection of its own, or on `session`. */
 export function rawRequest(url: string, request: RawRequest, session = http2.connect(url)): Promise<RawAnswer> {
-  const { path, headers = {}, method = "POST", body, bodyAfter, isOpen = false, timeoutMs = 10_000 } = request;
+  const { path, headers = {}, method = "POST", body, bodyAfter, isOpen = false, timeoutMs = waitMaxMs } = request;
   session.on("error", () => {});
   return new Promise((resolve, reject) => {
     const stream = session.request({ ":method": method, ":path": path, ...headers });

@@ -7,7 +7,7 @@ import { pino } from "pino";
 import { Registry } from "prom-client";
 import type { JwtVerifier } from "../../../src/access/jwt.ts";
 import type { TlsPaths } from "../../../src/base/tls-options.ts";
-import { systemClock } from "../../../src/host/clock.ts";
+import { type Clock, systemClock } from "../../../src/host/clock.ts";
 import { TlsFiles } from "../../../src/host/tls-files.ts";
 import { defaultLimits, type Limits } from "../../../src/model/limits.ts";
 import { type Api, createApi } from "../../../src/server/api/api.ts";
@@ -43,6 +43,8 @@ export interface TestNodeOptions {
   readonly limits?: Partial<Limits>;
   readonly settings?: Partial<ApiSettings>;
   readonly createOnAppend?: boolean;
+  /** The clock for the API's waits and deadlines. */
+  readonly apiClock?: Clock;
   /** By default, a free port. */
   readonly port?: number;
   /** Wraps the streams that the API uses. */
@@ -77,7 +79,7 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
     state: () => node.state,
     limits,
     newStreamSettings: createOnAppend ? builtInSettings : undefined,
-    clock: systemClock,
+    clock: options.apiClock ?? systemClock,
     logger,
     registry,
     version: "0.0.0-test",

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { systemClock } from "../../../host/clock.ts";
+import { type Clock, systemClock, type Timer } from "../../../host/clock.ts";
 import { defaultLimits, type Limits } from "../../../model/limits.ts";
 import type { Replica } from "../../../replica/replica.ts";
 import type { Leadership } from "../../../replica/types.ts";
@@ -138,15 +138,40 @@ export function routeContext(
   limits = quickLimits,
   { isAlive, onMembers } = new ScriptedMembers(),
 ): RouteContext {
+  const clock = steppingClock();
   return {
     peers: peersOf(nodes),
-    clock: systemClock,
+    clock,
     limits,
-    waits: new Waits(systemClock),
+    waits: new Waits(clock),
     holders: () => holders,
     isAlive,
     onMembers,
     leaders: new Map(),
+  };
+}
+
+/** A clock that advances only while a timer is pending, in short steps. A stall of the process counts as one step. */
+function steppingClock(): Clock {
+  const stepMs = 10;
+  let nowMs = 0;
+  return {
+    nowMicros: systemClock.nowMicros,
+    monotonicMs: () => nowMs,
+    after(delayMs, wake) {
+      const dueMs = nowMs + delayMs;
+      let timer: Timer;
+      const stepFrom = (fromMs: number) => {
+        const toMs = Math.min(fromMs + stepMs, dueMs);
+        timer = systemClock.after(toMs - fromMs, () => {
+          nowMs = Math.max(nowMs, toMs);
+          if (toMs < dueMs) stepFrom(toMs);
+          else wake();
+        });
+      };
+      stepFrom(nowMs);
+      return { cancel: () => timer.cancel() };
+    },
   };
 }
 

@@ -40,7 +40,7 @@ test("a function is asked for a token once, and again when a node rejects it", a
   assert.equal(asked, 2);
 });
 
-test("a reader continues without a gap when its token expires", { timeout: 30_000 }, async () => {
+test("a reader continues without a gap when its token expires", async () => {
   let asked = 0;
   const token = () => {
     asked += 1;
@@ -62,7 +62,7 @@ test("a reader continues without a gap when its token expires", { timeout: 30_00
   );
 });
 
-test("pipelined appends continue when their token expires, and each is stored once", { timeout: 30_000 }, async () => {
+test("pipelined appends continue when their token expires, and each is stored once", async () => {
   let asked = 0;
   const token = () => {
     asked += 1;

@@ -1,9 +1,15 @@
+import { after } from "node:test";
+import { separateHosts } from "../cluster/support/hosts.ts";
 import { downloads } from "../tools/downloads.ts";
 import { testExample } from "./support/example.ts";
 
 const download = downloads.javaExample;
 // These programs end before the JVM's optimizing compiler pays off.
 const quickStart = "-XX:TieredStopAtLevel=1";
+
+// Netty prints a warning if it finds no interface with a hardware address. The network of the hosts adds one.
+const hosts = await separateHosts();
+after(() => hosts.close());
 
 testExample({
   language: "Java",

@@ -14,7 +14,8 @@ export const root = fileURLToPath(new URL("..", import.meta.url));
  */
 export const shortRunEnvironment = { BUN_JSC_useFTLJIT: "0" };
 
-const path = [join(root, "node_modules", ".bin"), process.env.PATH].join(delimiter);
+/** On Debian, nginx and HAProxy are in a folder that only root has in its PATH. */
+const path = [join(root, "node_modules", ".bin"), process.env.PATH, "/usr/sbin"].join(delimiter);
 
 /** The running process groups. Ctrl-C doesn't reach them, so the signal handlers below kill them. */
 const groups = new Set();

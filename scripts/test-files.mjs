@@ -71,29 +71,23 @@ async function runFile(file, { reports, timeoutMs, wrapper }) {
   const [, head = ""] = /<testsuites ([^>]*)>/.exec(xml) ?? [];
   const count = (attribute) => Number(new RegExp(`\\b${attribute}="(\\d+)"`).exec(head)?.[1] ?? 0);
   const [tests, failures, skipped] = [count("tests"), count("failures"), count("skipped")];
-  // A file that crashed ends with an error but has no failed test. A file without tests ends without an error.
-  const hasCrashed = (status !== 0 && failures === 0) || tests === 0;
-  const isEmpty = tests === 0 && status === 0;
+  // Bun reports no test of a skipped `describe`, so only the reasons that `unless()` printed show that there was one.
+  const reasons = [...new Set([...output.matchAll(/^# skip: (.*)$/gm)].map(([, reason]) => reason))];
+  const isEmpty = tests === 0 && status === 0 && reasons.length === 0;
+  // A file that crashed ends with an error but has no failed test.
+  const hasCrashed = (status !== 0 && failures === 0) || isEmpty;
   return {
     name: file,
     passed: tests - failures - skipped,
     failed: failures + (hasCrashed ? 1 : 0),
-    skips: skipped === 0 ? [] : skipsIn(output),
+    skips: skipped > 0 && reasons.length === 0 ? ["no reason given"] : reasons,
     output: isEmpty ? `${output}\nerror: there is no test in this file\n` : output,
     seconds,
   };
 }
 
-/** The skipped tests, each with the reason that `unless()` of test/support/skip.ts printed. */
-function skipsIn(output) {
-  const reasons = [...output.matchAll(/^# skip: (.*)$/gm)].map(([, reason]) => reason);
-  const why = reasons.length === 0 ? "no reason given" : [...new Set(reasons)].join("; ");
-  const names = [...output.matchAll(/^\((?:skip|todo)\) (.*?)(?: \[[\d.]+ms\])?$/gm)].map(([, name]) => name);
-  return names.map((name) => `${name}: ${why}`);
-}
-
-function printResult({ name, passed, failed, output, seconds }) {
+function printResult({ name, passed, failed, skips, output, seconds }) {
   const counts = failed > 0 ? `${passed} passed, ${failed} failed` : `${passed} passed`;
-  report(failed === 0, name, counts, seconds);
+  report(failed === 0, name, skips.length > 0 ? `${counts}, some skipped` : counts, seconds);
   if (failed > 0) console.log(output.replace(/^/gm, "    ").trimEnd());
 }

@@ -16,8 +16,8 @@ export function printSummary(results) {
     timed.slice(0, slowestFiles).map(({ name, seconds }) => `${seconds.toFixed(1).padStart(7)} s  ${name}`),
   );
 
-  const skips = results.flatMap(({ name, skips }) => skips.map((skip) => `  ${name} > ${skip}`));
-  printPart(`Skipped on this machine: ${skips.length}`, skips);
+  const skips = results.flatMap(({ name, skips }) => skips.map((skip) => `  ${name}: ${skip}`));
+  printPart("Skipped on this machine, wholly or in part:", skips);
 
   const unstable = results.filter((result) => result.unstable !== undefined);
   const title = `Unstable: ${unstable.length} failed, then passed when run again alone. Fix what they depend on:`;

@@ -7,7 +7,8 @@
  *     … -- PATH…             instead, the files at these paths, whatever their tier
  *     … -- --list            prints the files, and runs nothing
  */
-import { chmod, mkdtemp, rm } from "node:fs/promises";
+import { rmSync } from "node:fs";
+import { chmod, mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -19,7 +20,9 @@ import { printSummary } from "./test-summary.mjs";
 import { filesAt, tiers } from "./tiers.mjs";
 
 const { files, isLong, isListing, hasStaticChecks } = await readArguments().catch((error) => {
-  console.error(`Cannot run the tests: ${error.message}\nUsage: npm test -- [--system | --long] [--list] [PATH…]`);
+  console.error(
+    `Cannot run the tests: ${error.message.split(". ")[0]}\nUsage: npm test -- [--system | --long] [--list] [PATH…]`,
+  );
   process.exit(2);
 });
 
@@ -51,15 +54,13 @@ async function withExecutable(runTests) {
   // exists.
   if (isLong || process.env.TAILRACE_TEST_EXECUTABLE !== undefined) return await runTests();
   const folder = await mkdtemp(join(tmpdir(), "tailrace-executable-"));
-  try {
-    // Some tests run it as another user.
-    await chmod(folder, 0o755);
-    process.env.TAILRACE_TEST_EXECUTABLE = join(folder, "tailrace");
-    await buildExecutable(process.env.TAILRACE_TEST_EXECUTABLE);
-    return await runTests();
-  } finally {
-    await rm(folder, { recursive: true });
-  }
+  // A signal ends the run with an exit, too.
+  process.once("exit", () => rmSync(folder, { recursive: true }));
+  // Some tests run it as another user.
+  await chmod(folder, 0o755);
+  process.env.TAILRACE_TEST_EXECUTABLE = join(folder, "tailrace");
+  await buildExecutable(process.env.TAILRACE_TEST_EXECUTABLE);
+  return await runTests();
 }
 
 async function runStaticChecks() {

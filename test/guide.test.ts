@@ -3,6 +3,7 @@
  * test/examples/chat.test.ts its offline chat, test/cluster/page-commands.test.ts its cluster on several hosts, and
  * test/cluster/fly*.test.ts its Fly.io setup.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -11,9 +12,10 @@ import { root } from "./support/doc-pages.ts";
 import type { ServerProcess } from "./support/node-process.ts";
 import { host, needsLoopbackHosts } from "./support/page-shell.ts";
 import { Reader } from "./support/reader.ts";
+import { needsPrograms } from "./support/tools.ts";
 import { until } from "./support/until.ts";
 
-const options = { timeout: 180_000 };
+const options = { ...needsPrograms("curl"), timeout: 180_000 };
 
 test("these tests know every page of the guide", () => {
   assert.deepEqual(

@@ -1,15 +1,18 @@
 /** Runs the commands and the program of the README. `.ci/run` is its test command. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
+import { shellWord } from "../src/base/shell-word.ts";
 import { temporaryFolder } from "./support/data-folder.ts";
 import { commandLinesOf, read, root } from "./support/doc-pages.ts";
 import { Reader } from "./support/reader.ts";
+import { needsPrograms } from "./support/tools.ts";
 import { until } from "./support/until.ts";
 
 const readme = "../README.md";
-const options = { timeout: 120_000 };
+const options = { ...needsPrograms("curl"), timeout: 120_000 };
 const reader = new Reader();
 const { shell } = reader;
 
@@ -21,8 +24,8 @@ test("the install line puts the checkout's command on the path", options, () => 
   fs.cpSync(path.join(root, "bin"), path.join(checkout, "bin"), { recursive: true });
   fs.symlinkSync(path.join(root, "dist"), path.join(checkout, "dist"));
   const install = shell.command(readme, "npm ci && npm install", { "npm ci && ": "" });
-  shell.sh(`cd ${checkout} && npm_config_offline=true npm_config_prefix=${prefix} ${install}`);
-  assert.equal(shell.sh(`${prefix}/bin/tailrace --version`), `${manifest.version}\n`);
+  shell.sh(`cd ${shellWord(checkout)} && npm_config_offline=true npm_config_prefix=${shellWord(prefix)} ${install}`);
+  assert.equal(shell.sh(`${shellWord(prefix)}/bin/tailrace --version`), `${manifest.version}\n`);
 });
 
 test("curl appends to a node and reads from it", options, async () => {
@@ -33,7 +36,7 @@ test("curl appends to a node and reads from it", options, async () => {
 test("the client appends and follows", options, async () => {
   const [, program = ""] = /^```ts\n(.*?)^```$/ms.exec(read("README.md")) ?? [];
   shell.write("example.ts", reader.adapted(program));
-  const running = shell.spawn(`${process.execPath} example.ts`);
+  const running = shell.spawn(`${shellWord(process.execPath)} example.ts`);
   await until(() => running.output() === "Hello\n", running.output.bind(running));
 });
 

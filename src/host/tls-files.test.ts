@@ -125,98 +125,98 @@ describe("says which file it can't use, and what to do", () => {
     {
       name: "a client certificate used by a server",
       files: () => client,
-      says: /^The certificate in \S+client-a\.crt is not for a server: .* \| .* certs issue server"/,
+      says: /^The certificate in .+client-a\.crt is not for a server: .* \| .* certs issue server"/,
     },
     {
       name: "a server certificate used by a client",
       use: "client",
       files: () => server,
-      says: /^The certificate in \S+server\.crt is not for a client: .* \| .* certs issue client"/,
+      says: /^The certificate in .+server\.crt is not for a client: .* \| .* certs issue client"/,
     },
     {
       name: "a server certificate used as a peer certificate",
       use: "peer",
       files: () => server,
-      says: /^The certificate in \S+server\.crt is not for a client: .* \| .* certs issue peer"/,
+      says: /^The certificate in .+server\.crt is not for a client: .* \| .* certs issue peer"/,
     },
     {
       name: "a server certificate used as an authority",
       files: () => ({ ca: server.cert }),
-      says: /^\S+server\.crt has a leaf certificate, but no certificate of an authority \| .*ca\.crt/,
+      says: /^.+server\.crt has a leaf certificate, but no certificate of an authority \| .*ca\.crt/,
     },
     {
       name: "the key of another certificate",
       files: () => ({
         key: file("another.key", pkcs8(generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey)),
       }),
-      says: /^The key in \S+another\.key does not belong to the certificate in \S+server\.crt \| .*matching pair/,
+      says: /^The key in .+another\.key does not belong to the certificate in .+server\.crt \| .*matching pair/,
     },
     {
       name: "a key of another kind",
       files: () => ({ key: file("rsa.key", pkcs8(generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey)) }),
-      says: /^The key in \S+rsa\.key does not belong to the certificate in \S+server\.crt \| .*matching pair/,
+      says: /^The key in .+rsa\.key does not belong to the certificate in .+server\.crt \| .*matching pair/,
     },
     {
       name: "an intermediate certificate before that of the server",
       files: () => ({ cert: file("reversed.crt", authority.pem + certPem) }),
-      says: /^The key in \S+server\.key does not belong to the certificate in \S+reversed\.crt \| .*must be the first$/,
+      says: /^The key in .+server\.key does not belong to the certificate in .+reversed\.crt \| .*must be the first$/,
     },
     {
       name: "an encrypted key",
       files: () => ({
         key: file("locked.key", inPem(keyPem, { type: "pkcs8", cipher: "aes-256-cbc", passphrase: "a" })),
       }),
-      says: /^The key in \S+locked\.key is encrypted \| .*openssl pkey/,
+      says: /^The key in .+locked\.key is encrypted \| .*openssl pkey/,
     },
     {
       name: "an encrypted key of the older form",
       files: () => ({ key: file("old.key", inPem(keyPem, { type: "sec1", cipher: "aes-256-cbc", passphrase: "a" })) }),
-      says: /^The key in \S+old\.key is encrypted \| .*openssl pkey/,
+      says: /^The key in .+old\.key is encrypted \| .*openssl pkey/,
     },
     {
       name: "a certificate in DER",
       files: () => ({ cert: file("der.crt", derOf(certPem)) }),
-      says: /^\S+der\.crt has no certificate in PEM format \| .*openssl x509 -inform der/,
+      says: /^.+der\.crt has no certificate in PEM format \| .*openssl x509 -inform der/,
     },
     {
       name: "a key in DER",
       files: () => ({ key: file("der.key", createPrivateKey(keyPem).export({ format: "der", type: "pkcs8" })) }),
-      says: /^\S+der\.key has no private key in PEM format \| .*private key/,
+      says: /^.+der\.key has no private key in PEM format \| .*private key/,
     },
     {
       name: "an empty certificate",
       files: () => ({ cert: file("empty.crt", "") }),
-      says: /^\S+empty\.crt is empty \| /,
+      says: /^.+empty\.crt is empty \| /,
     },
-    { name: "an empty key", files: () => ({ key: file("empty.key", "") }), says: /^\S+empty\.key is empty \| / },
-    { name: "empty authorities", files: () => ({ ca: file("empty.ca", "\n") }), says: /^\S+empty\.ca is empty \| / },
+    { name: "an empty key", files: () => ({ key: file("empty.key", "") }), says: /^.+empty\.key is empty \| / },
+    { name: "empty authorities", files: () => ({ ca: file("empty.ca", "\n") }), says: /^.+empty\.ca is empty \| / },
     {
       name: "a missing file",
       files: () => ({ cert: path.join(folder, "none.crt") }),
-      says: /^Cannot read \S+none\.crt: .*ENOENT.* \| Check the path/,
+      says: /^Cannot read .+none\.crt: .*ENOENT.* \| Check the path/,
     },
-    { name: "a folder", files: () => ({ ca: folder }), says: /^Cannot read \S+: .*EISDIR.* \| Check the path/ },
+    { name: "a folder", files: () => ({ ca: folder }), says: /^Cannot read .+: .*EISDIR.* \| Check the path/ },
     {
       name: "a certificate that is cut off",
       files: () => ({ cert: file("cut.crt", certPem.slice(0, 300)) }),
-      says: /^Certificate 1 in \S+cut\.crt is corrupt \| Copy the file again/,
+      says: /^Certificate 1 in .+cut\.crt is corrupt \| Copy the file again/,
     },
     {
       name: "a chain that is cut off",
       files: () => ({ cert: file("cut-chain.crt", certPem + authority.pem.slice(0, 300)) }),
-      says: /^Certificate 2 in \S+cut-chain\.crt is corrupt \| Copy the file again/,
+      says: /^Certificate 2 in .+cut-chain\.crt is corrupt \| Copy the file again/,
     },
     {
       name: "a corrupt certificate in a chain",
       files: () => ({
         cert: file("damaged.crt", certPem + authority.pem.replace(/\n.{20}/, "\nAAAAAAAAAAAAAAAAAAAA")),
       }),
-      says: /^Certificate 2 in \S+damaged\.crt is corrupt \| Copy the file again/,
+      says: /^Certificate 2 in .+damaged\.crt is corrupt \| Copy the file again/,
     },
     {
       name: "swapped certificate and key files",
       files: () => ({ cert: server.key, key: server.cert }),
-      says: /^\S+server\.key has a private key, but no certificate \| .*certificate/,
+      says: /^.+server\.key has a private key, but no certificate \| .*certificate/,
     },
   ];
   for (const { name, use, files, says } of cases)
@@ -280,7 +280,7 @@ describe("files that change", () => {
     fs.renameSync(paths.cert, `${paths.cert}.old`);
     await readAgain();
     assert.equal(files.keys.cert, certPem);
-    assert.match(reported.join(), /^Cannot read \S+server\.crt: [^,]*ENOENT[^,]*, open '\S+'$/);
+    assert.match(reported.join(), /^Cannot read .+server\.crt: [^,]*ENOENT[^,]*, open '.+'$/);
     fs.renameSync(`${paths.cert}.old`, paths.cert);
     await readAgain();
     fs.renameSync(paths.cert, `${paths.cert}.old`);

@@ -1,8 +1,10 @@
 /** The web application of the guide, on the guide's secured cluster: verbatim except for ports. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import type { Page } from "playwright-core";
+import { shellWord } from "../../src/base/shell-word.ts";
 import { read } from "../support/doc-pages.ts";
 import { hasNginx, runNginx } from "../support/nginx.ts";
 import { Reader } from "../support/reader.ts";
@@ -79,7 +81,9 @@ describe("the web application of the guide", ifChromium, () => {
     );
     for (const program of ["server", "page"]) shell.run(fly, `npx bun build ${program}.ts`);
     const [loop = ""] = /for file in ca.crt client-app.*?done/s.exec(read(`docs/${fly}`)) ?? [];
-    const backend = shell.spawn(`env -C web ${shell.sh(loop).replaceAll("\n", " ")} ${process.execPath} server.js`);
+    const backend = shell.spawn(
+      `env -C web ${shell.sh(loop).replaceAll("\n", " ")} ${shellWord(process.execPath)} server.js`,
+    );
     await page.goto(await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]));
     await untilShown((shown) => shown === answer);
   });

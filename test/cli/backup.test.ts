@@ -2,10 +2,12 @@
  * `tailrace backup` and `tailrace restore` with a standalone node. test/cluster/backup.test.ts covers clusters under
  * load.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
+import { shellWord } from "../../src/base/shell-word.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { backUp, backupScene, filesIn, fill, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
@@ -398,7 +400,7 @@ test("the commands of docs/reference/backup.md print what the page shows", async
   fs.mkdirSync(cwd);
   const steps = ["Back up", "Restore"].flatMap((chapter) => stepsIn(page, chapter));
   assert.equal(steps.length, page.match(/^\$ /gm)?.length);
-  const tailrace = `tailrace() { ${cliCommand.join(" ")} "$@"; }`;
+  const tailrace = `tailrace() { ${cliCommand.map(shellWord).join(" ")} "$@"; }`;
   for (const step of steps)
     await check(step, `${tailrace}; ${step.command}`, { ...process.env, TAILRACE_SERVER: node.url }, cwd);
 });

@@ -2,13 +2,16 @@
  * docs/reference/client.md and docs/reference/consumers.md: each of their examples, run verbatim except for the
  * address.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
+import { shellWord } from "../../src/base/shell-word.ts";
 import { connect, json } from "../../src/client/index.ts";
 import { check, run, stepsIn } from "../support/console-steps.ts";
 import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../support/node-process.ts";
+import { needsPrograms } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 import { createWebApp } from "../support/web-app.ts";
 
@@ -82,12 +85,12 @@ test("a stock client calls a generated service", () => {
   return assertPrints([stockClient], ["orders"]);
 });
 
-test("the commands for cursors and groups print what the page shows", async () => {
+test("the commands for cursors and groups print what the page shows", needsPrograms("curl"), async () => {
   const fresh = await startNode({ data: path.join(folder, "fresh") });
   try {
     const env = { ...process.env, TAILRACE_SERVER: fresh.url };
     const adapted = (command: string) =>
-      `tailrace() { ${cliCommand.join(" ")} "$@"; }; ${command.replaceAll("http://127.0.0.1:8400", fresh.url)}`;
+      `tailrace() { ${cliCommand.map(shellWord).join(" ")} "$@"; }; ${command.replaceAll("http://127.0.0.1:8400", fresh.url)}`;
     await run(adapted("seq 120 | tailrace append orders"), env, folder);
     const steps = [...stepsIn(consumers, "Cursors"), ...stepsIn(consumers, "Groups")];
     assert.equal(steps.length, consumers.match(/^\$ /gm)?.length);

@@ -1,4 +1,5 @@
 /** Runs the documented commands for operating and recovering a cluster, each in the situation that it is meant for. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withClient } from "../../src/cli/common/connection.ts";
@@ -7,9 +8,10 @@ import type { ServerProcess } from "../support/node-process.ts";
 import { host, needsLoopbackHosts, PageShell } from "../support/page-shell.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
+import { needsPrograms } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 
-const options = { timeout: 300_000, ...needsLoopbackHosts };
+const options = { ...needsPrograms("curl"), timeout: 300_000, ...needsLoopbackHosts };
 const shell = new PageShell();
 const run = shell.run.bind(shell);
 const pushFlags = pushArgs(shell.folder).join(" ");

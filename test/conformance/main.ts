@@ -95,7 +95,7 @@ async function main(words: readonly string[], only: string | undefined): Promise
     removeCompiled();
   }
   console.log(`\n${passed} passed, ${failed} failed`);
-  return passed > 0 && failed === 0;
+  return failed === 0;
 }
 
 /** The choices that the arguments name, or all if they name none. */

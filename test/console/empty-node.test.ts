@@ -1,4 +1,5 @@
 /** The guide of an empty node. The tests run the commands that the page shows. */
+
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import * as fs from "node:fs";
@@ -17,11 +18,11 @@ import { startAuditedNode } from "../protocols/support/audited-node.ts";
 import { Credentials, issuer } from "../protocols/support/secured-node.ts";
 import { smallLog, temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
-import { toolPath } from "../support/tools.ts";
+import { needsPrograms, toolPath } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 import { type ConsoleOptions, checkLooks, rowsOf, withConsole } from "./support/console.ts";
 
-const options = { timeout: 120_000 };
+const options = { ...needsPrograms("curl"), timeout: 120_000 };
 const grpcurl = toolPath("grpcurl");
 const tools = [
   "curl",

@@ -1,12 +1,13 @@
 /** The published package: packed, installed into an empty folder, and run with Node. */
+
 import assert from "node:assert/strict";
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
-import * as os from "node:os";
 import * as path from "node:path";
-import { after, describe, test } from "node:test";
+import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { install } from "../support/commands.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
 import { needs, unless } from "../support/skip.ts";
 import { downloads } from "../tools/downloads.ts";
@@ -14,7 +15,7 @@ import { assertServes } from "./support/installed.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const manifest = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
-const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-package-"));
+const folder = temporaryFolder();
 const installed = path.join(folder, "node_modules", "tailrace");
 const program = path.join(folder, "node_modules", ".bin", "tailrace");
 
@@ -32,7 +33,6 @@ describe("the published package", needs(downloads.npmPackages), () => {
     fs.writeFileSync(path.join(folder, "package.json"), '{ "private": true, "type": "module" }');
     install(folder, `./${tarball}`);
   });
-  after(() => fs.rmSync(folder, { recursive: true, force: true }));
 
   test("has what a user needs, and no test", () => {
     const files = fs.readdirSync(installed, { recursive: true, encoding: "utf8" });

@@ -2,6 +2,7 @@
  * Runs the documented commands for security and for a standalone node. test/cluster/page-commands.test.ts covers
  * clusters. Pages that show command output have separate tests, which compare that output.
  */
+
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { commandLinesOf, read } from "../support/doc-pages.ts";
@@ -9,10 +10,10 @@ import { KeyServer, keySetText, signingKey, signToken } from "../support/key-ser
 import type { ServerProcess } from "../support/node-process.ts";
 import { host, needsLoopbackHosts, PageShell } from "../support/page-shell.ts";
 import { unless } from "../support/skip.ts";
-import { toolPath } from "../support/tools.ts";
+import { needsPrograms, toolPath } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 
-const options = { timeout: 180_000, ...needsLoopbackHosts };
+const options = { ...needsPrograms("curl", "openssl"), timeout: 180_000, ...needsLoopbackHosts };
 const issuer = "https://login.example.com";
 const grpcurl = toolPath("grpcurl");
 

@@ -39,7 +39,7 @@ test("a file that fails once and then passes counts as passed and is named as un
   const { status, stdout, summary, lastLine } = run("unstable", { a: failsOnce, b: passes });
   assert.equal(status, 0, stdout);
   assert.equal(lastLine, "2 passed, 0 failed");
-  assert.match(summary, /^\nUnstable: 1 .*\n {2}\S+unstable\/a\.test\.ts\n.*it came too early/);
+  assert.match(summary, /^\nUnstable: 1 .*\n {2}.+unstable\/a\.test\.ts\n.*it came too early/);
   assert.doesNotMatch(stdout, /\nFailed:/);
 });
 
@@ -47,8 +47,8 @@ test("a file that always fails is run twice and counts as failed once", { timeou
   const { status, stdout, lastLine } = run("broken", { a: fails, b: passes });
   assert.equal(status, 1);
   assert.equal(lastLine, "1 passed, 1 failed");
-  assert.equal(stdout.match(/^FAILED {2}\S+a\.test\.ts: 0 passed, 1 failed/gm)?.length, 2);
-  assert.match(stdout, /\nFailed:\n {2}\S+broken\/a\.test\.ts \(1\)\n.*it is broken/);
+  assert.equal(stdout.match(/^FAILED {2}.+a\.test\.ts: 0 passed, 1 failed/gm)?.length, 2);
+  assert.match(stdout, /\nFailed:\n {2}.+broken\/a\.test\.ts \(1\)\n.*it is broken/);
   assert.doesNotMatch(stdout, /\nUnstable/);
 });
 
@@ -73,15 +73,19 @@ test("a process that a test leaves behind ends with its file", { timeout }, () =
   assert.equal(lastLine, "1 passed, 0 failed");
 });
 
-test("a skipped test is listed with its reason", { timeout }, () => {
-  const skips = `
-    import { unless } from "${root}test/support/skip.ts";
-    test("needs a moon", unless(false, "there is no moon here"), () => {});`;
-  const { status, summary, lastLine } = run("skipped", { a: skips, b: passes });
-  assert.equal(status, 0);
-  assert.equal(lastLine, "1 passed, 0 failed");
-  assert.match(summary, /^\nSkipped on this machine: 1\n {2}\S+a\.test\.ts > needs a moon: there is no moon here$/);
-});
+const moon = `"needs a moon", unless(false, "there is no moon here")`;
+for (const [what, source, passed] of [
+  ["test", `test(${moon}, () => {});`, 0],
+  ["suite", `describe(${moon}, () => { ${fails} });`, 0],
+  ["suite beside a test", `describe(${moon}, () => { ${fails} }); ${passes}`, 1],
+] as const) {
+  test(`a skipped ${what} is listed with its reason`, { timeout }, () => {
+    const imports = `import { describe } from "node:test"; import { unless } from "${root}test/support/skip.ts";`;
+    const { status, summary, lastLine } = run(what, { a: imports + source });
+    assert.deepEqual([status, lastLine], [0, `${passed} passed, 0 failed`]);
+    assert.match(summary, /^\nSkipped on this machine.*\n {2}.+a\.test\.ts: there is no moon here$/);
+  });
+}
 
 test("a run names its ten slowest files, the slowest first", { timeout }, () => {
   const { stdout } = run("slowest", Object.fromEntries([..."abcdefghijk"].map((name) => [name, passes])));

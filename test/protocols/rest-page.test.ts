@@ -1,4 +1,5 @@
 /** Every command in docs/reference/rest.md runs as written: over HTTP/1.1 and HTTP/2, directly and behind nginx. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -8,6 +9,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { hasNginx, startNginx } from "../support/nginx.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
+import { needsPrograms } from "../support/tools.ts";
 
 const page = fs.readFileSync(new URL("../../docs/reference/rest.md", import.meta.url), "utf8");
 const steps = [...page.matchAll(/^## (.*)$/gm)].flatMap(([, chapter = ""]) => stepsIn(page, chapter));
@@ -18,7 +20,11 @@ test("each command of the page is a step", () => {
 
 for (const version of ["HTTP/1.1", "HTTP/2"] as const) {
   for (const isProxied of [false, true]) {
-    const options = { timeout: 180_000, ...unless(hasNginx || !isProxied, "nginx is not installed") };
+    const options = {
+      ...needsPrograms("curl"),
+      timeout: 180_000,
+      ...unless(hasNginx || !isProxied, "nginx is not installed"),
+    };
     test(`over ${version}${isProxied ? ", behind nginx" : ""}`, options, async () => {
       const folder = temporaryFolder();
       fs.writeFileSync(path.join(folder, ".curlrc"), version === "HTTP/2" ? "http2-prior-knowledge\n" : "");

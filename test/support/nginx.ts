@@ -40,10 +40,10 @@ export async function runNginx(serversAt: (port: number) => string): Promise<Ngi
   const folder = temporaryFolder();
   const [port = 0] = await freePorts("127.0.0.1", 1);
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
-    (name) => `${name}_temp_path ${folder}/${name};`,
+    (name) => `${name}_temp_path "${folder}/${name}";`,
   );
   const config = `
-    pid ${folder}/pid; error_log ${folder}/error.log; daemon off; master_process off;
+    pid "${folder}/pid"; error_log "${folder}/error.log"; daemon off; master_process off;
     events {}
     http {
       access_log off; ${temporary.join(" ")}

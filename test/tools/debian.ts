@@ -20,16 +20,24 @@ const packages = {
   zsh: "zsh", // runs its completion script
   fish: "fish", // runs its completion script
   curl: "curl", // runs the examples of docs/reference/ingest.md
+  openssl: "openssl", // checks certificates
   promtool: "prometheus", // evaluates the rules and the dashboard of deploy/observability/
 };
 
 /** Installing one of these would also start it as a service, unless the machine forbids that, as containers do. */
-const services = fs.existsSync("/usr/sbin/policy-rc.d")
-  ? { nginx: "nginx", haproxy: "haproxy", "syslog-ng": "syslog-ng-mod-http", "systemd-analyze": "systemd" }
-  : {};
+const services = {
+  nginx: "nginx",
+  haproxy: "haproxy",
+  "syslog-ng": "syslog-ng-mod-http",
+  "systemd-analyze": "systemd",
+};
 
-export function missingPackages(): string[] {
-  return Object.entries({ ...packages, ...services }).flatMap(([command, name]) => (toolPath(command) ? [] : [name]));
+export function missingPackages(): Record<"programs" | "services", string[]> {
+  const missing = (table: Record<string, string>) =>
+    Object.entries(table).flatMap(([command, name]) =>
+      toolPath(command) || fs.existsSync(`/usr/sbin/${command}`) ? [] : [name],
+    );
+  return { programs: missing(packages), services: missing(services) };
 }
 
 /** @throws {Error} with the output of apt-get, after it has installed the packages that it could. */

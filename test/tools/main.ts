@@ -3,6 +3,7 @@
  * it. A tool that can't be had is no failure: its tests are skipped, and say why.
  * @module
  */
+import * as fs from "node:fs";
 import { releasedCommits } from "../support/released.ts";
 import { toolPath } from "../support/tools.ts";
 import { installPackages, missingPackages } from "./debian.ts";
@@ -40,10 +41,12 @@ print(
 if (!flags.includes("--dry-run")) for (const step of steps.filter(isPossible)) run(step);
 
 function systemSteps(): Step[] {
-  const names = missingPackages();
-  if (names.length === 0) return [];
+  const { programs, services } = missingPackages();
   const lacks = [...missing(["apt-get"]), ...(process.getuid?.() === 0 ? [] : ["root"])];
-  return [{ what: names.join(" "), lacks, install: () => installPackages(names) }];
+  const policy = fs.existsSync("/usr/sbin/policy-rc.d") ? [] : ["a policy-rc.d that keeps apt-get from starting them"];
+  const stepOf = (names: string[], lacks: string[]): Step[] =>
+    names.length === 0 ? [] : [{ what: names.join(" "), lacks, install: () => installPackages(names) }];
+  return [...stepOf(programs, lacks), ...stepOf(services, [...lacks, ...policy])];
 }
 
 function downloadSteps(download: Download): Step[] {

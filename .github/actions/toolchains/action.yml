@@ -15,3 +15,6 @@ runs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    - name: Keep apt-get from starting the servers that it installs
+      shell: bash
+      run: printf '#!/bin/sh\nexit 101\n' | sudo install /dev/stdin /usr/sbin/policy-rc.d

@@ -3,6 +3,7 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { after, test } from "node:test";
+import { shellWord } from "../../base/shell-word.ts";
 import { clientFiles } from "./client-files.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-files-"));
@@ -17,7 +18,7 @@ test("files next to the node's certificate are used, and missing ones get placeh
   const flags = { tlsCert: file("server.crt"), clientCa: "other/ca.crt" };
   assert.deepEqual(clientFiles(flags).variables, ["TAILRACE_CERT=YOUR.crt", "TAILRACE_KEY=YOUR.key"]);
   for (const name of ["ca.crt", "client-admin.crt", "client-admin.key"]) fs.writeFileSync(file(name), "");
-  const [ca, cert, key] = [file("ca.crt"), file("client-admin.crt"), file("client-admin.key")];
+  const [ca, cert, key] = ["ca.crt", "client-admin.crt", "client-admin.key"].map(file).map(shellWord);
   assert.deepEqual(clientFiles(flags), {
     variables: [`TAILRACE_CA=${ca}`, `TAILRACE_CERT=${cert}`, `TAILRACE_KEY=${key}`],
     curlFlags: ["--cacert", ca, "--cert", cert, "--key", key],

@@ -1,6 +1,7 @@
 /**
  * The Helm chart as Helm renders it, and docs/reference/kubernetes.md. test/cluster/kubernetes.test.ts runs its pods.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as http from "node:http";
@@ -8,6 +9,7 @@ import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { parse } from "yaml";
+import { shellWord } from "../../../src/base/shell-word.ts";
 import { TestAuthority } from "../../support/certificates.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
 import { cliCommand, ServerProcess, startNode } from "../../support/node-process.ts";
@@ -369,9 +371,9 @@ test("the first pod doesn't restore if it can't verify the certificate of a runn
   });
   const script = fs
     .readFileSync(`${chart}/scripts/restore.sh`, "utf8")
-    .replaceAll("/certs/ca.crt", ours.ca)
-    .replaceAll("/data", `${folder}/new`);
-  const command = `tailrace() { ${cliCommand.join(" ")} "$@"; }; ${script}`;
+    .replaceAll("/certs/ca.crt", shellWord(ours.ca))
+    .replaceAll("/data", shellWord(`${folder}/new`));
+  const command = `tailrace() { ${cliCommand.map(shellWord).join(" ")} "$@"; }; ${script}`;
   const init = new ServerProcess(["/bin/sh", "-ec", command], {
     env: { POD_NAME: "a", FIRST_POD: "a", CLUSTER_URL: node.url },
   });

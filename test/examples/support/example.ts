@@ -12,8 +12,8 @@ import { present } from "../../../src/base/assert.ts";
 import { check, stepsIn } from "../../support/console-steps.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
 import { type DevCluster, startDev } from "../../support/dev-cluster.ts";
-import { needs, unless } from "../../support/skip.ts";
-import { toolPath } from "../../support/tools.ts";
+import { needs } from "../../support/skip.ts";
+import { needsPrograms } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 import type { Download } from "../../tools/download.ts";
 
@@ -37,12 +37,7 @@ const stream = "lines";
 const linesPerLeader = 50;
 
 export function testExample({ language, folder, download, variables, program }: Example): void {
-  const missing = download.recipe.needs.filter((tool) => toolPath(tool) === undefined);
-  const options = {
-    timeout,
-    ...needs(download),
-    ...unless(missing.length === 0, `not installed: ${missing.join(", ")}`),
-  };
+  const options = { timeout, ...needs(download), ...needsPrograms(...download.recipe.needs) };
   const cwd = `${examples}/${folder}`;
   const data = temporaryFolder();
   let cluster: DevCluster | undefined;

@@ -78,7 +78,10 @@ export class Courier {
     const secrets = isRotating ? [endpoint.secret, endpoint.previousSecret] : [endpoint.secret];
     const stream = { name: worker.name.stream, id: worker.name.streamId };
     const { headers, body } = pushRequest({ subscription, stream, records, secrets, nowMicros: nowMicros() });
-    for (const { name, value } of endpoint.headers) headers[name.toLowerCase()] = value;
+    // Earlier releases have stored headers that are reserved now.
+    for (const { name, value } of endpoint.headers) {
+      if (!Object.hasOwn(headers, name.toLowerCase())) headers[name.toLowerCase()] = value;
+    }
     const resets = this.#resets;
     const slowAtMs = (clock.monotonicMs() + deadlineMs) / 2;
     this.#posts++;

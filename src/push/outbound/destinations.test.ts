@@ -24,10 +24,10 @@ function setUp(names: Record<string, readonly string[] | "silent">, allowed: rea
   return { clock, asked, lookUp: (url: string) => destinations.addressesOf(readEndpoint(url)) };
 }
 
-test("one private address among public ones rejects the name", async () => {
+test("one private address among public ones rejects the name, and the error doesn't reveal it", async () => {
   const { lookUp } = setUp({ "a.test": ["8.8.8.8", "2606:4700::1"], "b.test": ["8.8.8.8", "fd00::1"] });
   assert.deepEqual(await lookUp("https://a.test"), ["8.8.8.8", "2606:4700::1"]);
-  await assert.rejects(lookUp("https://b.test"), /the address fd00::1 of b.test is not public.*--push-allow/);
+  await assert.rejects(lookUp("https://b.test"), /an address of b.test is not public.*--push-allow/);
 });
 
 test("each spelling of an address in a URL is checked as that address", async () => {
@@ -82,7 +82,7 @@ test("a name is looked up once for many requests, and checked again when it chan
   names["a.test"] = ["10.0.0.9"];
   assert.deepEqual([await lookUp("https://a.test"), asked], [["8.8.8.8"], ["a.test"]]);
   await clock.pass(10_000);
-  await assert.rejects(lookUp("https://a.test"), /10.0.0.9 of a.test is not public/);
+  await assert.rejects(lookUp("https://a.test"), /an address of a.test is not public/);
   names["a.test"] = ["8.8.4.4"];
   assert.deepEqual(await lookUp("https://a.test"), ["8.8.4.4"]);
 });

@@ -117,7 +117,8 @@ function rejection(
   nodeId: string,
 ): RejectedError {
   const allowed = `the --push-allow of node "${nodeId}"`;
-  const subject = host === address ? host : `the address ${address} of ${host}`;
+  // With the address, a subscriber could map the private network through the node's name servers.
+  const subject = host === address ? host : `an address of ${host}`;
   const never = (what: string) =>
     new RejectedError(`${subject} is ${what}, which not even --push-allow permits`, "Use another URL");
   switch (verdict) {

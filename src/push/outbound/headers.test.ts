@@ -6,7 +6,7 @@ const header = (name: string, value = "hunter2") => ({ name, value });
 const many = (count: number) => Array.from({ length: count }, (_, i) => header(`x-${i}`));
 
 test("ordinary headers pass, up to the limits", () => {
-  checkHeaders([header("Authorization", "Bearer a.b-c"), header("User-Agent"), header("X_Empty", "")]);
+  checkHeaders([header("Authorization", "Bearer a.b-c"), header("X_Empty", "")]);
   checkHeaders(many(32));
   checkHeaders([header("x", "v".repeat(8191))]);
 });
@@ -22,7 +22,10 @@ test("invalid headers are rejected, and the error quotes no value", () => {
       why: /invalid name/,
     })),
     ...["\r\nhost: a", "\n", "é", "\0"].map((end) => ({ headers: [header("x", `hunter2${end}`)], why: /printable/ })),
-    ...reserved.map((name) => ({ headers: [header(name)], why: /is reserved/ })),
+    ...[...reserved, "User-Agent", "Tailrace-Deliveries"].map((name) => ({
+      headers: [header(name)],
+      why: /is reserved/,
+    })),
   ];
   for (const { headers, why } of cases) {
     assert.throws(

@@ -7,10 +7,10 @@ import { invalidField } from "../../model/errors.ts";
 const headersMax = 32;
 const headersMaxBytes = 8 << 10;
 
-/** The headers that describe the connection or the body, or that a proxy consumes. */
+/** The headers that describe the sender, the connection or the body, or that a proxy consumes. */
 const reserved = new Set([
   ...["host", "content-type", "content-length", "content-encoding", "transfer-encoding", "trailer", "te", "expect"],
-  ...["connection", "keep-alive", "upgrade", "http2-settings"],
+  ...["connection", "keep-alive", "upgrade", "http2-settings", "user-agent"],
   ...["proxy-connection", "proxy-authorization", "proxy-authenticate"],
 ]);
 
@@ -30,7 +30,7 @@ export function checkHeaders(headers: readonly { readonly name: string; readonly
       throw invalid(`header ${index + 1} has an invalid name`, "Use letters, digits and hyphens, such as X-Api-Key");
     }
     const lower = name.toLowerCase();
-    if (reserved.has(lower) || lower.startsWith("webhook-")) {
+    if (reserved.has(lower) || /^(webhook|tailrace)-/.test(lower)) {
       throw invalid(`the header "${name}" is reserved for the node`, "Remove it");
     }
     if (seen.has(lower)) throw invalid(`the header "${name}" is given twice`, "Join its values with a comma");

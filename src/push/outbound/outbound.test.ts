@@ -95,7 +95,7 @@ test("the client connects to the address that it checked, without a second looku
   const { post, clock } = client({ allowed: [readIpRange("127.0.0.1")], resolve: async () => answers.shift() ?? [] });
   assert.deepEqual([await post(url), answers.length], [acknowledged, 1]);
   await clock.pass(10_000);
-  const why = 'the address 127.0.0.2 of hook.test is not public, and is not in the --push-allow of node "n1"';
+  const why = 'an address of hook.test is not public, and is not in the --push-allow of node "n1"';
   assert.deepEqual([await post(url), seen.requests], [{ kind: "unreachable", why }, 1]);
 });
 
@@ -253,7 +253,7 @@ test("check() rejects a URL that the node would never call, and quotes only its 
     "https://a:hunter2@hook.test:99999": /invalid host or port/,
     "https://hook.test:0/hunter2": /port 0/,
     [`https://hook.test/${"hunter2".repeat(2_000)}`]: /limit of 8192/,
-    "https://a:hunter2@hook.test/hunter2?hunter2": /127.0.0.1 of hook.test is not public/,
+    "https://a:hunter2@hook.test/hunter2?hunter2": /an address of hook.test is not public/,
   };
   for (const [url, message] of Object.entries(cases)) {
     await assertRejectsWith(outbound.check(url), { reason: "invalid_field", message });

@@ -4,6 +4,7 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { invalidField, TailraceError } from "../model/errors.ts";
+import { holderOf } from "../model/holder.ts";
 import type { TokenCreator } from "../wire/catalogue.ts";
 import { type Endpoint, openEndpoint, sealEndpoint } from "./endpoint.ts";
 import type { Subscription } from "./subscriptions.ts";
@@ -27,6 +28,7 @@ export interface SubscriptionSettings {
   readonly ordersStream: boolean | undefined;
   readonly deadLetterStream: string | undefined;
   readonly deliveriesMax: number | undefined;
+  readonly takesOver: boolean;
 }
 
 export interface ChangeContext {
@@ -42,13 +44,17 @@ export interface SetResult {
   readonly isCreated: boolean;
   readonly usesFreshSecret: boolean;
   readonly areHeadersDropped: boolean;
+  /** Whether the subscription now has the rights of the caller's credential. */
+  readonly isOwnerSet: boolean;
+  /** Whether the change may send records to another recipient, while another caller remains the owner. */
+  readonly redirectsForOther: boolean;
 }
 
 /** Creates or changes a subscription. @throws {TailraceError} */
 export function withSettings(
   known: Subscription | undefined,
   given: SubscriptionSettings,
-  owner: TokenCreator,
+  caller: TokenCreator,
   context: ChangeContext,
 ): SetResult {
   const base = known ?? blankSubscription(given, context);
@@ -64,8 +70,11 @@ export function withSettings(
     const hint = `Leave it out, or replace the secret with: tailrace push rotate ${given.name}`;
     throw invalidField("secret", `subscription "${given.name}" exists, and has another secret`, hint);
   }
+  // Without the key, only the origin of the old URL is known.
+  const { href, origin } = new URL(url);
+  const isNewUrl = before === undefined ? origin !== base.origin : href !== new URL(before.url).href;
   // The headers may be credentials for the old URL, and the caller may not know them.
-  const keptHeaders = before?.url === url ? before.headers : [];
+  const keptHeaders = before === undefined || isNewUrl ? [] : before.headers;
   const endpoint = {
     url,
     headers: given.headers ?? keptHeaders,
@@ -73,11 +82,19 @@ export function withSettings(
     previousSecret: before?.previousSecret ?? noSecret,
   };
   const deadLetterStream = given.deadLetterStream ?? base.deadLetterStream;
+  const isOwn = holderOf(caller) === holderOf(base.owner);
+  // The caller who chose the URL stays checked: an editor may not even know it. That includes an editor with the
+  // owner's name, because a stolen credential of that name may have chosen the URL.
+  const isOwnerSet = given.takesOver || isNewUrl || (isOwn && given.url !== undefined);
+  const hasNewDeadLetters = deadLetterStream !== "" && deadLetterStream !== base.deadLetterStream;
+  // A header can choose the account at a service that many customers share.
+  const redirects =
+    before === undefined || hasNewDeadLetters || !isSame(bytesOf(endpoint.headers), bytesOf(keptHeaders));
   return {
     subscription: {
       ...base,
       ...sealEndpoint(context.keys, base, endpoint),
-      owner,
+      owner: isOwnerSet ? caller : base.owner,
       previousSecretUntilMicros: before === undefined ? 0 : base.previousSecretUntilMicros,
       batch: given.batch ?? base.batch,
       concurrency: given.concurrency ?? base.concurrency,
@@ -89,6 +106,8 @@ export function withSettings(
     isCreated: known === undefined,
     usesFreshSecret: endpoint.secret === context.freshSecret,
     areHeadersDropped: given.headers === undefined && keptHeaders.length < base.headerNames.length,
+    isOwnerSet,
+    redirectsForOther: redirects && !isOwnerSet && !isOwn,
   };
 }
 
@@ -134,6 +153,10 @@ function blankSubscription(given: SubscriptionSettings, { clusterId, nowMicros }
     deleted: 0,
     lastError: undefined,
   };
+}
+
+function bytesOf(headers: Endpoint["headers"]): Uint8Array {
+  return Buffer.from(headers.map(({ name, value }) => `${name}: ${value}`).join("\n"));
 }
 
 function isSame(one: Uint8Array, other: Uint8Array): boolean {

@@ -46,6 +46,24 @@ async function holdLease(world: World, value: string): Promise<() => Promise<voi
 }
 
 describe("a subscription", () => {
+  test("can't replace the node's headers with those that an earlier release has stored", async () => {
+    const world = await World.start();
+    const names = ["Tailrace-Deliveries", "User-Agent", "X-Key"];
+    await world.set("s", { headers: names.map((name) => ({ name, value: "mine" })) });
+    await world.append("orders/a", "1");
+    const replaced = Object.entries(world.requests[0]?.post.headers ?? {}).filter(([, value]) => value === "mine");
+    assert.deepEqual(replaced, [["x-key", "mine"]]);
+  });
+
+  test("keeps its owner when another caller restores its URL after the loss of the push key", async () => {
+    const world = await World.start();
+    await world.set("s");
+    await world.change("s", { owner: { name: "cert:partner", roles: [], isAdministrator: false } });
+    await world.takeOver({}, keysOf(2));
+    await world.set("s", { url: "https://example.com/" });
+    assert.equal(world.sender.find("s")?.owner.name, "cert:partner");
+  });
+
   test("delivers the streams under its prefix once, also those that are created later", async () => {
     const world = await World.start();
     await world.append("orders/a", "1", "2");

@@ -1,6 +1,6 @@
 /** Subscriptions under an access policy, on a real node: who may use them, whose rights they have, and their secrets. */
 import assert from "node:assert/strict";
-import { randomBytes } from "node:crypto";
+import { randomBytes, X509Certificate } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, beforeEach, describe, test } from "node:test";
@@ -54,8 +54,10 @@ beforeEach(async () => {
 
 const rule = (subject: string, allow: string[], streams = [`${name}/*`]) => ({ subject, allow, streams });
 
-async function allow(...rules: object[]): Promise<void> {
-  const request = { policy: JSON.stringify({ rules }), expectedVersion: policyVersion++ };
+const allow = (...rules: object[]) => setPolicy({ rules });
+
+async function setPolicy(policy: object): Promise<void> {
+  const request = { policy: JSON.stringify(policy), expectedVersion: policyVersion++ };
   assert.equal((await rpc("AccessService/SetPolicy", request, admin)).status, 200);
 }
 
@@ -198,6 +200,48 @@ describe("the owner of a subscription", () => {
         ["/bob", undefined],
       ],
     );
+  });
+
+  test("stays checked after the edits of an administrator, until a takeover", async () => {
+    const deadLetterStream = `${name}-dead`;
+    await append("x", deadLetterStream);
+    await set(ana);
+    assert.match((await set(admin, { deadLetterStream })).message, /The owner "cert:ana" may not append/);
+    const rules = [rule("cert:ana", ["read", "configure", "append"], [`${name}*`])];
+    await setPolicy({ rules });
+    const edit = async (fields: object) => (await rpc("SetSubscription", { name, ...fields }, admin)).subscription;
+    const headers = { headers: [{ name: "x-key", value: "1" }] };
+    const sameUrls = [{ url: receiver.url }, { url: receiver.url.toUpperCase() }];
+    for (const fields of [{ timeoutMs: 5000 }, {}, { headers }, { deadLetterStream }, ...sameUrls]) {
+      assert.equal((await edit(fields)).owner, "cert:ana", JSON.stringify(fields));
+    }
+    await setPolicy({ rules, blocked: ["cert:ana"] });
+    await append("1");
+    await until(async () => (await show()).lag === "1");
+    assert.deepEqual([(await edit({ batch: 2 })).state, receiver.requests.length], ["SUBSCRIPTION_STATE_BLOCKED", 0]);
+    assert.equal((await edit({ takeOver: true })).owner, "cert:root");
+    await receiver.records(1);
+  });
+
+  test("keeps its certificate when another one of its name edits, unless that gives the URL", async () => {
+    await set(ana);
+    const renewed = await known.certificate("ana");
+    await rpc("SetSubscription", { name, batch: 2 }, renewed);
+    const { serialNumber } = new X509Certificate(String(ana.tls.cert));
+    await setPolicy({ rules: [rule("cert:ana", ["read", "configure"])], blocked: [`serial:${serialNumber}`] });
+    assert.equal((await show()).state, "SUBSCRIPTION_STATE_BLOCKED");
+    assert.equal((await set(renewed)).subscription.state, "SUBSCRIPTION_STATE_ACTIVE");
+  });
+
+  test("lends its rights to no caller who redirects records by headers or dead letters", async () => {
+    const deadLetterStream = `${name}-dead`;
+    await append("x", deadLetterStream);
+    await allow(rule("cert:*", ["read", "configure", "append"], [`${name}*`]));
+    const account = (value: string) => ({ headers: { headers: [{ name: "x-account", value }] } });
+    await set(ana, account("ana"));
+    assert.equal((await set(bob, account("ana"))).subscription.owner, "cert:ana");
+    for (const fields of [account("bob"), { deadLetterStream }]) assert.equal((await set(bob, fields)).status, 403);
+    assert.equal((await set(bob, { ...account("bob"), takeOver: true })).subscription.owner, "cert:bob");
   });
 
   test("gets no rights from the roles in its credential", async () => {

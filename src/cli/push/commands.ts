@@ -94,8 +94,8 @@ function addSet(push: Command): void {
   const set = clientCommand(push, "set", {
     summary: "create or change a subscription",
     description: `
-      Creates a subscription, or changes the given settings and keeps the others. You become its owner: each delivery
-      needs your permission to read the stream. A new URL drops the stored headers.
+      Creates a subscription, or changes the given settings and keeps the others. A new URL drops the stored headers,
+      and makes you the owner: each delivery needs the owner's permission to read the stream.
 
       The signing secret of a new subscription is printed once. Nothing else goes to standard output.`,
     examples: [
@@ -135,7 +135,8 @@ function addSet(push: Command): void {
       "--deliveries <number>",
       "deliveries before a record goes to --dead-letters (default: 30)",
       countUpTo(1_000),
-    );
+    )
+    .option("--take-over", "become the owner, although the URL stays");
   addSecretFlags(set)
     .option("--json", "print JSON")
     .action(async () => (await load()).setSubscription(set.args, set.opts()));

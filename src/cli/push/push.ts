@@ -32,6 +32,7 @@ interface SetOptions extends ClientOptions, HeaderFlags, SecretFlags {
   readonly order?: "key" | "stream";
   readonly deadLetters?: string;
   readonly deliveries?: number;
+  readonly takeOver?: boolean;
 }
 
 interface ReplayOptions extends ClientOptions {
@@ -54,6 +55,7 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
     name,
     ...target,
     secret: secretOf(options),
+    takeOver: options.takeOver === true,
     ...(headers === undefined ? {} : { headers: { headers } }),
     // Without a time, the node uses its own clock, which the append times also come from.
     ...(from === "now" ? {} : { from: timeOf(from, Date.now()) }),
@@ -76,6 +78,7 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
     notice(`${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${subscription.origin}.${keep}`);
   }
   noticePause(name, subscription.state);
+  if (subscription.state === SubscriptionState.BLOCKED) notice(`${name} is blocked. ${onOneLine(subscription.reason)}`);
   if (headersDropped) notice("the stored headers were dropped, because the URL has changed. Set them with --header.");
   if (!created && options.from !== undefined) {
     notice(`--from has no effect on an existing subscription. Use ${commandFor("replay", name)} --from.`);

@@ -27,12 +27,13 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
   // Only edited fields are sent, so that a concurrent change to another field is kept.
   const [edits, setEdits] = useState<Texts>(subscription ? {} : { streams });
   const [dropsHeaders, setDropsHeaders] = useState(false);
+  const [takeOver, setTakeOver] = useState(false);
   const texts = { ...(subscription && textsOf(subscription)), ...edits };
   async function save(call: Call): Promise<void> {
     const request = requestOf({ ...edits, ...(subscription && { name: subscription.name }) }, { dropsHeaders });
     const { name } = request;
     if (subscription === undefined) await checkNew(request, may, call);
-    const { secret, headersDropped } = await api.push.setSubscription(request, call);
+    const { secret, headersDropped } = await api.push.setSubscription({ ...request, takeOver }, call);
     if (secret !== "") onSecret({ name, secret });
     else toast(headersDropped ? `Changed ${name}. The new URL has dropped its headers.` : `Changed ${name}`);
   }
@@ -88,7 +89,12 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
           Remove all headers
         </Checkbox>
       )}
-      <p class="muted">You become its owner: it delivers only while you may read its streams.</p>
+      {subscription && (
+        <Checkbox checked={takeOver} onChange={setTakeOver}>
+          Become its owner
+        </Checkbox>
+      )}
+      <p class="muted">A new URL makes you its owner. It delivers only while its owner may read its streams.</p>
     </FormDialog>
   );
 }

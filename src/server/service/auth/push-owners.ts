@@ -12,6 +12,8 @@ import type { Callers } from "./callers.ts";
 import type { OpenCalls } from "./open-calls.ts";
 import type { Permissions } from "./permissions.ts";
 
+export const takeOverHint = "take the subscription over with: tailrace push set NAME --take-over";
+
 export class PushOwners implements Owners {
   readonly #permissions: Permissions;
   readonly #openCalls: OpenCalls;
@@ -43,14 +45,14 @@ export class PushOwners implements Owners {
     const distrust = this.#openCalls.signers.whyNot(owner);
     if (distrust === undefined && this.#permissions.allows({ caller }, operation, stream)) return undefined;
     const what = `The owner "${owner.name}" may not ${operation === "read" ? "read" : "append to"} "${stream}"`;
-    if (distrust !== undefined) return { what, why: distrust.why, todo: "Set the subscription again" };
+    if (distrust !== undefined) return { what, why: distrust.why, todo: `If you trust its URL, ${takeOverHint}` };
     const isBlocked = this.#permissions.blockOf(owner) !== undefined;
     return {
       what,
       why: isBlocked
         ? "the access policy blocks it"
         : "no rule grants that, and roles in a credential don't count for push",
-      todo: "Allow it in the access policy, or set the subscription as another caller",
+      todo: `Allow it in the access policy, or have another caller ${takeOverHint}`,
     };
   }
 }

@@ -26,7 +26,7 @@ import {
 } from "../../../wire/gen/tailrace/v1/push_pb.ts";
 import { toMicros } from "../../../wire/timestamp.ts";
 import { itself } from "../../forward/peers.ts";
-import { asOwner } from "../auth/push-owners.ts";
+import { asOwner, takeOverHint } from "../auth/push-owners.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import type { Target } from "../subscription-run.ts";
@@ -70,6 +70,7 @@ export function settingsOf(request: SetSubscriptionRequest): SubscriptionSetting
     ordersStream: order === PushOrder.UNSPECIFIED ? undefined : order === PushOrder.STREAM,
     deadLetterStream,
     deliveriesMax,
+    takesOver: request.takeOver,
   };
 }
 
@@ -93,14 +94,21 @@ export async function setSubscription(
 ): Promise<SetSubscriptionResponse> {
   const given = settingsOf(request);
   const what = `Cannot set subscription "${given.name}"`;
-  const owner = asOwner(call.caller, what);
+  const caller = asOwner(call.caller, what);
   const cluster = openCluster(api);
   const { keys, outbound } = accessOf(api, what);
   if (request.from !== undefined) pastMicros(api, request.from);
   const apply = (known: Subscription | undefined, context: ChangeContext): SetResult => {
-    const result = withSettings(known, given, owner, context);
-    const { streams, deadLetterStream } = result.subscription;
+    const result = withSettings(known, given, caller, context);
+    const { streams, deadLetterStream, owner } = result.subscription;
     if (deadLetterStream !== "") requireOnDeadLetters(api, call, "append", deadLetterStream, what);
+    // The change would outlast its author's permissions. An administrator could grant itself any of them anyway.
+    if (result.redirectsForOther && !api.permissions.allows(call, "administer")) {
+      const why = `only its owner "${owner.name}" or an administrator may change its endpoint, headers or dead-letter stream`;
+      throw new TailraceError("denied", { what, why, todo: `Ask the owner, or ${takeOverHint}` });
+    }
+    // A change that needs no new permission of the owner also works while the subscription is blocked.
+    if (!result.isOwnerSet && (deadLetterStream === "" || deadLetterStream === known?.deadLetterStream)) return result;
     const denial = denialOf(api.push.owners, result.subscription, streams);
     if (denial !== undefined) throw new TailraceError("denied", { ...denial, what: `${what}. ${denial.what}` });
     return result;

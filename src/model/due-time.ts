@@ -63,8 +63,11 @@ export function dueTooLate(
   field: string,
 ): TailraceError | undefined {
   const tooLate = (limit: string, hint: string) => {
-    const why = `a record is due at ${new Date(latestMs).toISOString()} (${dueHeader}), but ${limit}`;
-    return invalidField(field, why, `Use an earlier due time, or ${hint}`);
+    const due = `a record is due at ${new Date(latestMs).toISOString()} (${dueHeader})`;
+    const whyWithoutView = `${due}, but the stream may delete it before then`;
+    return invalidField(field, `${due}, but ${limit}`, `Use an earlier due time, or ${hint}`).withFacts({
+      whyWithoutView,
+    });
   };
   const delayS = latestMs / 1e3 - nowMicros / 1e6;
   if (retentionAgeS > 0 && delayS > retentionAgeS) {

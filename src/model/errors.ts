@@ -107,6 +107,11 @@ export interface ErrorFacts {
   readonly limit?: LimitFacts;
   /** The stream's current settings. */
   readonly settings?: VersionedSettings;
+  /**
+   * Set if `why` quotes a stream's settings: the cause for a caller who may not view the stream. It is never sent, so the
+   * node that creates the error must choose.
+   */
+  readonly whyWithoutView?: string;
   /** The epoch and sequence that would be accepted from the producer. */
   readonly producer?: ProducerPosition;
   /** The current fence token. Empty if there is none. */

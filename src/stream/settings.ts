@@ -40,7 +40,8 @@ export function changeSettings(given: Partial<StreamSettings>, now: StreamSettin
   const fixed = differentSettings(settings, now).find(({ setting }) => !setting.canChange);
   if (fixed === undefined) return settings;
   const why = `it was set to ${shownSetting(fixed, now)} when the stream was created, and can't change`;
-  throw invalidField(fixed.field, why, "Omit this setting, or create another stream");
+  const whyWithoutView = "it was set when the stream was created, and can't change";
+  throw invalidField(fixed.field, why, "Omit this setting, or create another stream").withFacts({ whyWithoutView });
 }
 
 /** A setting's value for an error message. */

@@ -44,7 +44,9 @@ export function notRenewed(name: string, cause: unknown): TailraceError {
 
 export function expiresInThePast(name: string, expiresAtMicros: number): TailraceError {
   const why = `stream "${name}" would expire at ${new Date(expiresAtMicros / 1000).toISOString()}, which has passed`;
-  return invalidField("settings.expires_at", why, "Give a later time, or change the defaults of the stream's prefix");
+  const whyWithoutView = `stream "${name}" would expire at a time which has passed`;
+  const hint = "Give a later time, or change the defaults of the stream's prefix";
+  return invalidField("settings.expires_at", why, hint).withFacts({ whyWithoutView });
 }
 
 function notFoundHint(name: string): string {
@@ -273,12 +275,12 @@ const redactedCauses: Partial<Record<Reason, string>> = {
 /** Removes the stream's settings and offsets from an error, for a caller who may not read the stream. */
 export function withoutState(error: TailraceError): TailraceError {
   const { reason, facts } = error;
-  const why = redactedCauses[reason];
+  const why = facts.whyWithoutView ?? redactedCauses[reason];
   if (why === undefined) return error;
   const todo =
     "To see the stream's settings and offsets, ask an administrator of the cluster for permission to read it";
-  const { stream, fate } = facts;
-  const known = { ...(stream === undefined ? {} : { stream }), ...(fate === undefined ? {} : { fate }) };
+  const { stream, field, fate } = facts;
+  const known = { ...(stream && { stream }), ...(field && { field }), ...(fate && { fate }) };
   return new TailraceError(reason, { what: error.what, why, todo }, known);
 }
 

@@ -238,3 +238,41 @@ test("a policy can block one node's certificate, which the status reports, but n
   assert.match(await run(0, "acl", "unblock", `${third}`), /has version 3/);
   await Promise.all(nodes.map((node) => node.end("SIGKILL")));
 });
+
+test("through any node, a writer without view learns no setting, and its close is audited once", {
+  timeout: 120_000,
+}, async () => {
+  const folder = temporaryFolder();
+  const known = await Credentials.create(path.join(folder, "certs"));
+  const rules: Rule[] = [{ subject: "cert:a", allow: ["append", "configure"], streams: ["mine"] }];
+  const { nodes } = await startCluster(await optionsWithPolicy(folder, known, { roles: new Map(), rules }, ["other"]));
+  const [writer, admin] = [await known.certificate("a"), await known.certificate("root", { roles: ["admin"] })];
+  const firstUrl = nodes[0]?.url ?? "";
+  const creation = { method: "PUT", path: "/v1/streams/mine", body: '{"idleTtlS":4321}' };
+  await until(async () => (await ask(firstUrl, creation, admin)).status < 300);
+  const records = [{ headers: [{ name: "tailrace-due", value: btoa("2099-01-01T00:00:00Z") }] }];
+  for (const { url } of nodes) {
+    const caller = new RpcCaller(url, "gRPC", writer);
+    for (const call of [
+      () => caller.call(LogService.method.append, { stream: "mine", records }),
+      () => caller.call(LogService.method.appendStream, { stream: "mine", records }),
+      () => caller.call(StreamService.method.updateStream, { name: "mine", settings: { idleTtlS: 60 } }),
+    ]) {
+      await until(async () => {
+        const { error } = await call();
+        assert.doesNotMatch(error?.message ?? "", / 4321 /);
+        return error?.code === "invalid_argument";
+      });
+    }
+    caller.close();
+  }
+  const close = { method: "POST", path: "/v1/streams/mine/records?close=true" };
+  for (const { url } of nodes) await until(async () => (await ask(url, close, writer)).status === 200);
+  const closes = async () =>
+    (await storedEntries(firstUrl, admin)).filter(
+      ({ target, outcome }) => target === "close" && /^(ok|duplicate)$/.test(outcome),
+    );
+  await until(async () => new Set((await closes()).map(({ node }) => node)).size === nodes.length);
+  assert.equal((await closes()).length, nodes.length);
+  await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+});

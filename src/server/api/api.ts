@@ -176,6 +176,7 @@ export function createApi(options: ApiOptions): Api {
     clock,
     nowMicros: agreedMicros,
   });
+  const audit = new CallAudit(options.audit, callers);
   const api: ApiContext = {
     state: options.state,
     limits,
@@ -196,6 +197,7 @@ export function createApi(options: ApiOptions): Api {
     feeds: new Feeds(clock),
     history: new History(clock),
     allocated: options.allocated,
+    audit,
     callers,
     clients,
     responseMemory: new ResponseMemory(limits.answersMaxBytes, clock, readWaitMaxMs),
@@ -205,9 +207,8 @@ export function createApi(options: ApiOptions): Api {
   registerReadinessMetric(registry, () => readinessOf(api).ready);
   const origins = new PageOrigins(settings.corsOrigins);
   const mapError = errorMapper(logger, limits.requestMaxBytes);
-  const audit = new CallAudit(options.audit, callers);
   const reports = new CallReports(logger, options.tracer);
-  const pipeline = new Pipeline({ api, mapError, audit, reports });
+  const pipeline = new Pipeline({ api, mapError, reports });
   const fronts: FrontContext = {
     ...api,
     pipeline,

@@ -6,9 +6,8 @@
 import type { DescMethod, Message } from "@bufbuild/protobuf";
 import { anonymous } from "../../access/subject.ts";
 import { assert, present } from "../../base/assert.ts";
-import { atField, TailraceError } from "../../model/errors.ts";
+import { atField } from "../../model/errors.ts";
 import { checkStreamName } from "../../model/stream-name.ts";
-import { withoutState } from "../../stream/stream-errors.ts";
 import type { Stream } from "../../stream/types.ts";
 import { optionalPosition } from "../../wire/position.ts";
 import { forwarded } from "../forward/served-stream.ts";
@@ -16,6 +15,7 @@ import { noCredential } from "./auth/caller-errors.ts";
 import type { Call } from "./call/call.ts";
 import { type ApiContext, openCluster } from "./context.ts";
 import type { Needs, Operation } from "./operation.ts";
+import { shownError } from "./shown-error.ts";
 import { withStream } from "./stream-by-name.ts";
 import { runOnSubscription, type SubscriptionRequest } from "./subscription-run.ts";
 
@@ -136,12 +136,11 @@ function checkingFirst<T>(
   return { [Symbol.asyncIterator]: () => ({ next: () => next() }) };
 }
 
-/** If the caller may change a stream but not view it, errors don't reveal the stream's state. */
 async function runChange(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call) {
   try {
     return await runGated(api, operation, name, request, call);
   } catch (error) {
-    throw error instanceof TailraceError && !api.permissions.allows(call, "view", name) ? withoutState(error) : error;
+    throw shownError(api, call, error);
   }
 }
 

@@ -10,6 +10,7 @@ import type { Push } from "../../push/push.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { ClusterView } from "../forward/cluster-view.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
+import type { CallAudit } from "./audit/audited-calls.ts";
 import type { Callers } from "./auth/callers.ts";
 import type { ClientLimits } from "./auth/client-limits.ts";
 import type { OpenCalls } from "./auth/open-calls.ts";
@@ -51,6 +52,7 @@ export interface ApiContext {
   readonly drain: Drain;
   /** URL of another node that clients can use when this one stops. Empty if none is known. */
   readonly elsewhere: () => string;
+  readonly audit: CallAudit;
   readonly callers: Callers;
   readonly clients: ClientLimits;
   readonly permissions: Permissions;

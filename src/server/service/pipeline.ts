@@ -10,7 +10,6 @@ import type { Caller } from "../../access/caller.ts";
 import { assert } from "../../base/assert.ts";
 import type { ErrorMapper } from "../protocol/errors.ts";
 import { forwardedIdHeader } from "../protocol/forwarded-headers.ts";
-import type { CallAudit } from "./audit/audited-calls.ts";
 import { type Arrival, isPlainlyAnonymous } from "./auth/callers.ts";
 import { runAuthorized } from "./authorized-run.ts";
 import { Call } from "./call/call.ts";
@@ -38,23 +37,20 @@ export type Outcome = "ok" | "canceled" | ConnectError;
 export interface PipelineOptions {
   readonly api: ApiContext;
   readonly mapError: ErrorMapper;
-  readonly audit: CallAudit;
   readonly reports: CallReports;
 }
 
 export class Pipeline {
   readonly #api: ApiContext;
   readonly #mapError: ErrorMapper;
-  readonly #audit: CallAudit;
   readonly #reports: CallReports;
   /** Call ids begin with the start time, so that they are unique across restarts. */
   readonly #idPrefix: string;
   #count = 0;
 
-  constructor({ api, mapError, audit, reports }: PipelineOptions) {
+  constructor({ api, mapError, reports }: PipelineOptions) {
     this.#api = api;
     this.#mapError = mapError;
-    this.#audit = audit;
     this.#reports = reports;
     this.#idPrefix = Math.floor(api.clock.nowMicros() / 1000).toString(36);
   }
@@ -155,6 +151,6 @@ export class Pipeline {
     const isCounted = call.routing !== "forwarded" || permissionOf(endpoint.needs) !== "observe";
     if (isCounted) this.#api.metrics.called(call.rpc, protocol, code, isTimed ? durationMs / 1000 : undefined);
     this.#reports.ended(call, { protocol, code, failure, durationMs: durationMs ?? 0 });
-    if (endpoint.isChange || failure !== undefined) this.#audit.ended(endpoint, call, code, failure);
+    if (endpoint.isChange || failure !== undefined) this.#api.audit.ended(endpoint, call, code, failure);
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Decides which calls are audited: all denied calls, and all attempts to change something, whether or not they succeed.
- * Appending records doesn't count as a change. A call is audited when it ends, on the node that the client called.
+ * Appending records doesn't count as a change, but a close does. A call is audited on the node that the client called.
  * @module
  */
 
@@ -8,13 +8,16 @@ import { Code, type ConnectError } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
 import type { Caller } from "../../../access/caller.ts";
 import { anonymous } from "../../../access/subject.ts";
+import { TailraceError } from "../../../model/errors.ts";
 import { detailOf, reasonOf } from "../../protocol/errors.ts";
 import type { Arrival } from "../auth/callers.ts";
 import { type Callers, subjectOf, unverifiedNames } from "../auth/callers.ts";
+import type { Call } from "../call/call.ts";
 import { networkOf } from "../call/client-address.ts";
 import type { Endpoint } from "../call/endpoint.ts";
 import { permissionOf } from "../call/endpoint.ts";
 import type { AuditLog, RequestIds } from "./audit-log.ts";
+import type { AuditedFacts } from "./entry.ts";
 
 /** A call that has ended. */
 interface EndedCall extends RequestIds {
@@ -62,20 +65,9 @@ export class CallAudit {
     const isDenied =
       failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
     if (!isDenied && !endpoint.isChange) return;
-    // A node that doesn't authenticate its callers (`isOpen`) keeps no audit trail.
-    if (this.#log === undefined || this.#callers.isOpen || channel.isForwarded) return;
     const detail = failure && detailOf(failure);
-    const remote = channel.clientAddress;
-    const network = networkOf(remote);
-    // Record an IPv6 address in full. For IPv4 use `network`, the plain address: `remote` may be mapped to IPv6.
-    const address = network.includes(":") ? remote : network;
-    const { name: subject = "", roles = [], serialNumber: serial = "" } = caller?.subject ?? {};
     const pattern = caller === undefined ? endpoint.pattern : undefined;
-    const facts = {
-      address,
-      subject,
-      roles,
-      serial,
+    this.#add(call, {
       unverified: caller === undefined ? unverifiedNames(channel) : "",
       method: pattern ?? endpoint.name,
       operation: pattern === undefined ? permissionOf(endpoint.needs) : "",
@@ -86,8 +78,43 @@ export class CallAudit {
       // the first colon.
       why: failure?.code === Code.Unauthenticated ? failure.rawMessage.replace(/^[^:]*: /, "") : "",
       requestId: detail?.requestId ?? "",
-    };
+    });
+  }
+
+  /**
+   * Records an append that closes the call's stream, once it has an outcome. The end of the call would not do: a client
+   * can leave before the close is stored, or keep a streaming call open after it.
+   */
+  closing(call: Call, receipt: Promise<{ readonly duplicate?: boolean | undefined }>): void {
+    const { rpc: method, stream = "" } = call;
+    const add = (outcome: string, requestId = "") =>
+      this.#add(call, {
+        unverified: "",
+        method,
+        operation: "append",
+        stream,
+        target: "close",
+        outcome,
+        why: "",
+        requestId,
+      });
+    receipt.then(
+      // Unlike `ok`, this outcome is aggregated, so repeating a close can't fill the audit log.
+      ({ duplicate }) => add(duplicate ? "duplicate" : "ok"),
+      (error: unknown) => add(error instanceof TailraceError ? error.reason : "unknown", call.id),
+    );
+  }
+
+  #add(call: EndedCall | Call, facts: Omit<AuditedFacts, "address" | "subject" | "roles" | "serial">): void {
+    // A node that doesn't authenticate its callers (`isOpen`) keeps no audit trail.
+    if (this.#log === undefined || this.#callers.isOpen || call.channel.isForwarded) return;
+    const remote = call.channel.clientAddress;
+    const network = networkOf(remote);
+    // Record an IPv6 address in full. For IPv4 use `network`, the plain address: `remote` may be mapped to IPv6.
+    const address = network.includes(":") ? remote : network;
+    const { name: subject = "", roles = [], serialNumber: serial = "" } = call.caller?.subject ?? {};
+    const client = subject === "" || subject === anonymous.name ? network : subject;
     const ids = { requestId: call.requestId, traceId: call.traceId };
-    this.#log.add(facts, subject === "" || subject === anonymous.name ? network : subject, ids);
+    this.#log.add({ address, subject, roles, serial, ...facts }, client, ids);
   }
 }

@@ -19,7 +19,7 @@ export interface AuditedFacts {
   readonly method: string;
   readonly operation: string;
   readonly stream: string;
-  /** The access token or the policy that the call tried to change. */
+  /** The access token or the policy that the call tried to change, or `close`. */
   readonly target: string;
   /** `ok`, or the error's reason. */
   readonly outcome: string;

@@ -13,6 +13,7 @@ import type { AppendResult, PipelineState } from "../../../stream/types.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
+import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { holdForAppend } from "./append.ts";
 import type { AppendCommand } from "./requests.ts";
@@ -63,7 +64,7 @@ export async function* appendStream(
     const failure = number === 0 ? await intake.firstRequestError(error) : error;
     call.fate = fate;
     call.failedRequest = { endsCall, requestNumber: number };
-    throw failure;
+    throw shownError(api, call, failure);
   } finally {
     for (const stop of stops) stop();
     intake.stop();
@@ -189,6 +190,7 @@ class Intake {
     const startMs = this.#api.clock.monotonicMs();
     const outcome = stream.append(command.payload, span ? { ...options, trace: span } : options);
     if (span) endWith(span, outcome);
+    if (options.close) this.#api.audit.closing(this.#call, outcome);
     const release = holdForAppend(stream);
     const ended = () => {
       release();

@@ -5,6 +5,7 @@ import { appendMessage, appendPath, withStreamId } from "../../forward/append-me
 import type { LeaderRequest } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
+import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import type { AppendCommand } from "./requests.ts";
 import { appendResponseBytes } from "./responses.ts";
@@ -43,13 +44,15 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
       if (mediaType !== undefined && mediaType !== mediaTypeOf(stream.settings.contentType)) {
         throw await otherMediaType(api, stream, mediaType, call);
       }
-      const appended = await call.raceDeadline(stream.atLeader(appending));
-      const isResponse = appended instanceof Uint8Array;
-      const range = isResponse ? appendedRange(appended) : appended;
+      const outcome = stream.atLeader(appending);
+      if (options.close) api.audit.closing(call, outcome.then(rangeOf));
+      const appended = await call.raceDeadline(outcome);
+      const range = rangeOf(appended);
       api.metrics.appended(call, range, payload.length);
       span?.appended(range);
-      return isResponse ? appended : appendResponseBytes(appended);
-    } catch (error) {
+      return appended instanceof Uint8Array ? appended : appendResponseBytes(appended);
+    } catch (thrown) {
+      const error = shownError(api, call, thrown);
       if (isLast) throw error;
       stream = await findSuccessor(api, stream, error, call, () => streamForAppend(api, command, call));
     } finally {
@@ -57,6 +60,10 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
       api.appendTimes.ended(name, startMs);
     }
   }
+}
+
+function rangeOf(appended: Appended) {
+  return appended instanceof Uint8Array ? appendedRange(appended) : appended;
 }
 
 /** Keeps a short lifetime from ending while the stream elects a leader. Returns the function that ends this. */

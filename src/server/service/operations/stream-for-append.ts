@@ -22,6 +22,7 @@ import { itself } from "../../forward/peers.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
+import { shownError } from "../shown-error.ts";
 import type { AppendCommand } from "./requests.ts";
 
 /**
@@ -63,7 +64,11 @@ export function knownStream(
 }
 
 /** @throws {TailraceError} */
-export async function streamForAppend(api: ApiContext, command: AppendCommand, call: Call): Promise<ServedStream> {
+export function streamForAppend(api: ApiContext, command: AppendCommand, call: Call): Promise<ServedStream> {
+  return findOrCreate(api, command, call).catch((error: unknown) => Promise.reject(shownError(api, call, error)));
+}
+
+async function findOrCreate(api: ApiContext, command: AppendCommand, call: Call): Promise<ServedStream> {
   const { stream: name, streamId, settings = {} } = command;
   const streams = openStreams(api);
   if (command.mustExist) return await streams.find(name, streamId, call);

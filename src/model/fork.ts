@@ -10,7 +10,10 @@
 import type { Lifetime } from "./lifetime.ts";
 
 export interface Fork {
-  /** The name of the source, then that of the source's source, and so on. At most `ancestorsMax`. */
+  /**
+   * The name of the source, then those of the earlier sources that the fork reserves. If it doesn't reserve the source's
+   * name, `unreserved` follows that. At most `ancestorsMax`.
+   */
   readonly ancestors: readonly string[];
   readonly sourceId: number;
   /** The source's records from `startOffset` up to `endOffset` are copied. */
@@ -25,12 +28,24 @@ export interface Fork {
 
 /** Each fork lists its own ancestors, so the catalogue keeps nothing about deleted streams. */
 const ancestorsMax = 16;
+/** No stream has this name, so earlier releases keep it and ignore it. */
+const unreserved = "";
 /** Longer than an election, during which a node can't renew its drafts. */
 const draftIdleTtlS = 10;
 
 /** The ancestors of a new fork. @param ofSource Undefined if the source is not a fork. */
-export function ancestorsOf(source: string, ofSource: Fork | undefined): string[] {
-  return [source, ...(ofSource?.ancestors ?? [])].slice(0, ancestorsMax);
+export function ancestorsOf(
+  source: string,
+  ofSource: Fork | undefined,
+  mayReserve: (name: string) => boolean,
+): string[] {
+  const first = mayReserve(source) ? [source] : [source, unreserved];
+  return [...first, ...reservedNames(ofSource).filter(mayReserve)].slice(0, ancestorsMax);
+}
+
+/** The names that Durable Streams can't use again while the fork exists. */
+export function reservedNames(fork: Fork | undefined): string[] {
+  return fork?.ancestors.filter((name, at, all) => name !== unreserved && all[at + 1] !== unreserved) ?? [];
 }
 
 /** The offset after the copied records. */

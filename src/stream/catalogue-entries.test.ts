@@ -50,7 +50,7 @@ const lifetime = fc
   .map((drawn) => ({ ...drawn, idleTtlS: drawn.expiresAtMicros > 0 ? 0 : drawn.idleTtlS }));
 const fork = fc
   .record({
-    ancestors: fc.array(name, { minLength: 1, maxLength: 16 }),
+    ancestors: fc.array(fc.oneof(name, fc.constant("")), { minLength: 1, maxLength: 16 }),
     sourceId: id,
     startOffset: large,
     endOffset: large,

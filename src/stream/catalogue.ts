@@ -7,6 +7,7 @@
  */
 
 import { DataFolderError } from "../model/disk-errors.ts";
+import { reservedNames } from "../model/fork.ts";
 import type { PrefixDefaults } from "../model/stream-settings.ts";
 import { withPrefix } from "../model/stream-settings.ts";
 import type {
@@ -95,7 +96,7 @@ export class Catalogue {
   readonly #entries = new CatalogueEntries();
   readonly #byId = new Map<number, StoredStream>();
   readonly #idsByName = new Map<string, number>();
-  /** The ids of the forks that have a name among their ancestors. */
+  /** The ids of the forks that reserve a name. */
   readonly #descendants = new Map<string, Set<number>>();
   /** In log order. */
   readonly #uncommitted: ReadChange[] = [];
@@ -133,7 +134,7 @@ export class Catalogue {
     return this.#byId.get(id);
   }
 
-  /** The ids of the forks that descend from a stream of this name, drafts included. */
+  /** The ids of the forks that descend from a stream of this name and reserve it, drafts included. */
   descendantsOf(name: string): Iterable<number> {
     return this.#descendants.get(name) ?? [];
   }
@@ -350,7 +351,7 @@ export class Catalogue {
       if (replicas + sign === 0) this.loads.delete(node);
       else this.loads.set(node, { replicas: replicas + sign, leaders: leaders + (at === 0 ? sign : 0) });
     }
-    for (const name of stream.fork?.ancestors ?? []) {
+    for (const name of reservedNames(stream.fork)) {
       const ids = this.#descendants.get(name) ?? new Set();
       if (sign === 1) ids.add(stream.id);
       else ids.delete(stream.id);

@@ -58,5 +58,17 @@ test("of a completion and a deletion of a draft, the first wins", () => {
 
 test("a fork lists at most 16 ancestors, the nearest first", () => {
   const older = Array.from({ length: 16 }, (_, at) => String(at));
-  assert.deepEqual(ancestorsOf("source", { ...fork, ancestors: older }), ["source", ...older.slice(0, 15)]);
+  assert.deepEqual(
+    ancestorsOf("source", { ...fork, ancestors: older }, () => true),
+    ["source", ...older.slice(0, 15)],
+  );
+});
+
+test("a fork that may not reserve its source still names it", () => {
+  const ancestors = ancestorsOf("source", fork, (name) => name === "grandparent");
+  assert.deepEqual(ancestors, ["source", "", "grandparent"]);
+  assert.deepEqual(
+    ancestorsOf("next", { ...fork, ancestors }, () => true),
+    ["next", "grandparent"],
+  );
 });

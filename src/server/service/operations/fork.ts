@@ -112,8 +112,10 @@ async function planDraft(api: ApiContext, command: ForkCommand, call: Call): Pro
   if (settings.contentType !== inherited.contentType) throw otherContentType(command, inherited);
   const logStart = toPosition(described.logStart, "log_start");
   const nextOffset = toPosition(described.highWatermark, "high_watermark");
+  // A caller who may create a stream of a name could occupy that name anyway.
+  const mayReserve = (ancestor: string) => api.permissions.allows(call, "create", ancestor);
   const fork = {
-    ancestors: ancestorsOf(source.name, streams.forks.originOf(source.id)),
+    ancestors: ancestorsOf(source.name, streams.forks.originOf(source.id), mayReserve),
     sourceId: source.id,
     startOffset: logStart,
     endOffset: command.endOffset ?? nextOffset,

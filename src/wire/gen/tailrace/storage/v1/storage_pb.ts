@@ -904,6 +904,7 @@ export const StreamEntrySchema: GenMessage<StreamEntry> = /*@__PURE__*/
 export type Fork = Message<"tailrace.storage.v1.Fork"> & {
   /**
    * The name of the source, then that of the source's source, and so on: at most 16.
+   * The fork reserves each name that is not followed by an empty text.
    *
    * @generated from field: repeated string ancestors = 1;
    */

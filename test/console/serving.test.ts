@@ -44,7 +44,7 @@ describe("the page", () => {
     const { headers } = await request(url);
     const expected = {
       "content-type": "text/html; charset=utf-8",
-      "cache-control": "no-cache",
+      "cache-control": "no-cache, max-age=0",
       "x-frame-options": "DENY",
       "x-content-type-options": "nosniff",
       "referrer-policy": "no-referrer",

@@ -16,6 +16,7 @@ const policy = {
   rules: [
     ...operations.map((operation) => ({ subject: `cert:${operation}`, allow: [operation], streams: ["own/*"] })),
     { subject: "cert:owner", allow: operations, streams: ["own/*"] },
+    { subject: "cert:owner", allow: ["read"] as const, streams: ["shared/*"] },
     { subject: "anonymous", allow: ["view"] as const, streams: ["public/*"] },
   ],
 };
@@ -119,6 +120,26 @@ test("caches may store only public streams", options, async () => {
   };
   assert.deepEqual(
     [await cacheControl("own/cached"), await cacheControl("public/cached")],
-    ["no-store", "public, max-age=60"],
+    ["private, no-store", "public, max-age=60"],
   );
+});
+
+test("a fork reserves only the names that its creator may create", options, async () => {
+  const fork = async (caller: string, source: string, name: string) => {
+    const { status } = await send(caller, "PUT", name, undefined, { "stream-forked-from": `/v1/stream/${source}` });
+    assert.equal(status, 201);
+  };
+  const reuse = async (name: string) => {
+    await send("admin", "DELETE", name);
+    return [(await send("admin", "GET", name)).status, (await send("admin", "PUT", name)).status];
+  };
+  await send("admin", "PUT", "shared/first", "a");
+  await fork("admin", "shared/first", "shared/second");
+  await fork("owner", "shared/second", "own/third");
+  await fork("admin", "own/third", "shared/fourth");
+  assert.deepEqual(await reuse("shared/second"), [404, 201]);
+  assert.deepEqual(await reuse("shared/first"), [404, 201]);
+  await send("owner", "PUT", "own/kept", "a");
+  await fork("owner", "own/kept", "own/keeper");
+  assert.deepEqual(await reuse("own/kept"), [410, 409]);
 });

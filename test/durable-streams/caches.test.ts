@@ -1,5 +1,8 @@
 /** The protocol behind a caching nginx, and in a browser. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { ifChromium, type Pages, startPages } from "../browser/support/pages.ts";
@@ -13,6 +16,54 @@ const options = { timeout: 120_000 };
 const folder = temporaryFolder();
 const node = await startNode({ data: path.join(folder, "data"), args: ["--cors-origins", "*"] });
 after(() => node.end("SIGKILL"));
+
+test("readers that join a busy stream one after another get the same cursor", options, async () => {
+  await request(node.url, "PUT", "busy", plain);
+  let cursors: string[] = [];
+  for (let offset = 0; offset < 6; offset++) {
+    await request(node.url, "POST", "busy", plain, "a");
+    const polls = [...cursors, ""].map(async (sent) => {
+      const { headers } = await request(
+        node.url,
+        "GET",
+        `busy?offset=${offsetOf(offset)}&live=long-poll&cursor=${sent}`,
+      );
+      assert.ok(Number(headers["stream-cursor"]) > Number(sent));
+      return String(headers["stream-cursor"]);
+    });
+    cursors = await Promise.all(polls);
+  }
+  // An interval of the protocol may end during the last round.
+  assert.ok(new Set(cursors).size <= 2, cursors.join());
+});
+
+test("a tag that a CDN has weakened still matches", options, async () => {
+  await request(node.url, "PUT", "weak", plain, "a");
+  for (const target of ["weak?offset=-1", "weak?offset=-1&live=long-poll"]) {
+    const { etag } = (await request(node.url, "GET", target)).headers;
+    const { status, headers } = await request(node.url, "GET", target, { "if-none-match": `W/${etag}` });
+    assert.deepEqual([status, headers["cache-control"]], [304, "public, no-cache, max-age=0"]);
+  }
+});
+
+test("events are private", options, async () => {
+  await request(node.url, "PUT", "events", { ...plain, "stream-closed": "true" }, "a");
+  const { headers } = await request(node.url, "GET", "events?offset=-1&live=sse");
+  assert.equal(headers["cache-control"], "private, no-store, no-cache");
+});
+
+test("the response to a GET without an origin also suits a page", options, async () => {
+  await request(node.url, "PUT", "any", plain, "a");
+  const query = new URLSearchParams({ connect: "v1", encoding: "json", message: '{"stream":"any"}' });
+  for (const target of ["v1/stream/any", "v1/streams/any/records", `tailrace.v1.LogService/Read?${query}`]) {
+    const { headers } = await fetch(`${node.url}/${target}`);
+    assert.deepEqual(
+      [headers.get("access-control-allow-origin"), headers.has("access-control-expose-headers")],
+      ["*", true],
+      target,
+    );
+  }
+});
 
 describe("behind a cache that keeps all it may", unless(hasNginx, "nginx is not installed"), () => {
   let cache: Nginx;
@@ -102,5 +153,20 @@ describe("in a browser", ifChromium, () => {
     const page = await pages.open();
     await page.goto(`${node.url}/v1/stream/markup`);
     assert.equal(await page.title(), "text");
+  });
+
+  test("a stream of HTML loads nothing from other origins", options, async (t) => {
+    const requested: unknown[] = [];
+    const other = createServer(({ url }, response) => {
+      requested.push(url);
+      response.writeHead(200, { connection: "close" }).end();
+    });
+    await once(other.listen(0, "127.0.0.1"), "listening");
+    t.after(() => void other.close());
+    const url = `http://127.0.0.1:${(other.address() as AddressInfo).port}`;
+    const html = `<link rel="stylesheet" href="${url}/style"><img src="${url}/image"><iframe src="${url}/frame"></iframe>`;
+    await request(node.url, "PUT", "beacon", { "content-type": "text/html" }, html);
+    await (await pages.open()).goto(`${node.url}/v1/stream/beacon`);
+    assert.deepEqual(requested, []);
   });
 });

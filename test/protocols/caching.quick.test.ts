@@ -17,7 +17,7 @@ test("a partial response is not cacheable, even if its range filled up during th
   };
   const streamId = await append();
   const read = async () => {
-    const response = await fetch(`${records}?from=0&end=2&stream_id=${streamId}`);
+    const response = await fetch(`${records}?from=0&end=2&format=json&stream_id=${streamId}`);
     await response.arrayBuffer();
     const { headers } = response;
     return [response.status, headers.get("tailrace-next-offset"), headers.get("cache-control")];
@@ -26,7 +26,7 @@ test("a partial response is not cacheable, even if its range filled up during th
     gated.gate.afterRead = () => Promise.resolve();
     await append();
   };
-  assert.deepEqual(await read(), [200, "1", "no-store"]);
+  assert.deepEqual(await read(), [200, "1", "private, no-store"]);
   assert.deepEqual(await read(), [200, "2", "public, max-age=31536000, immutable"]);
 });
 
@@ -41,12 +41,15 @@ test("with an access policy, only public streams are cacheable", { timeout: 60_0
     const { streamId } = JSON.parse((await ask(node.url, { method: "POST", path: records, body: "a" }, alice)).body);
     const message = JSON.stringify({ stream, start: { offset: "0" }, endOffset: "1", streamId });
     const byGet = new URLSearchParams({ connect: "v1", encoding: "json", message });
-    const paths = [`${records}?from=0&end=1&stream_id=${streamId}`, `/tailrace.v1.LogService/Read?${byGet}`];
+    const paths = [
+      `${records}?from=0&end=1&format=json&stream_id=${streamId}`,
+      `/tailrace.v1.LogService/Read?${byGet}`,
+    ];
     const answers = await Promise.all(paths.map((path) => ask(node.url, { method: "GET", path }, alice)));
     return answers.map(({ status, headers }) => [status, headers["cache-control"]]);
   };
   const forAll = [200, "public, max-age=3600, immutable"];
-  const forNone = [200, "no-store"];
+  const forNone = [200, "private, no-store"];
   assert.deepEqual(await cachingOf("news"), [forAll, forAll]);
   assert.deepEqual(await cachingOf("invoices"), [forNone, forNone]);
   node.permissions.use({ roles: new Map(), rules: [rights] });

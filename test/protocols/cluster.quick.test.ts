@@ -274,7 +274,7 @@ describe("WatchServers", () => {
 describe("REST", () => {
   test("reports the nodes", async () => {
     const response = await fetch(`${node.url}/v1/cluster?names_max=5`);
-    assert.equal(response.headers.get("cache-control"), "no-store");
+    assert.equal(response.headers.get("cache-control"), "private, no-store");
     const body = (await response.json()) as JsonObject;
     assert.deepEqual(toJson(GetServersResponseSchema, fromJson(GetServersResponseSchema, body)), statusJson);
     assert.equal(cluster.asked.at(-1), 5);

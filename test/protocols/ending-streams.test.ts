@@ -77,12 +77,13 @@ describe("a closed stream", () => {
 
   test("is cacheable when it is read whole, for no longer than it is kept", options, async () => {
     const { streamId } = (await append("c/cached", "idle_ttl=1h", "a")).json;
-    const read = (query: string, headers = {}) => rest("GET", `streams/c/cached/records?${query}`, undefined, headers);
-    assert.equal((await read(`stream_id=${streamId}`)).headers.get("cache-control"), "no-store");
+    const read = (query: string, headers = {}) =>
+      rest("GET", `streams/c/cached/records?format=json&${query}`, undefined, headers);
+    assert.equal((await read(`stream_id=${streamId}`)).headers.get("cache-control"), "private, no-store");
     await append("c/cached", "close=true");
     assert.equal((await read(`stream_id=${streamId}`)).headers.get("cache-control"), "public, max-age=1800, immutable");
     const { headers } = await read("");
-    assert.equal(headers.get("cache-control"), "public, no-cache");
+    assert.equal(headers.get("cache-control"), "public, no-cache, max-age=0");
     assert.equal((await read("", { "if-none-match": headers.get("etag") })).status, 304);
   });
 

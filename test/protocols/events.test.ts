@@ -33,7 +33,7 @@ test("stored records come first, then new ones, each with its id", { timeout }, 
     ["a", "b", "c"].map((value, at) => [`${at}@${id}.DIGEST`, "plain", String(at), value]),
   );
   const headers = ["content-type", "cache-control"].map((name) => reader.response.headers.get(name));
-  assert.deepEqual(headers, ["text/event-stream; charset=utf-8", "no-store"]);
+  assert.deepEqual(headers, ["text/event-stream; charset=utf-8", "private, no-store"]);
   await reader.close();
 });
 

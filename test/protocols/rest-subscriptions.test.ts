@@ -17,7 +17,7 @@ async function ask(route: string, body?: object | string, headers: Record<string
   const [method = "", rest = ""] = route.split(" ");
   const sent = typeof body === "object" ? JSON.stringify(body) : (body ?? null);
   const response = await fetch(`${node.url}/v1/subscriptions${rest}`, { method, body: sent, headers });
-  assert.equal(response.headers.get("cache-control"), "no-store", route);
+  assert.equal(response.headers.get("cache-control"), "private, no-store", route);
   const text = await response.text();
   return { status: response.status, text, json: JSON.parse(text) };
 }

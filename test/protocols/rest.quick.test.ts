@@ -394,7 +394,7 @@ describe("REST: errors", () => {
       assert.deepEqual([response.status, problem.code], [status, code], problem.message);
       assert.deepEqual({ ...problem.detail, ...detail }, problem.detail);
       assert.match(problem.detail.todo, /^[A-Z]/);
-      assert.equal(response.headers.get("cache-control"), "no-store");
+      assert.equal(response.headers.get("cache-control"), "private, no-store");
     });
 });
 
@@ -454,7 +454,7 @@ describe("REST: settings", () => {
     };
     assert.deepEqual([shown.name, shown.settings], ["set/records", settings]);
     const response = await patch("set/records", '{"retentionAgeS": 60, "retention_bytes": "1073741824"}');
-    assert.deepEqual([response.status, response.headers.get("cache-control")], [200, "no-store"]);
+    assert.deepEqual([response.status, response.headers.get("cache-control")], [200, "private, no-store"]);
     const changed = (await response.json()) as { settings: object; settingsVersion: string };
     const expected = { ...settings, retentionAgeS: "60", retentionBytes: "1073741824" };
     assert.deepEqual([changed.settings, changed.settingsVersion], [expected, "2"]);
@@ -523,13 +523,17 @@ describe("caching", () => {
     {
       name: "a range by the name alone, which a new stream may reuse",
       query: () => "?from=0&end=2",
-      caching: "no-store",
+      caching: "private, no-store",
     },
-    { name: "a range that is not full yet", query: (id) => `?from=0&end=3&stream_id=${id}`, caching: "no-store" },
-    { name: "an empty range", query: (id) => `?from=2&end=2&stream_id=${id}`, caching: "no-store" },
-    { name: "the end", query: (id) => `?from=latest&stream_id=${id}`, caching: "no-store" },
-    { name: "a range without an end", query: (id) => `?from=0&stream_id=${id}`, caching: "no-store" },
-    { name: "a range from the log start", query: (id) => `?end=2&stream_id=${id}`, caching: "no-store" },
+    {
+      name: "a range that is not full yet",
+      query: (id) => `?from=0&end=3&stream_id=${id}`,
+      caching: "private, no-store",
+    },
+    { name: "an empty range", query: (id) => `?from=2&end=2&stream_id=${id}`, caching: "private, no-store" },
+    { name: "the end", query: (id) => `?from=latest&stream_id=${id}`, caching: "private, no-store" },
+    { name: "a range without an end", query: (id) => `?from=0&stream_id=${id}`, caching: "private, no-store" },
+    { name: "a range from the log start", query: (id) => `?end=2&stream_id=${id}`, caching: "private, no-store" },
   ];
   let id = "";
   before(async () => {
@@ -538,10 +542,15 @@ describe("caching", () => {
   });
   for (const { name, query, caching } of rows)
     test(`REST: ${name}`, async () => {
-      const response = await get("cached", query(id));
+      const response = await get("cached", `${query(id)}&format=json`);
       await response.arrayBuffer();
       assert.deepEqual([response.status, response.headers.get("cache-control")], [200, caching]);
     });
+
+  test("REST: a URL without a format is not cached, because some CDNs ignore Vary", async () => {
+    const response = await get("cached", `?from=0&end=2&stream_id=${id}`, "text/plain");
+    assert.deepEqual([await response.text(), response.headers.get("cache-control")], ["a\nb\n", "private, no-store"]);
+  });
 
   const varies = async (url: string, headers: Record<string, string>) => {
     const response = await fetch(url, { headers });
@@ -555,7 +564,7 @@ describe("caching", () => {
   };
 
   test("a response is cached per format, encoding and origin", async () => {
-    const records = `/v1/streams/cached/records?from=0&end=2&stream_id=${id}`;
+    const records = `/v1/streams/cached/records?from=0&end=2&format=json&stream_id=${id}`;
     for (const headers of [{}, { origin: "http://localhost:5173" }]) {
       assert.deepEqual(await varies(node.url + records, headers), ["accept", "accept-encoding", "origin"]);
       assert.deepEqual(await varies(node.url + getRead(id), headers), ["accept-encoding", "origin"]);
@@ -586,8 +595,8 @@ describe("caching", () => {
   test("Connect GET follows the same caching rules", async () => {
     const range = { stream: "cached", start: { offset: "0" }, endOffset: "2" };
     assert.deepEqual(await rpc({ ...range, streamId: id }), [200, immutable]);
-    assert.deepEqual(await rpc(range), [200, "no-store"]);
-    assert.deepEqual(await rpc({ stream: "gone" }), [404, "no-store"]);
+    assert.deepEqual(await rpc(range), [200, "private, no-store"]);
+    assert.deepEqual(await rpc({ stream: "gone" }), [404, "private, no-store"]);
   });
 
   test("a poll at the end finds new records", async () => {

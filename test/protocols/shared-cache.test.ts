@@ -63,7 +63,7 @@ test("a complete range has an ETag for each format, and is not sent again", { ti
 test("caches keep a range no longer than the stream's retention", { timeout }, async () => {
   await restCall(node.url, "PUT", "short", '{"retentionAgeS":600}');
   const id = await appendLines(node.url, "short", "a");
-  const { headers } = await fetch(`${node.url}/v1/streams/short/records?from=0&end=1&stream_id=${id}`);
+  const { headers } = await fetch(`${node.url}/v1/streams/short/records?format=text&from=0&end=1&stream_id=${id}`);
   assert.equal(headers.get("cache-control"), "public, max-age=600, immutable");
 });
 
@@ -79,9 +79,9 @@ describe("behind a caching nginx", unless(hasNginx, "nginx is not installed"), (
   };
 
   test("a complete range is kept, separately for each format, even after a trim", { timeout }, async () => {
-    const range = `kept/records?from=0&end=2&stream_id=${await appendLines(node.url, "kept", "a", "b")}`;
+    const range = `kept/records?format=text&from=0&end=2&stream_id=${await appendLines(node.url, "kept", "a", "b")}`;
     assert.deepEqual(await through(range), ["MISS", "a\nb\n"]);
-    assert.deepEqual(await through(range, { accept: "application/octet-stream" }), ["MISS", "a"]);
+    assert.deepEqual(await through(range.replace("text", "bytes")), ["MISS", "a"]);
     await restCall(node.url, "DELETE", "kept/records?before=1");
     assert.deepEqual(await through(range), ["HIT", "a\nb\n"]);
     const { tag } = await read(nginx.url, range);
@@ -89,7 +89,7 @@ describe("behind a caching nginx", unless(hasNginx, "nginx is not installed"), (
   });
 
   test("a stream that was created again is never served from the old one's cache", { timeout }, async () => {
-    const range = "again/records?from=0&end=1";
+    const range = "again/records?format=text&from=0&end=1";
     const oldId = await appendLines(node.url, "again", "old");
     for (const target of [range, `${range}&stream_id=${oldId}`])
       assert.deepEqual(await through(target), ["MISS", "old\n"]);
@@ -101,12 +101,12 @@ describe("behind a caching nginx", unless(hasNginx, "nginx is not installed"), (
 
   test("C051: empty responses, the end, errors and events are not kept", { timeout }, async () => {
     const id = await appendLines(node.url, "live", "a");
-    const poll = `live/records?from=1&end=2&wait_ms=50&stream_id=${id}`;
+    const poll = `live/records?format=text&from=1&end=2&wait_ms=50&stream_id=${id}`;
     const rows = [
       [poll, "", "b\n"],
-      [`live/records?from=0&stream_id=${id}`, "a\n", "a\nb\n"],
-      [`live/records?from=0&end=3&stream_id=${id}`, "a\n", "a\nb\n"],
-      [`live/records?from=2&stream_id=${id}`, 400, ""],
+      [`live/records?format=text&from=0&stream_id=${id}`, "a\n", "a\nb\n"],
+      [`live/records?format=text&from=0&end=3&stream_id=${id}`, "a\n", "a\nb\n"],
+      [`live/records?format=text&from=2&stream_id=${id}`, 400, ""],
     ] as const;
     for (const [target, first] of rows) assert.deepEqual(await through(target), ["MISS", first], target);
     await appendLines(node.url, "live", "b");
@@ -128,7 +128,7 @@ describe("behind a caching nginx", unless(hasNginx, "nginx is not installed"), (
       const appended = await fetch(`${cache.url}/v1/streams/${stream}/records`, { method: "POST", headers, body: "a" });
       const text = await appended.text();
       assert.ok(appended.ok, text);
-      const range = `${stream}/records?from=0&end=1&stream_id=${JSON.parse(text).streamId}`;
+      const range = `${stream}/records?format=text&from=0&end=1&stream_id=${JSON.parse(text).streamId}`;
       assert.equal((await read(cache.url, range, headers)).status, 200);
       const { status, cache: outcome } = await read(cache.url, range);
       return [status, outcome];

@@ -8,8 +8,11 @@ import type { ReadOutput } from "../service/operations/read.ts";
 
 /**
  * For responses that may change: empty reads, reads at the end of a stream, errors, and reads without a stream id.
+ * Also for private responses. Some CDNs, such as Fastly, ignore `no-store` and `no-cache`, but obey `private` and `max-age`.
  */
-export const noStore = "no-store";
+export const noStore = "private, no-store";
+/** For responses that a cache may store, but must revalidate before each use. */
+export const noCache = "no-cache, max-age=0";
 
 /** How long caches may serve records if the node has no access control. */
 const openMaxAgeS = 31_536_000;
@@ -37,7 +40,7 @@ export function cacheControl(
 ): string {
   if (!response.isImmutable || (streamId === undefined && !response.isAtClose)) return noStore;
   if (!isPublic(api, stream)) return noStore;
-  if (streamId === undefined) return "public, no-cache";
+  if (streamId === undefined) return `public, ${noCache}`;
   const maxAgeS = Math.min(api.callers.isOpen ? openMaxAgeS : policyMaxAgeS, keptForS(response, api.agreedMicros()));
   return `public, max-age=${maxAgeS}, immutable`;
 }
@@ -52,7 +55,7 @@ export function cacheBriefly(
   { stream, isReusable }: { readonly stream: string; readonly isReusable: boolean },
 ): string {
   if (!isPublic(api, stream)) return noStore;
-  if (!isReusable) return "public, no-cache";
+  if (!isReusable) return `public, ${noCache}`;
   return `public, max-age=${Math.min(byNameMaxAgeS, keptForS(response, api.agreedMicros()))}`;
 }
 
@@ -86,5 +89,10 @@ export function entityTag(
 /** Whether the header `if-none-match` names the tag, by the weak comparison of RFC 9110. */
 export function matchesTag(header: string | undefined, tag: string): boolean {
   const named = header?.split(",").map((one) => one.trim()) ?? [];
-  return named.some((one) => one === "*" || one === tag || `W/${one}` === tag);
+  return named.some((one) => one === "*" || opaquePart(one) === opaquePart(tag));
+}
+
+/** A CDN may weaken a tag when it compresses the response. */
+function opaquePart(tag: string): string {
+  return tag.replace(/^W\//, "");
 }

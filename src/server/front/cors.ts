@@ -22,15 +22,13 @@ const exposedHeaders = [
 /** The allowed headers if a preflight requests none. */
 const usualHeaders = [...connectCors.allowedHeaders, "authorization", "x-request-id"].join(",");
 
-const varyByOrigin = Object.freeze({ vary: "Origin" });
-
 /** CORS headers: they tell browsers which pages may read responses. */
 export interface Cors {
   preflight(exchange: Exchange): Response;
   /** Adds the headers that let a page of this origin read the response. */
   allow(response: AnyResponse, origin: string | undefined): void;
-  /** The same headers, for a response that is written to its exchange. Undefined if they need none. */
-  headersFor(origin: string | undefined): ResponseHeaders | undefined;
+  /** The same headers, for a response that is written to its exchange. */
+  headersFor(origin: string | undefined): ResponseHeaders;
 }
 
 /** Lets web pages of the allowed origins use all protocols, and read all headers that the protocols need. */
@@ -63,10 +61,8 @@ export function createCors(origins: PageOrigins): Cors {
       if (!origins.isOpen) headers.append("vary", "Origin");
     },
     headersFor(origin) {
-      // `Vary` is needed even if the request has no origin, because a cache could later serve the same response to a
-      // web page.
-      const varies = origins.isOpen ? undefined : varyByOrigin;
-      return origin === undefined ? varies : { ...varies, ...grant(origin) };
+      // A request without an origin needs them too, because a cache could later serve its response to a web page.
+      return origins.isOpen ? grant(origin) : { vary: "Origin", ...grant(origin) };
     },
   };
 }

@@ -7,7 +7,7 @@
 import { gunzipSync } from "node:zlib";
 import { Code } from "@connectrpc/connect";
 import { withDetail } from "../../protocol/errors.ts";
-import { matchesTag, noStore } from "../caching.ts";
+import { matchesTag, noCache, noStore } from "../caching.ts";
 import type { Page } from "../pages/pages.ts";
 import { acceptedIn, type WebRequest } from "../web-request.ts";
 
@@ -71,7 +71,7 @@ async function loadDocument(): Promise<ConsoleDocument> {
   const gzipped = Buffer.from(gzippedBase64, "base64");
   const headers = {
     "content-type": "text/html; charset=utf-8",
-    "cache-control": "no-cache",
+    "cache-control": noCache,
     etag: entityTag,
     vary: "Accept-Encoding",
     "content-security-policy": policy.join("; "),

@@ -10,6 +10,7 @@ import { durableStreams, readerOutdated } from "../../service/operations/durable
 import { maxBytesOf, type TailQuery } from "../../service/operations/requests.ts";
 import type { TailFrame } from "../../service/operations/tail.ts";
 import type { Outcome } from "../../service/pipeline.ts";
+import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { type EventEncoder, streamEvents } from "../event-stream.ts";
 import { sharedChunks } from "../frame-writing.ts";
@@ -19,7 +20,8 @@ import type { Reading } from "./read.ts";
 
 const headers = {
   "content-type": "text/event-stream",
-  "cache-control": "no-cache, no-store",
+  // The protocol asks for `no-cache`.
+  "cache-control": `${noStore}, no-cache`,
   "x-accel-buffering": "no",
 };
 const base64Headers = { ...headers, "stream-sse-data-encoding": "base64" };
@@ -41,7 +43,9 @@ export async function followStream(
     heartbeatMs: api.limits.tailHeartbeatMs,
   };
   const mediaType = mediaTypeOf(settings.contentType);
-  const events = new Events(mediaType, () => nextCursor(cursor, streamId, api.clock.nowMicros()));
+  // Events are never cached. A cursor that ignores the position lets readers share the bytes of an event.
+  const position = { streamId, nextOffset: 0 };
+  const events = new Events(mediaType, () => nextCursor(cursor, position, api.clock.nowMicros()));
   return streamEvents(api, call, query, events);
 }
 

@@ -27,14 +27,24 @@ const cursorEpochMicros = Date.UTC(2024, 9, 9) * 1000;
 const cursorIntervalMicros = 20e6;
 /** The last digits of a cursor are those of the stream's id, to keep two streams of one name apart. */
 const idModulus = 10_000;
+/** Room for the empty polls of one interval, each of which adds 1. */
+const cursorStep = 32;
+/** Keeps a cursor within the 15 digits that all releases accept. */
+const offsetModulus = 1e9;
 
 /**
  * The cursor for a reader's next request. It is above the cursor that the reader sent, so a reader never gets the same
- * cached response twice. It has no random part, so readers at the same position keep requesting the same URL.
+ * cached response twice. Each interval and each record raise it by a whole step, which overtakes the sent cursor. So
+ * readers at the same position request the same URL, whenever they joined.
  */
-export function nextCursor(sent: number, streamId: number, nowMicros: number): number {
+export function nextCursor(
+  sent: number,
+  { streamId, nextOffset }: { readonly streamId: number; readonly nextOffset: number },
+  nowMicros: number,
+): number {
   const interval = Math.floor((nowMicros - cursorEpochMicros) / cursorIntervalMicros);
-  return Math.max(interval, Math.floor(sent / idModulus) + 1) * idModulus + (streamId % idModulus);
+  const shared = (interval + (nextOffset % offsetModulus)) * cursorStep;
+  return Math.max(shared, Math.floor(sent / idModulus) + 1) * idModulus + (streamId % idModulus);
 }
 
 /** Whether a cursor may have been issued for this stream. */

@@ -66,12 +66,12 @@ export async function longPoll(
   const waitMs = Math.min(longPollMaxMs, api.limits.readMaxWaitMs);
   const query = { ...readQueryOf(api, stream, start), waitMs, continues };
   const answer = await api.pipeline.run(durableStreams.poll, query, call);
-  const { batches, streamId, nextOffset, isAtClose } = answer;
+  const { batches, nextOffset, isAtClose } = answer;
   const isEmpty = batches.length === 0;
   const isUpToDate = isEmpty || nextOffset >= answer.highWatermark;
   const headers: HeaderFields = { ...positionHeaders(nextOffset, isAtClose), "cache-control": noStore };
   if (isUpToDate) headers["stream-up-to-date"] = "true";
-  if (!isAtClose) headers["stream-cursor"] = String(nextCursor(cursor, streamId, api.clock.nowMicros()));
+  if (!isAtClose) headers["stream-cursor"] = String(nextCursor(cursor, answer, api.clock.nowMicros()));
   if (isEmpty) return new WebResponse(204, headers);
 
   if (start.at !== "latest") {

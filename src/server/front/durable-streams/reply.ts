@@ -14,11 +14,14 @@ import { formatOffset } from "./offsets.ts";
 
 export type HeaderFields = Record<string, string>;
 
-/** Writers choose the content type of a stream, so a browser must never run a response as a page or a script. */
+/**
+ * Writers choose the content type of a stream, so a browser must never run a response as a page or a script. Nor may it
+ * load images or styles, whose URLs would tell a writer who reads the stream, and could include later records.
+ */
 export const safetyHeaders = {
   "x-content-type-options": "nosniff",
   "cross-origin-resource-policy": "same-origin",
-  "content-security-policy": "sandbox",
+  "content-security-policy": "sandbox; default-src 'none'; img-src data:; style-src 'unsafe-inline'",
 } as const;
 
 /** The headers that tell where a stream ends, or where a reader continues. */

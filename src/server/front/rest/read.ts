@@ -9,7 +9,7 @@ import { ReadRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { jsonMaxRecords, readQuery } from "../../service/operations/requests.ts";
-import { cacheControl, entityTag, matchesTag } from "../caching.ts";
+import { cacheControl, entityTag, matchesTag, noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { acceptedIn, type WebRequest } from "../web-request.ts";
 import type { AnyResponse } from "../web-response.ts";
@@ -52,7 +52,8 @@ export async function readRecords(web: WebRequest, api: FrontContext, call: Http
   });
   const answer = await api.pipeline.run(logService.read, readQuery(request, api.limits, "encoded"), call);
   const headers = positionHeaders(answer, query);
-  headers["cache-control"] = cacheControl(api, answer, { stream, streamId });
+  // Some CDNs, such as Cloudflare, ignore `vary`, and would serve the first reader's format to all others.
+  headers["cache-control"] = query.has("format") ? cacheControl(api, answer, { stream, streamId }) : noStore;
   // Send the same `vary` header for all formats. Otherwise nginx replaces one cached format with another.
   headers["vary"] = "Accept, Accept-Encoding";
   // Values are arbitrary user data, so browsers must not treat them as a page or a script.

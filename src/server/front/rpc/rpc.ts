@@ -121,9 +121,11 @@ function addIdHeaders(api: FrontContext, call: HttpCall): void {
 
 /** A response to GET can be cached only if the handler allows it. */
 function extraHeaders(cors: Cors, exchange: Exchange): ResponseHeaders | undefined {
-  const exposed = cors.headersFor(exchange.header("origin"));
-  if (exchange.method !== "GET") return exposed;
-  const vary = [exposed?.["vary"] ?? [], "Accept-Encoding"].flat().join(", ");
+  const origin = exchange.header("origin");
+  // No cache stores the response to a POST, so only pages need the headers.
+  if (exchange.method === "POST") return origin === undefined ? undefined : cors.headersFor(origin);
+  const exposed = cors.headersFor(origin);
+  const vary = [exposed["vary"] ?? [], "Accept-Encoding"].flat().join(", ");
   return { ...exposed, "cache-control": noStore, vary };
 }
 

@@ -13,6 +13,8 @@ import type { LogPosition } from "../log/state/types.ts";
 import { type ArchiveObject, type ArchivePage, endOf } from "../model/archive-list.ts";
 import { decodePage, encodePage } from "../wire/archive-list.ts";
 import { keyOf, pieceBetween, piecesFolder } from "./pieces.ts";
+import type { Store } from "./store.ts";
+import { UnreadableError } from "./unreadable-error.ts";
 
 /** Apart from `piecesFolder`, in which `backup --keep` removes whatever no manifest lists. */
 export const archiveFolder = "archive/";
@@ -44,6 +46,16 @@ export function pageObjectOf(page: ArchivePage): { readonly object: ArchiveObjec
   const bytes = encodePage(page);
   const level = (page.entries[0]?.level ?? 0) + 1;
   return { object: { start: page.start, end: endOf(page), level, hash: sha256Of(bytes) }, bytes };
+}
+
+/** Returns the fault if this object can't be read. That continues the sentence "The object is". */
+export async function readObject(store: Store, key: string): Promise<Uint8Array | string> {
+  try {
+    return (await store.get(key)) ?? "missing";
+  } catch (error) {
+    if (!(error instanceof UnreadableError)) throw error;
+    return `unreadable: ${error.why}`;
+  }
 }
 
 /** Returns the reason if `bytes` are not this page. */

@@ -174,7 +174,8 @@ test("a fork is archived while it is still being copied", options, async () => {
   bucket.requests.length = 0;
   const fork = client.streams.forkStream({ name: "draft", source: "source", settings: { localRetentionAgeS: 1n } });
   const release = await secondPiece;
-  await until(() => bucket.requests.some(({ line }) => /^HEAD archive\/\d/.test(line)));
+  // The eviction of the draft verifies its pieces.
+  await until(() => bucket.requests.some(({ line }) => isDownload(line) && !line.includes(`/${stream?.id}/`)));
   release();
   await fork;
   assert.deepEqual(await readOffsets(client, "draft"), range(0, 2 * segmentRecords));

@@ -374,3 +374,15 @@ test("restore warns of archived records that expire, and --no-retention keeps th
   const { stream } = await client.services.streams.getStream({ name: "s" });
   assert.deepEqual([stream?.settings?.retentionAgeS ?? 0n, (await valuesOf(client, "s")).length], [0n, 12]);
 });
+
+test("--keep removes no backup whose records the new one has only in a corrupt object", async () => {
+  const archive = newPath();
+  const node = await startWithArchive(archive);
+  await fill(node.client, "s", 10);
+  const { name } = await backUp(node, archive);
+  await archiveAll(node.client, "s");
+  flipBit(path.join(archive, piecesIn(archive)[0] ?? ""));
+  assert.match((await run(node.url, ["backup", archive, "--keep", "1"])).stderr, /the new one is damaged/);
+  assert.ok((await backUp(node, archive, "--keep", "1")).removed.includes(name));
+  assert.equal((await valuesOf(node.client, "s")).length, 10);
+});

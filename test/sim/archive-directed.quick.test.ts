@@ -198,6 +198,7 @@ describe("uploads", () => {
     const ledger = await cluster.create({ localRetentionBytes: 1 });
     await cluster.fill(ledger, 30);
     await cluster.until("the leader reports it", () => /but doesn't return it/.test(cluster.problems(ledger)), 5_000);
+    assert.ok(cluster.list(ledger).entries.every(({ level }) => level === 0));
     cluster.store.steer = () => undefined;
     await cluster.untilEvicted(ledger);
     await cluster.readEverywhere(ledger);
@@ -289,6 +290,23 @@ describe("evictions", () => {
     await cluster.untilEvicted(ledger);
     await cluster.readEverywhere(ledger);
   });
+
+  directed(
+    "corrupt pieces and pages are uploaded again before their eviction, which waits for that",
+    async (cluster) => {
+      const ledger = await cluster.create({ localRetentionBytes: 1e6 });
+      await cluster.fill(ledger, 40);
+      await cluster.wait(2_000);
+      for (const [key, { bytes }] of cluster.store.objects) if (rangeOfKey(key)) bytes[200] = (bytes[200] ?? 0) ^ 1;
+      cluster.store.steer = ({ method, key }) => (method === "PUT" && rangeOfKey(key) ? "forgets" : undefined);
+      await cluster.set(ledger, { localRetentionBytes: 1 });
+      await cluster.until("the leader reports it", () => /but doesn't return it/.test(cluster.problems(ledger)), 5_000);
+      assert.equal(cluster.base(ledger).index, 0);
+      cluster.store.steer = () => undefined;
+      await cluster.untilEvicted(ledger);
+      await cluster.readEverywhere(ledger);
+    },
+  );
 
   directed("records with a time far in the future leave the disks too", async (cluster) => {
     const ledger = await cluster.create({ localRetentionAgeS: 60 });
@@ -385,6 +403,8 @@ describe("reads", () => {
   directed("readers of one piece share a download, and only the sweep lists the store", async (cluster) => {
     const ledger = await cluster.archived();
     const stream = cluster.node(ledger, "follower").process?.streams.byId(ledger.id) ?? assert.fail();
+    cluster.store.requests.length = 0;
+    await cluster.wait(sweepIntervalMs + 1_000);
     for (let round = 0; round < 2; round++)
       await Promise.all(Array.from({ length: 20 }, () => cluster.outcomeAt(stream, 0)));
     const key = cluster.firstKey(ledger);
@@ -402,6 +422,7 @@ describe("reads", () => {
     async (cluster) => {
       const ledger = await cluster.archived();
       const stream = cluster.node(ledger, "follower").process?.streams.byId(ledger.id) ?? assert.fail();
+      cluster.store.requests.length = 0;
       const pieces = () => cluster.requests("GET").filter((key) => !key.endsWith(".page")).length;
       const { nextOffset } = await stream.read({ startOffset: 0, maxBytes: 1e6, controlBatches: false });
       await cluster.wait(100);

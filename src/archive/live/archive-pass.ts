@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type ArchiveList, endOf, type IsPast, shortened } from "../../model/archive-list.ts";
+import { type ArchiveList, endOf, type IsPast, objectsOf, type ReadPage, shortened } from "../../model/archive-list.ts";
 import { hasLocalRetention } from "../../model/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { RejectedError } from "../../replica/replica-errors.ts";
@@ -16,7 +16,7 @@ import { ArchiveDamageError, lostBeforeBase } from "../../stream/stream-errors.t
 import type { StreamFacts } from "../../wire/control-kinds.ts";
 import type { ArchiveReader } from "./archive-reader.ts";
 import type { ArchiveContext } from "./context.ts";
-import { basePositionOf, ensureStored, upload } from "./upload.ts";
+import { basePositionOf, ensurePage, ensurePiece, upload } from "./upload.ts";
 
 /** Work that only the leader can do. */
 export type Work = () => Promise<void>;
@@ -25,7 +25,7 @@ export type Step = () => Promise<Work | undefined>;
 
 /** An upload or an eviction ends with the segment that brings it to this size, so that other streams get their turn. */
 const stepBytes = 64 << 20;
-const headsAtOnce = 4;
+const verifiedAtOnce = 3;
 
 export class ArchivePass {
   /** The earliest time at which a step that found no work will have some. */
@@ -131,24 +131,27 @@ export class ArchivePass {
     if (count === 0 || base === undefined) return undefined;
     return async () => {
       await this.#context.ownership.check();
-      // rule head-before-eviction: a store may acknowledge an object and then lose it
+      // rule verify-before-eviction: a store may acknowledge an object, and then lose or corrupt it
       await this.#ensureStored(list, base.firstIndex);
       await this.#stream.changes.evict(base.firstIndex);
       this.#context.counts.evictedBytes += bytesOf(segments.slice(0, count));
     };
   }
 
-  /** Checks that the store has the kept pieces from the base up to `endIndex`. */
+  /** Verifies the store's copy of the kept pieces from the base up to `endIndex`, and of the pages that lead to them. */
   async #ensureStored(list: ArchiveList, endIndex: number): Promise<void> {
+    const [context, replica] = [this.#context, this.#replica];
+    const cached: ReadPage = (page) => this.#reader.page(this.#listed(list), page);
     const pieces = [];
-    for (let { index } = this.#replica.base; index < endIndex; ) {
-      const piece = await this.#reader.find(this.#listed(list), (end) => end.index > index);
-      if (piece.start.index < endIndex) pieces.push(piece);
-      index = piece.end.index;
+    for await (const object of objectsOf(list, replica.base.index, (page) =>
+      ensurePage(context, replica, page, cached),
+    )) {
+      if (object.start.index >= endIndex) break;
+      if (object.level === 0) pieces.push(object);
     }
-    for (let at = 0; at < pieces.length; at += headsAtOnce) {
-      const some = pieces.slice(at, at + headsAtOnce);
-      await Promise.all(some.map((piece) => ensureStored(this.#context, this.#replica, piece)));
+    for (let at = 0; at < pieces.length; at += verifiedAtOnce) {
+      const some = pieces.slice(at, at + verifiedAtOnce);
+      await Promise.all(some.map((piece) => ensurePiece(context, replica, piece)));
     }
   }
 

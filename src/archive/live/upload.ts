@@ -13,10 +13,12 @@ import { batchBytes } from "../../log/format/batch-reader.ts";
 import {
   type ArchiveList,
   type ArchiveObject,
+  type ArchivePage,
   type ArchivePosition,
   endOf,
   fullPageOf,
   noHash,
+  type ReadPage,
   shortened,
   withPage,
 } from "../../model/archive-list.ts";
@@ -24,7 +26,7 @@ import type { StoredBatch } from "../../model/batch.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { RejectedError } from "../../replica/replica-errors.ts";
 import { ArchiveError } from "../archive-error.ts";
-import { objectKeyOf, pageObjectOf, verifiedAtOnceBytes } from "../objects.ts";
+import { objectKeyOf, pageObjectOf, readObject, verifiedAtOnceBytes, verifiedPage, verifiedPiece } from "../objects.ts";
 import { isWhole } from "../pieces.ts";
 import type { ArchiveContext } from "./context.ts";
 
@@ -74,14 +76,53 @@ export async function upload(
   return await withFullPages(context, replica.group, longer);
 }
 
-/** Uploads a listed piece again, unless the store has it. @throws {ArchiveError} */
-export async function ensureStored(context: ArchiveContext, replica: Replica, piece: ArchiveObject): Promise<void> {
-  const key = objectKeyOf(replica.group, piece);
-  const isStored = async () => (await context.store.sizeOf(key)) === piece.end.bytes - piece.start.bytes;
-  if (await isStored()) return;
-  const { bytes } = await cutPiece(context, replica, piece.start, piece.end.index);
-  await put(context, key, bytes);
-  if (!(await isStored())) throw notShown(context, key);
+/** Downloads and verifies a listed piece, and uploads it again if it is bad. @throws {ArchiveError} */
+export async function ensurePiece(context: ArchiveContext, replica: Replica, piece: ArchiveObject): Promise<void> {
+  await ensureStored(context, objectKeyOf(replica.group, piece), {
+    verify: (bytes) => verifiedPiece(replica.group, piece, bytes, context.pause).finally(() => recycle(bytes)),
+    original: async () => (await cutPiece(context, replica, piece.start, piece.end.index)).bytes,
+  });
+}
+
+/**
+ * Like `ensurePiece`, for a page. A bad page is rebuilt if the disk has all its batches.
+ * @param cached Returns the page from the node's cache, or rejects.
+ */
+export function ensurePage(
+  context: ArchiveContext,
+  replica: Replica,
+  page: ArchiveObject,
+  cached: ReadPage,
+): Promise<ArchivePage> {
+  const rebuilt = async (start: ArchivePosition, level: number): Promise<Omit<CutPiece, "firstMicros">> => {
+    if (level === 0) return await cutPiece(context, replica, start, page.end.index);
+    const entries: ArchiveObject[] = [];
+    while (entries.length < context.sizes.pageEntries)
+      entries.push((await rebuilt(endOf({ start, entries }), level - 1)).object);
+    return pageObjectOf({ start, entries });
+  };
+  const isLocal = page.start.index >= replica.base.index;
+  return ensureStored(context, objectKeyOf(replica.group, page), {
+    verify: async (bytes) => verifiedPage(page, bytes),
+    original: async () => (isLocal ? await rebuilt(page.start, page.level) : pageObjectOf(await cached(page))).bytes,
+  });
+}
+
+async function ensureStored<Content extends object>(
+  context: ArchiveContext,
+  key: string,
+  { verify, original }: { verify(bytes: Uint8Array): Promise<Content | string>; original(): Promise<Uint8Array> },
+): Promise<Content> {
+  const download = async () => {
+    const bytes = await readObject(context.store, key);
+    return typeof bytes === "string" ? bytes : await verify(bytes);
+  };
+  const found = await download();
+  if (typeof found !== "string") return found;
+  await put(context, key, await original());
+  const replaced = await download();
+  if (typeof replaced === "string") throw notShown(context, key);
+  return replaced;
 }
 
 /** The position before the replica's base, for a list that begins there. */
@@ -148,7 +189,7 @@ async function withFullPages(context: ArchiveContext, streamId: number, list: Ar
   const key = objectKeyOf(streamId, object);
   await put(context, key, bytes);
   const stored = await context.store.get(key);
-  // rule read-page-back: once the list has dropped these entries, no replica can write the page again
+  // rule read-page-back: the list drops these entries, and no replica can rebuild those of evicted pieces
   if (stored === undefined || !sameBytes(stored, bytes)) throw notShown(context, key);
   return await withFullPages(context, streamId, withPage(list, object));
 }

@@ -56,7 +56,10 @@ export function checkArchive(names: readonly string[], options: ClientOptions): 
     }
     const scope = `${counted(total.objects, "object")} (${formatBytes(total.bytes)}) of ${counted(targets.length, "stream")}`;
     const incomplete = total.incomplete === 0 ? "" : `; ${counted(total.incomplete, "stream")} could not be checked`;
-    const hint = total.faults === 0 ? "" : ". Copy the objects from a backup, or trim the streams past those offsets.";
+    const hint =
+      total.faults === 0
+        ? ""
+        : ". Objects whose records are still on the disks are replaced before those leave. Copy the others from a backup, or trim the streams past those offsets.";
     if (!options.json) notice(`checked ${scope}: ${counted(total.faults, "fault")}${incomplete}${hint}`);
     return total.faults + total.incomplete > 0 ? exitCodes.failed : exitCodes.ok;
   });

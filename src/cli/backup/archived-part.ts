@@ -4,9 +4,15 @@
  */
 import { createHash } from "node:crypto";
 import type { CopiedLog } from "../../archive/manifest.ts";
-import { archiveFolder, type ObjectRange, objectKeyOf, verifiedPage, verifiedPiece } from "../../archive/objects.ts";
+import {
+  archiveFolder,
+  type ObjectRange,
+  objectKeyOf,
+  readObject,
+  verifiedPage,
+  verifiedPiece,
+} from "../../archive/objects.ts";
 import type { Store } from "../../archive/store.ts";
-import { UnreadableError } from "../../archive/unreadable-error.ts";
 import { type ArchiveObject, type ArchivePage, endOf, keptStartOf, objectsOf } from "../../model/archive-list.ts";
 import type { Damage } from "./survey.ts";
 
@@ -115,15 +121,6 @@ export async function readArchivedPiece(
   if (typeof bytes === "string") return bytes;
   const result = await verifiedPiece(streamId, piece, bytes, async () => {});
   return typeof result === "string" ? `corrupt: ${result}` : bytes;
-}
-
-async function readObject(store: Store, key: string): Promise<Uint8Array | string> {
-  try {
-    return (await store.get(key)) ?? "missing";
-  } catch (error) {
-    if (!(error instanceof UnreadableError)) throw error;
-    return `unreadable: ${error.why}`;
-  }
 }
 
 /** The pieces that one listing of `archive/` has shown. It keeps only a hash of each: 2 MB for each archived TB. */

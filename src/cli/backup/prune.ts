@@ -10,24 +10,25 @@
  */
 
 import { HeldRanges, holdsFolder, readHolds, removeHold } from "../../archive/holds.ts";
-import { announceRemoval, damagedFolder, keysIn, removalsFolder } from "../../archive/inventory.ts";
+import { announceRemoval, damagedFolder, keysIn, noteDamage, removalsFolder } from "../../archive/inventory.ts";
 import {
   backupNames,
+  bytesOf,
   type Manifest,
   piecesOf,
   readManifest,
   removeManifest,
   writtenAtMs,
 } from "../../archive/manifest.ts";
-import { archiveFolder, type ObjectRange, rangeOfKey } from "../../archive/objects.ts";
+import { archiveFolder, type ObjectRange, objectKeyOf, rangeOfKey } from "../../archive/objects.ts";
 import { readOwner } from "../../archive/owner.ts";
-import { keyOf, pieceOf, piecesFolder } from "../../archive/pieces.ts";
+import { keyOf, pieceOf, piecesFolder, readPiece } from "../../archive/pieces.ts";
 import { isDraft, type Listed, type Store } from "../../archive/store.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
 import { keptStartOf } from "../../model/archive-list.ts";
-import { concurrently } from "../common/concurrently.ts";
+import { concurrently, forEachLog } from "../common/concurrently.ts";
 import { CommandError } from "../common/exit.ts";
-import { archivedRangesOf } from "./archived-part.ts";
+import { piecesOf as archivedPiecesOf, archivedRangesOf, readArchivedPiece } from "./archived-part.ts";
 import { flagsOf } from "./selection.ts";
 
 const dayMs = 86_400_000;
@@ -87,6 +88,7 @@ export async function prune(store: Store, options: PruneOptions): Promise<string
       .map(({ key }) => key),
   );
 
+  await verifyReplacements(store, newest, unneeded);
   const announcement = unneeded.size === 0 ? undefined : await announceRemoval(store, [...unneeded]);
   for (const name of removed) await removeManifest(store, name);
   if (announcement !== undefined) {
@@ -113,6 +115,48 @@ export async function prune(store: Store, options: PruneOptions): Promise<string
   );
   await concurrently([...notes, ...removals.filter(isAbandoned)], removalsAtOnce, ({ key }) => store.remove(key));
   return removed;
+}
+
+/**
+ * Pieces become unneeded when their batches are joined into larger pieces, or archived. They may then be the only intact
+ * copy, because a backup checks only the size of what it shares.
+ */
+async function verifyReplacements(store: Store, newest: Manifest, unneeded: ReadonlySet<string>): Promise<void> {
+  const replaced = new Map<number, Pick<ObjectRange, "startIndex" | "endIndex">>();
+  for (const piece of [...unneeded].flatMap((key) => pieceOf(key) ?? [])) {
+    const { startIndex, endIndex } = replaced.get(piece.streamId) ?? piece;
+    replaced.set(piece.streamId, {
+      startIndex: Math.min(startIndex, piece.startIndex),
+      endIndex: Math.max(endIndex, piece.endIndex),
+    });
+  }
+  const faults: string[] = [];
+  const note = async (key: string, fault: string) => {
+    faults.push(`${key} is ${fault}`);
+    await noteDamage(store, key, fault);
+  };
+  await forEachLog(
+    newest.logs,
+    (log) => (log.archived ? Number.POSITIVE_INFINITY : bytesOf(log)),
+    async (log) => {
+      const range = replaced.get(log.id);
+      if (range === undefined) return;
+      const replaces = (start: number, end: number) => start < range.endIndex && range.startIndex < end;
+      for await (const piece of archivedPiecesOf(store, log)) {
+        const read = replaces(piece.start.index, piece.end.index) && (await readArchivedPiece(store, log.id, piece));
+        if (typeof read === "string") await note(objectKeyOf(log.id, piece), read);
+      }
+      for (const [at, piece] of log.pieces.entries()) {
+        const read = replaces(piece.startIndex, piece.endIndex) && (await readPiece(store, piece, log.pieces[at - 1]));
+        if (read && read.fault !== undefined) await note(keyOf(piece), read.fault);
+      }
+    },
+  );
+  // A later backup may have removed this one, with its files.
+  if (faults.length === 0 || !(await backupNames(store)).includes(newest.name)) return;
+  throw new CommandError(
+    `Cannot remove old backups from ${store.name}: the new one is damaged, because ${faults[0]}. Run the command again, which replaces the damaged files if the cluster can read their records.`,
+  );
 }
 
 /**

@@ -18,7 +18,6 @@ export const archive: Mutants = {
       rule: "read-page-back",
       instead: "",
       fails: `${directed} > a page that the store forgets`,
-      runs: { seeds: 10 },
     },
     {
       broken: "segments without records are uploaded",
@@ -40,7 +39,7 @@ export const archive: Mutants = {
     },
     {
       broken: "an eviction trusts the acknowledgements of the store",
-      rule: "head-before-eviction",
+      rule: "verify-before-eviction",
       instead: "",
       fails: `${directed} > a piece that the store has lost`,
       runs: { seeds: 10 },

@@ -4,9 +4,10 @@
  * @module
  */
 
+import { ArchiveError } from "./archive-error.ts";
 import { readNote, writeNote } from "./notes.ts";
 import { archiveFolder } from "./objects.ts";
-import type { Store } from "./store.ts";
+import { isDraft, type Store } from "./store.ts";
 
 /** Ids are hexadecimal. */
 export interface Owner {
@@ -18,6 +19,12 @@ export interface Owner {
 
 export const ownerKey = `${archiveFolder}owner`;
 
+const claimsFolder = `${archiveFolder}claims/`;
+/** An older claim was left by a process that has ended. By the store's clock. */
+const claimMaxAgeMs = 600_000;
+const claimTriesMax = 20;
+const claimPauseMs = 100;
+
 export function readOwner(store: Store): Promise<Owner | undefined> {
   return readNote(
     store,
@@ -28,4 +35,42 @@ export function readOwner(store: Store): Promise<Owner | undefined> {
 
 export function writeOwner(store: Store, owner: Owner): Promise<void> {
   return writeNote(store, ownerKey, owner);
+}
+
+/**
+ * Writes the owner unless the store has one. Not every store has conditional writes, and some ignore the condition. So
+ * each candidate writes a claim and then lists all claims: of two candidates, at least one sees the other. The one with
+ * the higher id withdraws, and the other waits for that.
+ * @throws {ArchiveError}
+ */
+export async function claimOwner(store: Store, owner: Owner, sleep: (ms: number) => Promise<void>): Promise<void> {
+  const ownKey = claimsFolder + owner.archiveId;
+  const withdraw = () =>
+    store.remove(ownKey).catch((error: unknown) => {
+      // A backup needs no permission to delete.
+      if (!(error instanceof ArchiveError)) throw error;
+    });
+  await writeNote(store, ownKey, owner);
+  for (let tries = 1; ; tries++) {
+    const claims = await store.list(claimsFolder);
+    // Read it after the listing, because a winner writes the owner before it removes its claim.
+    if ((await readOwner(store)) !== undefined) return await withdraw();
+    const own = claims.find(({ key }) => key === ownKey);
+    const isAbandoned = (modifiedMs: number) => own !== undefined && own.modifiedMs - modifiedMs > claimMaxAgeMs;
+    const rivals = claims.filter(({ key, modifiedMs }) => key !== ownKey && !isDraft(key) && !isAbandoned(modifiedMs));
+    if (own !== undefined && rivals.length === 0) {
+      // If this fails, the claim stays: the write may still take effect.
+      await writeOwner(store, owner);
+      return await withdraw();
+    }
+    if (tries === claimTriesMax || rivals.some(({ key }) => key < ownKey)) {
+      await withdraw();
+      throw new ArchiveError(
+        rivals[0] === undefined
+          ? `${store.name} has accepted ${ownKey}, but doesn't list it. Try again, and check the store.`
+          : `Another cluster is claiming ${store.name}. Give each cluster a location of its own, or remove ${rivals[0].key} if that cluster is gone.`,
+      );
+    }
+    await sleep(claimPauseMs);
+  }
 }

@@ -1,7 +1,9 @@
 /** The rules of docs/internals/archive.md, each in a directed run of three simulated nodes. */
+
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { removeHold, writeHold } from "../../src/archive/holds.ts";
+import { Ownership } from "../../src/archive/live/ownership.ts";
 import { wholeStream } from "../../src/archive/live/sweep.ts";
 import { writeNote } from "../../src/archive/notes.ts";
 import { objectKeyOf, rangeOfKey } from "../../src/archive/objects.ts";
@@ -621,6 +623,19 @@ describe("the sweep", () => {
 });
 
 describe("ownership", () => {
+  directed("of the clusters that claim one location at once, exactly one succeeds", async (cluster) => {
+    const clock = new SimClock(cluster.world.timeline, () => true);
+    const claim = (id: number) =>
+      new Ownership(cluster.outside, clock, () => ({ clusterId: Uint8Array.of(id), archiveId: undefined })).claim();
+    cluster.store.faults = { ...cluster.store.faults, delayMaxMs: 100 };
+    for (let round = 0; round < 30; round++) {
+      cluster.store.objects.clear();
+      cluster.store.objects.set("archive/claims/00", { bytes: new Uint8Array(), modifiedMs: -1e9 });
+      const outcomes = await Promise.allSettled([1, 2, 3].map(claim));
+      assert.equal(outcomes.filter(({ status }) => status === "fulfilled").length, 1);
+    }
+  });
+
   directed("a cluster that doesn't own the archive only reads it, until it adopts it", async (cluster) => {
     const ledger = await cluster.archived();
     const { ownership } = cluster.leaderOf(ledger.id)?.archive ?? assert.fail();

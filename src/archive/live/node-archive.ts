@@ -72,7 +72,7 @@ export class NodeArchive implements StreamArchive {
 
   constructor(options: NodeArchiveOptions) {
     const { store, clock, time, pause, broken, sizes = defaultSizes } = options;
-    const ownership = new Ownership(store, () => {
+    const ownership = new Ownership(store, clock, () => {
       const { clusterId, catalogue } = present(this.#streams, "the archive follows the streams before they are used");
       return { clusterId, archiveId: catalogue.archiveId };
     });

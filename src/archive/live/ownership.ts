@@ -4,10 +4,12 @@
  * @module
  */
 
+import { sleep } from "../../base/sleep.ts";
 import { hex } from "../../base/units.ts";
+import type { Clock } from "../../host/clock.ts";
 import { ArchiveError } from "../archive-error.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
-import { type Owner, ownerKey, readOwner, writeOwner } from "../owner.ts";
+import { claimOwner, type Owner, ownerKey, readOwner, writeOwner } from "../owner.ts";
 import type { Store } from "../store.ts";
 
 /** The ids in the cluster's catalogue. */
@@ -28,10 +30,12 @@ export type Standing = "owned" | "adoptable" | "foreign" | "absent";
 
 export class Ownership {
   readonly #store: Store;
+  readonly #clock: Clock;
   readonly #ids: () => CatalogueIds;
 
-  constructor(store: Store, ids: () => CatalogueIds) {
+  constructor(store: Store, clock: Clock, ids: () => CatalogueIds) {
     this.#store = store;
+    this.#clock = clock;
     this.#ids = ids;
   }
 
@@ -62,7 +66,7 @@ export class Ownership {
     if (isFirstUse && (await this.read()).standing === "absent") {
       // The sweep would take any objects for those of deleted streams.
       if (await this.#hasObjects()) throw new ArchiveError(this.explain("foreign", undefined));
-      await writeOwner(this.#store, this.self);
+      await this.#claimAbsent();
     }
     await this.check();
   }
@@ -78,7 +82,9 @@ export class Ownership {
     const { standing, owner } = await this.read();
     if (standing === "foreign" || (standing === "absent" && !force))
       throw new ArchiveError(this.explain(standing, owner));
-    if (standing !== "owned") await writeOwner(this.#store, this.self);
+    if (standing === "absent") await this.#claimAbsent();
+    else if (standing === "adoptable") await writeOwner(this.#store, this.self);
+    await this.check();
     return owner;
   }
 
@@ -95,6 +101,10 @@ export class Ownership {
           ? `${name} is a backup's copy of the archive, so this cluster only reads it. To use it as the archive, run "tailrace archive adopt".`
           : `Cluster ${owner.clusterId} owns the archive at ${name}, so this cluster only reads it. If that cluster is gone for good, run "tailrace archive adopt".`;
     }
+  }
+
+  #claimAbsent(): Promise<void> {
+    return claimOwner(this.#store, this.self, (ms) => sleep(this.#clock, ms));
   }
 
   async #hasObjects(): Promise<boolean> {

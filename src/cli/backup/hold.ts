@@ -3,13 +3,15 @@
  * `--keep`. A backup writes its hold before it copies or checks any of these objects.
  * @module
  */
+
 import { ArchiveError } from "../../archive/archive-error.ts";
 import { HeldRanges, removeHold, writeHold } from "../../archive/holds.ts";
 import { backupNames } from "../../archive/manifest.ts";
 import { archiveFolder, type ObjectRange, rangeOfKey } from "../../archive/objects.ts";
-import { ownerKey, readOwner, writeOwner } from "../../archive/owner.ts";
+import { claimOwner, ownerKey, readOwner } from "../../archive/owner.ts";
 import type { Store } from "../../archive/store.ts";
 import { readSweepNote } from "../../archive/sweep-note.ts";
+import { pause } from "../../client/retry.ts";
 import { CommandError } from "../common/exit.ts";
 import { type ArchivedLog, archivedRangesOf, ListedPieces, missingObjectsOf } from "./archived-part.ts";
 
@@ -79,8 +81,9 @@ async function claim(store: Store, archiveId: string): Promise<void> {
   const reject = (why: string, hint: string) =>
     new CommandError(`Cannot back up archived streams to ${store.name}: ${why}. ${hint}.`);
   // A copy gets its owner before any object, so read them in the opposite order.
-  const owner = (await readOwner(store)) ?? ((await hasObjects(store)) ? await readOwner(store) : "none");
-  if (owner === "none") return await writeOwner(store, { archiveId });
+  let owner = await readOwner(store);
+  if (owner === undefined && !(await hasObjects(store))) await claimOwner(store, { archiveId }, pause);
+  owner ??= await readOwner(store);
   // With the owner of a copy, `--keep` would delete from an archive that a cluster uses.
   if (owner === undefined) {
     const hint = 'If it is the archive of a cluster, run "tailrace archive adopt --force" there. Or give another place';

@@ -6,6 +6,8 @@ test("AWS and Tigris get the bucket in the host name, unless it has a dot", () =
   const tigris = "https://fly.storage.tigris.dev";
   for (const [bucket, environment, url] of [
     ["b", { AWS_REGION: "eu-west-3" }, "https://b.s3.eu-west-3.amazonaws.com/"],
+    ["b", { AWS_REGION: "cn-north-1" }, "https://b.s3.cn-north-1.amazonaws.com.cn/"],
+    ["b", { AWS_REGION: "eusc-de-east-1" }, "https://b.s3.eusc-de-east-1.amazonaws.eu/"],
     ["a.b", {}, "https://s3.us-east-1.amazonaws.com/a.b/"],
     ["b", { AWS_ENDPOINT_URL_S3: tigris }, "https://b.fly.storage.tigris.dev/"],
     ["b", { AWS_ENDPOINT_URL: "https://t3.storage.dev/" }, "https://b.t3.storage.dev/"],

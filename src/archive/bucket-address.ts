@@ -20,8 +20,19 @@ export interface ProfileAddress {
 
 export const defaultRegion = "us-east-1";
 
+/** The partitions of AWS that have their own domain, by the prefix of their regions. */
+const domains = [
+  ["cn-", "amazonaws.com.cn"],
+  ["eusc-", "amazonaws.eu"],
+  ["us-iso-", "c2s.ic.gov"],
+  ["us-isob-", "sc2s.sgov.gov"],
+  ["us-isof-", "csp.hci.ic.gov"],
+  ["eu-isoe-", "cloud.adc-e.uk"],
+] as const;
+
 /** The endpoints of AWS and Tigris, which want the bucket's name in the host name. */
-const virtualHosts = /^(s3([.-][a-z0-9.-]+)?\.amazonaws\.com(\.cn)?|(fly\.)?storage\.tigris\.dev|t3\.storage\.dev)$/;
+const virtualHosts =
+  /^(s3([.-][a-z0-9.-]+)?\.amazonaws\.(com|com\.cn|eu)|(fly\.)?storage\.tigris\.dev|t3\.storage\.dev)$/;
 /** A name with a dot is no single label, so the endpoint's wildcard certificate would not cover it. */
 const hostLabel = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 
@@ -42,7 +53,7 @@ export function bucketAddress(
   const endpoint =
     variableIn(environment, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") ??
     profile.endpoint ??
-    `https://s3.${region}.amazonaws.com`;
+    `https://s3.${region}.${domains.find(([prefix]) => region.startsWith(prefix))?.[1] ?? "amazonaws.com"}`;
   if (!/^https?:\/\//.test(endpoint) || !URL.canParse(endpoint)) {
     throw invalid(
       `the endpoint "${endpoint}" is not a URL. Set AWS_ENDPOINT_URL to a URL that begins with https:// or http://`,

@@ -17,7 +17,7 @@ import { findSource } from "./credentials-source.ts";
 import { joinPages, type Listed, type OpenStore, pageObjectsMax, type StoreOptions, thenRetry } from "./store.ts";
 import { defaultLimits, type StoreLimits } from "./store-limits.ts";
 import { takeTurn, turnBytes } from "./turns.ts";
-import { UnreadableError } from "./unreadable-error.ts";
+import { coldCode, coldHint, UnreadableError } from "./unreadable-error.ts";
 
 /** Each day and each secret has its own signing key. */
 const signingKeysMax = 4;
@@ -27,7 +27,8 @@ const retryableStatuses = [408, 429, 500, 502, 503, 504];
 /** S3 reports these transient failures with status 400 or 409. */
 const retryableCodes = ["RequestTimeout", "IncompleteBody", "BadDigest", "OperationAborted"];
 /** An object can have its own permissions or encryption key, or be archived. */
-const singleObjectCodes = ["AccessDenied", "InvalidObjectState"];
+const singleObjectCodes = ["AccessDenied", coldCode];
+const coldClasses = ["GLACIER", "DEEP_ARCHIVE"];
 
 export class Bucket implements OpenStore {
   readonly name: string;
@@ -129,6 +130,7 @@ export class Bucket implements OpenStore {
     const { signal } = this.#closing;
     const digests = body === undefined ? { "x-amz-content-sha256": emptySha256 } : await this.#digestsOf(body);
     let lastTryAtMs = Number.POSITIVE_INFINITY;
+    let hasReloaded = false;
     for (let failedTries = 0; ; failedTries++) {
       const isLast = () => failedTries + 1 >= this.#limits.triesMax || performance.now() >= lastTryAtMs;
       signal.throwIfAborted();
@@ -137,8 +139,11 @@ export class Bucket implements OpenStore {
       signal.throwIfAborted();
       try {
         const response = await this.#connection.send(url, { method, headers: Object.fromEntries(headers), body });
-        if (codeIn(response) === "ExpiredToken") this.#source?.cache.forget(credentials);
-        if (!isTransient(response) || isLast()) return response;
+        if (codeIn(response) === "ExpiredToken" && this.#source !== undefined) {
+          this.#source.cache.forget(credentials);
+          if (hasReloaded) return response;
+          hasReloaded = true;
+        } else if (!isTransient(response) || isLast()) return response;
       } catch (error) {
         signal.throwIfAborted();
         if (error instanceof ArchiveError) throw error;
@@ -215,6 +220,7 @@ export class Bucket implements OpenStore {
     const code = codeIn(response);
     const region = response.headers["x-amz-bucket-region"] ?? textOf(new TextDecoder().decode(response.body), "Region");
     if (region && region !== this.#address.region) return `The bucket is in ${region}: set AWS_REGION to that`;
+    if (code === coldCode) return coldHint;
     if (code === "NoSuchBucket") return "Create the bucket, or correct its name";
     if (code === "RequestTimeTooSkewed") return "Correct the clock of this machine";
     if (isTransient(response)) {
@@ -238,6 +244,7 @@ function objectsIn(listing: string, prefix: string): Listed[] {
     key: (textOf(object, "Key") ?? "").slice(prefix.length),
     bytes: Number(textOf(object, "Size")),
     modifiedMs: Date.parse(textOf(object, "LastModified") ?? ""),
+    ...(coldClasses.includes(textOf(object, "StorageClass") ?? "") && { isCold: true }),
   }));
 }
 

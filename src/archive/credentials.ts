@@ -57,6 +57,7 @@ export class CredentialCache {
     | undefined;
   /** The running load, or the result of the last one. */
   #lastLoad: { readonly result: Promise<Credentials>; endedAtMs?: number } | undefined;
+  #hurriedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(source: CredentialSource, notify: (message: string) => void, nowMs: () => number = Date.now) {
     this.#source = source;
@@ -74,7 +75,13 @@ export class CredentialCache {
 
   /** The server says that these credentials have expired, whatever this machine's clock says. */
   forget(credentials: Credentials): void {
-    if (this.#held?.credentials === credentials) this.#held = undefined;
+    if (this.#held?.credentials !== credentials) return;
+    this.#held = undefined;
+    // The last load returned these. A source that keeps doing so gets only one extra request in each interval.
+    if (this.#lastLoad?.endedAtMs === undefined || Math.abs(this.#nowMs() - this.#hurriedAtMs) < loadIntervalMinMs)
+      return;
+    this.#hurriedAtMs = this.#nowMs();
+    this.#lastLoad = undefined;
   }
 
   close(): void {

@@ -8,12 +8,14 @@ import { type Piece, pieceOf, piecesFolder } from "./pieces.ts";
 import { isDraft, type Listed, type Store } from "./store.ts";
 
 export interface Inventory {
-  /** By key. They exist, are not known to be damaged, and are not being removed. */
+  /** By key. They exist, are not cold or known to be damaged, and are not being removed. */
   readonly usable: ReadonlyMap<string, Piece>;
   /** By key. They have the wrong size, or a restore or check has found them corrupt or missing. */
   readonly damaged: ReadonlyMap<string, Piece>;
   /** The keys that have a note of damage, also those below `archive/`. */
   readonly noted: ReadonlySet<string>;
+  /** How many pieces are in a cold storage class. */
+  readonly coldCount: number;
   /** Keys that may be removed at any time. */
   readonly removing: ReadonlySet<string>;
 }
@@ -32,13 +34,15 @@ export async function takeInventory(store: Store, replaced: ReadonlySet<string>)
     const piece = pieceOf(key);
     if (piece !== undefined) damaged.set(key, piece);
   }
-  for (const { key, bytes } of await store.list(piecesFolder)) {
+  let coldCount = 0;
+  for (const { key, bytes, isCold } of await store.list(piecesFolder)) {
     const piece = pieceOf(key);
     if (piece === undefined) continue;
     if (piece.bytes !== bytes) damaged.set(key, piece);
+    else if (isCold) coldCount += 1;
     else if (!damaged.has(key) && !removing.has(key)) usable.set(key, piece);
   }
-  return { usable, damaged, noted, removing };
+  return { usable, damaged, noted, coldCount, removing };
 }
 
 /** Notes that pieces are about to be removed. Returns the key of the note. */

@@ -45,6 +45,8 @@ export interface Listed {
   readonly bytes: number;
   /** When it was written, by the store's clock. */
   readonly modifiedMs: number;
+  /** Its storage class can be read only after a restore by the bucket's provider, and then only for some days. */
+  readonly isCold?: boolean;
 }
 
 export const pageObjectsMax = 1_000;

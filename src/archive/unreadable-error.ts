@@ -1,6 +1,11 @@
 import { formatBytes } from "../base/units.ts";
 import { ArchiveError } from "./archive-error.ts";
 
+/** S3's code for an intact object whose storage class can't be read directly. */
+export const coldCode = "InvalidObjectState";
+export const coldHint =
+  'Bring such objects back with "aws s3api restore-object", and remove the lifecycle rule that moves them to a cold storage class';
+
 /** An error that concerns only one object of a store. The other objects may be readable. */
 export class UnreadableError extends ArchiveError {
   /** The code of the system or the server. */

@@ -56,15 +56,45 @@ for (const { runtime, program } of runtimePrograms) {
   });
 }
 
-test("an archived object counts as damage of that object alone", async () => {
+test("a forbidden object counts as damage of that object alone", async () => {
   const bucket = await MemoryBucket.start();
   await runOk(url, ["backup", bucket.place], bucket.program());
   bucket.before = ({ line }, response) => {
-    if (/^GET .*logs\/[1-9]/.test(line)) rejectWith(response, 403, "InvalidObjectState");
+    if (/^GET .*logs\/[1-9]/.test(line)) rejectWith(response, 403, "AccessDenied");
   };
   const { code, stdout, stderr } = await run("", ["restore", bucket.place, "--check"], bucket.program());
   assert.deepEqual([code, /^stream "s": offsets up to 1 are damaged/.test(stdout)], [1, true], stderr);
-  assert.match(stderr, /is unreadable: InvalidObjectState/);
+  assert.match(stderr, /is unreadable: AccessDenied/);
+});
+
+test("cold files are no loss for a restore, and the next backup copies them again", async () => {
+  const bucket = await MemoryBucket.start();
+  await runOk(url, ["backup", bucket.place], bucket.program());
+  for (const [key, object] of bucket.objects) object.isCold = /^logs\/[1-9]/.test(key);
+  const { code, stderr } = await run("", ["restore", bucket.place, newPath(), "--accept-loss"], bucket.program());
+  assert.deepEqual([code, /restore-object/.test(stderr), /damaged|accept-loss/.test(stderr)], [1, true, false], stderr);
+  assert.match((await run(url, ["backup", bucket.place], bucket.program())).stderr, /1 file in a cold storage class/);
+  await runOk("", ["restore", bucket.place, "--check"], bucket.program());
+});
+
+test("expired credentials are loaded again, and the request is retried once", async () => {
+  const [bucket, file] = [await MemoryBucket.start(), newPath()];
+  const issue = (id: string) =>
+    fs.writeFileSync(file, `[default]\naws_access_key_id = ${id}\naws_secret_access_key = s`);
+  const program = bucket.program([
+    "AWS_ACCESS_KEY_ID=",
+    "AWS_SECRET_ACCESS_KEY=",
+    `AWS_SHARED_CREDENTIALS_FILE=${file}`,
+  ]);
+  issue("old");
+  bucket.before = (_, response) => rejectWith(response, 400, "ExpiredToken");
+  assert.deepEqual([(await run(url, ["backup", bucket.place], program)).code, bucket.requests.length], [1, 2]);
+  bucket.before = ({ headers }, response) => {
+    if (!headers.authorization?.includes("=old/")) return;
+    issue("new");
+    rejectWith(response, 400, "ExpiredToken");
+  };
+  await runOk(url, ["backup", bucket.place], program);
 });
 
 test("a redirect names the bucket's region", async () => {

@@ -18,7 +18,7 @@ export interface BucketRequest {
 
 export class MemoryBucket {
   readonly place = "s3://bucket";
-  readonly objects = new Map<string, { readonly bytes: Buffer; readonly time: Date }>();
+  readonly objects = new Map<string, { readonly bytes: Buffer; readonly time: Date; isCold?: boolean }>();
   readonly requests: BucketRequest[] = [];
   /** Runs before each request is served, and may answer it. */
   before: (request: BucketRequest, response: http.ServerResponse) => unknown = () => {};
@@ -68,6 +68,7 @@ export class MemoryBucket {
     if (verb === "PUT") this.objects.set(key, { bytes: request.body, time: new Date() });
     if (verb === "DELETE") this.objects.delete(key);
     if ((verb === "GET" || verb === "HEAD") && !this.objects.has(key)) return rejectWith(response, 404, "NoSuchKey");
+    if (verb === "GET" && this.objects.get(key)?.isCold) return rejectWith(response, 403, "InvalidObjectState");
     if (verb === "HEAD") response.setHeader("content-length", this.objects.get(key)?.bytes.length ?? 0);
     response.end(verb === "LIST" ? this.#listing(key) : verb === "GET" ? this.objects.get(key)?.bytes : undefined);
   }
@@ -75,9 +76,9 @@ export class MemoryBucket {
   #listing(prefix: string): string {
     const contents = [...this.objects]
       .filter(([key]) => key.startsWith(prefix))
-      .map(([key, { bytes, time }]) => {
+      .map(([key, { bytes, time, isCold }]) => {
         const facts = `<Size>${bytes.length}</Size><LastModified>${time.toISOString()}</LastModified>`;
-        return `<Contents><Key>${key}</Key>${facts}</Contents>`;
+        return `<Contents><Key>${key}</Key>${facts}<StorageClass>${isCold ? "GLACIER" : "STANDARD"}</StorageClass></Contents>`;
       });
     return `<ListBucketResult><IsTruncated>false</IsTruncated>${contents.join("")}</ListBucketResult>`;
   }

@@ -128,10 +128,11 @@ export class ListedPieces {
   readonly #sorted: Float64Array;
   readonly #added = new Set<number>();
 
-  static async in(store: Store): Promise<ListedPieces> {
+  /** @param acceptsCold Called for each object in a cold storage class. */
+  static async in(store: Store, acceptsCold: () => boolean = () => false): Promise<ListedPieces> {
     const hashes: number[] = [];
     for await (const page of store.scan(archiveFolder))
-      for (const { key, bytes } of page) hashes.push(hashOf(key, bytes));
+      for (const { key, bytes, isCold } of page) if (!isCold || acceptsCold()) hashes.push(hashOf(key, bytes));
     return new ListedPieces(Float64Array.from(hashes).sort());
   }
 

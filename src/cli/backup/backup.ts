@@ -183,7 +183,12 @@ async function copyLogs(
   hold: Hold,
 ): Promise<Copied | undefined> {
   const { source, store, replaced } = context;
-  const copier = new LogCopier(context, await takeInventory(store, replaced));
+  const inventory = await takeInventory(store, replaced);
+  if (inventory.coldCount > 0) {
+    const what = `${store.name} has ${counted(inventory.coldCount, "file")} in a cold storage class, which a restore can't read`;
+    notice(`${what}. This backup copies those that it needs again. Remove the lifecycle rule that moves them.`);
+  }
+  const copier = new LogCopier(context, inventory);
   const consumers = isChosen(selection, consumersName)
     ? await copier.copy(await source.rangeOf(consumersName))
     : undefined;

@@ -6,6 +6,7 @@
 import { noteDamage } from "../../archive/inventory.ts";
 import { backupNames, type Manifest } from "../../archive/manifest.ts";
 import type { Store } from "../../archive/store.ts";
+import { coldCode, coldHint } from "../../archive/unreadable-error.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
 import { endOf } from "../../model/archive-list.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
@@ -18,7 +19,7 @@ export const salvageHint =
 
 /**
  * Names the damaged files on standard error, and notes them in the store. Returns a hint on how to replace them.
- * @throws {CommandError} The files are missing because the backup has been removed.
+ * @throws {CommandError} The files are missing because the backup has been removed, or they are only cold.
  */
 export async function reportFiles(store: Store, { name }: Manifest, surveys: readonly Survey[]): Promise<string> {
   if (!(await backupNames(store)).includes(name)) {
@@ -27,6 +28,10 @@ export async function reportFiles(store: Store, { name }: Manifest, surveys: rea
   }
   const damage = surveys.flatMap(allDamageOf);
   for (const { key, fault } of damage) notice(`${key} in ${store.name} is ${fault}.`);
+  if (damage.some(({ fault }) => fault.endsWith(coldCode))) {
+    const why = `its files with ${coldCode} are not lost, but in a cold storage class`;
+    throw new CommandError(`Cannot read backup ${name}: ${why}. ${coldHint}. Then run the command again.`);
+  }
   try {
     for (const { key, fault } of damage) await noteDamage(store, key, fault);
     return "If the cluster still has these records, the next backup replaces the damaged files";

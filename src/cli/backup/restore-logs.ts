@@ -7,7 +7,9 @@
 import { bytesOf, type CopiedLog, type Manifest } from "../../archive/manifest.ts";
 import { pieceBetween } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
+import { coldHint } from "../../archive/unreadable-error.ts";
 import { present } from "../../base/assert.ts";
+import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
 import { ArchiveSeen } from "../../log/check/archive-seen.ts";
@@ -104,7 +106,7 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
   );
 
   if (manifest.archiveId !== undefined) seen.features.add(archiveFeature);
-  const listedPieces = archivedRangesOf(logs).length === 0 ? undefined : await ListedPieces.in(store);
+  const listedPieces = archivedRangesOf(logs).length === 0 ? undefined : await listArchive(store);
   const context = { ...source, disk, folder, seen, tally, listed: listedPieces };
   const others = logs.filter(({ name }) => name !== consumersName);
   const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()));
@@ -136,6 +138,15 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
     damaged,
     expiring: results.flatMap((result) => result.expiring ?? []),
   };
+}
+
+/** A cold piece is intact, and a restore doesn't read it. */
+async function listArchive(store: Store): Promise<ListedPieces> {
+  let cold = 0;
+  const listed = await ListedPieces.in(store, () => ++cold > 0);
+  if (cold > 0)
+    notice(`Nodes may be unable to read ${counted(cold, "archived object")} in ${store.name}. ${coldHint}.`);
+  return listed;
 }
 
 /** @param ends The next offsets of the streams whose consumers must be moved back, by id. */

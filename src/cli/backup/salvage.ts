@@ -8,7 +8,7 @@ import type { CopiedLog } from "../../archive/manifest.ts";
 import { type ObjectRange, objectKeyOf } from "../../archive/objects.ts";
 import { keyOf } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
-import { UnreadableError } from "../../archive/unreadable-error.ts";
+import { coldCode, UnreadableError } from "../../archive/unreadable-error.ts";
 import { counted } from "../../base/units.ts";
 import { systemHash } from "../../host/hash.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
@@ -59,7 +59,7 @@ async function* lostBatches(store: Store, log: CopiedLog, choice: PartChoice): A
 /** Empty if the piece is missing or unreadable. */
 async function bytesOf(store: Store, key: string): Promise<Uint8Array> {
   const bytes = await store.get(key).catch((error: unknown) => {
-    if (!(error instanceof UnreadableError)) throw error;
+    if (!(error instanceof UnreadableError) || error.why === coldCode) throw error;
   });
   return bytes ?? new Uint8Array();
 }

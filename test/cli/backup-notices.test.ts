@@ -114,3 +114,20 @@ test("the pieces of 16 MiB that the second release has written are not copied ag
   assert.equal((await backUp(node, location, "--keep", "1")).copiedBytes >> 19, 1);
   await runOk("", ["restore", location, "--check"]);
 });
+
+test("restore warns of idle lifetimes, and --no-lifetimes removes them", async () => {
+  const [node, location] = [await start(), newPath()];
+  await using client = connect(node.url);
+  await client.stream("used", { codec: text, idleTtlMs: 600_000 }).append("a");
+  await client.stream("empty", { idleTtlMs: 900_000 }).create();
+  await backUp(node, location);
+  const { stderr } = await run("", ["restore", location, newPath()]);
+  assert.match(stderr, /2 restored streams: "used" is the first to expire.*paused.*--no-lifetimes/);
+  const copy = await restored(location, "--no-lifetimes");
+  assert.equal(copy.stderr, "");
+  for (const name of ["used", "empty"]) {
+    await copy.stream(name, { codec: text }).append("b");
+    const { stream } = await copy.services.streams.getStream({ name });
+    assert.deepEqual([stream?.name, stream?.settings?.idleTtlS ?? 0n, stream?.keptUntil], [name, 0n, undefined]);
+  }
+});

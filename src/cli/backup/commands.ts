@@ -77,19 +77,24 @@ export function addBackup(program: Command, ended: Ended): void {
       "--no-retention",
       "turn off retention by age and --expires-at in the restored streams, so that old records are kept",
     )
+    .option(
+      "--no-lifetimes",
+      "remove --idle-ttl and --expires-at from the restored streams, so that none of them expires",
+    )
     .option("--node-id <name>", "id of the node that will run on the folder (default: a random id)", parseName)
     .addOption(
       new Option("--check", "only verify the backup, and list its damage; needs no data folder").conflicts([
         "nodeId",
         "acceptLoss",
         "retention",
+        "lifetimes",
       ]),
     )
     .addOption(
       new Option(
         "--salvage",
         "only print the intact records that --accept-loss drops, as JSON; needs no data folder",
-      ).conflicts(["check", "nodeId", "acceptLoss", "retention"]),
+      ).conflicts(["check", "nodeId", "acceptLoss", "retention", "lifetimes"]),
     )
     .option("--json", jsonHelp)
     .action(async (place, folder, options) => {

@@ -8,6 +8,7 @@ import { counted, formatDuration } from "../../base/units.ts";
 import type { ArchiveObject } from "../../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import type { VersionedSettings } from "../../model/stream-settings.ts";
+import type { StoredStream } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlKinds } from "../../wire/control-kinds.ts";
 
@@ -95,4 +96,16 @@ export function expiryWarnings(expiring: readonly Expiring[]): string[] {
   const more = expiring.length > linesMax ? " --json lists all streams." : "";
   const what = `${expiring.some(({ expiresAt }) => expiresAt) ? "Expiry or retention" : "Retention"} deletes restored records of ${counted(expiring.length, "stream")} when the node starts, or within an hour`;
   return [...lines, `${what}. To keep them, restore to an empty folder again, with --no-retention.${more}`];
+}
+
+/** Nothing renews an idle lifetime while a stream's clients are away and its subscriptions are paused. */
+export function idleWarnings(streams: readonly StoredStream[]): string[] {
+  const idle = streams.flatMap(({ creation: { name }, lifetime, isDeleting }) =>
+    lifetime?.idleTtlS && !lifetime.hasExpired && !isDeleting ? { name, ttlMs: lifetime.idleTtlS * 1000 } : [],
+  );
+  const [first] = idle.sort((a, b) => a.ttlMs - b.ttlMs);
+  if (first === undefined) return [];
+  return [
+    `Idle lifetimes apply to ${counted(idle.length, "restored stream")}: "${first.name}" is the first to expire, ${formatDuration(first.ttlMs)} after the node starts, unless it is used. Subscriptions are paused after a restore, so undelivered records would be lost. To keep these streams, restore to an empty folder again, with --no-lifetimes.`,
+  ];
 }

@@ -9,6 +9,7 @@ import { pieceBetween } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import { coldHint } from "../../archive/unreadable-error.ts";
 import { present } from "../../base/assert.ts";
+import { joinBytes } from "../../base/bytes.ts";
 import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
@@ -20,9 +21,11 @@ import type { ArchiveList } from "../../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
+import { checkpointPrefixBytes, createdStateBytes, decodeCheckpoint, encodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlKinds } from "../../wire/control-kinds.ts";
 import { archiveFeature, type GatedFeature } from "../../wire/features.ts";
 import { SplitCreation, splitCreation } from "../../wire/split-creation.ts";
+import type { StoredCreation } from "../../wire/stored-stream.ts";
 import { forEachLog } from "../common/concurrently.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
@@ -43,6 +46,8 @@ export interface Source {
   readonly part: PartChoice;
   /** If false, retention by age and expiry at a fixed time are turned off. */
   readonly retention: boolean;
+  /** If false, idle lifetimes and expiry at a fixed time are removed. */
+  readonly lifetimes: boolean;
 }
 
 export interface RestoredLogs {
@@ -170,11 +175,12 @@ async function restoreLog(context: Context, log: CopiedLog, ends: ReadonlyMap<nu
 
 /** Writes a part of a log, or all of it. Returns undefined if a piece is damaged. */
 async function writePart(
-  { disk, folder, store, seen, tally, retention }: Context,
+  context: Context,
   log: CopiedLog,
   part: Part | undefined,
   ends: ReadonlyMap<number, number>,
 ): Promise<RestoredLog | undefined> {
+  const { disk, folder, store, seen, tally } = context;
   const expiry = new ExpirySeen(log.archived?.first?.offset);
   const [consumers, archive] = [new ConsumersSeen(ends), new ArchiveSeen()];
   let restored = log;
@@ -197,12 +203,11 @@ async function writePart(
     additions: () => [
       ...consumers.rewinds(),
       ...withList(archive, log.archived),
-      ...(retention ? [] : withoutRetention(expiry.settings)),
+      ...settingsChange(expiry.settings, context),
     ],
   });
-  const expiring = retention
-    ? await expiry.expiring(log.name, systemClock.nowMicros(), piecesOf(store, log))
-    : undefined;
+  expiry.settings &&= keptSettings(expiry.settings, context);
+  const expiring = await expiry.expiring(log.name, systemClock.nowMicros(), piecesOf(store, log));
   return placed && { log: restored, placed, expiring, factor: expiry.settings?.replicationFactor };
 }
 
@@ -225,18 +230,36 @@ function withList({ list, logStart }: ArchiveSeen, archived: ArchiveList | undef
   ];
 }
 
-function withoutRetention(settings: VersionedSettings | undefined): NewBatch[] {
-  if (settings === undefined || settings.retentionAgeS + settings.expiresAt === 0) return [];
-  const changed = { ...settings, version: settings.version + 1, retentionAgeS: 0, expiresAt: 0 };
-  const payload = controlKinds.settings.encode(changed);
+/** Applies `--no-retention` and `--no-lifetimes`. Returns `settings` itself if that changes nothing. */
+function keptSettings(settings: VersionedSettings, { retention, lifetimes }: Source): VersionedSettings {
+  const retentionAgeS = retention ? settings.retentionAgeS : 0;
+  const idleTtlS = lifetimes ? settings.idleTtlS : 0;
+  const expiresAt = retention && lifetimes ? settings.expiresAt : 0;
+  const isSame =
+    retentionAgeS === settings.retentionAgeS && idleTtlS === settings.idleTtlS && expiresAt === settings.expiresAt;
+  return isSame ? settings : { ...settings, retentionAgeS, idleTtlS, expiresAt };
+}
+
+function settingsChange(settings: VersionedSettings | undefined, source: Source): NewBatch[] {
+  const kept = settings && keptSettings(settings, source);
+  if (kept === undefined || kept === settings) return [];
+  const payload = controlKinds.settings.encode({ ...kept, version: kept.version + 1 });
   return [{ kind: BatchKind.settings, recordCount: 0, payload }];
+}
+
+/** A stream without a log takes its settings from its creation. */
+function withKeptSettings(creation: StoredCreation, source: Source): StoredCreation {
+  const state = decodeCheckpoint(createdStateBytes(creation));
+  const encoded = encodeCheckpoint({ ...state, settings: keptSettings(state.settings, source) });
+  const checkpoint = joinBytes([new Uint8Array(checkpointPrefixBytes), encoded]);
+  return { name: creation.name, startOffset: creation.startOffset, checkpoint };
 }
 
 /** A stream's entry in the new catalogue. */
 function entryOf(
   { log, placed, damaged, factor }: RestoredLog,
   seen: StreamsSeen,
-  { retention }: Source,
+  source: Source,
 ): StoredStream | undefined {
   const stream = seen.stream(log.id);
   if (stream === undefined) {
@@ -246,8 +269,9 @@ function entryOf(
   // A stream that has lost all its batches continues at its old end, so that no offset is reused.
   const startOffset = damaged && placed === undefined ? log.nextOffset : stream.creation.startOffset;
   const { lifetime, ...lasting } = stream;
-  const kept = !retention && lifetime?.expiresAtMicros && !lifetime.hasExpired ? lasting : stream;
-  const creation = splitCreation(stream.creation);
+  const isRemoved = !source.lifetimes || (!source.retention && Boolean(lifetime?.expiresAtMicros));
+  const kept = isRemoved && !lifetime?.hasExpired ? lasting : stream;
+  const creation = splitCreation(placed === undefined ? withKeptSettings(stream.creation, source) : stream.creation);
   // Otherwise the new cluster would have to poll the settings of all streams.
   const hasInitialFactor = factor === creation.factor;
   return {

@@ -6,6 +6,7 @@
  * - A second run verifies the segments that are already in the draft, and fetches only the rest.
  * @module
  */
+
 import * as path from "node:path";
 import { countOf, type Manifest, streamsOf } from "../../archive/manifest.ts";
 import { shellWord } from "../../base/shell-word.ts";
@@ -24,6 +25,7 @@ import { exchange, writeDraft } from "../../log/recovery/new-journal.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import { NoSpaceError } from "../../model/disk-errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
+import type { StoredPolicy } from "../../wire/catalogue.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
@@ -34,7 +36,7 @@ import { withDiskHints } from "../offline/verify.ts";
 import type { CheckOptions } from "./check.ts";
 import { chooseBackup } from "./choice.ts";
 import { damageJson, damageLines, salvageHint } from "./damage-report.ts";
-import { expiryWarnings } from "./expiry.ts";
+import { expiryWarnings, idleWarnings } from "./expiry.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
 import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";
@@ -46,6 +48,8 @@ interface RestoreOptions extends CheckOptions {
   readonly acceptLoss?: boolean;
   /** If false, retention by age and expiry at a fixed time are turned off. */
   readonly retention: boolean;
+  /** If false, idle lifetimes and expiry at a fixed time are removed. */
+  readonly lifetimes: boolean;
 }
 
 /** This file marks a draft as complete. Some of the draft's contents may already have been moved to the data folder. */
@@ -62,6 +66,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     policy,
     damaged,
     expiring,
+    streams: entries,
     archiveId,
   } = await withDiskHints(async () => {
     await checkEmpty(disk, folder);
@@ -71,8 +76,8 @@ export async function restore(place: string, dataFolder: string, options: Restor
       throw new CommandError(`${folder} is in use by a node or another restore. Stop that process first.`);
     try {
       await checkEmpty(disk, folder);
-      const { nodeId, part, acceptLoss = false, retention } = options;
-      return await restoreInto(disk, folder, { store, manifest, part, acceptLoss, retention }, nodeId);
+      const { nodeId, part, acceptLoss = false, retention, lifetimes } = options;
+      return await restoreInto(disk, folder, { store, manifest, part, acceptLoss, retention, lifetimes }, nodeId);
     } catch (error) {
       if (!(error instanceof NoSpaceError)) throw error;
       throw new CommandError(
@@ -82,7 +87,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
       await lock.release();
     }
   });
-  for (const warning of expiryWarnings(expiring)) notice(warning);
+  for (const warning of [...expiryWarnings(expiring), ...idleWarnings(entries)]) notice(warning);
   if (damaged.length > 0) notice(`${salvageHint}.`);
   const streams = streamsOf(restored).length;
   if (streams > defaultLimits.streamsMax)
@@ -97,9 +102,17 @@ export async function restore(place: string, dataFolder: string, options: Restor
     `${start}. For a cluster, let nodes with empty folders join that node`,
   ];
   const facts = { ...jsonOf(restored), folder: dataFolder, damaged: damageJson(damaged, options.part), expiring };
-  const hints = [...(archiveId === undefined ? [] : archiveHints(place, restored)), purgeHint];
+  const hints = [
+    ...(archiveId === undefined ? [] : archiveHints(place, restored)),
+    ...(policy ? [policyHint(policy)] : []),
+    purgeHint,
+  ];
   await printResult(options, facts, [...lines, ...hints].join("\n"));
   for (const hint of options.json ? hints : []) notice(`${hint}.`);
+}
+
+function policyHint({ version }: StoredPolicy): string {
+  return `The access policy is back at version ${version}: blocks that were added after the backup are lifted, and rules that were removed apply again. Before you let clients connect or resume subscriptions, check "tailrace acl show", and repeat each "tailrace acl block"`;
 }
 
 function archiveHints(place: string, { logs }: Manifest): string[] {

@@ -8,7 +8,7 @@
 import { hex } from "../base/units.ts";
 import { systemHash } from "../host/hash.ts";
 import { predecessorOf } from "../log/format/batch-chain.ts";
-import { readBatch } from "../log/format/batch-reader.ts";
+import { batchBytes, readBatch, readHeader } from "../log/format/batch-reader.ts";
 import { verifyStored } from "../log/format/stored-batch.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
@@ -38,7 +38,7 @@ export interface Verified {
 
 export const piecesFolder = "logs/";
 export const wholePieceBytes = 4 << 20;
-const startDigestDigits = 16;
+export const startDigestDigits = 16;
 
 /**
  * How backups and the archive cut a segment from its start, so that the same batches get the same name: a piece ends
@@ -126,6 +126,26 @@ export function examined(piece: Piece, bytes: Uint8Array, before: Before): Exami
   if (endsRight && bytes.length === piece.bytes && rejected === undefined) return { fault: undefined, intact };
   const why = rejected ? `batch ${rejected.index} is invalid: ${rejected.why}` : `it has ${bytes.length} bytes`;
   return { fault: `corrupt: ${why}`, intact: run.bytes > 0 ? intact : undefined };
+}
+
+/** The batches of a piece whose checksums match, also those after corrupt bytes. */
+export function* validBatches(
+  { streamId, startIndex, endIndex }: Pick<Piece, "streamId" | "startIndex" | "endIndex">,
+  bytes: Uint8Array,
+): Generator<StoredBatch> {
+  let nextIndex = startIndex;
+  for (let at = 0; at < bytes.length; ) {
+    const rest = bytes.subarray(at);
+    const header = readHeader(rest, streamId, systemHash);
+    if (header === undefined || header.index < nextIndex || header.index >= endIndex) {
+      at += 1;
+      continue;
+    }
+    const batch = readBatch(rest, streamId, systemHash);
+    if (batch !== undefined) yield batch;
+    nextIndex = header.index + 1;
+    at += batchBytes(header);
+  }
 }
 
 /** The log position just before `first`. The name of the previous piece has its digest, even if that piece is lost. */

@@ -15,6 +15,9 @@ export interface SweepNote {
   readonly bounds: readonly (readonly [number, number])[];
 }
 
+/** The bound of a deleted stream. */
+export const wholeStream = Number.MAX_SAFE_INTEGER;
+
 export const sweepKey = `${archiveFolder}sweep`;
 
 export function readSweepNote(store: Store): Promise<SweepNote | undefined> {

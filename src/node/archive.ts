@@ -2,6 +2,7 @@
  * Opens a node's archive, and presents it to the API. It is loaded only if the node has an archive.
  * @module
  */
+
 import * as path from "node:path";
 import { create } from "@bufbuild/protobuf";
 import type { Logger } from "pino";
@@ -23,8 +24,6 @@ import { TailraceError } from "../model/errors.ts";
 import type { Notice } from "../model/notice.ts";
 import { hasLocalRetention } from "../model/stream-settings.ts";
 import { type ArchiveView, archiveProbeMaxMs } from "../server/forward/archive-view.ts";
-import { describe } from "../server/forward/describe.ts";
-import { itself } from "../server/forward/peers.ts";
 import type { AgreedClock } from "../stream/agreed-clock.ts";
 import { isBaseExplained } from "../stream/archived-log.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
@@ -37,9 +36,14 @@ import {
   ArchiveStanding,
   type CheckArchiveResponse,
   CheckArchiveResponseSchema,
+  type ListStrandedObjectsResponse,
+  ListStrandedObjectsResponseSchema,
+  type ReadStrandedObjectResponse,
 } from "../wire/gen/tailrace/v1/archive_pb.ts";
-import { fromPosition, toPosition } from "../wire/position.ts";
+import { fromPosition } from "../wire/position.ts";
 import { fromMicros } from "../wire/timestamp.ts";
+import { clusterLogs } from "./archive-logs.ts";
+import { strandedPage, strandedRecords } from "./archive-stranded.ts";
 import type { ArchiveOptions, NodeOptions } from "./options.ts";
 import type { DisposalStack } from "./shutdown.ts";
 import { StartError } from "./start-checks.ts";
@@ -102,6 +106,7 @@ export function openArchiveStore({ location }: ArchiveOptions, dataFolder: strin
 export class ServedArchive implements ArchiveView {
   readonly live: NodeArchive;
   readonly #dependencies: Dependencies;
+  readonly #store: OpenStore;
   readonly #location: string;
   readonly #cacheBytes: number;
   readonly #readOwner = shared(() => this.#created.then(() => this.live.ownership.read()));
@@ -121,6 +126,7 @@ export class ServedArchive implements ArchiveView {
     const { logger, disposal, fault, time } = dependencies;
     const store = openArchiveStore(options, dependencies.options.dataFolder);
     this.#dependencies = dependencies;
+    this.#store = store;
     this.#location = location;
     this.#cacheBytes = cacheBytes;
     this.live = new NodeArchive({
@@ -143,12 +149,7 @@ export class ServedArchive implements ArchiveView {
   /** Must be called as soon as the streams are open. */
   follow(streams: LocalStreams): void {
     if (streams.catalogue.archiveId === undefined) this.#created = this.#createFolder();
-    this.live.follow(streams, async ({ name, id }) => {
-      const { state } = this.#dependencies.status;
-      if (state.kind !== "serving") throw notReady(`Cannot describe stream "${name}"`, "the node is not serving");
-      const { archive } = await describe(state.streams.get(name, id, itself));
-      return archive && toPosition(archive.startIndex, "start_index");
-    });
+    this.live.follow(streams, clusterLogs(this.#dependencies.status));
   }
 
   /** Of the streams whose state is loaded. After a start, retention loads them all by and by. */
@@ -252,6 +253,22 @@ export class ServedArchive implements ArchiveView {
         })),
       nextIndex: nextIndex === undefined ? undefined : fromPosition(nextIndex),
     });
+  }
+
+  async listStranded(pageToken: string): Promise<ListStrandedObjectsResponse> {
+    // A data folder from before the first use still owns the archive.
+    if (!this.#isInUse && (await this.#ownership()).standing !== ArchiveStanding.OWNED)
+      return create(ListStrandedObjectsResponseSchema);
+    return await explained("Cannot list the stranded objects", strandedPage(this.live.survey, pageToken));
+  }
+
+  readStranded(key: string): Promise<ReadStrandedObjectResponse> {
+    const read = this.live.ownership.checkReadable().then(() => strandedRecords(this.#store, key));
+    return explained("Cannot read a stranded object", read);
+  }
+
+  discardStranded(): Promise<void> {
+    return explained("Cannot discard the stranded objects", this.live.survey.discard());
   }
 
   get #streams(): LocalStreams {

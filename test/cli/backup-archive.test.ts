@@ -1,4 +1,5 @@
 /** Backups of archived streams, at the archive's own location and elsewhere, and the clusters restored from them. */
+
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
@@ -8,6 +9,7 @@ import { openStore } from "../../src/archive/open-store.ts";
 import { writeSweepNote } from "../../src/archive/sweep-note.ts";
 import { connect } from "../../src/client/index.ts";
 import { once } from "../format/both-readers.ts";
+import { sweeps } from "../support/archived-streams.ts";
 import {
   archiveAll,
   backUp,
@@ -62,13 +64,6 @@ function piecesIn(place: string): string[] {
 function holdsIn(place: string): string[] {
   const folder = path.join(place, "archive/holds");
   return fs.existsSync(folder) ? fs.readdirSync(folder).sort() : [];
-}
-
-/** Waits until a sweep has applied bounds that were noted after this call. */
-async function sweeps(archive: string): Promise<void> {
-  const file = path.join(archive, "archive/sweep");
-  const notes = new Set<string>();
-  await until(() => notes.add(fs.existsSync(file) ? fs.readFileSync(file, "utf8") : "").size > 3);
 }
 
 function makeOld(file: string): void {

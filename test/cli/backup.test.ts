@@ -308,7 +308,9 @@ test("a secured node's backup needs an administrator, and has the policy but no 
 
   const data = newPath();
   const flags = /with --tls-cert, --tls-key and --client-ca/;
-  assert.match(await runOk("", ["restore", location, data]), flags);
+  const said = await runOk("", ["restore", location, data]);
+  assert.match(said, flags);
+  assert.match(said, /blocks that were added after the backup are lifted/);
   const withoutCertificates = await start(data);
   assert.match(withoutCertificates.output(), flags);
   assert.match((await run(withoutCertificates.url, ["read", "s"])).stderr, flags);

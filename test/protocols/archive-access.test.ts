@@ -57,8 +57,11 @@ test("the location and its errors are only for those who observe the cluster", {
   for (const caller of [ana, monitor]) {
     assert.match(await caller(listArchivedStreams, {}), /permission_denied/);
     assert.match(await caller(checkArchive, { name }), /permission_denied/);
+    assert.match(await caller(ArchiveService.method.listStrandedObjects, {}), /permission_denied/);
+    assert.match(await caller(ArchiveService.method.readStrandedObject, {}), /permission_denied/);
     assert.match(await caller(adoptArchive, {}), /permission_denied/);
   }
+  assert.match(await root(ArchiveService.method.readStrandedObject, { key: "archive/owner" }), /invalid_argument/);
   assert.match(await root(adoptArchive, {}), /secret-place/);
   await until(() => lines.some((line) => /AdoptArchive/.test(line) && /"outcome":"ok"/.test(line)));
 

@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { removeHold, writeHold } from "../../src/archive/holds.ts";
 import { Ownership } from "../../src/archive/live/ownership.ts";
-import { wholeStream } from "../../src/archive/live/sweep.ts";
 import { writeNote } from "../../src/archive/notes.ts";
 import { objectKeyOf, rangeOfKey } from "../../src/archive/objects.ts";
 import { ownerKey, writeOwner } from "../../src/archive/owner.ts";
-import { sweepKey } from "../../src/archive/sweep-note.ts";
+import { streamOfNote } from "../../src/archive/stranded.ts";
+import { sweepKey, wholeStream } from "../../src/archive/sweep-note.ts";
 import { endOf, keptStartOf, objectsOf } from "../../src/model/archive-list.ts";
 import type { TailraceError } from "../../src/model/errors.ts";
 import type { StreamSettings } from "../../src/model/stream-settings.ts";
@@ -608,6 +608,39 @@ describe("the sweep", () => {
     assert.ok(keptStartOf(cluster.list(ledger)).index > 0);
     assert.deepEqual(cluster.requests("DELETE"), []);
   });
+
+  directed(
+    "keeps the pieces of another history through a trim and a deletion, until they are discarded",
+    async (cluster) => {
+      const ledger = await cluster.archived(30);
+      const { index } = endOf(cluster.list(ledger));
+      const ranges = ["1-3", `${index}-${index + 1}`, "900-910"];
+      const keys = ranges.map((range) => `archive/${ledger.id}/${range}-1-${"a".repeat(16)}-${"b".repeat(64)}`);
+      for (const key of keys) await cluster.outside.put(key, new Uint8Array(1));
+      await cluster.trim(ledger, 15);
+      await cluster.wait(2 * sweepIntervalMs);
+      ledger.isDeleting = true;
+      await cluster.atLeader(metaGroup, ({ streams }) => streams.delete(ledger.name));
+      await cluster.wait(3 * sweepIntervalMs);
+      assert.deepEqual(
+        cluster.keysOf(ledger).filter((key) => !key.endsWith(".page")),
+        keys,
+      );
+      await cluster.leaderOf(metaGroup)?.archive?.survey.discard();
+      await cluster.until("only the owner and the sweep's note remain", () => cluster.store.objects.size === 2);
+    },
+  );
+
+  directed(
+    "a new sweeper notes stranded pieces long before the next sweep",
+    async (cluster) => {
+      await cluster.until("a sweep has ended", () => cluster.store.objects.has(sweepKey));
+      await cluster.outside.put(`archive/900/0-5-1-${"a".repeat(16)}-${"b".repeat(64)}`, new Uint8Array(1));
+      cluster.world.nodes.find((node) => node.leads(metaGroup))?.crash({ isPowerCut: false });
+      await cluster.until("the piece is noted", () => [...cluster.store.objects.keys()].some(streamOfNote), 20_000);
+    },
+    { ...smallArchive, sweepIntervalMs: 60_000 },
+  );
 
   directed("spares a deleted stream while a backup holds it", async (cluster) => {
     const ledger = await cluster.archived();

@@ -2,6 +2,8 @@
  * Helpers for the tests of the archive's commands and gate.
  * @module
  */
+import * as fs from "node:fs";
+import * as path from "node:path";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { filesIn } from "./backups.ts";
@@ -37,4 +39,11 @@ export async function untilEvicted(url: string, name: string): Promise<void> {
 export function piecesIn(folder: string): string[] {
   const pieces = filesIn(folder).filter((file) => /\/archive\/\d+\/\d/.test(file));
   return pieces.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+}
+
+/** Waits until a sweep has applied bounds that were noted after this call. */
+export async function sweeps(archive: string): Promise<void> {
+  const file = path.join(archive, "archive/sweep");
+  const notes = new Set<string>();
+  await until(() => notes.add(fs.existsSync(file) ? fs.readFileSync(file, "utf8") : "").size > 3);
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isBug, present } from "../../base/assert.ts";
+import { present } from "../../base/assert.ts";
 import type { LogReadRequest } from "../../log/state/types.ts";
 import type { ArchiveList, ArchiveObject, ArchivePage } from "../../model/archive-list.ts";
 import type { StoredBatch } from "../../model/batch.ts";
@@ -17,10 +17,12 @@ import { wholePieceBytes } from "../pieces.ts";
 import { ArchiveReader } from "./archive-reader.ts";
 import { Archiver, type Backlog } from "./archiver.ts";
 import { type CheckedObjects, checkObjects } from "./check.ts";
+import type { ClusterLogs } from "./cluster-logs.ts";
 import type { Activity, ArchiveContext, ArchiveCounts } from "./context.ts";
 import { ObjectCache } from "./object-cache.ts";
 import { Ownership } from "./ownership.ts";
-import { Sweep, wholeStream } from "./sweep.ts";
+import { Survey } from "./survey.ts";
+import { Sweep } from "./sweep.ts";
 
 export interface NodeArchiveOptions extends Pick<ArchiveContext, "store" | "clock" | "time" | "pause" | "broken"> {
   readonly cacheBytes: number;
@@ -36,9 +38,6 @@ export interface Problem {
   readonly message: string;
   readonly atMicros: number;
 }
-
-/** Returns `StreamArchive.start_index` according to any replica; undefined if the stream has no list. */
-export type AskStartIndex = (stream: LocalStream) => Promise<number | undefined>;
 
 export const defaultCacheBytes = 64 << 20;
 export const defaultSweepIntervalMs = 86_400_000;
@@ -67,6 +66,7 @@ export class NodeArchive implements StreamArchive {
   readonly #archiver: Archiver;
   readonly #problems = new Map<Activity, Problem & { readonly notifiedAtMs: number }>();
   #streams: LocalStreams | undefined;
+  #survey: Survey | undefined;
   #sweep: Sweep | undefined;
   #isStopped = false;
 
@@ -85,22 +85,27 @@ export class NodeArchive implements StreamArchive {
     this.#archiver = new Archiver(this.#context, this.#reader);
   }
 
-  /** Must be called as soon as the streams are open. @param askStartIndex Rejects if no replica answers. */
-  follow(streams: LocalStreams, askStartIndex: AskStartIndex): void {
+  /** Must be called as soon as the streams are open. */
+  follow(streams: LocalStreams, logs: ClusterLogs): void {
     this.#streams = streams;
     const catalogue = streams.get(metaName).log;
-    const isSweeper = () => streams.catalogue.archiveId !== undefined && catalogue.replica?.leadership.kind === "here";
-    const keptIndexOf = async (id: number) => {
-      if (streams.isDeleted(id)) return wholeStream;
-      const stream = streams.byId(id);
-      try {
-        return stream && (await askStartIndex(stream));
-      } catch (error) {
-        if (isBug(error)) throw error;
-        return undefined;
-      }
+    const isSweeper = () =>
+      logs.isServing() && streams.catalogue.archiveId !== undefined && catalogue.replica?.leadership.kind === "here";
+    const recoveries = () => {
+      let count = 0;
+      for (const { soleVoter } of streams.stored()) count += soleVoter?.number ?? 0;
+      return count;
     };
-    this.#sweep = new Sweep(this.#context, { isSweeper, keptIndexOf }, this.#options.sweepIntervalMs);
+    this.#survey = new Survey(this.#context, streams, logs);
+    this.#sweep = new Sweep(
+      this.#context,
+      { isSweeper, recoveries, survey: this.#survey },
+      this.#options.sweepIntervalMs,
+    );
+  }
+
+  get survey(): Survey {
+    return present(this.#survey, "the archive follows the streams before they are used");
   }
 
   get backlog(): Backlog {

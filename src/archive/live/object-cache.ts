@@ -119,8 +119,7 @@ export class ObjectCache {
       return content;
     }
     // A wrong location or an unmounted folder says nothing about the object.
-    const { standing, owner } = await ownership.read();
-    if (standing === "absent" || standing === "foreign") throw new ArchiveError(ownership.explain(standing, owner));
+    await ownership.checkReadable();
     counts.badObjects += 1;
     const atMs = clock.monotonicMs();
     const last = this.#failures.get(key);

@@ -11,6 +11,7 @@ import { ArchiveError } from "../archive-error.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
 import { claimOwner, type Owner, ownerKey, readOwner, writeOwner } from "../owner.ts";
 import type { Store } from "../store.ts";
+import type { SweepNote } from "../sweep-note.ts";
 
 /** The ids in the cluster's catalogue. */
 export interface CatalogueIds {
@@ -45,12 +46,25 @@ export class Ownership {
     return { archiveId: hex(archiveId), clusterId: hex(clusterId) };
   }
 
+  /** Whether the archive comes from another cluster, and this one has not swept it yet. */
+  isInherited(lastSweep: SweepNote | undefined): boolean {
+    const { archiveId, clusterId } = this.self;
+    return (lastSweep?.clusterId ?? archiveId) !== clusterId;
+  }
+
   /** @throws {ArchiveError} */
   async read(): Promise<{ readonly standing: Standing; readonly owner: Owner | undefined }> {
     const owner = await readOwner(this.#store);
     const { archiveId, clusterId } = this.self;
     if (owner?.archiveId !== archiveId) return { standing: owner === undefined ? "absent" : "foreign", owner };
     return { standing: owner.clusterId === clusterId ? "owned" : "adoptable", owner };
+  }
+
+  /** @throws {ArchiveError} The store doesn't have this cluster's archive. */
+  async checkReadable(): Promise<"owned" | "adoptable"> {
+    const { standing, owner } = await this.read();
+    if (standing === "absent" || standing === "foreign") throw new ArchiveError(this.explain(standing, owner));
+    return standing;
   }
 
   /** Must precede each upload, eviction and deletion. @throws {ArchiveError} */

@@ -4,6 +4,7 @@
  *
  * A bound only rises, and no list ever again names an object below it. So a late DELETE is harmless, which it would not
  * be for an object that is merely unlisted: the next leader may upload that one again, and commit it.
+ * Stranded pieces (`survey.ts`) stay, whatever the bound, until an operator discards them.
  * @module
  */
 
@@ -14,19 +15,26 @@ import { archiveFolder, rangeOfKey } from "../objects.ts";
 import { isDraft, type Listed } from "../store.ts";
 import { readSweepNote, type SweepNote, writeSweepNote } from "../sweep-note.ts";
 import type { ArchiveContext } from "./context.ts";
+import type { Survey, SurveyedStream } from "./survey.ts";
 
 export interface SweptCluster {
   /** Whether this node leads the catalogue of a cluster that uses its archive. */
   readonly isSweeper: () => boolean;
-  /**
-   * The index of the first batch that a stream's archive must keep, according to any replica. `wholeStream` for a deleted
-   * stream, and undefined if it is not known now.
-   */
-  readonly keptIndexOf: (streamId: number) => Promise<number | undefined>;
+  /** Changes whenever a recovery may have shortened a log. */
+  readonly recoveries: () => number;
+  readonly survey: Pick<Survey, "streams">;
 }
 
-export const wholeStream = Number.MAX_SAFE_INTEGER;
+/** The result of a survey. */
+interface Verdicts {
+  readonly byStream: ReadonlyMap<number, SurveyedStream>;
+  readonly stranded: ReadonlySet<string>;
+  readonly discarded: ReadonlySet<string>;
+  readonly failure: string | undefined;
+}
 
+/** How often a survey between two sweeps is repeated because a stream has not answered. */
+const surveyTriesMax = 5;
 const checkMaxIntervalMs = 60_000;
 const checksPerInterval = 10;
 const removalsAtOnce = 4;
@@ -39,6 +47,8 @@ export class Sweep {
   readonly #intervalMs: number;
   #timer: Timer | undefined;
   #isStopped = false;
+  /** The surveys since the last recovery, or since this node's start, which may have followed a repair. */
+  #surveys = { recoveries: -1, triesLeft: 0 };
 
   constructor(context: ArchiveContext, cluster: SweptCluster, intervalMs: number) {
     this.#context = context;
@@ -70,20 +80,42 @@ export class Sweep {
 
   async #sweepIfDue(): Promise<void> {
     const { store, ownership, time } = this.#context;
-    if (!this.#cluster.isSweeper() || !this.#isDue()) return;
+    if (!this.#cluster.isSweeper()) return;
+    const recoveries = this.#cluster.recoveries();
+    if (recoveries !== this.#surveys.recoveries) this.#surveys = { recoveries, triesLeft: surveyTriesMax };
+    const isIdle = () => !this.#isDue() && this.#surveys.triesLeft <= 0;
+    if (isIdle()) return;
     await ownership.check();
     const { clusterId } = ownership.self;
     const stored = await readSweepNote(store);
     // rule bounds-belong-to-their-cluster: a restored cluster gets its own full interval, in which backups can write holds
     const noted = stored?.clusterId === clusterId && !this.#isInFuture(stored.atMicros) ? stored : undefined;
     this.lastAtMicros = noted?.atMicros;
+    if (isIdle()) return;
+    const verdicts = await this.#survey();
+    this.#surveys.triesLeft = verdicts.failure === undefined ? 0 : this.#surveys.triesLeft - 1;
+    // Once this cluster has written its note, a survey takes doubtful objects for its own.
+    if (verdicts.failure !== undefined && ownership.isInherited(stored)) throw new ArchiveError(verdicts.failure);
     if (!this.#isDue()) return;
-    const bounds = await this.#sweep(noted);
+    const bounds = await this.#sweep(noted, verdicts);
     const atMicros = time.now()?.latestMicros;
     if (bounds === undefined || atMicros === undefined) return;
     await ownership.check();
     await writeSweepNote(store, { clusterId, atMicros, bounds });
     this.lastAtMicros = atMicros;
+  }
+
+  async #survey(): Promise<Verdicts> {
+    const [byStream, stranded, discarded] = [new Map<number, SurveyedStream>(), new Set<string>(), new Set<string>()];
+    let failure: string | undefined;
+    for await (const stream of this.#cluster.survey.streams()) {
+      if (this.#isStopped) throw new ArchiveError("The node is stopping.");
+      byStream.set(stream.streamId, stream);
+      for (const { key } of stream.stranded) stranded.add(key);
+      for (const { key } of stream.discarded) discarded.add(key);
+      failure ??= stream.failure?.message;
+    }
+    return { byStream, stranded, discarded, failure };
   }
 
   #isDue(): boolean {
@@ -99,10 +131,13 @@ export class Sweep {
   }
 
   /** Returns the bounds for the next sweep. Undefined if this node has stopped being the sweeper. */
-  async #sweep(noted: SweepNote | undefined): Promise<SweepNote["bounds"] | undefined> {
+  async #sweep(
+    noted: SweepNote | undefined,
+    { byStream, stranded, discarded }: Verdicts,
+  ): Promise<SweepNote["bounds"] | undefined> {
     const { store } = this.#context;
     const earlier = new Map(noted?.bounds);
-    const [current, next] = [new Map<number, number | undefined>(), new Map<number, number>()];
+    const next = new Map<number, number>();
     const held = await readHolds(store);
     for await (const page of store.scan(archiveFolder)) {
       const unneeded = page.filter(({ key, modifiedMs }) => isDraft(key) && modifiedMs * 1000 < (noted?.atMicros ?? 0));
@@ -110,12 +145,16 @@ export class Sweep {
         const range = rangeOfKey(object.key);
         if (range === undefined) continue;
         const { streamId, endIndex } = range;
-        if (!current.has(streamId)) current.set(streamId, await this.#cluster.keptIndexOf(streamId));
-        const [now, before = 0] = [current.get(streamId), earlier.get(streamId)];
+        const stream = byStream.get(streamId);
+        // Only its content tells which history a page belongs to.
+        const isStranded = object.key.endsWith(".page") ? Boolean(stream?.stranded.length) : stranded.has(object.key);
+        // rule sweep-spares-stranded: a log that is older than its archive would delete the only copy of the later records
+        if (isStranded) continue;
+        const [now, before = 0] = [stream?.keptIndex, earlier.get(streamId)];
         // rule sweep-waits-and-checks-again: a running backup needs time for its hold, and a recovery may lower a bound
         const isUnneeded = endIndex <= Math.min(now ?? 0, before);
         // rule sweep-spares-holds: a backup at this location has no copy of these objects
-        if (isUnneeded && !held.has(range)) unneeded.push(object);
+        if ((isUnneeded || discarded.has(object.key)) && !held.has(range)) unneeded.push(object);
         else if (endIndex <= (now ?? before)) next.set(streamId, now ?? before);
       }
       if (this.#isStopped || !this.#cluster.isSweeper()) return undefined;

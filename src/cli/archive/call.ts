@@ -8,11 +8,11 @@ import type { Addresses } from "../common/options.ts";
 /** Calls the first node that is up. @throws {RequestError | CommandError} */
 export async function withArchive<T>(
   addresses: Addresses,
-  call: (archive: CommandClient["archive"]) => Promise<T>,
+  call: (archive: CommandClient["archive"], client: CommandClient) => Promise<T>,
 ): Promise<T> {
   const [server] = await reachableFirst(addresses);
   try {
-    return await withClient(server, ({ archive }) => call(archive));
+    return await withClient(server, (client) => call(client.archive, client));
   } catch (error) {
     if (!(error instanceof RequestError) || !isUnknownServer(error)) throw error;
     throw new CommandError(`${server} doesn't know archives. Upgrade that node, or give another with --server.`);

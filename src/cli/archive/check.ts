@@ -2,6 +2,7 @@
  * `tailrace archive check`.
  * @module
  */
+import { type StrandedRun, strandedHint } from "../../archive/stranded.ts";
 import { counted, formatBytes } from "../../base/units.ts";
 import { isDeletion, toRequestError } from "../../client/errors.ts";
 import { backoffMs, pause } from "../../client/retry.ts";
@@ -16,6 +17,7 @@ import { printResult } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { withArchive } from "./call.ts";
+import { reportStranded } from "./stranded.ts";
 
 type Client = CommandClient["archive"];
 
@@ -54,14 +56,21 @@ export function checkArchive(names: readonly string[], options: ClientOptions): 
       total.faults += checked.faults.length;
       total.incomplete += Number(checked.error !== undefined);
     }
+    const { runs, outcome } = await reportStranded(client, names);
+    if (runs.length > 0) notice(`${strandedHint}.`);
+    for (const run of options.json ? runs : []) await printResult(options, strandedFacts(run), "");
+    const faults = total.faults + runs.length;
     const scope = `${counted(total.objects, "object")} (${formatBytes(total.bytes)}) of ${counted(targets.length, "stream")}`;
     const incomplete = total.incomplete === 0 ? "" : `; ${counted(total.incomplete, "stream")} could not be checked`;
     const hint =
       total.faults === 0
         ? ""
         : ". Objects whose records are still on the disks are replaced before those leave. Copy the others from a backup, or trim the streams past those offsets.";
-    if (!options.json) notice(`checked ${scope}: ${counted(total.faults, "fault")}${incomplete}${hint}`);
-    return total.faults + total.incomplete > 0 ? exitCodes.failed : exitCodes.ok;
+    if (!options.json)
+      notice(
+        `checked ${scope}: ${counted(faults, "fault")}${incomplete}${outcome === "complete" ? "" : "; stranded objects may be missed"}${hint}`,
+      );
+    return faults + total.incomplete > 0 || outcome === "incomplete" ? exitCodes.failed : exitCodes.ok;
   });
 }
 
@@ -115,6 +124,10 @@ async function retried<T>(call: () => Promise<T>): Promise<T> {
   } finally {
     clearTimeout(timer);
   }
+}
+
+function strandedFacts({ name, keys, bytes, startOffset, endOffset }: StrandedRun): Checked {
+  return { name, objects: keys.length, bytes, faults: [{ key: keys[0], startOffset, endOffset, why: "stranded" }] };
 }
 
 function faultOf({ key, startOffset, endOffset, why }: ArchiveFault): Checked["faults"][number] {

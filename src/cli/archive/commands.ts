@@ -28,9 +28,10 @@ export function addArchive(program: Command, ended: Ended): void {
     summary: "read and verify every archived object",
     description: `
       Has the leader of each stream download the stream's objects, and verify them against the digests in its log. For
-      each object that is missing or corrupt, it prints the key and the offsets of the records that can't be read.
+      each object that is missing or corrupt, it prints the key and the offsets of the records that can't be read. It
+      also names stranded objects: those that no stream leads to after a restore, a repair or a recovery.
 
-      It changes nothing, but downloads the whole archive. The exit code is 1 if it finds a fault, or can't check a
+      It repairs nothing, and downloads the whole archive. The exit code is 1 if it finds a fault, or can't check a
       stream.`,
     examples: ["tailrace archive check", "tailrace archive check orders payments --json"],
   })
@@ -44,12 +45,27 @@ export function addArchive(program: Command, ended: Ended): void {
       Makes this cluster the owner of its archive, after "tailrace restore" or "tailrace repair --alone". Until then the
       cluster reads the archive, but uploads and deletes nothing.
 
-      Stop the previous owner first, and for good. This cluster will delete from the archive all streams that it lacks,
-      and all records that it has trimmed. Don't adopt an archive for a restore drill. All nodes must be up, with the
+      Stop the previous owner first, and for good. This cluster will delete from the archive the streams that it deletes,
+      and the records that it trims. Stranded objects, whose records the cluster has lost, are named and kept.
+      Don't adopt an archive for a restore drill. All nodes must be up, with the
       same --archive.`,
     examples: ["tailrace archive adopt"],
   })
     .option("--force", "also adopt a location whose owner object is lost")
+    .option("--accept-loss", "let the sweep delete the stranded objects; also if the cluster is the owner already")
     .option("--json", "print JSON")
     .action(async (options) => (await import("./adopt.ts")).adoptArchive(options));
+
+  clientCommand(archive, "salvage", {
+    summary: "copy archived records that the cluster has lost into new streams",
+    description: `
+      After a restore, a repair or a recovery, the archive may have records that no stream has any more. This command
+      copies each range of them into a new stream, such as salvaged/orders/700-1c5e0a77 for the records of "orders" from
+      offset 700 on. It deletes nothing, and resumes when you run it again.`,
+    examples: ["tailrace archive salvage", "tailrace archive salvage orders --prefix rescued/"],
+  })
+    .argument("[streams...]", "names that the streams had (default: all)")
+    .option("--prefix <prefix>", "beginning of the new streams' names", "salvaged/")
+    .option("--json", "print one JSON object for each new stream")
+    .action(async (names, options) => ended(await (await import("./salvage.ts")).salvageArchive(names, options)));
 }

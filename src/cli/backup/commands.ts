@@ -81,6 +81,11 @@ export function addBackup(program: Command, ended: Ended): void {
       "--no-lifetimes",
       "remove --idle-ttl and --expires-at from the restored streams, so that none of them expires",
     )
+    .option(
+      "--archive <location>",
+      "the old cluster's archive, to find records that are newer than the backup (default: the backup's place)",
+      parseFolder,
+    )
     .option("--node-id <name>", "id of the node that will run on the folder (default: a random id)", parseName)
     .addOption(
       new Option("--check", "only verify the backup, and list its damage; needs no data folder").conflicts([
@@ -88,13 +93,14 @@ export function addBackup(program: Command, ended: Ended): void {
         "acceptLoss",
         "retention",
         "lifetimes",
+        "archive",
       ]),
     )
     .addOption(
       new Option(
         "--salvage",
         "only print the intact records that --accept-loss drops, as JSON; needs no data folder",
-      ).conflicts(["check", "nodeId", "acceptLoss", "retention", "lifetimes"]),
+      ).conflicts(["check", "nodeId", "acceptLoss", "retention", "lifetimes", "archive"]),
     )
     .option("--json", jsonHelp)
     .action(async (place, folder, options) => {

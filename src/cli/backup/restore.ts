@@ -40,11 +40,14 @@ import { expiryWarnings, idleWarnings } from "./expiry.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
 import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";
+import { findArchive, strandedWarnings } from "./stranded.ts";
 import { withProgress } from "./tally.ts";
 
 interface RestoreOptions extends CheckOptions {
   /** Defaults to a random id. */
   readonly nodeId?: string;
+  /** The location of the old cluster's archive. */
+  readonly archive?: string;
   readonly acceptLoss?: boolean;
   /** If false, retention by age and expiry at a fixed time are turned off. */
   readonly retention: boolean;
@@ -59,7 +62,9 @@ const purgeHint =
 
 export async function restore(place: string, dataFolder: string, options: RestoreOptions): Promise<void> {
   const store = openStore(place);
-  const manifest = await chooseBackup(store, options);
+  const chosen = await chooseBackup(store, options);
+  const archive = await findArchive(store, chosen, options.archive);
+  const manifest = { ...chosen, archiveId: chosen.archiveId ?? archive?.archiveId };
   const [disk, folder] = [nodeDisk(), path.resolve(dataFolder)];
   const {
     manifest: restored,
@@ -88,6 +93,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     }
   });
   for (const warning of [...expiryWarnings(expiring), ...idleWarnings(entries)]) notice(warning);
+  for (const warning of archive ? await strandedWarnings(archive.store, restored) : []) notice(warning);
   if (damaged.length > 0) notice(`${salvageHint}.`);
   const streams = streamsOf(restored).length;
   if (streams > defaultLimits.streamsMax)
@@ -122,6 +128,7 @@ function archiveHints(place: string, { logs }: Manifest): string[] {
   return [
     start,
     'The new cluster only reads the archive, and its disks fill up, until you run "tailrace archive adopt". Adopt the archive of the old cluster only if that cluster is gone for good',
+    'That archive may have records that are newer than the backup: "tailrace archive check" names them',
   ];
 }
 

@@ -5,14 +5,12 @@
  */
 
 import type { CopiedLog } from "../../archive/manifest.ts";
-import { type ObjectRange, objectKeyOf } from "../../archive/objects.ts";
-import { keyOf } from "../../archive/pieces.ts";
+import { objectKeyOf } from "../../archive/objects.ts";
+import { keyOf, validBatches } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import { coldCode, UnreadableError } from "../../archive/unreadable-error.ts";
 import { counted } from "../../base/units.ts";
-import { systemHash } from "../../host/hash.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
-import { batchBytes, readBatch, readHeader } from "../../log/format/batch-reader.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { fromPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
@@ -62,23 +60,6 @@ async function bytesOf(store: Store, key: string): Promise<Uint8Array> {
     if (!(error instanceof UnreadableError) || error.why === coldCode) throw error;
   });
   return bytes ?? new Uint8Array();
-}
-
-/** The batches of a piece whose checksums match, also those after corrupt bytes. */
-function* validBatches({ streamId, startIndex, endIndex }: ObjectRange, bytes: Uint8Array): Generator<StoredBatch> {
-  let nextIndex = startIndex;
-  for (let at = 0; at < bytes.length; ) {
-    const rest = bytes.subarray(at);
-    const header = readHeader(rest, streamId, systemHash);
-    if (header === undefined || header.index < nextIndex || header.index >= endIndex) {
-      at += 1;
-      continue;
-    }
-    const batch = readBatch(rest, streamId, systemHash);
-    if (batch !== undefined) yield batch;
-    nextIndex = header.index + 1;
-    at += batchBytes(header);
-  }
 }
 
 function linesOf({ payload, baseOffset, appendTimeMicros, recordCount }: StoredBatch, stream: string): string {

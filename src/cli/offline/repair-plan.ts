@@ -301,8 +301,8 @@ function archiveLines({ checked, logs, catalogue, emptied, bare, isAlone }: Repa
   }
   if (catalogue !== undefined || emptied.length + bare.length > 0) {
     lines.push(
-      "archive: archived records of a stream that is missing or empty after the repair become unreachable, and the " +
-        "sweep may delete them",
+      "archive: archived records of a stream that is missing or empty after the repair become unreachable. " +
+        '"tailrace archive salvage" copies them into new streams',
     );
   }
   if (catalogue !== undefined && catalogue.archiveId === undefined) {

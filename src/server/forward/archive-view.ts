@@ -15,6 +15,8 @@ import {
   ArchiveService,
   ArchiveStanding,
   type CheckArchiveResponse,
+  type ListStrandedObjectsResponse,
+  type ReadStrandedObjectResponse,
 } from "../../wire/gen/tailrace/v1/archive_pb.ts";
 import { callPeer, type Peers } from "./peers.ts";
 
@@ -41,6 +43,12 @@ export interface ArchiveView {
   adopt(options: { readonly force: boolean }): Promise<AdoptArchiveResponse>;
   /** Verifies the next few objects of a stream that this node leads. @throws {TailraceError} */
   check(streamId: number, startIndex: number): Promise<CheckArchiveResponse>;
+  /** @throws {TailraceError} */
+  listStranded(pageToken: string): Promise<ListStrandedObjectsResponse>;
+  /** @throws {TailraceError} */
+  readStranded(key: string): Promise<ReadStrandedObjectResponse>;
+  /** Lets the sweep delete the objects that are stranded now. @throws {TailraceError} */
+  discardStranded(): Promise<void>;
 }
 
 /** How long a request about the owner object may take while a client waits. */

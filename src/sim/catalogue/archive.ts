@@ -6,6 +6,7 @@
  */
 
 import { rangeOfKey } from "../../archive/objects.ts";
+import { streamOfNote } from "../../archive/stranded.ts";
 import { isBug, present } from "../../base/assert.ts";
 import { keptStartOf } from "../../model/archive-list.ts";
 import { TailraceError } from "../../model/errors.ts";
@@ -188,6 +189,10 @@ class Run {
       if (list?.entries.some(({ level }) => level > 1)) count(world, archiveEvents.paged);
       if (list && ledger.logStart > ledger.trimmedBelow) count(world, archiveEvents.expired);
     }
+    must(
+      ![...cluster.store.objects.keys()].some(streamOfNote),
+      "a piece counts as stranded, although no log was shortened",
+    );
     if (cluster.running.some(({ archive }) => archive?.counts.deletedObjects)) count(world, archiveEvents.swept);
   }
 

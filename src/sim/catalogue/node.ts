@@ -36,6 +36,7 @@ import { SimDisk, type Tally } from "../disk.ts";
 import type { SimRandom } from "../random.ts";
 import type { SimStore } from "../store.ts";
 import type { Timeline } from "../timeline.ts";
+import { clusterLogs } from "./archive-logs.ts";
 import type { Founding } from "./founding.ts";
 
 /** State that all nodes of a run share. */
@@ -250,7 +251,10 @@ export class CatalogueNode {
       nowMicros: () => clock.nowMicros(),
     });
     if (!isAlive()) return;
-    archive?.follow(streams, ({ id }) => this.#askStartIndex(clock, random, id));
+    archive?.follow(
+      streams,
+      clusterLogs(streams, (id, role, work) => this.#askReplica(clock, random, { id, role }, work)),
+    );
     // Its timers end with the clock of the process.
     new Reconciler({
       driver,
@@ -277,15 +281,19 @@ export class CatalogueNode {
     return new NodeArchive({ ...archive, store, clock, time, broken, notify, pause: async () => {} });
   }
 
-  /** Asks any node that has a replica, however far behind it is. */
-  #askStartIndex(clock: Clock, random: SimRandom, id: number): Promise<number | undefined> {
-    const holders = this.#world.nodes.filter(({ process }) => process?.streams.byId(id)?.log.replica);
+  /** Asks a stream's leader, or any node that has a replica, however far behind it is. */
+  #askReplica<T>(
+    clock: Clock,
+    random: SimRandom,
+    { id, role }: { id: number; role: "any" | "leader" },
+    work: (streams: LocalStreams) => Promise<T>,
+  ): Promise<T> {
+    const holders = this.#world.nodes.filter(
+      (node) => node.process?.streams.byId(id)?.log.replica && (role === "any" || node.leads(id)),
+    );
     const holder = holders[random.between(0, Math.max(holders.length - 1, 0))];
-    return this.#call(
-      clock,
-      holder,
-      async ({ streams }) => (await streams.byId(id)?.describe())?.archive?.startIndex,
-    ).catch((error: Error) => {
+    return this.#call(clock, holder, ({ streams }) => work(streams)).catch((error: Error) => {
+      if (error instanceof TailraceError) throw error;
       throw new TailraceError("not_ready", { what: `Cannot describe stream ${id}`, why: error.message, todo: "" });
     });
   }

@@ -114,6 +114,18 @@ export const archive: Mutants = {
       fails: `${directed} > spares a deleted stream`,
     },
     {
+      broken: "the sweep deletes stranded pieces",
+      rule: "sweep-spares-stranded",
+      instead: "",
+      fails: `${directed} > keeps the pieces of another history`,
+    },
+    {
+      broken: "a survey doesn't note its findings",
+      rule: "note-stranded-pieces",
+      instead: "",
+      fails: `${directed} > keeps the pieces of another history`,
+    },
+    {
       broken: "any cluster may write to an archive",
       rule: "only-the-owner-writes",
       instead: "",

@@ -25,6 +25,11 @@ import {
   type ListArchivedStreamsRequest,
   type ListArchivedStreamsResponse,
   ListArchivedStreamsResponseSchema,
+  type ListStrandedObjectsRequest,
+  type ListStrandedObjectsResponse,
+  ListStrandedObjectsResponseSchema,
+  type ReadStrandedObjectRequest,
+  type ReadStrandedObjectResponse,
 } from "../../../wire/gen/tailrace/v1/archive_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
 import {
@@ -53,6 +58,8 @@ export const archiveService = operationsOf(ArchiveService, {
   listArchivedStreams: { needs: administering, run: listArchivedStreams },
   checkArchive: { needs: administering, run: checkArchive },
   adoptArchive: { needs: administering, run: adoptArchive },
+  listStrandedObjects: { needs: administering, run: listStrandedObjects },
+  readStrandedObject: { needs: administering, run: readStrandedObject },
 });
 
 async function getArchiveStatus(
@@ -123,11 +130,11 @@ async function checkArchive(api: ApiContext, request: CheckArchiveRequest, call:
 
 async function adoptArchive(
   api: ApiContext,
-  { force }: AdoptArchiveRequest,
+  { force, acceptLoss }: AdoptArchiveRequest,
   call: Call,
 ): Promise<AdoptArchiveResponse> {
   const [archives, action] = [openCluster(api).archives(), "Cannot adopt the archive"];
-  call.target = force ? "archive, by force" : "archive";
+  call.target = `archive${force ? ", by force" : ""}${acceptLoss ? ", accepting loss" : ""}`;
   const adopting = requireArchive(archives.archive, archives.self, action);
   await call.race(openStreams(api).caughtUp(call));
   const [own, ...others] = await call.race(Promise.all([adopting.status(), ...askOthers(archives, itself)]));
@@ -136,5 +143,28 @@ async function adoptArchive(
   const adopted = await call.race(adopting.adopt({ force }));
   // The same path may be another volume on another node.
   checkClaimIsShared(await call.race(Promise.all(askOthers(archives, itself))), "The adoption is incomplete");
+  if (acceptLoss) await call.race(adopting.discardStranded());
   return adopted;
+}
+
+async function listStrandedObjects(
+  api: ApiContext,
+  { pageToken }: ListStrandedObjectsRequest,
+  call: Call,
+): Promise<ListStrandedObjectsResponse> {
+  await call.race(openStreams(api).caughtUp(call));
+  const { archive, self, isUsed } = openCluster(api).archives();
+  if (!isUsed && archive === undefined) return create(ListStrandedObjectsResponseSchema);
+  return await call.race(requireArchive(archive, self, "Cannot list the stranded objects").listStranded(pageToken));
+}
+
+async function readStrandedObject(
+  api: ApiContext,
+  { key }: ReadStrandedObjectRequest,
+  call: Call,
+): Promise<ReadStrandedObjectResponse> {
+  const { archive, self } = openCluster(api).archives();
+  const response = await call.race(requireArchive(archive, self, "Cannot read a stranded object").readStranded(key));
+  call.authorize();
+  return response;
 }

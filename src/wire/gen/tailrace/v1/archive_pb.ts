@@ -8,13 +8,15 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
+import type { Batch } from "./record_pb.ts";
+import { file_tailrace_v1_record } from "./record_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file tailrace/v1/archive.proto.
  */
 export const file_tailrace_v1_archive: GenFile = /*@__PURE__*/
-  fileDesc("Chl0YWlscmFjZS92MS9hcmNoaXZlLnByb3RvEgt0YWlscmFjZS52MSIZChdHZXRBcmNoaXZlU3RhdHVzUmVxdWVzdCJnChhHZXRBcmNoaXZlU3RhdHVzUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIOCgZpbl91c2UYAiABKAgSJwoFbm9kZXMYAyADKAsyGC50YWlscmFjZS52MS5BcmNoaXZlTm9kZSKYAwoLQXJjaGl2ZU5vZGUSDwoHbm9kZV9pZBgBIAEoCRIPCgdmYWlsdXJlGAIgASgJEhAKCGxvY2F0aW9uGAMgASgJEi4KCHN0YW5kaW5nGAQgASgOMhwudGFpbHJhY2UudjEuQXJjaGl2ZVN0YW5kaW5nEhgKEG93bmVyX2NsdXN0ZXJfaWQYBSABKAkSEAoIb2JzdGFjbGUYBiABKAkSFgoOYXJjaGl2ZWRfYnl0ZXMYByABKAQSFwoPYmFja2xvZ19zdHJlYW1zGAggASgEEhUKDWJhY2tsb2dfYnl0ZXMYCSABKAQSDgoGbGFnX21zGAogASgEEi0KCHByb2JsZW1zGAsgAygLMhsudGFpbHJhY2UudjEuQXJjaGl2ZVByb2JsZW0SLgoKbGFzdF9zd2VlcBgMIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMY2FjaGVkX2J5dGVzGA0gASgEEhcKD2NhY2hlX21heF9ieXRlcxgOIAEoBBITCgtpc19jb3VudGluZxgPIAEoCCJdCg5BcmNoaXZlUHJvYmxlbRIQCghhY3Rpdml0eRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEigKBHRpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wIjAKGkxpc3RBcmNoaXZlZFN0cmVhbXNSZXF1ZXN0EhIKCnBhZ2VfdG9rZW4YASABKAkiZAobTGlzdEFyY2hpdmVkU3RyZWFtc1Jlc3BvbnNlEiwKB3N0cmVhbXMYASADKAsyGy50YWlscmFjZS52MS5BcmNoaXZlZFN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiOQoOQXJjaGl2ZWRTdHJlYW0SDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBINCgVieXRlcxgDIAEoBCJeChNDaGVja0FyY2hpdmVSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEwoLc3RhcnRfaW5kZXgYAyABKARCDAoKX3N0cmVhbV9pZCKcAQoUQ2hlY2tBcmNoaXZlUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB29iamVjdHMYAiABKAQSDQoFYnl0ZXMYAyABKAQSKQoGZmF1bHRzGAQgAygLMhkudGFpbHJhY2UudjEuQXJjaGl2ZUZhdWx0EhcKCm5leHRfaW5kZXgYBSABKARIAIgBAUINCgtfbmV4dF9pbmRleCJSCgxBcmNoaXZlRmF1bHQSCwoDa2V5GAEgASgJEhQKDHN0YXJ0X29mZnNldBgCIAEoBBISCgplbmRfb2Zmc2V0GAMgASgEEgsKA3doeRgEIAEoCSIkChNBZG9wdEFyY2hpdmVSZXF1ZXN0Eg0KBWZvcmNlGAEgASgIIlYKFEFkb3B0QXJjaGl2ZVJlc3BvbnNlEhAKCGxvY2F0aW9uGAEgASgJEhsKE3ByZXZpb3VzX2NsdXN0ZXJfaWQYAiABKAkSDwoHYWRvcHRlZBgDIAEoCCqqAQoPQXJjaGl2ZVN0YW5kaW5nEiAKHEFSQ0hJVkVfU1RBTkRJTkdfVU5TUEVDSUZJRUQQABIaChZBUkNISVZFX1NUQU5ESU5HX09XTkVEEAESHgoaQVJDSElWRV9TVEFORElOR19BRE9QVEFCTEUQAhIcChhBUkNISVZFX1NUQU5ESU5HX0ZPUkVJR04QAxIbChdBUkNISVZFX1NUQU5ESU5HX0FCU0VOVBAEMpQDCg5BcmNoaXZlU2VydmljZRJkChBHZXRBcmNoaXZlU3RhdHVzEiQudGFpbHJhY2UudjEuR2V0QXJjaGl2ZVN0YXR1c1JlcXVlc3QaJS50YWlscmFjZS52MS5HZXRBcmNoaXZlU3RhdHVzUmVzcG9uc2UiA5ACARJtChNMaXN0QXJjaGl2ZWRTdHJlYW1zEicudGFpbHJhY2UudjEuTGlzdEFyY2hpdmVkU3RyZWFtc1JlcXVlc3QaKC50YWlscmFjZS52MS5MaXN0QXJjaGl2ZWRTdHJlYW1zUmVzcG9uc2UiA5ACARJYCgxDaGVja0FyY2hpdmUSIC50YWlscmFjZS52MS5DaGVja0FyY2hpdmVSZXF1ZXN0GiEudGFpbHJhY2UudjEuQ2hlY2tBcmNoaXZlUmVzcG9uc2UiA5ACARJTCgxBZG9wdEFyY2hpdmUSIC50YWlscmFjZS52MS5BZG9wdEFyY2hpdmVSZXF1ZXN0GiEudGFpbHJhY2UudjEuQWRvcHRBcmNoaXZlUmVzcG9uc2VCOQoPY29tLnRhaWxyYWNlLnYxQgxBcmNoaXZlUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("Chl0YWlscmFjZS92MS9hcmNoaXZlLnByb3RvEgt0YWlscmFjZS52MSIZChdHZXRBcmNoaXZlU3RhdHVzUmVxdWVzdCJnChhHZXRBcmNoaXZlU3RhdHVzUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIOCgZpbl91c2UYAiABKAgSJwoFbm9kZXMYAyADKAsyGC50YWlscmFjZS52MS5BcmNoaXZlTm9kZSKYAwoLQXJjaGl2ZU5vZGUSDwoHbm9kZV9pZBgBIAEoCRIPCgdmYWlsdXJlGAIgASgJEhAKCGxvY2F0aW9uGAMgASgJEi4KCHN0YW5kaW5nGAQgASgOMhwudGFpbHJhY2UudjEuQXJjaGl2ZVN0YW5kaW5nEhgKEG93bmVyX2NsdXN0ZXJfaWQYBSABKAkSEAoIb2JzdGFjbGUYBiABKAkSFgoOYXJjaGl2ZWRfYnl0ZXMYByABKAQSFwoPYmFja2xvZ19zdHJlYW1zGAggASgEEhUKDWJhY2tsb2dfYnl0ZXMYCSABKAQSDgoGbGFnX21zGAogASgEEi0KCHByb2JsZW1zGAsgAygLMhsudGFpbHJhY2UudjEuQXJjaGl2ZVByb2JsZW0SLgoKbGFzdF9zd2VlcBgMIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMY2FjaGVkX2J5dGVzGA0gASgEEhcKD2NhY2hlX21heF9ieXRlcxgOIAEoBBITCgtpc19jb3VudGluZxgPIAEoCCJdCg5BcmNoaXZlUHJvYmxlbRIQCghhY3Rpdml0eRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEigKBHRpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wIjAKGkxpc3RBcmNoaXZlZFN0cmVhbXNSZXF1ZXN0EhIKCnBhZ2VfdG9rZW4YASABKAkiZAobTGlzdEFyY2hpdmVkU3RyZWFtc1Jlc3BvbnNlEiwKB3N0cmVhbXMYASADKAsyGy50YWlscmFjZS52MS5BcmNoaXZlZFN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiOQoOQXJjaGl2ZWRTdHJlYW0SDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBINCgVieXRlcxgDIAEoBCJeChNDaGVja0FyY2hpdmVSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEwoLc3RhcnRfaW5kZXgYAyABKARCDAoKX3N0cmVhbV9pZCKcAQoUQ2hlY2tBcmNoaXZlUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB29iamVjdHMYAiABKAQSDQoFYnl0ZXMYAyABKAQSKQoGZmF1bHRzGAQgAygLMhkudGFpbHJhY2UudjEuQXJjaGl2ZUZhdWx0EhcKCm5leHRfaW5kZXgYBSABKARIAIgBAUINCgtfbmV4dF9pbmRleCJSCgxBcmNoaXZlRmF1bHQSCwoDa2V5GAEgASgJEhQKDHN0YXJ0X29mZnNldBgCIAEoBBISCgplbmRfb2Zmc2V0GAMgASgEEgsKA3doeRgEIAEoCSI5ChNBZG9wdEFyY2hpdmVSZXF1ZXN0Eg0KBWZvcmNlGAEgASgIEhMKC2FjY2VwdF9sb3NzGAIgASgIIlYKFEFkb3B0QXJjaGl2ZVJlc3BvbnNlEhAKCGxvY2F0aW9uGAEgASgJEhsKE3ByZXZpb3VzX2NsdXN0ZXJfaWQYAiABKAkSDwoHYWRvcHRlZBgDIAEoCCIwChpMaXN0U3RyYW5kZWRPYmplY3RzUmVxdWVzdBISCgpwYWdlX3Rva2VuGAEgASgJIpMBChtMaXN0U3RyYW5kZWRPYmplY3RzUmVzcG9uc2USKgoEcnVucxgBIAMoCzIcLnRhaWxyYWNlLnYxLlN0cmFuZGVkT2JqZWN0cxIvCghmYWlsdXJlcxgCIAMoCzIdLnRhaWxyYWNlLnYxLlVuY29tcGFyZWRTdHJlYW0SFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgJIjEKEFVuY29tcGFyZWRTdHJlYW0SDAoEbmFtZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJIo8BCg9TdHJhbmRlZE9iamVjdHMSEQoJc3RyZWFtX2lkGAEgASgEEgwKBG5hbWUYAiABKAkSFAoMY29udGVudF90eXBlGAMgASgJEhQKDHN0YXJ0X29mZnNldBgEIAEoBBISCgplbmRfb2Zmc2V0GAUgASgEEgwKBGtleXMYBiADKAkSDQoFYnl0ZXMYByABKAQiKAoZUmVhZFN0cmFuZGVkT2JqZWN0UmVxdWVzdBILCgNrZXkYASABKAkiUAoaUmVhZFN0cmFuZGVkT2JqZWN0UmVzcG9uc2USIwoHYmF0Y2hlcxgBIAMoCzISLnRhaWxyYWNlLnYxLkJhdGNoEg0KBWZhdWx0GAIgASgJKqoBCg9BcmNoaXZlU3RhbmRpbmcSIAocQVJDSElWRV9TVEFORElOR19VTlNQRUNJRklFRBAAEhoKFkFSQ0hJVkVfU1RBTkRJTkdfT1dORUQQARIeChpBUkNISVZFX1NUQU5ESU5HX0FET1BUQUJMRRACEhwKGEFSQ0hJVkVfU1RBTkRJTkdfRk9SRUlHThADEhsKF0FSQ0hJVkVfU1RBTkRJTkdfQUJTRU5UEAQy7wQKDkFyY2hpdmVTZXJ2aWNlEmQKEEdldEFyY2hpdmVTdGF0dXMSJC50YWlscmFjZS52MS5HZXRBcmNoaXZlU3RhdHVzUmVxdWVzdBolLnRhaWxyYWNlLnYxLkdldEFyY2hpdmVTdGF0dXNSZXNwb25zZSIDkAIBEm0KE0xpc3RBcmNoaXZlZFN0cmVhbXMSJy50YWlscmFjZS52MS5MaXN0QXJjaGl2ZWRTdHJlYW1zUmVxdWVzdBooLnRhaWxyYWNlLnYxLkxpc3RBcmNoaXZlZFN0cmVhbXNSZXNwb25zZSIDkAIBElgKDENoZWNrQXJjaGl2ZRIgLnRhaWxyYWNlLnYxLkNoZWNrQXJjaGl2ZVJlcXVlc3QaIS50YWlscmFjZS52MS5DaGVja0FyY2hpdmVSZXNwb25zZSIDkAIBElMKDEFkb3B0QXJjaGl2ZRIgLnRhaWxyYWNlLnYxLkFkb3B0QXJjaGl2ZVJlcXVlc3QaIS50YWlscmFjZS52MS5BZG9wdEFyY2hpdmVSZXNwb25zZRJtChNMaXN0U3RyYW5kZWRPYmplY3RzEicudGFpbHJhY2UudjEuTGlzdFN0cmFuZGVkT2JqZWN0c1JlcXVlc3QaKC50YWlscmFjZS52MS5MaXN0U3RyYW5kZWRPYmplY3RzUmVzcG9uc2UiA5ACAhJqChJSZWFkU3RyYW5kZWRPYmplY3QSJi50YWlscmFjZS52MS5SZWFkU3RyYW5kZWRPYmplY3RSZXF1ZXN0GicudGFpbHJhY2UudjEuUmVhZFN0cmFuZGVkT2JqZWN0UmVzcG9uc2UiA5ACAUI5Cg9jb20udGFpbHJhY2UudjFCDEFyY2hpdmVQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_record]);
 
 /**
  * @generated from message tailrace.v1.GetArchiveStatusRequest
@@ -428,6 +430,13 @@ export type AdoptArchiveRequest = Message<"tailrace.v1.AdoptArchiveRequest"> & {
    * @generated from field: bool force = 1;
    */
   force: boolean;
+
+  /**
+   * Let the sweep delete the objects that are stranded now. Otherwise they stay.
+   *
+   * @generated from field: bool accept_loss = 2;
+   */
+  acceptLoss: boolean;
 };
 
 /**
@@ -469,6 +478,194 @@ export type AdoptArchiveResponse = Message<"tailrace.v1.AdoptArchiveResponse"> &
  */
 export const AdoptArchiveResponseSchema: GenMessage<AdoptArchiveResponse> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_archive, 11);
+
+/**
+ * @generated from message tailrace.v1.ListStrandedObjectsRequest
+ */
+export type ListStrandedObjectsRequest = Message<"tailrace.v1.ListStrandedObjectsRequest"> & {
+  /**
+   * `next_page_token` of the previous response. Empty for the first page.
+   *
+   * @generated from field: string page_token = 1;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message tailrace.v1.ListStrandedObjectsRequest.
+ * Use `create(ListStrandedObjectsRequestSchema)` to create a new message.
+ */
+export const ListStrandedObjectsRequestSchema: GenMessage<ListStrandedObjectsRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_archive, 12);
+
+/**
+ * @generated from message tailrace.v1.ListStrandedObjectsResponse
+ */
+export type ListStrandedObjectsResponse = Message<"tailrace.v1.ListStrandedObjectsResponse"> & {
+  /**
+   * Ordered by stream id.
+   *
+   * @generated from field: repeated tailrace.v1.StrandedObjects runs = 1;
+   */
+  runs: StrandedObjects[];
+
+  /**
+   * These streams may have stranded objects too.
+   *
+   * @generated from field: repeated tailrace.v1.UncomparedStream failures = 2;
+   */
+  failures: UncomparedStream[];
+
+  /**
+   * Empty on the last page.
+   *
+   * @generated from field: string next_page_token = 3;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message tailrace.v1.ListStrandedObjectsResponse.
+ * Use `create(ListStrandedObjectsResponseSchema)` to create a new message.
+ */
+export const ListStrandedObjectsResponseSchema: GenMessage<ListStrandedObjectsResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_archive, 13);
+
+/**
+ * A stream that could not be compared with its objects.
+ *
+ * @generated from message tailrace.v1.UncomparedStream
+ */
+export type UncomparedStream = Message<"tailrace.v1.UncomparedStream"> & {
+  /**
+   * Its name. Empty if the cluster lacks it.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * The failure, its cause, and a hint.
+   *
+   * @generated from field: string message = 2;
+   */
+  message: string;
+};
+
+/**
+ * Describes the message tailrace.v1.UncomparedStream.
+ * Use `create(UncomparedStreamSchema)` to create a new message.
+ */
+export const UncomparedStreamSchema: GenMessage<UncomparedStream> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_archive, 14);
+
+/**
+ * Consecutive objects that no stream leads to.
+ *
+ * @generated from message tailrace.v1.StrandedObjects
+ */
+export type StrandedObjects = Message<"tailrace.v1.StrandedObjects"> & {
+  /**
+   * Id of the stream that uploaded them.
+   *
+   * @generated from field: uint64 stream_id = 1;
+   */
+  streamId: bigint;
+
+  /**
+   * Its name. Empty if the first object doesn't tell.
+   *
+   * @generated from field: string name = 2;
+   */
+  name: string;
+
+  /**
+   * Its content type.
+   *
+   * @generated from field: string content_type = 3;
+   */
+  contentType: string;
+
+  /**
+   * Offset of the first record that the stream lacks. 0 if the first object is unreadable.
+   *
+   * @generated from field: uint64 start_offset = 4;
+   */
+  startOffset: bigint;
+
+  /**
+   * Offset after the last record. Too low if the last object is damaged.
+   *
+   * @generated from field: uint64 end_offset = 5;
+   */
+  endOffset: bigint;
+
+  /**
+   * The objects' keys below the archive's location, in the order of their records. At most 10,000.
+   *
+   * @generated from field: repeated string keys = 6;
+   */
+  keys: string[];
+
+  /**
+   * Their total size.
+   *
+   * @generated from field: uint64 bytes = 7;
+   */
+  bytes: bigint;
+};
+
+/**
+ * Describes the message tailrace.v1.StrandedObjects.
+ * Use `create(StrandedObjectsSchema)` to create a new message.
+ */
+export const StrandedObjectsSchema: GenMessage<StrandedObjects> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_archive, 15);
+
+/**
+ * @generated from message tailrace.v1.ReadStrandedObjectRequest
+ */
+export type ReadStrandedObjectRequest = Message<"tailrace.v1.ReadStrandedObjectRequest"> & {
+  /**
+   * One of `StrandedObjects.keys`.
+   *
+   * @generated from field: string key = 1;
+   */
+  key: string;
+};
+
+/**
+ * Describes the message tailrace.v1.ReadStrandedObjectRequest.
+ * Use `create(ReadStrandedObjectRequestSchema)` to create a new message.
+ */
+export const ReadStrandedObjectRequestSchema: GenMessage<ReadStrandedObjectRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_archive, 16);
+
+/**
+ * @generated from message tailrace.v1.ReadStrandedObjectResponse
+ */
+export type ReadStrandedObjectResponse = Message<"tailrace.v1.ReadStrandedObjectResponse"> & {
+  /**
+   * The batches of records whose checksums match, with `payload`, `start_offset`, `record_count` and `append_time`.
+   *
+   * @generated from field: repeated tailrace.v1.Batch batches = 1;
+   */
+  batches: Batch[];
+
+  /**
+   * Why batches are missing, such as `corrupt`. Empty if the object is intact.
+   *
+   * @generated from field: string fault = 2;
+   */
+  fault: string;
+};
+
+/**
+ * Describes the message tailrace.v1.ReadStrandedObjectResponse.
+ * Use `create(ReadStrandedObjectResponseSchema)` to create a new message.
+ */
+export const ReadStrandedObjectResponseSchema: GenMessage<ReadStrandedObjectResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_archive, 17);
 
 /**
  * How the location of `--archive` relates to a cluster.
@@ -564,7 +761,7 @@ export const ArchiveService: GenService<{
   },
   /**
    * Makes a restored or repaired cluster the owner of its archive. Stop the previous owner first: this cluster will
-   * delete the objects of all streams that it lacks. Does nothing if it is the owner already.
+   * delete the objects of the records that it trims. It may be the owner already.
    *
    * @generated from rpc tailrace.v1.ArchiveService.AdoptArchive
    */
@@ -572,6 +769,27 @@ export const ArchiveService: GenService<{
     methodKind: "unary";
     input: typeof AdoptArchiveRequestSchema;
     output: typeof AdoptArchiveResponseSchema;
+  },
+  /**
+   * Lists the objects that no stream leads to, because a restore, a repair or a recovery has left a log older than its
+   * archive. Each page lists the whole bucket.
+   *
+   * @generated from rpc tailrace.v1.ArchiveService.ListStrandedObjects
+   */
+  listStrandedObjects: {
+    methodKind: "unary";
+    input: typeof ListStrandedObjectsRequestSchema;
+    output: typeof ListStrandedObjectsResponseSchema;
+  },
+  /**
+   * Returns the records of such an object. The response may have 9 MiB.
+   *
+   * @generated from rpc tailrace.v1.ArchiveService.ReadStrandedObject
+   */
+  readStrandedObject: {
+    methodKind: "unary";
+    input: typeof ReadStrandedObjectRequestSchema;
+    output: typeof ReadStrandedObjectResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_tailrace_v1_archive, 0);

@@ -1,0 +1,245 @@
+/**
+ * Compares the archive with the cluster's logs, to find its stranded pieces (`../stranded.ts`). Trims and deletions
+ * destroy the evidence, so the owner notes its findings in the archive.
+ * @module
+ */
+import { isBug } from "../../base/assert.ts";
+import { errorMessageOf } from "../../base/thrown.ts";
+import { hex } from "../../base/units.ts";
+import { type ArchiveList, endOf, keptBytesOf, keptStartOf } from "../../model/archive-list.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
+import { ArchiveError } from "../archive-error.ts";
+import { HeldRanges } from "../holds.ts";
+import { archiveFolder, rangeOfKey } from "../objects.ts";
+import {
+  archivedPieceOf,
+  describeRun,
+  type KeyedPiece,
+  linkOf,
+  readStrandedNote,
+  type StrandedRun,
+  streamOfNote,
+  writeStrandedNotes,
+} from "../stranded.ts";
+import { readSweepNote, wholeStream } from "../sweep-note.ts";
+import { type ClusterLogs, compareWithLog, lostStreams } from "./cluster-logs.ts";
+import type { ArchiveContext } from "./context.ts";
+
+export interface SurveyedStream {
+  readonly streamId: number;
+  /** The index of the first batch that the log needs. `wholeStream` if there is no log, and undefined if it is unknown. */
+  readonly keptIndex: number | undefined;
+  readonly stranded: readonly KeyedPiece[];
+  /** Stranded pieces whose loss an operator has accepted. They are not in `stranded`. */
+  readonly discarded: readonly KeyedPiece[];
+  /** Why nothing is known about this stream. */
+  readonly failure?: { readonly name: string; readonly message: string };
+}
+
+/** A stream's folder, in the listing of the whole archive. */
+interface Folder {
+  readonly streamId: number;
+  readonly notes: string[];
+  bytes: number;
+  firstEndIndex: number;
+}
+
+interface Findings {
+  readonly keptIndex: number | undefined;
+  readonly pieces: readonly KeyedPiece[];
+}
+
+/** The facts that all streams of one survey share. */
+interface Pass {
+  readonly isOwner: boolean;
+  readonly isInherited: boolean;
+  /** Of the last sweep, by whichever cluster. */
+  readonly bounds: ReadonlyMap<number, number>;
+  readonly isLost: (streamId: number) => Promise<boolean>;
+}
+
+export class Survey {
+  readonly #context: ArchiveContext;
+  readonly #streams: LocalStreams;
+  readonly #logs: ClusterLogs;
+
+  constructor(context: ArchiveContext, streams: LocalStreams, logs: ClusterLogs) {
+    this.#context = context;
+    this.#streams = streams;
+    this.#logs = logs;
+  }
+
+  /** The streams that have objects, in the order of their ids. @throws {ArchiveError} */
+  async *streams(firstId = 0): AsyncGenerator<SurveyedStream> {
+    const { store, ownership } = this.#context;
+    const standing = await ownership.checkReadable();
+    const [note, folders] = [await readSweepNote(store), await this.#folders()];
+    if (folders.length === 0) return;
+    // After the listing, so that the catalogue has each stream that has uploaded one of these objects.
+    await this.#logs.caughtUp().catch((error: unknown) => {
+      throw isBug(error) ? error : new ArchiveError(`${errorMessageOf(error)}. See "tailrace cluster status".`);
+    });
+    const isInherited = ownership.isInherited(note);
+    const isLost = lostStreams(this.#streams, isInherited);
+    const pass = { isOwner: standing === "owned", isInherited, bounds: new Map(note?.bounds), isLost };
+    for (const folder of folders.filter(({ streamId }) => streamId >= firstId)) {
+      yield await this.#survey(folder, pass).catch((error: unknown) => {
+        if (isBug(error) || error instanceof ArchiveError) throw error;
+        const name = this.#streams.byId(folder.streamId)?.name ?? "";
+        const message = `Cannot compare ${archiveFolder}${folder.streamId}/ with its stream. ${errorMessageOf(error)}. Try again once it has a leader.`;
+        return {
+          streamId: folder.streamId,
+          keptIndex: undefined,
+          stranded: [],
+          discarded: [],
+          failure: { name, message },
+        };
+      });
+    }
+  }
+
+  /** Lets the sweep delete all pieces that are stranded now. @throws {ArchiveError} */
+  async discard(): Promise<void> {
+    const { store, ownership } = this.#context;
+    await ownership.check();
+    for await (const { streamId, stranded, failure } of this.streams()) {
+      if (failure !== undefined) throw new ArchiveError(failure.message);
+      const keys = stranded.map(({ key }) => key);
+      await writeStrandedNotes(store, streamId, { keys, discardedBy: ownership.self.clusterId });
+    }
+  }
+
+  describe(chain: readonly KeyedPiece[]): Promise<StrandedRun> {
+    return describeRun(this.#context.store, chain, async ({ group, index, digest }) => {
+      const stream = this.#streams.byId(group);
+      return (
+        stream !== undefined && (await compareWithLog(this.#logs, stream, { index, digest: hex(digest) })) === "same"
+      );
+    });
+  }
+
+  async #folders(): Promise<Folder[]> {
+    const folders = new Map<number, Folder>();
+    for await (const page of this.#context.store.scan(archiveFolder)) {
+      for (const { key } of page) {
+        const range = rangeOfKey(key);
+        const streamId = range?.streamId ?? streamOfNote(key);
+        if (streamId === undefined) continue;
+        const folder = folders.get(streamId) ?? { streamId, notes: [], bytes: 0, firstEndIndex: wholeStream };
+        folders.set(streamId, folder);
+        if (range === undefined) folder.notes.push(key);
+        else folder.firstEndIndex = Math.min(folder.firstEndIndex, range.endIndex);
+        folder.bytes += archivedPieceOf(key)?.bytes ?? 0;
+      }
+    }
+    return [...folders.values()].sort((a, b) => a.streamId - b.streamId);
+  }
+
+  async #survey(folder: Folder, pass: Pass): Promise<SurveyedStream> {
+    const { store, ownership } = this.#context;
+    const { streamId, notes } = folder;
+    const [noted, accepted] = [new Set<string>(), new Set<string>()];
+    for (const noteKey of notes) {
+      const note = await readStrandedNote(store, noteKey);
+      if (note === undefined)
+        throw new ArchiveError(`${store.name} lists ${noteKey}, but doesn't return it. Try again.`);
+      for (const key of note.keys) noted.add(key);
+      for (const key of note.discardedBy === ownership.self.clusterId ? note.keys : []) accepted.add(key);
+    }
+    const entry = this.#streams.catalogue.stream(streamId);
+    // Clients don't find these, and neither does a call to their leader.
+    const isHidden = entry?.isDeleting || entry?.lifetime?.hasExpired || entry?.fork?.isDraft;
+    const stream = isHidden ? undefined : this.#streams.byId(streamId);
+    const { keptIndex, pieces } = await (stream
+      ? this.#withLog(stream, folder, noted, pass)
+      : this.#withoutLog(streamId, noted, pass));
+    if (pass.isOwner) {
+      const keys = pieces.map(({ key }) => key).filter((key) => !noted.has(key));
+      // rule note-stranded-pieces: after a trim or a deletion, they look like any other unneeded piece
+      await writeStrandedNotes(store, streamId, { keys });
+      if (pieces.length === 0 && accepted.size === noted.size) for (const key of notes) await store.remove(key);
+    }
+    const stranded = pieces.filter(({ key }) => !accepted.has(key));
+    return { streamId, keptIndex, stranded, discarded: pieces.filter(({ key }) => accepted.has(key)) };
+  }
+
+  async #withoutLog(streamId: number, noted: ReadonlySet<string>, { bounds, isLost }: Pass): Promise<Findings> {
+    const isMissing = this.#streams.catalogue.stream(streamId) === undefined;
+    const keptIndex = this.#streams.isDeleted(streamId) ? wholeStream : undefined;
+    const isAll = isMissing && bounds.get(streamId) !== wholeStream && (await isLost(streamId));
+    const pieces = isAll || noted.size > 0 ? await this.#pieces(streamId, ({ key }) => isAll || noted.has(key)) : [];
+    return { keptIndex, pieces };
+  }
+
+  async #withLog(stream: LocalStream, folder: Folder, noted: ReadonlySet<string>, pass: Pass): Promise<Findings> {
+    const known = await this.#logs.partOf(stream);
+    // Most folders have exactly the listed pieces. Their streams need no leader.
+    if (noted.size === 0 && known?.bytes === folder.bytes && known.startIndex < folder.firstEndIndex)
+      return { keptIndex: known.startIndex, pieces: [] };
+    const { part, list } = await this.#logs.historyOf(stream);
+    const keptIndex = list ? keptStartOf(list).index : part?.startIndex;
+    const [listStart, listEnd] = [keptIndex ?? 0, list ? endOf(list).index : (keptIndex ?? 0)];
+    const hasGap = part === undefined || part.localStart > part.endOffset;
+    const candidates = await this.#candidates(stream.id, list);
+    const own = ancestorsOf(list, candidates);
+    /** The ends of the pieces of other histories. */
+    const diverged = new Set<string>();
+    const compare = async (piece: KeyedPiece) => {
+      const { key, startIndex, endIndex } = piece;
+      if (own.keys.has(key)) return "same";
+      const isMiscut = startIndex < listStart && listStart < endIndex;
+      if (isMiscut || own.ranges.has(piece) || diverged.has(linkOf(startIndex, piece.startDigest))) return "other";
+      // A missing piece breaks the chain. The listed pieces before it must not be discarded.
+      if (endIndex <= listEnd) return endIndex > listStart ? "same" : "unknown";
+      return await compareWithLog(this.#logs, stream, { index: endIndex - 1, digest: piece.endDigest });
+    };
+    const pieces: KeyedPiece[] = [];
+    for (const piece of candidates) {
+      const { key, endIndex } = piece;
+      const relation = await compare(piece);
+      if (relation === "other") diverged.add(linkOf(endIndex, piece.endDigest));
+      if (relation === "same" && endIndex > listStart) continue;
+      const mayBeLost =
+        (hasGap && endIndex > listEnd) || (pass.isInherited && endIndex > (pass.bounds.get(stream.id) ?? 0));
+      if (noted.has(key) || relation === "other" || (relation === "unknown" && mayBeLost)) pieces.push(piece);
+    }
+    return { keptIndex, pieces };
+  }
+
+  /** A stream may have millions of pieces. Those within its list are left out if their sizes add up. */
+  async #candidates(streamId: number, list: ArchiveList | undefined): Promise<KeyedPiece[]> {
+    let missingBytes = list ? keptBytesOf(list) : 0;
+    const outside = await this.#pieces(streamId, ({ startIndex, endIndex, bytes }) => {
+      const isWithin = list && startIndex >= keptStartOf(list).index && endIndex <= endOf(list).index;
+      if (isWithin) missingBytes -= bytes;
+      return !isWithin;
+    });
+    return missingBytes === 0 ? outside : await this.#pieces(streamId, () => true);
+  }
+
+  async #pieces(streamId: number, isWanted: (piece: KeyedPiece) => boolean): Promise<KeyedPiece[]> {
+    const pieces: KeyedPiece[] = [];
+    for await (const page of this.#context.store.scan(`${archiveFolder}${streamId}/`))
+      pieces.push(...page.flatMap(({ key }) => archivedPieceOf(key) ?? []).filter(isWanted));
+    return pieces.sort((a, b) => a.startIndex - b.startIndex);
+  }
+}
+
+/** The pieces whose names chain up to a position of the list. They are the log's own history. */
+function ancestorsOf(list: ArchiveList | undefined, pieces: readonly KeyedPiece[]) {
+  const [keys, ranges] = [new Set<string>(), new HeldRanges()];
+  const byEnd = new Map(pieces.map((piece) => [linkOf(piece.endIndex, piece.endDigest), piece]));
+  const positions = list ? [keptStartOf(list), ...list.entries.map(({ end }) => end)] : [];
+  for (const { index, digest } of positions.reverse()) {
+    let first: KeyedPiece | undefined;
+    let piece = byEnd.get(linkOf(index, hex(digest)));
+    while (piece !== undefined && !keys.has(piece.key)) {
+      keys.add(piece.key);
+      first = piece;
+      piece = byEnd.get(linkOf(piece.startIndex, piece.startDigest));
+    }
+    if (first !== undefined) ranges.add({ streamId: first.streamId, startIndex: first.startIndex, endIndex: index });
+  }
+  return { keys, ranges };
+}

@@ -1,0 +1,109 @@
+/** Each way in which a standalone node's log becomes older than its archive. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { before, test } from "node:test";
+import { piecesIn, sweeps } from "../support/archived-streams.ts";
+import { backUp, backupScene, filesIn, fill, fillArchived, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
+import { until } from "../support/until.ts";
+
+const options = { timeout: 120_000 };
+const { newPath, startWithArchive } = backupScene();
+const [original, earlyBackup, snapshot, lastData] = [newPath(), newPath(), newPath(), newPath()];
+const written = new Map<string, string[]>();
+type Node = Awaited<ReturnType<typeof startWithArchive>>;
+
+/** The backup and the snapshot have 10 records of "s". The archive has 20, and 8 of "newer". */
+before(async () => {
+  const first = await startWithArchive(original, lastData);
+  await fill(first.client, "s", 1);
+  await backUp(first, earlyBackup);
+  await fillArchived(first.client, "s", 9);
+  await backUp(first, original);
+  await first.end("SIGTERM");
+  fs.cpSync(lastData, snapshot, { recursive: true });
+  const node = await startWithArchive(original, lastData);
+  await Promise.all([fillArchived(node.client, "s", 12), fillArchived(node.client, "newer", 10)]);
+  for (const name of ["s", "newer"]) written.set(name, await textsOf(node, name));
+  await node.end("SIGTERM");
+}, options);
+
+function copyOf(folder: string): string {
+  const copy = newPath();
+  fs.cpSync(folder, copy, { recursive: true });
+  return copy;
+}
+
+async function textsOf({ client }: Node, name: string): Promise<string[]> {
+  return (await valuesOf(client, name)).map((value) => value.replace(/^\d+:/, ""));
+}
+
+/** Salvages, compares the new streams with what was written, and returns their ranges. */
+async function salvaged(node: Node, expectedCode = 0): Promise<string[]> {
+  const { code, stdout, stderr } = await run(node.url, ["archive", "salvage", "--json"]);
+  assert.equal(code, expectedCode, stderr);
+  const ranges: string[] = [];
+  for (const line of stdout.split("\n").filter(Boolean)) {
+    const { name, startOffset, endOffset, stream } = JSON.parse(line);
+    assert.deepEqual(await textsOf(node, stream), written.get(name)?.slice(startOffset, endOffset));
+    ranges.push(`${name} ${startOffset}-${endOffset}`);
+  }
+  return ranges;
+}
+
+test(
+  "records that are newer than a backup are named, kept and salvaged, and go only with --accept-loss",
+  options,
+  async () => {
+    const [archive, data] = [copyOf(original), newPath()];
+    const stranded = piecesIn(archive).slice(2);
+    const named =
+      /"s".* 10 records at offsets 10 to 19.*\n.*"newer".* 8 records at offsets 0 to 7.*\n.*archive salvage/;
+    assert.match((await run("", ["restore", archive, data])).stderr, named);
+    const node = await startWithArchive(archive, data);
+    for (const [command, expectedCode] of [
+      ["check", 1],
+      ["adopt", 0],
+    ] as const) {
+      const { code, stderr } = await run(node.url, ["archive", command]);
+      assert.deepEqual([code, named.test(stderr)], [expectedCode, true], stderr);
+    }
+    await fillArchived(node.client, "s", 16);
+    await sweeps(archive);
+    for (const _ of [1, 2]) assert.deepEqual(await salvaged(node), ["s 10-20", "newer 0-8"]);
+    await runOk(node.url, ["archive", "adopt", "--accept-loss"]);
+    await until(() => !stranded.some((file) => fs.existsSync(file)));
+    await runOk(node.url, ["archive", "check"]);
+  },
+);
+
+test(
+  "a node on an old snapshot of its disk keeps the later records, although it reuses their ids",
+  options,
+  async () => {
+    const archive = copyOf(original);
+    const node = await startWithArchive(archive, copyOf(snapshot));
+    for (const name of ["a", "b", "c"]) await fill(node.client, name, 0);
+    await sweeps(archive);
+    for (const name of ["a", "b", "c", "s"]) await node.client.services.streams.deleteStream({ name });
+    await sweeps(archive);
+    assert.deepEqual(await salvaged(node), ["s 8-20", "newer 0-8"]);
+  },
+);
+
+test("records that a repair has dropped from the list are salvaged", options, async () => {
+  const data = copyOf(snapshot);
+  flipBit(filesIn(data).find((file) => file.endsWith(".log") && fs.statSync(file).size > 1e6) ?? "");
+  await runOk("", ["repair", data, "--accept-loss"]);
+  assert.deepEqual(await salvaged(await startWithArchive(copyOf(original), data)), ["s 0-20", "newer 0-8"]);
+});
+
+test(
+  "a backup from before the first use leads to the archive, and a salvage goes on after damage",
+  options,
+  async () => {
+    const [archive, data] = [copyOf(original), newPath()];
+    assert.match((await run("", ["restore", earlyBackup, data, "--archive", archive])).stderr, /offsets 1 to 19/);
+    flipBit(piecesIn(archive)[1] ?? "");
+    assert.deepEqual(await salvaged(await startWithArchive(archive, data), 1), ["s 1-5", "s 6-20", "newer 0-8"]);
+  },
+);

@@ -13,9 +13,20 @@ export function registerDefaultMetrics(registry: Registry): void {
     registry.removeSingleMetric(name);
     const help = `Process heap space size ${part} from Node.js in bytes.`;
     scrapedMetrics(registry).gauges(name, help, ["space"], () => {
-      const { heapTotal: total, heapUsed: used } = process.memoryUsage();
+      const usage = memoryUsage();
+      if (usage === undefined) return [];
+      const { heapTotal: total, heapUsed: used } = usage;
       return [[{ space: "old" }, { total, used, available: Math.max(0, total - used) }[part]]];
     });
+  }
+}
+
+/** Undefined if the process has no file descriptor left. The other metrics must still show that. */
+function memoryUsage(): NodeJS.MemoryUsage | undefined {
+  try {
+    return process.memoryUsage();
+  } catch {
+    return undefined;
   }
 }
 

@@ -182,6 +182,26 @@ test("a leader that was stalled waits for the reports of readers before it delet
   await leader.expiresAfter(9_900);
 });
 
+test("a leader that stalls again and again still expires a stream", async () => {
+  const leader = new Leader();
+  for (let stalls = 0; stalls < 4; stalls++) {
+    await leader.clock.pass(4_900);
+    leader.clock.take(1_100);
+  }
+  await leader.clock.pass(1_000);
+  assert.equal(leader.exists, false);
+});
+
+test("a stream that was renewed in its grace gets a whole grace after the next stall", async () => {
+  const leader = new Leader();
+  await leader.clock.pass(200);
+  leader.clock.take(60_000);
+  await leader.clock.pass(9_000);
+  await leader.renewals.renewHere([id]);
+  leader.clock.take(60_000);
+  await leader.expiresAfter(9_900);
+});
+
 test("a renewal from a time when the clocks were a day ahead doesn't keep its stream for a day", async () => {
   const leader = new Leader();
   await leader.clock.pass(200);

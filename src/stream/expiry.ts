@@ -30,7 +30,10 @@ export interface ExpiryOptions {
 const checkEveryMs = 100;
 /** A longer gap between two checks means that the process was stalled. */
 const stallMs = 1_000;
-/** After an election or a stall, idle streams are kept for their lifetime, but at most this long. */
+/**
+ * After an election or a stall, idle streams are kept for their lifetime, but at most this long. Once a stream's
+ * deadline has passed, further stalls only pause this grace.
+ */
 const graceMaxMs = 60_000;
 /** How soon a stream is checked again if its expiry has to wait, or has failed. */
 const retryMicros = 500_000;
@@ -50,8 +53,12 @@ export class Expiry {
   readonly #queued = new Set<number>();
   #running = 0;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
-  /** Since when this node has led the catalogue without a stall. Undefined if it doesn't lead. */
-  #attentiveSinceMs: number | undefined;
+  /** The clock of the grace. It stands still during a stall. */
+  #attentiveMs = 0;
+  /** `#attentiveMs` at the last election or stall. Undefined if this node doesn't lead. */
+  #resumedAtMs: number | undefined;
+  /** The grace of each stream whose deadline has passed in this term. A renewal voids it. */
+  readonly #graces = new Map<number, { readonly renewedMicros: number; readonly endMs: number }>();
   /** The agreed time at the last check of this term. */
   #lastMicros = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined;
@@ -73,6 +80,7 @@ export class Expiry {
     else {
       this.#deadlines.set(stream.id, Number.POSITIVE_INFINITY);
       this.#queued.delete(stream.id);
+      this.#graces.delete(stream.id);
     }
   }
 
@@ -96,16 +104,18 @@ export class Expiry {
   #check(): void {
     const { meta, clock, time } = this.#options;
     const nowMs = clock.monotonicMs();
-    const hasStalled = nowMs - this.#checkedAtMs > stallMs;
+    const gapMs = nowMs - this.#checkedAtMs;
     this.#checkedAtMs = nowMs;
     if (meta.replica.leadership.kind !== "here") {
-      this.#attentiveSinceMs = undefined;
+      this.#resumedAtMs = undefined;
+      this.#graces.clear();
       this.#lastMicros = Number.POSITIVE_INFINITY;
       // A sole voter campaigns only on request.
       if (meta.replica.leadership.kind === "unknown") meta.replica.requestLeader();
       return;
     }
-    if (this.#attentiveSinceMs === undefined || hasStalled) this.#attentiveSinceMs = nowMs;
+    if (this.#resumedAtMs === undefined || gapMs > stallMs) this.#resumedAtMs = this.#attentiveMs;
+    else this.#attentiveMs += gapMs;
     const now = time.now();
     if (now !== undefined) this.#resetFutureRenewals(now);
     const nowMicros = now?.earliestMicros ?? atOnce;
@@ -117,7 +127,7 @@ export class Expiry {
         this.#queued.add(id);
         continue;
       }
-      const waitMicros = this.#waitMicros(id, lifetime, nowMs - this.#attentiveSinceMs);
+      const waitMicros = this.#waitMicros(id, lifetime, this.#resumedAtMs);
       if (waitMicros === 0) expired.push({ id, renewedMicros: lifetime.renewedMicros });
       this.#deadlines.set(id, nowMicros + (waitMicros || retryMicros));
     }
@@ -126,15 +136,19 @@ export class Expiry {
   }
 
   /** How long a stream whose deadline has passed must still be kept. */
-  #waitMicros(id: number, { idleTtlS, renewedMicros }: Lifetime, attentiveMs: number): number {
+  #waitMicros(id: number, { idleTtlS, renewedMicros }: Lifetime, resumedAtMs: number): number {
     const { renewals } = this.#options;
     if (idleTtlS === 0) return 0;
     if (renewedMicros === 0) renewals.use(id);
     // rule waiting-renewal-defers-expiry: a full disk rejects renewals, but accepts deletions
     const isUsed = renewals.isWaiting(id);
     if (isUsed || renewedMicros === 0) return retryMicros;
+    const known = this.#graces.get(id);
+    const endMs =
+      known?.renewedMicros === renewedMicros ? known.endMs : resumedAtMs + Math.min(idleTtlS * 1000, graceMaxMs);
+    this.#graces.set(id, { renewedMicros, endMs });
     // rule grace-after-stall: other nodes have had no chance to report their readers
-    return Math.ceil(Math.max(Math.min(idleTtlS * 1000, graceMaxMs) - attentiveMs, 0)) * 1000;
+    return Math.ceil(Math.max(endMs - this.#attentiveMs, 0)) * 1000;
   }
 
   /** A renewal from a time when most clocks were ahead would keep its stream until that time comes. */

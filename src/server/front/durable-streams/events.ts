@@ -32,7 +32,11 @@ export async function followStream(
   name: string,
   { start, cursor, continues }: Reading,
 ): Promise<Outcome> {
-  const { streamId, settings, logStart, nextOffset } = await api.pipeline.run(durableStreams.head, { name }, call);
+  const { streamId, settings, logStart, nextOffset } = await api.pipeline.run(
+    durableStreams.head,
+    { name, isUse: true },
+    call,
+  );
   if (continues?.(streamId) === false) throw readerOutdated(name);
   // With a fixed offset, a trim ends the tail. It would otherwise skip records, which the protocol can't report.
   const offset = start.at === "offset" ? start.offset : start.at === "earliest" ? logStart : nextOffset;

@@ -14,6 +14,7 @@ import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { type Needs, operation } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
+import { asUse } from "./as-use.ts";
 import { forkStream } from "./fork.ts";
 import { logService } from "./log-service.ts";
 import { type ReadOutput, read } from "./read.ts";
@@ -146,8 +147,8 @@ export function readerOutdated(name: string): TailraceError {
 
 function head(api: ApiContext, { name, isUse }: HeadRequest, call: Call): Promise<StreamHead> {
   return withStream(api, { name }, call, async (stream) => {
-    await call.race(stream.confirm());
-    if (isUse) stream.use();
+    const confirming = call.race(stream.confirm());
+    await (isUse ? asUse(stream, confirming) : confirming);
     const { id: streamId, settings, logStart, highWatermark: nextOffset, closed: isClosed } = stream;
     return { streamId, settings, logStart, nextOffset, isClosed };
   });

@@ -39,6 +39,7 @@ import { itself } from "../../forward/peers.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
+import { asUse } from "./as-use.ts";
 import { appendToFork } from "./fork-steps.ts";
 import { readReserved } from "./read-memory.ts";
 
@@ -106,7 +107,7 @@ async function planDraft(api: ApiContext, command: ForkCommand, call: Call): Pro
   checkNoSecret(name, "name");
   const streams = openStreams(api);
   const source = await call.race(streams.find(command.source, command.sourceId, call));
-  const described = await describeLatest(source, call);
+  const described = await asUse(source, describeLatest(source, call));
   const inherited = settingsIn(described);
   const settings = settingsOver(inherited, command.settings, api.limits);
   if (settings.contentType !== inherited.contentType) throw otherContentType(command, inherited);

@@ -9,6 +9,7 @@ import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { isWithin, type SharedRead } from "../feeds.ts";
 import { findSuccessor } from "../stream-by-name.ts";
+import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import { readReserved, reserveMemory } from "./read-memory.ts";
 import type { ReadQuery } from "./requests.ts";
@@ -50,15 +51,14 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   let startOffset: number | undefined;
   for (let isLast = query.streamId !== undefined; startOffset === undefined; isLast = true) {
     try {
-      if (query.isLinearizable) await call.race(stream.confirm());
+      if (query.isLinearizable) await asUse(stream, call.race(stream.confirm()));
       if (query.atLeastOffset !== undefined) await waitForOffset(api, stream, query.atLeastOffset, endMs, call);
-      startOffset = await call.race(stream.resolve(query.start));
+      startOffset = await asUse(stream, call.race(stream.resolve(query.start)));
     } catch (error) {
       if (isLast) throw error;
       stream = await findSuccessor(api, stream, error, call);
     }
   }
-  stream.use();
   // Feeds read neither control batches nor by index.
   const waitsAt = query.form === "stored" || query.startIndex !== undefined ? undefined : startOffset;
   const offer = await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call, waitsAt);
@@ -73,7 +73,7 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const readNow = () => call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
   const controls = { startIndex: query.startIndex, controlBatches: query.form === "stored" };
   const patienceMs = shared ? undefined : stream.readPatienceMs(startOffset, controls);
-  const answer = await readReserved(api, call, { read: readNow, reservedBytes, patienceMs });
+  const answer = await asUse(stream, readReserved(api, call, { read: readNow, reservedBytes, patienceMs }));
   const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
   api.responseMemory.correct(call.channel, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
   if (sending === "encoded" && shared === undefined) countEncoded(api, bytes);
@@ -185,7 +185,7 @@ async function waitForOffset(
   endMs: number,
   call: Call,
 ): Promise<void> {
-  await call.race(stream.ready());
+  await asUse(stream, call.race(stream.ready()));
   await waitUntil(api, stream, () => stream.deleted || stream.closed || stream.highWatermark >= atLeast, endMs, call);
   if (stream.deleted) throw deleted(stream);
   const { highWatermark: nextOffset, name, logStart } = stream;

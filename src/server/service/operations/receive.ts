@@ -41,6 +41,7 @@ import { nodeLags } from "../../forward/rejections.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
+import { asUse } from "./as-use.ts";
 import { atConsumersLeader, withNamedStream } from "./consumer-requests.ts";
 import { moveError } from "./dead-letter-routes.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
@@ -104,11 +105,10 @@ export async function receiveRecords(
     endMs: api.clock.monotonicMs() + waitMs,
   };
   return await withNamedStream(api, request, call, async (stream) => {
-    stream.use();
     const receivers = api.receivers.of(stream.id, group);
     const name = { streamId: stream.id, stream: stream.name, name: group };
     const receiver = new Receiver({ api, call, stream, name, query, receivers });
-    const response = await (waitMs > 0 ? receiver.wait() : receiver.poll());
+    const response = await asUse(stream, waitMs > 0 ? receiver.wait() : receiver.poll());
     if (call.ended !== undefined) throw call.ended;
     return response ?? receiver.response();
   });
@@ -174,7 +174,7 @@ class Receiver {
   async wait(): Promise<ReceiveRecordsResponse | undefined> {
     const received = await this.#lease();
     if (received !== undefined) return received;
-    const { api, call, stream, query, receivers } = this.#options;
+    const { api, call, query, receivers } = this.#options;
     const { waker } = receivers;
     let isOver = false;
     let end = () => {};
@@ -186,7 +186,7 @@ class Receiver {
       };
     });
     const timer = api.clock.after(query.endMs - api.clock.monotonicMs(), end);
-    const stops = [api.drain.onDrain(end), call.onEnd(end), stream.hold()];
+    const stops = [api.drain.onDrain(end), call.onEnd(end)];
     receivers.waiting++;
     try {
       if (!(await receivers.watch(ended))) return undefined;

@@ -23,6 +23,7 @@ import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.
 import { noDigest } from "../history.ts";
 import type { ResponseMemory } from "../response-memory.ts";
 import { withStream } from "../stream-by-name.ts";
+import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { framesOf, responseMaxBytes } from "./response-size.ts";
@@ -667,11 +668,14 @@ async function find(tail: Tail, number: number, request: TailedStream): Promise<
   try {
     return await withStream(api, { name: request.stream, streamId: request.streamId }, call, async (stream) => {
       field = "start";
-      const startOffset = await call.race(stream.resolve(start)).catch((error: unknown) => {
-        // The first read reports the gap.
-        if (skipsGaps && start.at === "offset" && isTrimmed(error)) return start.offset;
-        throw error;
-      });
+      const resolving = call.race(stream.resolve(start));
+      const startOffset = await (tail.query.isPassive ? resolving : asUse(stream, resolving)).catch(
+        (error: unknown) => {
+          // The first read reports the gap.
+          if (skipsGaps && start.at === "offset" && isTrimmed(error)) return start.offset;
+          throw error;
+        },
+      );
       const followed = new FollowedStream(tail, number, request, stream, startOffset);
       try {
         // The tail's other streams must not wait for the archive.

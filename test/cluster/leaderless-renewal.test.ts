@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect } from "../../src/client/index.ts";
+import { startCluster } from "../support/cluster.ts";
+import { until } from "../support/until.ts";
+import { votesIn } from "./support/servers.ts";
+
+const retryMs = 200;
+/** The path of each kind of read. */
+const reads: readonly ((name: string) => string)[] = [
+  (name) => `/v1/streams/${name}/records`,
+  (name) => `/v1/streams/${name}/records?follow=true`,
+  (name) => `/v1/stream/${name}?offset=-1`,
+  (name) => `/v1/stream/${name}?offset=-1&live=sse`,
+];
+
+test("a stream without a majority is kept while its reader retries", { timeout: 120_000 }, async () => {
+  await using cluster = await startCluster({ nodes: 3 });
+  const [asked, holder] = [cluster.node("a"), cluster.node("c")];
+  await using client = connect(asked.url);
+  const { streams, log } = client.services;
+  const done = new AbortController();
+  const retry = async (path: string) => {
+    for (const { signal } = done; !signal.aborted; await sleep(retryMs)) {
+      await fetch(asked.url + path, { signal })
+        .then(({ body }) => body?.cancel())
+        .catch(() => {});
+    }
+  };
+  const names: string[] = [];
+  for (let count = 0; names.length < reads.length; count++) {
+    const name = `s${count}`;
+    await streams.createStream({ name, settings: { replicationFactor: 1n, idleTtlS: 5n } });
+    await log.append({ stream: name, records: [{}] });
+    if (await votesIn(holder, name)) names.push(name);
+    for (const stream of names) await log.append({ stream, records: [{}] });
+  }
+  await holder.end("SIGTERM");
+  const readers = reads.map((pathOf, at) => retry(pathOf(names[at] ?? "")));
+  try {
+    await streams.createStream({ name: "unread", settings: { idleTtlS: 6n } });
+    await until(async () => (await streams.listStreams({ prefix: "unread" })).streams.length === 0);
+    holder.start();
+    await holder.ready();
+    const { streams: kept } = await streams.listStreams({});
+    assert.deepEqual(
+      kept.map(({ name }) => name),
+      names.toSorted(),
+    );
+  } finally {
+    done.abort();
+    await Promise.all(readers);
+  }
+});

@@ -7,19 +7,30 @@
 import { create } from "@bufbuild/protobuf";
 import { anonymous, type Subject } from "../../../access/subject.ts";
 import { sleep } from "../../../base/sleep.ts";
-import { TailraceError } from "../../../model/errors.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
 import type { RouteSetter, StoredConsumerGroup } from "../../../wire/consumer-group.ts";
 import { type EndRoutesRequest, LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { describeAtLeader } from "../../forward/describe.ts";
+import { itself } from "../../forward/peers.ts";
 import { forwardedUnchanged } from "../../forward/served-stream.ts";
 import { tokenPrefix } from "../auth/access-tokens.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openCluster } from "../context.ts";
+import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { atConsumersLeaderAsNode, atConsumersLeaderIfExists, type ConsumerRequest } from "./consumer-requests.ts";
 
 const method = LeaseService.method.endRoutes;
 const retryAfterMs = 1_000;
 /** Limit on the attempts to record a revocation in the groups. */
 const endAttemptsMax = 600;
+
+/** @throws {TailraceError} The stream is missing, or closed. */
+export async function checkDeadLetterStream(api: ApiContext, name: string, call: Call): Promise<void> {
+  // The caller may append to the stream, but may lack `view`.
+  const stream = await call.race(openStreams(api).find(name, undefined, itself));
+  const { closed } = await call.race(describeAtLeader(stream));
+  if (!closed) return;
+  throw invalidField("dead_letter_stream", `"${name}" is closed, and accepts no records`, "Use an open stream");
+}
 
 /** The caller as the setter of a route. Undefined if the node allows everything. */
 export function setterOf({ permissions }: ApiContext, { caller }: Call): RouteSetter | undefined {

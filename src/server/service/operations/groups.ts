@@ -46,7 +46,7 @@ import {
   ownerOf,
   withNamedStream,
 } from "./consumer-requests.ts";
-import { isMissing, isRouteStopped, isSetterUnknown, setterOf } from "./dead-letter-routes.ts";
+import { checkDeadLetterStream, isMissing, isRouteStopped, isSetterUnknown, setterOf } from "./dead-letter-routes.ts";
 
 const { method } = ConsumerService;
 
@@ -192,7 +192,7 @@ async function checkRoute(
   if (name === stream) throw invalidField(field, "it is the stream that the group consumes", "Use another stream");
   api.permissions.require(call, "read", stream, routing);
   api.permissions.require(call, "append", name);
-  if (call.routing !== "forwarded") await call.race(openStreams(api).find(name, undefined, call));
+  if (call.routing !== "forwarded") await checkDeadLetterStream(api, name, call);
   const setter = setterOf(api, call);
   if (setter === undefined) return undefined;
   const cluster = openCluster(api);

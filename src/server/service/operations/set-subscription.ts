@@ -28,9 +28,10 @@ import { toMicros } from "../../../wire/timestamp.ts";
 import { itself } from "../../forward/peers.ts";
 import { asOwner, takeOverHint } from "../auth/push-owners.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openCluster, openStreams } from "../context.ts";
+import { type ApiContext, openCluster } from "../context.ts";
 import type { Target } from "../subscription-run.ts";
 import { ownerOf } from "./consumer-requests.ts";
+import { checkDeadLetterStream } from "./dead-letter-routes.ts";
 
 const ranges = {
   batch: { field: "batch", min: 1, max: 1_000 },
@@ -116,7 +117,7 @@ export async function setSubscription(
   if (given.url !== undefined) await call.race(outbound.check(given.url));
   // A dry run, so that a request that will fail doesn't record the feature.
   apply(target.known, changeContext(api, what));
-  if (given.deadLetterStream) await call.race(openStreams(api).find(given.deadLetterStream, undefined, itself));
+  if (given.deadLetterStream) await checkDeadLetterStream(api, given.deadLetterStream, call);
   await call.race(cluster.features?.checkPushKey(keys.fingerprints[0], what) ?? Promise.resolve());
   await call.race(cluster.useFeature("push", what, itself));
 

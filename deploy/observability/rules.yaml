@@ -304,6 +304,21 @@ groups:
           summary: "Subscription {{ $labels.subscription }} cannot deliver its records"
           runbook: docs/reference/runbook.md#tailracesubscriptionfails
 
+      # The count may have grown while no node reported it, so this compares with the last value from before the gap.
+      - alert: TailraceSubscriptionMissedRecords
+        expr: |-
+          max by (job, namespace, subscription) (tailrace_subscription_deleted_records)
+            - (
+              max by (job, namespace, subscription) (tailrace_subscription_deleted_records offset 1h)
+                or max by (job, namespace, subscription) (last_over_time(tailrace_subscription_deleted_records[1d] offset 1h))
+                or 0 * max by (job, namespace, subscription) (tailrace_subscription_deleted_records)
+            )
+            > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} records were deleted before subscription {{ $labels.subscription }} delivered them"
+          runbook: docs/reference/runbook.md#tailracesubscriptionmissedrecords
+
       # "max by" keeps the alert pending when the streams get other leaders.
       - alert: TailraceArchiveLags
         expr: |-

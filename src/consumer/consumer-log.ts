@@ -12,7 +12,7 @@ import { withoutTokenSecrets } from "../model/token-secrets.ts";
 import type { AgreedClock } from "../stream/agreed-clock.ts";
 import { shareOf, shareUsed } from "../stream/client-share.ts";
 import type { Stream } from "../stream/types.ts";
-import { idOf } from "./key-index.ts";
+import { idOf, kindOf } from "./key-index.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
 import { delayedMax, isVoidPage, PageStore } from "./pages.ts";
 
@@ -81,7 +81,7 @@ export class ConsumerLog {
     return this.#log.transact(decide);
   }
 
-  /** A page of cursors or groups, ordered by stream id, then bytewise by name. Omits those of deleted streams. */
+  /** A page of cursors or groups, ordered by stream id, then bytewise by name. Omits obsolete ones. */
   list<T extends { readonly stream: string }>(
     stream: Stream,
     kind: ConsumerKind,
@@ -159,13 +159,17 @@ export class ConsumerLog {
     return this.#owners.get(value);
   }
 
-  /** The keys of one kind, without those of deleted streams. */
+  /** The keys of one kind, without obsolete ones. */
   *keys(values: KeyedValues, kind: ConsumerKind, streamId: number | undefined): Generator<string> {
-    for (const key of values.keys(kind, streamId)) if (!this.#isDeleted(idOf(key))) yield key;
+    for (const key of values.keys(kind, streamId)) if (!this.#isOrphan(key)) yield key;
   }
 
-  readonly #isObsolete = (key: string, get: KeyedValues["get"]): boolean =>
-    this.#isDeleted(idOf(key)) || isVoidPage(key, get);
+  readonly #isObsolete = (key: string, get: KeyedValues["get"]): boolean => this.#isOrphan(key) || isVoidPage(key, get);
+
+  /** The group of a subscription outlasts its stream, until the sender has counted the records that it has missed. */
+  #isOrphan(key: string): boolean {
+    return this.#isDeleted(idOf(key)) && kindOf(key) !== "push";
+  }
 
   /** The id 0 is for keys that belong to no stream. */
   #isDeleted(streamId: number): boolean {

@@ -80,6 +80,8 @@ export interface GroupLeaseRequest extends Pick<LeaseRequest, "maxRecords" | "ma
   /** Identifies the worker's call for `undoReceive`. 0 for none. */
   readonly receiveId?: bigint;
   readonly mustExist?: boolean;
+  /** Raises the group's `endOffset`. */
+  readonly endOffset?: number;
   /** If true, the group acts as if it had no dead-letter stream. */
   readonly isRouteStopped?: (group: StoredConsumerGroup) => boolean;
   readonly useFeature?: UseFeature;
@@ -160,7 +162,7 @@ export class ConsumerGroups {
     facts: RecordFacts,
     request: GroupLeaseRequest,
   ): Promise<Granted | "missing" | "undone"> {
-    const { receiveId = 0n } = request;
+    const { receiveId = 0n, endOffset = 0 } = request;
     const key = receiveKey(name, receiveId);
     const isUndone = () => this.#receives.get(key)?.isUndone === true;
     if (!this.#features.has("push") && Math.max(0, ...(facts.dues ?? [])) > (this.#agreedMs ?? 0)) {
@@ -180,9 +182,10 @@ export class ConsumerGroups {
       const isBlind = facts.dues === undefined && known.group.pages !== undefined;
       const window = isBlind ? { ...facts, keys: [], bytes: [] } : facts;
       const leased = leaseRecords(known.group, window, { ...request, leaseMs, keepsDead, maySkip, delay });
-      this.#store(values, name, known, leased.group);
+      const group = endOffset > (leased.group.endOffset ?? 0) ? { ...leased.group, endOffset } : leased.group;
+      this.#store(values, name, known, group);
       const dueMs = leased.dueMs === undefined ? undefined : Math.max(leased.dueMs - known.group.written.ms, 0);
-      return { ...leased, leaseMs, dueMs };
+      return { ...leased, group, leaseMs, dueMs };
     });
     if (typeof granted === "string") return granted;
     if (granted.records.length === 0) {

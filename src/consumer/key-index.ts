@@ -33,7 +33,7 @@ export function idOf(key: string): number {
 }
 
 /** Empty for a key of another form. */
-function kindOf(key: string): string {
+export function kindOf(key: string): string {
   const start = key.indexOf("/") + 1;
   return key.slice(start, Math.max(key.indexOf("/", start), start));
 }

@@ -101,7 +101,7 @@ async function openApiPort(context: NodeContext, credentials: Credentials, guard
   };
   const health = () => {
     const { report } = security;
-    const notices = [...(report.notices ?? []), ...archiveNotices(context)];
+    const notices = [...(report.notices ?? []), ...archiveNotices(context), ...api.push.notices()];
     return { ...status.health, ...report, ...shared, notices };
   };
   return { ...guard, api, address, security, health };

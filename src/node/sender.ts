@@ -28,6 +28,7 @@ export function startPush(
     nodeId: context.status.nodeId,
     access: context.push,
     watchEnds: watchEndsOf(context, guarded, storage),
+    finalEndOf: (id) => streams.finalEndOf(id),
     useFeature: (feature, action) => view.useFeature(feature, action, itself),
     checkKey: async (fingerprint, action) => await view.features?.checkPushKey(fingerprint, action),
     random: randomFraction,

@@ -31,6 +31,8 @@ const roundRetryMinMs = 1_000;
 const roundRetryMaxMs = 30_000;
 /** A stream shows in the status once this many rounds have failed in a row. Elections cause fewer. */
 const reportedFailures = 3;
+/** A stream that can't lease stores a new end, or counts a trim, after this delay. */
+const noteChangeMs = 1_000;
 const never = Number.POSITIVE_INFINITY;
 
 /** The records of one request, or those to move to the dead-letter stream. */
@@ -90,7 +92,7 @@ interface Outcome {
 
 /** The parts of a group that the sender keeps in memory. */
 export interface Progress
-  extends Pick<StoredConsumerGroup, "nextOffset" | "delayed" | "isDelayedMaxReached" | "deleted"> {
+  extends Pick<StoredConsumerGroup, "nextOffset" | "endOffset" | "delayed" | "isDelayedMaxReached" | "deleted"> {
   /** Where the group needs to read next. */
   readonly windowOffset: number;
   /** No record below this offset is unacknowledged, or was set aside. A replay searches for due times from here on. */
@@ -123,6 +125,8 @@ export class GroupWorker implements Scheduled {
   #fromOffset = 0;
   /** When the next open or delayed record can be leased. */
   #dueAtMs = never;
+  /** When to store that the stream has changed, unless a round does so earlier. */
+  #noteAtMs = never;
   /** With order by stream, only an outcome allows a lease before this time. */
   #busyUntilMs = 0;
   /** The last rounds have failed, or have not moved although there are records. */
@@ -172,7 +176,8 @@ export class GroupWorker implements Scheduled {
 
   get storeAtMs(): number {
     if (this.#outcomes !== undefined || this.#endsDelays) return 0;
-    return this.#isStale && !this.#isReadLate ? (this.#setback?.untilMs ?? 0) : never;
+    if (this.#isReadLate) return never;
+    return Math.min(this.#isStale ? (this.#setback?.untilMs ?? 0) : never, this.#noteAtMs);
   }
 
   /** Why the stream can't be served, if that is worth reporting. */
@@ -185,13 +190,32 @@ export class GroupWorker implements Scheduled {
 
   /** The unacknowledged records, without the delayed ones. */
   get lag(): number {
-    if (this.progress === undefined) return 0;
-    const { nextOffset, open, skipped } = this.progress;
-    return open + skipped + Math.max(this.#endOffset - Math.max(nextOffset, this.logStart, this.#fromOffset), 0);
+    return this.#unacknowledged(Math.max(this.logStart, this.#fromOffset), this.#endOffset);
   }
 
-  /** Notes that the stream has records below `endOffset`. */
+  /**
+   * All records that the subscription has missed in the stream, which was deleted.
+   * @param firstOffset Where the group would have begun, if that is known.
+   */
+  missed(firstOffset = never): number {
+    const { endOffset: storedEnd = 0, delayed = 0, deleted = 0 } = this.progress ?? {};
+    const finalEnd = this.isReplay ? 0 : this.#context.finalEndOf(this.streamId);
+    const endOffset = Math.max(this.#endOffset, storedEnd, finalEnd);
+    if (this.progress === undefined) return Math.max(endOffset - firstOffset, 0);
+    return this.#unacknowledged(this.#fromOffset, endOffset) + delayed + deleted;
+  }
+
+  #unacknowledged(startOffset: number, endOffset: number): number {
+    if (this.progress === undefined) return 0;
+    const { nextOffset, open, skipped } = this.progress;
+    return open + skipped + Math.max(endOffset - Math.max(nextOffset, startOffset), 0);
+  }
+
+  /** Notes that the stream has records below `endOffset`. A trim repeats the last end. */
   extend(endOffset: number): void {
+    if (endOffset > (this.progress?.nextOffset ?? 0) || this.hasOpenRecords) {
+      this.#noteAtMs = Math.min(this.#noteAtMs, this.#context.clock.monotonicMs() + noteChangeMs);
+    }
     if (endOffset <= this.#endOffset) return;
     this.#endOffset = endOffset;
     if (this.#setback?.error === undefined) this.#setback = undefined;
@@ -230,10 +254,14 @@ export class GroupWorker implements Scheduled {
   /** Runs one round, and resolves with the records that it has leased. Never rejects. */
   async round(round: Round): Promise<readonly Delivery[]> {
     this.isInRound = true;
+    const hasNote = this.#noteAtMs !== never;
+    this.#noteAtMs = never;
     try {
       return await this.#round(round);
     } catch (error) {
       if (!(error instanceof LateReadError)) this.#fail(error);
+      // A round without a lease needs neither the owner's permission nor the records.
+      if (hasNote && round.wantedRecords > 0) this.extend(this.#endOffset);
       return [];
     } finally {
       this.isInRound = false;
@@ -388,6 +416,7 @@ export class GroupWorker implements Scheduled {
       openMax,
       leaseMs: subscription.timeoutMs + leaseMarginMs,
       mustExist: true,
+      endOffset: this.#endOffset,
       useFeature,
       select: (group) => {
         const batches = new Batches(rules, group);
@@ -410,6 +439,7 @@ export class GroupWorker implements Scheduled {
     this.#settings = { deadLetterStream, deliveriesMax };
     this.progress = {
       nextOffset,
+      endOffset: group.endOffset,
       windowOffset: rescanOffset(group) ?? nextOffset,
       pendingOffset: pendingOffsetOf(group),
       open: open.length,

@@ -6,12 +6,14 @@ import { present } from "../base/assert.ts";
 import { sleep } from "../base/sleep.ts";
 import type { ConsumerLog } from "../consumer/consumer-log.ts";
 import type { Timer } from "../host/clock.ts";
+import type { Notice } from "../model/notice.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { consumersName } from "../stream/consumer-settings.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import type { Owners } from "./owners.ts";
 import { Sender, type SubscriptionReport } from "./sender.ts";
+import { blockedNotices } from "./status.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import type { SenderContext } from "./types.ts";
 
@@ -42,6 +44,8 @@ export class Push {
   #host: PushHost | undefined;
   #term: Term | undefined;
   #timer: Timer | undefined;
+  /** Kept for one tick, because a report visits all streams of its subscription. */
+  #notices: readonly Notice[] | undefined;
   #lastMicros = 0;
   #isSending = true;
 
@@ -90,6 +94,11 @@ export class Push {
     return term.sender.names.flatMap((name) => term.sender.report(name) ?? []);
   }
 
+  notices(): readonly Notice[] {
+    this.#notices ??= blockedNotices(this.reports().map(({ status }) => status));
+    return this.#notices;
+  }
+
   /** Resolves with a sender that knows all earlier changes. @throws {NotLeaderError} */
   async sender(): Promise<Sender> {
     const log = this.#log;
@@ -125,6 +134,7 @@ export class Push {
 
   #tick(): void {
     this.#timer = this.#options.clock.after(tickMs, () => this.#tick());
+    this.#notices = undefined;
     const log = this.isUsed ? this.#log : undefined;
     // A sole voter elects itself only on demand.
     if (log !== undefined && log.log.stored.nodes.length <= 1) log.log.replica?.requestLeader();

@@ -200,6 +200,27 @@ describe("a subscription", () => {
     assert.deepEqual([sent(world), world.status("s").deleted], [["4"], 3n]);
   });
 
+  for (const hindrance of ["paused", "denied", "unreachable"]) {
+    test(`${hindrance}: counts once the records of a stream that is deleted while no node sends`, async () => {
+      const world = await World.start();
+      await world.set("s");
+      await world.append("orders/a", "sent");
+      if (hindrance === "paused") await world.change("s", { pauseReason: "asked" });
+      if (hindrance === "denied") world.denied.push("orders/*");
+      world.reply = () => refused;
+      await world.append("orders/a", "1");
+      await world.append("orders/a", "2", "3");
+      await world.pass(2_000);
+      world.sender.stop();
+      await world.streams.delete("orders/a");
+      for (const sender of ["next", "later"]) {
+        // These senders had no replica.
+        await world.takeOver({ finalEndOf: () => 0 });
+        assert.deepEqual([world.status("s").deleted, await world.groups()], [3n, []], sender);
+      }
+    });
+  }
+
   test("replays from a time with new ids, and leaves no group behind", async () => {
     const world = await World.start();
     await world.set("s");

@@ -29,6 +29,13 @@ export interface SubscriptionReport {
   readonly counters: Readonly<Counters>;
 }
 
+/** The group of a deleted stream. */
+interface Orphan {
+  readonly dispatcher: Dispatcher;
+  readonly name: ConsumerName;
+  readonly missed: number;
+}
+
 export class Sender {
   readonly #context: SenderContext;
   readonly #subscriptions: Subscriptions;
@@ -39,6 +46,7 @@ export class Sender {
   };
   /** By the name of the subscription. */
   readonly #dispatchers = new Map<string, Dispatcher>();
+  readonly #orphans = new Set<Orphan>();
   #stopEnds = () => {};
   #stopCatalogue = () => {};
   #ownerChanges: number;
@@ -64,9 +72,16 @@ export class Sender {
     for (const group of items) {
       const { streamId, stream, name } = group;
       const dispatcher = byId.get(Number.parseInt(name, 10));
-      if (dispatcher !== undefined && isUsed(group, dispatcher.subscription)) {
-        dispatcher.add(new GroupWorker(this.#context, { streamId, stream, name }, name.endsWith(replaySuffix), group));
-      } else unused.push(...retire(dispatcher, { streamId, name }, pendingOffsetOf(group)));
+      const isDeleted = streams.isDeleted(streamId);
+      if (dispatcher === undefined || !isUsed(group, dispatcher.subscription)) {
+        unused.push(...retire(isDeleted ? undefined : dispatcher, { streamId, name }, pendingOffsetOf(group)));
+        continue;
+      }
+      const worker = new GroupWorker(this.#context, { streamId, stream, name }, name.endsWith(replaySuffix), group);
+      // An older sender stores no end, and leaves the groups that it has counted behind.
+      const isCounted = group.endOffset === undefined && this.#context.finalEndOf(streamId) === 0;
+      if (isDeleted) this.#addOrphan({ dispatcher, name: worker.name, missed: isCounted ? 0 : worker.missed() });
+      else dispatcher.add(worker);
     }
     void this.#deleteGroups(unused);
     this.#stopCatalogue = streams.onChange((events) => this.#onCatalogue(events));
@@ -156,22 +171,22 @@ export class Sender {
     this.#saveAtMs = this.#context.clock.monotonicMs() + saveEveryMs;
     const dispatchers = [...this.#dispatchers.values()];
     await Promise.all(dispatchers.map((dispatcher) => this.#saveFacts(dispatcher).catch(this.#context.failed)));
+    await this.#deleteOrphans();
     await this.#reseal(dispatchers).catch(this.#context.failed);
     this.#isSaving = false;
   }
 
   async #saveFacts(dispatcher: Dispatcher): Promise<void> {
-    const { subscription, courier, unstoredDeleted } = dispatcher;
+    const { subscription, courier } = dispatcher;
     const { lastError = subscription.lastError } = courier;
     const isSame = lastError?.time?.seconds === subscription.lastError?.time?.seconds;
-    if (isSame && unstoredDeleted === 0 && !isNewlyGone(dispatcher)) return;
+    if (isSame && !isNewlyGone(dispatcher)) return;
     await this.change(subscription.name, (known) => {
       if (known?.id !== subscription.id) return known;
       const isGone = courier.isGone && known.pauseReason === "";
       const pauseReason = isGone ? pausedByEndpoint : known.pauseReason;
-      return { ...known, lastError, pauseReason, deleted: known.deleted + unstoredDeleted };
+      return { ...known, lastError, pauseReason };
     });
-    dispatcher.unstoredDeleted -= unstoredDeleted;
   }
 
   /** Moves the subscriptions to the first push key, once the other nodes have it too. */
@@ -237,25 +252,53 @@ export class Sender {
     return worker;
   }
 
-  /** A stream's groups are deleted with it. */
   #onCatalogue(events: readonly CatalogueEvent[]): void {
     for (const { kind, stream } of events) {
       if (kind !== "deleted") continue;
       for (const dispatcher of this.#dispatchers.values()) {
+        const superseded = dispatcher.superseded.get(stream.id);
+        if (superseded !== undefined) this.#addOrphan({ dispatcher, name: superseded.name, missed: 0 });
         dispatcher.superseded.delete(stream.id);
         const worker = dispatcher.workers.get(stream.id);
         if (worker === undefined) continue;
-        dispatcher.unstoredDeleted += worker.lag + (worker.progress?.delayed ?? 0) + (worker.progress?.deleted ?? 0);
+        const isAllWanted = stream.createdMicros >= dispatcher.subscription.fromMicros;
+        const missed = worker.missed(isAllWanted ? stream.creation.startOffset : undefined);
+        this.#addOrphan({ dispatcher, name: worker.name, missed });
         dispatcher.remove(worker);
       }
     }
   }
 
+  #addOrphan(orphan: Orphan): void {
+    this.#orphans.add(orphan);
+    orphan.dispatcher.unstoredDeleted += orphan.missed;
+  }
+
+  /** One commit deletes a group and counts its missed records, so they count once, whichever senders fail. Never rejects. */
+  async #deleteOrphans(): Promise<void> {
+    const deleteOne = async (orphan: Orphan) => {
+      const { dispatcher, missed } = orphan;
+      const { name, id } = dispatcher.subscription;
+      const count: SubscriptionChange = (known) =>
+        known?.id === id && missed > 0 ? { ...known, deleted: known.deleted + missed } : known;
+      await this.change(name, count, { deletes: orphan.name });
+      dispatcher.unstoredDeleted -= missed;
+      this.#orphans.delete(orphan);
+    };
+    await this.#deleteEach([...this.#orphans], deleteOne);
+  }
+
   /** Never rejects. The next sender deletes the groups that remain. */
   async #deleteGroups(names: readonly ConsumerName[]): Promise<void> {
-    const { groups, log, failed } = this.#context;
-    for (let at = 0; at < names.length && !this.#isStopped; at += deletionsMax) {
-      await Promise.all(names.slice(at, at + deletionsMax).map((name) => groups.delete(log, name))).catch(failed);
+    const { groups, log } = this.#context;
+    await this.#deleteEach(names, (name) => groups.delete(log, name));
+  }
+
+  async #deleteEach<T>(groups: readonly T[], deleteOne: (group: T) => Promise<unknown>): Promise<void> {
+    for (let at = 0; at < groups.length && !this.#isStopped; at += deletionsMax) {
+      await Promise.all(
+        groups.slice(at, at + deletionsMax).map((group) => deleteOne(group).catch(this.#context.failed)),
+      );
     }
   }
 }

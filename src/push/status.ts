@@ -3,6 +3,7 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
+import type { Notice } from "../model/notice.ts";
 import {
   PushOrder,
   type Subscription as SubscriptionMessage,
@@ -22,6 +23,8 @@ const pausedByRestore =
   "It comes from another cluster, by a restore or a repair. That cluster may still call the same endpoint. Resume it to send from this one";
 const delayedMaxReached =
   "A stream is stopped before a delayed record, because the cluster has reached delayed_max. It continues when delayed records are due";
+/** Limit on the subscriptions that a notice names. */
+const namedMax = 3;
 
 export function statusOf(dispatcher: Dispatcher, context: SenderContext): SubscriptionMessage {
   const { subscription, courier } = dispatcher;
@@ -56,6 +59,16 @@ export function statusOf(dispatcher: Dispatcher, context: SenderContext): Subscr
     nextAttempt: Number.isFinite(waitMs) ? fromMicros(nowMicros + Math.round(waitMs) * 1000) : undefined,
     lastSuccess: courier.lastSuccessMicros === undefined ? undefined : fromMicros(courier.lastSuccessMicros),
   });
+}
+
+/** For `cluster status`. It leaves the reasons out, because they name streams that an observer may not see. */
+export function blockedNotices(statuses: readonly SubscriptionMessage[]): Notice[] {
+  const names = statuses.filter(({ state }) => state === SubscriptionState.BLOCKED).map(({ name }) => name);
+  if (names.length === 0) return [];
+  const subject = names.length === 1 ? "1 subscription is" : `${names.length} subscriptions are`;
+  const more = names.length > namedMax ? ` and ${names.length - namedMax} more` : "";
+  const what = `${subject} blocked: ${names.slice(0, namedMax).join(", ")}${more}`;
+  return [{ kind: "push_blocked", severity: "warning", what, todo: 'Run "tailrace push ls" to see why' }];
 }
 
 interface Totals {

@@ -2,7 +2,7 @@
  * The subscriptions in `_consumers`, and the rules that hold among them.
  * @module
  */
-import { type ConsumerLog, keyOf } from "../consumer/consumer-log.ts";
+import { type ConsumerLog, type ConsumerName, keyOf } from "../consumer/consumer-log.ts";
 import type { KeyedValues } from "../consumer/keyed-log.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
@@ -32,6 +32,8 @@ export interface ChangeOptions {
   readonly share?: Limits | undefined;
   /** Whether errors may name the subscriptions of this pattern. By default they name none. */
   readonly isShown?: (streams: string) => boolean;
+  /** A group to delete in the same commit. */
+  readonly deletes?: ConsumerName;
 }
 
 /** @throws {NotLeaderError} This node doesn't lead `_consumers`, which each method takes as `log`. */
@@ -56,6 +58,7 @@ export class Subscriptions {
     return this.#log.transact(log, (values) => {
       const known = find(values, name);
       const changed = change(known);
+      if (options.deletes !== undefined) values.set(keyOf("push", options.deletes), undefined);
       if (changed === known) return known;
       if (changed !== undefined && changed.deadLetterStream !== known?.deadLetterStream) {
         const others = this.#all(values).filter((other) => other.name !== name);

@@ -79,6 +79,8 @@ export interface SenderContext {
   /** All streams of the cluster, used under the node's own identity. */
   readonly streams: Pick<Streams<PushedStream>, "find" | "isDeleted" | "onChange">;
   readonly watchEnds: WatchEnds;
+  /** See `LocalStreams.finalEndOf`. */
+  readonly finalEndOf: (streamId: number) => number;
   readonly owners: Owners;
   /** Undefined if the node has no push key. */
   readonly access: { readonly keys: PushKeys; readonly outbound: Outbound } | undefined;

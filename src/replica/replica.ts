@@ -181,6 +181,11 @@ export class Replica implements ReplicaMachine {
     return this.#log.storedBytes;
   }
 
+  /** The offset after the last durable record, which may not be committed. */
+  get durableOffset(): number {
+    return this.#log.durableEnd.offset;
+  }
+
   /** Whether the log is corrupt. It then rejects appends, and reads stop at the corruption. */
   get isCorrupt(): boolean {
     return this.#log.corruption !== undefined;

@@ -10,6 +10,7 @@
  */
 
 import { assert, present } from "../base/assert.ts";
+import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
 import { limitExceeded } from "../model/errors.ts";
 import { draftLifetime } from "../model/fork.ts";
@@ -116,6 +117,8 @@ export async function openStreams(options: StreamsOptions): Promise<LocalStreams
 const readRetryMs = 100;
 /** The usual size of a compact entry without its name. An estimate for creations that are not in the catalogue yet. */
 const usualEntryBytes = 16;
+/** Limit on the deleted streams whose ends are remembered. */
+const finalEndsMax = 10_000;
 const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
 
 interface Creation {
@@ -142,6 +145,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly #logs: LocalLogs;
   /** Running removals of logs, by stream id. */
   readonly #removals = new Map<number, Promise<void>>();
+  readonly #finalEnds = new RecentValues<number>(finalEndsMax);
   readonly #changeListeners = new Set<CatalogueListener>();
   /** The access tokens of the cluster. `onChange` reports changes. */
   readonly tokens: TokenChanges;
@@ -519,6 +523,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return id !== metaGroup && id < catalogue.end && catalogue.stream(id) === undefined;
   }
 
+  /** Where this node's copy of a recently deleted stream ended. 0 if that is not known. */
+  finalEndOf(id: number): number {
+    return this.#finalEnds.get(String(id)) ?? 0;
+  }
+
   /** Returns a system stream, and creates it if it doesn't exist. */
   async #system(name: string, settings: StreamSettings): Promise<LocalStream> {
     this.#checkServed();
@@ -696,6 +705,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
         this.#byName.delete(name);
+        // After a start, the deletion may arrive before the replica has learned its commit index.
+        this.#finalEnds.set(String(stored.id), stream.log.replica?.durableOffset ?? 0);
         if (!stream.log.isDraft) this.#names.delete(name);
         // The stream is deleted even if its log can't be removed now.
         const removal = succeeds(stream.log.end())

@@ -29,6 +29,8 @@ export interface StoredConsumerGroup {
   readonly deliveriesMax: number;
   /** Records from this offset on were never leased. */
   readonly nextOffset: number;
+  /** For a subscription: the stream's end, as far as the sender knew it. Undefined if an older node has written the group. */
+  readonly endOffset?: number | undefined;
   /** The id of the most recent lease. Lease ids only increase. */
   readonly lastLeaseId: number;
   /** How many records were deleted before they were acknowledged. */
@@ -112,6 +114,7 @@ export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
     owner: group.owner ?? 0n,
     deliveriesMax: group.deliveriesMax,
     nextOffset: fromPosition(group.nextOffset),
+    endOffset: fromPosition(group.endOffset ?? 0),
     lastLeaseId: fromPosition(lastLeaseId),
     deleted: fromPosition(group.deleted),
     clockId: fromPosition(written.clockId),
@@ -162,6 +165,7 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
     ...(message.owner === 0n ? {} : { owner: message.owner }),
     deliveriesMax: message.deliveriesMax,
     nextOffset: toPosition(message.nextOffset, "next_offset"),
+    ...(message.endOffset === 0n ? {} : { endOffset: toPosition(message.endOffset, "end_offset") }),
     lastLeaseId,
     deleted: toPosition(message.deleted, "deleted"),
     written,

@@ -113,7 +113,7 @@ test("ls and show report a failure, resume retries it, and replay sends it again
   await until(async () => (await shown("failing")).nextAttempt !== undefined);
   assert.match(
     (await push("ls")).stdout,
-    /^failing +failing +http:\S+ +retrying +1 +\d\S+Z +\S+Z the endpoint answered 500$/m,
+    /^failing +failing +http:\S+ +retrying +1 +0 +\d\S+Z +\S+Z the endpoint answered 500$/m,
   );
   assert.match(
     (await push("show", "failing")).stdout,

@@ -133,8 +133,8 @@ describe("the console's subscriptions", ifChromium, () => {
     await open("subscriptions", async (page) => {
       await shows(page, "Backing off");
       const [[, ...billing] = [], [, ...search] = []] = await rowsOf(page, "Subscriptions");
-      assert.match(billing.join("|"), /^Backing off\|1\|the endpoint answered 503.*\|in \d+ min$/);
-      assert.deepEqual(search, ["Active", "0", "–", "–"]);
+      assert.match(billing.join("|"), /^Backing off\|1\|–\|the endpoint answered 503.*\|in \d+ min$/);
+      assert.deepEqual(search, ["Active", "0", "–", "–", "–"]);
       await checkLooks(page, "subscriptions");
 
       await page.goto(secured.urlOf("#/streams/orders/eu?tab=subscriptions"));

@@ -5,8 +5,11 @@ import * as fs from "node:fs";
 import { test } from "node:test";
 import type { Command } from "commander";
 import { createProgram } from "../../src/cli/program.ts";
+import { connect } from "../../src/client/index.ts";
 import { render, whyNoHelm } from "../deploy/kubernetes/support/chart.ts";
 import { startCluster } from "../support/cluster.ts";
+import { pushArgs } from "../support/push-node.ts";
+import { startPushReceiver } from "../support/push-receiver.ts";
 import { unless } from "../support/skip.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { needsPrometheus, rulesFile, shippedAlerts, shippedRules } from "./support/prometheus.ts";
@@ -58,6 +61,21 @@ test("an outage fires one alert, even if its target disappears or changes", scen
     }
     assert.deepEqual([...recording.alerts()], [["TailraceNoMetrics", 7]]);
   }
+});
+
+test("records that a subscription has missed fire an alert", scenes.options, async () => {
+  await using receiver = await startPushReceiver();
+  const alerts = await scenes.standalone({ args: pushArgs(scenes.folder()) }, async (node, recording) => {
+    await using client = connect(node.url);
+    const { push, log, streams } = client.services;
+    await push.setSubscription({ name: "billing", streams: "missed", url: receiver.url });
+    await push.pauseSubscription({ name: "billing" });
+    await log.append({ stream: "missed", records: [{}] });
+    await streams.deleteStream({ name: "missed" });
+    await untilAll([node], /^tailrace_subscription_deleted_records\S+ 1$/m);
+    await recording.hold(3);
+  });
+  assert.deepEqual([...alerts.keys()], ["TailraceSubscriptionMissedRecords"]);
 });
 
 test("each alert has a fault in the matrix", () => {

@@ -17,10 +17,19 @@ import { columns } from "../common/table.ts";
 
 /** A table, then a line for each subscription that is paused or blocked: a reason is too long for a column. */
 export function subscriptionsTable(subscriptions: readonly Subscription[]): string {
-  const head = ["NAME", "STREAMS", "ENDPOINT", "STATE", "LAG", "NEXT ATTEMPT", "LAST ERROR"];
-  const rows = subscriptions.map(({ name, streams, origin, state, lag, nextAttempt, lastError }) => {
+  const head = ["NAME", "STREAMS", "ENDPOINT", "STATE", "LAG", "DELETED", "NEXT ATTEMPT", "LAST ERROR"];
+  const rows = subscriptions.map(({ name, streams, origin, state, lag, deleted, nextAttempt, lastError }) => {
     const error = lastError === undefined ? "-" : `${shortTime(lastError.time)} ${lastError.message}`;
-    return [name, streams, origin, nameIn(SubscriptionState, state), `${lag}`, shortTime(nextAttempt), error];
+    return [
+      name,
+      streams,
+      origin,
+      nameIn(SubscriptionState, state),
+      `${lag}`,
+      `${deleted}`,
+      shortTime(nextAttempt),
+      error,
+    ];
   });
   const reasons = subscriptions
     .filter(({ reason }) => reason !== "")

@@ -147,6 +147,17 @@ const columns: readonly Column<Row>[] = [
   { title: "State", cell: ({ subscription }) => <StateBadge subscription={subscription} /> },
   { title: "Lag", kind: "number", cell: ({ history }) => <Lag history={history} /> },
   {
+    title: "Deleted",
+    kind: "number",
+    isOptional: true,
+    cell: ({ subscription: { deleted } }) =>
+      deleted > 0n ? (
+        <span title="Records that were deleted before their delivery">{formatCount(deleted)}</span>
+      ) : (
+        <None />
+      ),
+  },
+  {
     title: "Last error",
     isOptional: true,
     cell: ({ subscription: { lastError } }) =>

@@ -70,7 +70,9 @@ export function registerPushMetrics(registry: Registry, push: Pick<Push, "report
 function mostUrgent(reports: readonly SubscriptionReport[]): SubscriptionReport[] {
   const rankOf = ({ status }: SubscriptionReport) => states.indexOf(stateOf(status));
   return reports
-    .toSorted((a, b) => rankOf(a) - rankOf(b) || Number(b.status.lag - a.status.lag))
+    .toSorted(
+      (a, b) => rankOf(a) - rankOf(b) || Number(b.status.lag + b.status.deleted - a.status.lag - a.status.deleted),
+    )
     .slice(0, subscriptionSeriesMax);
 }
 

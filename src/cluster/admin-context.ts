@@ -21,6 +21,9 @@ import { metaGroup } from "../stream/meta-log.ts";
 import type { Feature } from "../wire/features.ts";
 import { nodesOf } from "./group-status.ts";
 
+/** Moves consumers back to these offsets, by stream id, if they are beyond them. @throws {TailraceError} */
+export type RewindConsumers = (ends: ReadonlyMap<number, number>) => Promise<void>;
+
 export interface AdminDependencies {
   readonly driver: RaftDriver;
   readonly streams: Pick<
@@ -41,6 +44,7 @@ export interface AdminDependencies {
   /** Undefined if this node has no archive. */
   readonly archive?: ArchiveView | undefined;
   readonly peers?: Pick<Peers, "call"> | undefined;
+  readonly rewindConsumers?: RewindConsumers;
   readonly clock: Clock;
   /** Called when an operator transfers leadership, so that automatic balancing doesn't undo the transfer. */
   readonly leadersChosen: () => void;

@@ -15,7 +15,7 @@ const emptyDisks = new Map(["d", "e"].map((node): [string, NodeCopies] => [node,
  */
 function clusterWith(
   answers: readonly (((copy: StreamCopy) => NodeCopies | undefined) | undefined)[],
-  { known = (_node?: string): boolean => true, disks = emptyDisks, deleting = "" } = {},
+  { known = (_node?: string): boolean => true, disks = emptyDisks, deleting = "", second = "s2" } = {},
 ) {
   const left = [...answers];
   let streams = ["a", "c"].map(
@@ -24,7 +24,7 @@ function clusterWith(
       createdMicros: 0,
       nodes: [node, ...lostNodes],
       isDeleting: node === deleting,
-      creation: { name: `s${i + 1}`, startOffset: 0, checkpoint: new Uint8Array(0) },
+      creation: { name: i === 0 ? "s1" : second, startOffset: 0, checkpoint: new Uint8Array(0) },
     }),
   );
   const decided = new Map<number, SoleVoter>();
@@ -38,6 +38,7 @@ function clusterWith(
   };
   const answer = (node: string): NodeCopies => ({ disk: `${node}/disk`, copies: [copyOn(node)] });
   const chosenVoters = { number: 0, added: [], removed: [], lostDisks: [] };
+  const rewinds: unknown[] = [];
   const context = new AdminContext({
     driver: { options: { node: "a" }, core: { group: () => undefined } } as never,
     streams: {
@@ -61,6 +62,7 @@ function clusterWith(
       onChange: () => () => {},
     },
     clock: systemClock,
+    rewindConsumers: async (ends) => void rewinds.push({ ends: [...ends], decided: [...decided.keys()] }),
     leadersChosen: () => {},
     askPushKeys: async () => [],
     askWhetherReads: async () => true,
@@ -71,7 +73,7 @@ function clusterWith(
       return first ? first(copyOn(node)) : (disks.get(node) ?? answer(node));
     },
   });
-  return { context, decided, names: () => streams.map(({ creation }) => creation.name) };
+  return { context, decided, rewinds, names: () => streams.map(({ creation }) => creation.name) };
 }
 
 describe("streams that lost a majority are all recovered", () => {
@@ -98,6 +100,12 @@ describe("streams that lost a majority are all recovered", () => {
       );
     });
   }
+});
+
+test("consumers move back after `_consumers` is recovered, and before their stream is", async () => {
+  const { context, rewinds } = clusterWith([], { second: "_consumers" });
+  await recoverStreams(context, lostNodes, true);
+  assert.deepEqual(rewinds, [{ ends: [[1, 9]], decided: [2] }]);
 });
 
 test("a stream whose deletion waited for a leader is deleted", async () => {

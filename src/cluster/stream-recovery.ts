@@ -5,14 +5,18 @@
  *    disks could come back, form a majority of a stream's old voters, and elect a leader.
  * 2. The lost nodes lose their votes, so that their streams are placed on other nodes.
  * 3. `_meta` names the one copy that each stream continues with. The node with that copy makes its replica the only
- *    voter (`placement/reconciler.ts`), and other nodes copy the stream from that replica.
+ *    voter (`placement/reconciler.ts`), and other nodes copy the stream from that replica. The stream's consumers
+ *    move back to the end of that copy first.
  * 4. Once the stream has a leader, `_meta` records that the decision was carried out. A stream whose deletion was
  *    waiting for a leader is deleted.
  * @module
  */
+
+import { TailraceError } from "../model/errors.ts";
 import { diskOf, type NodeId, nodeOf } from "../raft/types.ts";
 import type { RecoveredStream } from "../server/forward/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
+import { consumersName } from "../stream/consumer-settings.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
 import { type AdminContext, notReady, rejected } from "./admin-context.ts";
 import { nodesOf } from "./group-status.ts";
@@ -75,12 +79,13 @@ async function resumeStreams(
   const open = new Set<number>();
   /** Streams that were seen to continue. They may have fallen asleep since then. */
   const resumed = new Set<number>();
+  let obstacle: TailraceError | undefined;
   await context.until(async () => {
     const streams = [...context.streams.stored()];
     const { answers, unsure } = await askAll(context, lostNodes);
     const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) if (!losses.has(id)) losses.set(id, loss);
-    await decide(context, [...left.values()]);
+    obstacle = await decide(context, [...left.values()]);
     await completeDeletions(context, [...left.values()]);
     const led = new Set(
       [...answers.values()].flatMap(({ copies }) => copies).flatMap(({ group, isLed }) => (isLed ? group : [])),
@@ -97,6 +102,10 @@ async function resumeStreams(
     }
     return [...open].every((id) => left.get(id)?.missing.some((node) => !context.isUp(node)));
   }, recoveryMaxMs);
+  if (obstacle !== undefined) {
+    const why = `their consumers must be moved back first, but "${consumersName}" is unavailable (${obstacle.why})`;
+    throw notReady(what, why, "Start the nodes that hold it, or name them as lost too. Then run the command again");
+  }
   const kept = new Set([...context.streams.stored()].flatMap(({ id, isDeleting }) => (isDeleting ? [] : id)));
   return [...losses.values()]
     .filter(({ stream }) => kept.has(stream.id))
@@ -208,15 +217,32 @@ function replicasKnown(context: AdminContext, answers: ReadonlyMap<NodeId, NodeC
 /**
  * Records in `_meta` which copy each stream continues with. Skips streams that already have a decision, or that have to
  * wait for a copy.
+ * @returns The error for which streams have to wait for `_consumers`, if any.
  */
-async function decide(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
-  const placements = losses.flatMap(({ stream, best, missing, isPending }) => {
+async function decide(context: AdminContext, losses: readonly LostMajority[]): Promise<TailraceError | undefined> {
+  const decisions = losses.flatMap(({ stream, best, missing, isPending }) => {
     if (best === undefined || missing.length > 0 || isPending || stream.isDeleting) return [];
     const { id, nodes, soleVoter: last } = stream;
     const soleVoter = { replica: best.replica, endIndex: best.endIndex, number: (last?.number ?? 0) + 1 };
-    return [{ id, nodes, soleVoter }];
+    return [{ placement: { id, nodes, soleVoter }, endOffset: best.endOffset }];
   });
-  await place(context, placements);
+  const consumersId = [...context.streams.stored()].find(({ creation }) => creation.name === consumersName)?.id;
+  const ofConsumers = decisions.find(({ placement }) => placement.id === consumersId);
+  if (ofConsumers !== undefined) await place(context, [ofConsumers.placement]);
+  const others = decisions.filter((decision) => decision !== ofConsumers);
+  for (let at = 0; at < others.length; at += decisionsMax) {
+    const some = others.slice(at, at + decisionsMax);
+    const ends = new Map(some.map(({ placement, endOffset }) => [placement.id, endOffset]));
+    try {
+      if (consumersId !== undefined) await context.dependencies.rewindConsumers?.(ends);
+    } catch (error) {
+      if (error instanceof TailraceError && error.code === "unavailable") return error;
+      throw error;
+    }
+    const placements = some.map(({ placement }) => placement);
+    await place(context, placements);
+  }
+  return undefined;
 }
 
 /** Records that the decisions about these streams were carried out. */

@@ -6,6 +6,7 @@
 import { RecentValues } from "../base/recent-values.ts";
 import { Semaphore } from "../base/semaphore.ts";
 import { Waker } from "../base/waker.ts";
+import type { CatalogueEvent } from "../stream/catalogue.ts";
 
 /**
  * Limit on a group's concurrent lease requests. With a higher limit, most workers would read records that are then
@@ -28,6 +29,16 @@ export class Receivers {
     const receivers = new ConsumerGroupReceivers();
     this.#groups.set(key, receivers);
     return receivers;
+  }
+
+  /** Forgets all offsets when a stream is recovered, because that may lower them. Each group's next request learns them again. */
+  changed(events: readonly CatalogueEvent[]): void {
+    if (!events.some(({ stream }) => stream.soleVoter?.replica)) return;
+    for (const receivers of this.#groups.values()) {
+      receivers.nextOffset = undefined;
+      receivers.rescanOffset = undefined;
+      receivers.logStart = 0;
+    }
   }
 }
 

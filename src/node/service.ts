@@ -55,7 +55,9 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   logStart(folder, streams, logger);
   startWatches(context, folder, streams);
 
-  const cluster = routing && serveCluster(routing);
+  const cluster = routing && serveCluster(routing, api.rewindConsumers);
+  const stopReceivers = streams.onChange((events) => api.receivers.changed(events));
+  disposal.defer("background", stopReceivers);
   const view = cluster?.view ?? standaloneView(context, ports, folder, streams);
   startPush(api.push, context, storage, guarded, view);
   registerPushMetrics(registry, api.push);

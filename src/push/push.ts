@@ -5,12 +5,14 @@
 import { present } from "../base/assert.ts";
 import { sleep } from "../base/sleep.ts";
 import type { ConsumerLog } from "../consumer/consumer-log.ts";
+import { type NewEnds, rewindStored } from "../consumer/rewind.ts";
 import type { Timer } from "../host/clock.ts";
 import type { Notice } from "../model/notice.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { consumersName } from "../stream/consumer-settings.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
+import type { Stream } from "../stream/types.ts";
 import type { Owners } from "./owners.ts";
 import { Sender, type SubscriptionReport } from "./sender.ts";
 import { blockedNotices } from "./status.ts";
@@ -107,6 +109,14 @@ export class Push {
     if (term === undefined) throw new NotLeaderError(log?.id ?? 0, null);
     await term.started;
     return term.sender;
+  }
+
+  /** Runs `rewindStored`, and replaces the sender, which has the lost positions in memory. */
+  async rewind(log: Stream, ends: NewEnds): Promise<void> {
+    this.#leave();
+    await rewindStored(this.#options.consumers, log, ends);
+    // A request or a tick may have started a sender meanwhile.
+    this.#leave();
   }
 
   /**

@@ -53,7 +53,7 @@ export function mistakes(run: () => never): void {
   // @ts-expect-error An RPC has no operation.
   operationsOf(LeaseService, { leaseRecords: { needs, run } });
   // @ts-expect-error An operation declares no permission.
-  operationsOf(LeaseService, { leaseRecords: { needs, run }, endRoutes: { run } });
+  operationsOf(LeaseService, { leaseRecords: { needs, run }, endRoutes: { run }, rewindConsumers: { needs, run } });
   const onStream = { of: "request", operation: "read", field: "stream" } as const;
   // @ts-expect-error The request has no field that names a stream.
   operation<{ name: string }, never>(LeaseService.method.endRoutes, { needs: onStream, run });

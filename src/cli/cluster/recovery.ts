@@ -63,7 +63,7 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   }
   if (isDone) {
     lines.push(
-      "Lost offsets are reused, so consumers that had read them would skip new records: move their cursors and groups back. See tailrace cursors ls and tailrace groups ls.",
+      "Lost offsets are reused. Cursors, groups and subscriptions were moved back to match: do the same for readers that keep their own offset.",
     );
   }
   return lines.join("\n");

@@ -53,6 +53,7 @@ import {
   renameLines,
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
+import { consumersIdOf, rewindConsumers } from "./rewind-consumers.ts";
 import { withDiskHints } from "./verify.ts";
 
 export interface RepairOptions extends RepairRequest {
@@ -179,7 +180,7 @@ export async function repairOn(disk: Disk, folder: string, options: RepairOption
     quarantines.push(quarantine.name);
     if (plan.isNewDisk) await exchange(disk, folder, () => quarantine.move("journal"));
     else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
-    const named = await applyThroughLog(disk, folder, plan);
+    const named = await applyThroughLog(disk, folder, plan, print);
     if (named > 0) await print([`this node is now the only voter of ${counted(named, "stream")}`]);
     await confirm(disk, folder);
   } else if (!isRenamed) {
@@ -276,14 +277,19 @@ async function replaceId(disk: Disk, folder: string, bytes: Uint8Array): Promise
 }
 
 /**
- * Opens the folder as a node does, truncates logs, changes voters, and stops cleanly. Returns the number of logs with a
- * new voter.
+ * Opens the folder as a node does, rewinds consumers, truncates logs, changes voters, and stops cleanly. Returns the
+ * number of logs with a new voter.
  */
-async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan): Promise<number> {
+async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, print: Print): Promise<number> {
   const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
   try {
+    const consumersId = consumersIdOf(plan);
+    const ofConsumers = plan.logs.filter(({ log }) => log.known.group === consumersId);
+    if (!plan.isNewDisk) await truncateLogs(opened, ofConsumers);
+    for (const line of await rewindConsumers(opened, plan)) await print([line]);
     if (!plan.isNewDisk) {
-      await truncateLogs(opened, plan.logs);
+      const others = plan.logs.filter((log) => !ofConsumers.includes(log));
+      await truncateLogs(opened, others);
       const checkpoint = checkpointOf(plan, opened.diskId);
       if (checkpoint) await opened.log(metaGroup)?.install(checkpoint);
     }

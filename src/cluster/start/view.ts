@@ -14,6 +14,7 @@ import { registerClusterMetrics } from "../../server/service/metrics/cluster-met
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { UseFeature } from "../../wire/features.ts";
 import { Abdication } from "../abdication.ts";
+import type { RewindConsumers } from "../admin-context.ts";
 import { localCopies } from "../local-copies.ts";
 import { LocalView, withDeparted } from "../local-view.ts";
 import { metricsSource } from "../metrics-source.ts";
@@ -44,11 +45,11 @@ export interface ClusterNode {
   giveUp(): void;
 }
 
-export function serveCluster(routing: Routing): ClusterNode {
+export function serveCluster(routing: Routing, rewindConsumers: RewindConsumers): ClusterNode {
   const { options, driver, others, routed, forward, reconciler, readiness } = routing;
   const abdication = new Abdication({ driver, canLead: (node) => others.canLead(node), clock: systemClock });
   return {
-    view: openView(routing),
+    view: openView(routing, rewindConsumers),
     ready: readiness.ready,
     notReadyFor: () => readiness.reason,
     degradedFor: () => seedsProblem(routing),
@@ -67,7 +68,7 @@ export function serveCluster(routing: Routing): ClusterNode {
   };
 }
 
-function openView(routing: Routing): ClusterView {
+function openView(routing: Routing, rewindConsumers: RewindConsumers): ClusterView {
   const { options, current, port, clusterId, membership, others, driver, watch } = routing;
   const { streams, routed, forward, reconciler, sweep } = routing;
   const { cluster, health, registry, disposal } = options;
@@ -80,6 +81,7 @@ function openView(routing: Routing): ClusterView {
     nodes,
     health,
     askHealthOf,
+    rewindConsumers,
     clock: systemClock,
     peers: forward,
     archive: options.archive,

@@ -13,6 +13,7 @@ import { ConsumerLog, type ConsumerLogOptions } from "../../consumer/consumer-lo
 import { Cursors } from "../../consumer/cursors.ts";
 import { ConsumerGroups } from "../../consumer/groups.ts";
 import { Receivers } from "../../consumer/receivers.ts";
+import type { NewEnds } from "../../consumer/rewind.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import { EventLoopTurns } from "../../http/event-loop-turns.ts";
@@ -47,6 +48,7 @@ import { registerReadinessMetric } from "../service/metrics/process-metrics.ts";
 import { Pipeline } from "../service/pipeline.ts";
 import { readinessOf } from "../service/readiness.ts";
 import { ResponseMemory, readWaitMaxMs } from "../service/response-memory.ts";
+import { rewindAtLeader } from "../service/rewind-consumers.ts";
 import { createApp } from "./app.ts";
 import { type ApiSettings, defaultApiSettings } from "./settings.ts";
 
@@ -114,6 +116,8 @@ export interface Api {
   /** The cursors and consumer groups that this node serves while it leads `_consumers`. */
   readonly consumers: Pick<ApiContext, "cursors" | "groups">;
   readonly push: Push;
+  readonly receivers: Receivers;
+  readonly rewindConsumers: (ends: NewEnds) => Promise<void>;
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
   /** Serves a call that another node forwarded to the peer port. */
@@ -248,6 +252,8 @@ export function createApi(options: ApiOptions): Api {
   return {
     app: app.hono,
     consumers: { cursors: api.cursors, groups: api.groups },
+    receivers: api.receivers,
+    rewindConsumers: (ends) => rewindAtLeader(api, ends),
     push,
     async listen({ host, port: number }) {
       const address = await port.listen(host, number);

@@ -6,6 +6,7 @@
 import { LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { ConsumerService } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { operationsOf } from "../operation.ts";
+import { rewindConsumers } from "../rewind-consumers.ts";
 import { commitCursor, deleteCursor, getCursor, listCursors, setCursor } from "./cursors.ts";
 import { endRoutes } from "./dead-letter-routes.ts";
 import {
@@ -42,4 +43,5 @@ export const consumerService = operationsOf(ConsumerService, {
 export const leaseService = operationsOf(LeaseService, {
   leaseRecords: { needs: reading, run: leaseRecords },
   endRoutes: { needs: { of: "cluster", operation: "administer" }, run: endRoutes },
+  rewindConsumers: { needs: { of: "cluster", operation: "administer" }, run: rewindConsumers },
 });

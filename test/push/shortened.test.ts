@@ -1,0 +1,64 @@
+/** No consumer skips the records that reuse the lost offsets of a shortened stream. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { test } from "node:test";
+import { connect } from "../../src/client/index.ts";
+import { lead, votesIn } from "../cluster/support/servers.ts";
+import { runCli } from "../support/cli.ts";
+import { startCluster } from "../support/cluster.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { pushArgs } from "../support/push-node.ts";
+import { startPushReceiver } from "../support/push-receiver.ts";
+import { until } from "../support/until.ts";
+import { assertNoneSkipped, consume, stream } from "./support/consumed.ts";
+
+const timeout = 120_000;
+const args = pushArgs(temporaryFolder());
+const values = ["kept", "the corrupt record", "lost"] as const;
+
+for (const flags of [["--accept-loss"], ["--alone", "--accept-loss"]]) {
+  test(`repair ${flags.join(" ")} moves consumers back`, { timeout }, async () => {
+    await using receiver = await startPushReceiver();
+    await using cluster = await startCluster({ nodes: 1, standalone: true, args });
+    const node = cluster.node("a");
+    await consume(node.url, receiver, values);
+    // Large batches push the earlier ones from the journal to a segment.
+    await using client = connect(node.url);
+    await client.services.push.pauseSubscription({ name: "billing" });
+    for (let count = 0; count < 5; count++) {
+      await client.services.log.append({ stream, records: [{ value: new Uint8Array(1_000_000) }] });
+    }
+    await node.end("SIGTERM");
+    for (const name of fs.readdirSync(node.data, { recursive: true, encoding: "utf8" })) {
+      const file = path.join(node.data, name);
+      if (name.includes("journal") || !fs.statSync(file).isFile()) continue;
+      const bytes = fs.readFileSync(file);
+      const at = bytes.indexOf(values[1]);
+      if (at >= 0) fs.writeFileSync(file, bytes.fill(0, at, at + 4));
+    }
+    const { code, stdout, stderr } = await runCli(node.url, ["repair", node.data, ...flags]);
+    assert.equal(code, 0, stderr);
+    node.start();
+    await node.ready();
+    await assertNoneSkipped(node.url, receiver, 1n);
+    assert.match(stdout.toString(), /: 3 positions moved back/);
+  });
+}
+
+test("cluster recover moves consumers back", { timeout }, async () => {
+  await using receiver = await startPushReceiver();
+  await using cluster = await startCluster({ nodes: 3, args });
+  await using client = connect(cluster.node("a").url);
+  await client.services.streams.createStream({ name: stream, settings: { replicationFactor: 1n } });
+  await until(async () => (await Promise.all(cluster.nodes.map((node) => votesIn(node, stream)))).includes(true));
+  const votes = await Promise.all(cluster.nodes.map((node) => votesIn(node, stream)));
+  const holder = cluster.node(votes.indexOf(true));
+  const [leader = assert.fail(), sender = assert.fail()] = cluster.others(holder);
+  await consume(leader.url, receiver, values);
+  await lead(leader, "_meta");
+  await lead(sender, "_consumers");
+  await holder.end("SIGTERM");
+  await until(async () => (await runCli(leader.url, ["cluster", "recover", holder.id, "--accept-loss"])).code === 0);
+  await assertNoneSkipped(leader.url, receiver, 0n);
+});

@@ -15,10 +15,10 @@ const emptyDisks = new Map(["d", "e"].map((node): [string, NodeCopies] => [node,
  */
 function clusterWith(
   answers: readonly (((copy: StreamCopy) => NodeCopies | undefined) | undefined)[],
-  { known = (_node?: string): boolean => true, disks = emptyDisks, deleting = "", second = "s2" } = {},
+  { known = (_node?: string): boolean => true, disks = emptyDisks, deleting = "", second = "s2", secondOn = "c" } = {},
 ) {
   const left = [...answers];
-  let streams = ["a", "c"].map(
+  let streams = ["a", secondOn].map(
     (node, i): StoredStream => ({
       id: i + 1,
       createdMicros: 0,
@@ -106,6 +106,13 @@ test("consumers move back after `_consumers` is recovered, and before their stre
   const { context, rewinds } = clusterWith([], { second: "_consumers" });
   await recoverStreams(context, lostNodes, true);
   assert.deepEqual(rewinds, [{ ends: [[1, 9]], decided: [2] }]);
+});
+
+test("streams are recovered although `_consumers` has no copy left", async () => {
+  const noCopy = Array.from({ length: 100 }, () => (): NodeCopies => ({ disk: "c/disk", copies: [] }));
+  const { context, decided, rewinds } = clusterWith(noCopy, { second: "_consumers", secondOn: "d" });
+  await recoverStreams(context, lostNodes, true);
+  assert.deepEqual([[...decided.keys()], rewinds], [[1], []]);
 });
 
 test("a stream whose deletion waited for a leader is deleted", async () => {

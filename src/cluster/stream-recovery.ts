@@ -229,12 +229,14 @@ async function decide(context: AdminContext, losses: readonly LostMajority[]): P
   const consumersId = [...context.streams.stored()].find(({ creation }) => creation.name === consumersName)?.id;
   const ofConsumers = decisions.find(({ placement }) => placement.id === consumersId);
   if (ofConsumers !== undefined) await place(context, [ofConsumers.placement]);
+  // With its last copy, `_consumers` has lost all positions. Waiting for it would keep every stream from recovering.
+  const isGone = losses.some(({ stream, best, isPending }) => stream.id === consumersId && !best && !isPending);
   const others = decisions.filter((decision) => decision !== ofConsumers);
   for (let at = 0; at < others.length; at += decisionsMax) {
     const some = others.slice(at, at + decisionsMax);
     const ends = new Map(some.map(({ placement, endOffset }) => [placement.id, endOffset]));
     try {
-      if (consumersId !== undefined) await context.dependencies.rewindConsumers?.(ends);
+      if (consumersId !== undefined && !isGone) await context.dependencies.rewindConsumers?.(ends);
     } catch (error) {
       if (error instanceof TailraceError && error.code === "unavailable") return error;
       throw error;

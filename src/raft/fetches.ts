@@ -32,8 +32,11 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   const { role, log } = g;
   const { id, next, before, replica } = fetch;
   const isLeader = role.kind === "leader";
+  // rule only-current-voter-serves: an observer takes this commit index for the group's. After a restart it may be far
+  // too low, and a new replica would serve its empty log as the whole stream
+  const mayServeObservers = g.commitIsCurrent && log.voters.includes(g.self);
   // Observers serve no fetches. Otherwise two of them could fetch from each other and never find a leader.
-  const serves = isLeader || (fetch.committedOnly && log.voters.includes(g.self));
+  const serves = isLeader || (fetch.committedOnly && mayServeObservers);
   if (fetch.term < g.term || role.kind === "stopped" || g.repairing || !serves) {
     rejectFetch(g, node, context);
     return;

@@ -78,6 +78,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** Set while the log is being created. */
   #creating: Promise<void> | undefined;
   #lastOffsets = noOffsets;
+  #losses = 0;
   #phase: "normal" | "deleting" | "deleted" = "normal";
 
   /** @param state The state at the beginning of the log. Defaults to the state in the stream's catalogue entry. */
@@ -138,6 +139,18 @@ export class StreamLog implements GroupMachine, CountedLog {
    */
   get lastOffsets(): { readonly logStart: number; readonly highWatermark: number } {
     return this.#lastOffsets;
+  }
+
+  /** How often this process has learned that the stream may have lost committed records. */
+  get losses(): number {
+    return this.#losses;
+  }
+
+  /** Voids the offsets that clients have seen, because a recovery or a repair may have shortened the stream. */
+  recordsLost(): void {
+    this.#losses += 1;
+    this.#lastOffsets = noOffsets;
+    this.watchers.wake();
   }
 
   /** Whether the state machine is loaded, as it is after `ready`. */
@@ -312,8 +325,11 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /** Called when the stream's entry in the catalogue has changed. */
   changed(stored: StoredStream): void {
+    const isRecovered = lastRecoveryOf(stored) !== lastRecoveryOf(this.#stored);
     this.#stored = stored;
     if (stored.isDeleting && !this.isDeleted) this.#phase = "deleting";
+    // rule recovery-voids-seen-end: otherwise a node would keep reporting the end or the close of the lost copies
+    if (isRecovered) this.recordsLost();
   }
 
   /** Flags the stream as being deleted, or clears the flag after the deletion has failed. */
@@ -395,6 +411,12 @@ export class StreamLog implements GroupMachine, CountedLog {
     });
     return replica;
   }
+}
+
+/** The number of the latest decision to recover the stream, or 0. The entry that completes one has the next number. */
+function lastRecoveryOf({ soleVoter }: StoredStream): number {
+  if (soleVoter === undefined) return 0;
+  return soleVoter.replica === "" ? soleVoter.number - 1 : soleVoter.number;
 }
 
 /** The state that a stream was created with. */

@@ -19,6 +19,7 @@ import { Usage } from "../../stream/usage.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe as describeStream } from "./describe.ts";
 import { UnreachableError } from "./peers.ts";
+import { nodeLags } from "./rejections.ts";
 import { type AskedRead, routeContext, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
 
 /** A stream whose log may be on this node or not. */
@@ -373,4 +374,17 @@ describe("a stream whose log moves away from this node", () => {
     group.isIncomplete = false;
     assert.deepEqual(await stream.read(readFrom(3)), { batches: [], nextOffset: 3 });
   });
+});
+
+test("a stream that was shortened offline gets its new end from the leader", async () => {
+  let end = 10;
+  const read: ScriptedNodes["read"] = async (_node, { name }, { atLeastOffset = 0 }) => {
+    if (atLeastOffset > end) throw nodeLags(name, atLeastOffset, { logStart: 0, nextOffset: end });
+    return { batches: [], nextOffset: end, logStart: 0, highWatermark: end, lagMs: 0 };
+  };
+  const { stream } = streamOf(new ScriptedGroup(false), { read }, ["a"]);
+  assert.equal(await stream.resolve({ at: "latest" }), 10);
+  end = 4;
+  await assert.rejects(stream.resolve({ at: "latest" }), { reason: "not_ready" });
+  assert.deepEqual([await stream.resolve({ at: "latest" }), stream.highWatermark], [4, 4]);
 });

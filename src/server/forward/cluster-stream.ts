@@ -95,6 +95,10 @@ export class ClusterStream implements ServedStream {
     return this.#replica ? this.#local.highWatermark : this.#view().highWatermark;
   }
 
+  get seenOffset(): number {
+    return Math.max(this.#views.get(this.#local)?.seenOffset ?? 0, this.#local.log.lastOffsets.highWatermark);
+  }
+
   get deleted(): boolean {
     return this.#local.deleted || (this.#replica === undefined && this.#view().isDeleted);
   }
@@ -216,7 +220,8 @@ export class ClusterStream implements ServedStream {
     let stopThere: (() => void) | undefined;
     const follow = () => {
       if (this.#replica === undefined) {
-        stopThere ??= this.#view().watch(listener);
+        if (stopThere === undefined) stopThere = this.#view().watch(listener);
+        else this.#view().poll();
         return;
       }
       stopThere?.();
@@ -489,9 +494,7 @@ export class ClusterStream implements ServedStream {
   get #replica(): Replica | undefined {
     const { replica, isCatalogue } = this.#local.log;
     if (replica === undefined || isCatalogue) return replica;
-    const remoteOffset = this.#views.get(this.#local)?.highWatermark ?? 0;
-    const seenOffset = Math.max(remoteOffset, this.#local.log.lastOffsets.highWatermark);
-    return replica.isIncomplete || replica.isStuck || replica.commit.offset < seenOffset ? undefined : replica;
+    return replica.isIncomplete || replica.isStuck || replica.commit.offset < this.seenOffset ? undefined : replica;
   }
 
   /**
@@ -499,7 +502,8 @@ export class ClusterStream implements ServedStream {
    * that a remote read never returns an older state.
    */
   #view(): RemoteView {
-    const view = this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id });
+    const view =
+      this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id }, this.#local.log);
     this.#views.set(this.#local, view);
     const { lastOffsets, replica } = this.#local.log;
     view.advance(replica?.isStuck && replica.isLoaded ? this.#local : lastOffsets);

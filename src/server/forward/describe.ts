@@ -20,26 +20,35 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { givenSettings, settingsMessage } from "../../wire/settings.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { pathOf } from "./peers.ts";
-import { behindCatalogue } from "./rejections.ts";
+import { behindCatalogue, nodeLags } from "./rejections.ts";
 import type { ServedStream, StreamRequest } from "./served-stream.ts";
 
 /** Describes a stream at a node that has a copy, preferably at this node. */
 export function describe(stream: ServedStream): Promise<StreamMessage> {
-  return stream.atHolder(describeRequest(stream));
+  return stream.atHolder(describeRequest(stream, () => stream.seenOffset ?? 0));
 }
 
 export function describeAtLeader(stream: ServedStream): Promise<StreamMessage> {
-  return stream.atLeader({ ...describeRequest(stream), repeats: true, isRead: true });
+  return stream.atLeader({ ...describeRequest(stream, () => 0), repeats: true, isRead: true });
 }
 
-function describeRequest({ name, id }: ServedStream): StreamRequest<StreamMessage> {
+/** @param minEnd Returns the end that a copy must have reached. It drops if the stream loses records. */
+function describeRequest({ name, id }: ServedStream, minEnd: () => number): StreamRequest<StreamMessage> {
+  const minEndBefore = minEnd();
+  const checkedEnd = (found: StreamMessage) => {
+    const atLeast = Math.min(minEndBefore, minEnd());
+    const ends = { logStart: Number(found.logStart), nextOffset: Number(found.highWatermark) };
+    // rule describe-no-earlier-end: this node has reported more, so the next copy must be asked
+    if (ends.nextOffset < atLeast) throw nodeLags(name, atLeast, ends);
+    return found;
+  };
   return {
     verb: "describe stream",
-    here: async (found) => streamMessage(await found.describe()),
+    here: async (found) => checkedEnd(streamMessage(await found.describe())),
     there: {
       path: pathOf(StreamService.method.getStream),
       message: () => toBinary(GetStreamRequestSchema, create(GetStreamRequestSchema, { name })),
-      answer: (response) => checkedId(fromBinary(GetStreamResponseSchema, response).stream, name, id),
+      answer: (response) => checkedEnd(checkedId(fromBinary(GetStreamResponseSchema, response).stream, name, id)),
     },
   };
 }

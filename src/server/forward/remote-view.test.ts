@@ -18,6 +18,7 @@ import { noHolder } from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
 import { quickLimits, routeContext, ScriptedMembers } from "./testdata/scripted-route.ts";
 
+const noLosses = { losses: 0, recordsLost: () => assert.fail("no records are lost") };
 const label = { what: 'Cannot read stream "s"', stream: "s" };
 /** A field of a later version. */
 const later = [{ no: 100, wireType: WireType.Varint, data: Uint8Array.of(7) }];
@@ -46,7 +47,10 @@ function viewOf(...responses: Uint8Array[]) {
     requests.push(fromBinary(ReadRequestSchema, message));
     return responses.shift() ?? assert.fail("too many requests");
   };
-  return { requests, view: new RemoteView({ ...scripted, peers: { ...scripted.peers, call } }, { name: "s", id: 7 }) };
+  return {
+    requests,
+    view: new RemoteView({ ...scripted, peers: { ...scripted.peers, call } }, { name: "s", id: 7 }, noLosses),
+  };
 }
 
 function responseWith(logStart: number): Uint8Array {
@@ -71,7 +75,7 @@ test("a read goes to the next node when the last one stops responding", async ()
     );
   };
   const context = { ...scripted, peers: { ...scripted.peers, call } };
-  const view = new RemoteView(context, { name: "s", id: 7 });
+  const view = new RemoteView(context, { name: "s", id: 7 }, noLosses);
   const read = { start: { at: "offset", offset: 5 }, maxBytes: 1000, controlBatches: false } as const;
   await view.read({ what: "Cannot read", stream: "s" }, read, { address: "" });
   isSilent = true;
@@ -86,7 +90,7 @@ test("a stream whose only replica is moving is read at its old node until the ne
   const scripted = routeContext({});
   const call = async (node: string) => (node === holder ? responseWith(2) : Promise.reject(noHolder(label)));
   const context = { ...scripted, holders: () => [placed], peers: { ...scripted.peers, call } };
-  const view = new RemoteView(context, { name: "s", id: 7 });
+  const view = new RemoteView(context, { name: "s", id: 7 }, noLosses);
   const request = { start: { at: "offset", offset: 5 }, maxBytes: 1000, controlBatches: false } as const;
   const read = async () => (await view.read(label, request, { address: "" })).nextOffset;
 
@@ -107,7 +111,7 @@ test("a read that no node can serve fails with the archive's error, if a node re
     [lost, late, lost],
     [late, late, lagging],
   ]) {
-    const view = new RemoteView(routeContext({}, ["a", "b"]), { name: "s", id: 7 });
+    const view = new RemoteView(routeContext({}, ["a", "b"]), { name: "s", id: 7 }, noLosses);
     const asked = view.ask(label, () => Promise.reject(errors.shift()), { address: "" });
     await assert.rejects(asked, (error) => error === expected);
   }

@@ -1,12 +1,14 @@
 /**
  * Reads a stream from other nodes, for a node that has no copy. A long-polling read detects new records. Reads are
  * monotonic: the node that serves a read must have all records that this node's clients have already seen.
+ * Only a loss of records ends that: the next response then replaces what the view has seen.
  * @module
  */
 
 import { sleep } from "../../base/sleep.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
+import type { StreamLog } from "../../stream/stream-log.ts";
 import type { Requester } from "../../stream/types.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { isDown, otherHolders, type RouteContext, withinDeadline } from "./leader-route.ts";
@@ -36,9 +38,14 @@ const pollRetryMs = 500;
 const readMaxMs = 1_000;
 const stalledReadMaxMs = 5;
 
+type Losses = Pick<StreamLog, "losses" | "recordsLost">;
+
 export class RemoteView {
   readonly #context: RouteContext;
   readonly #stream: StreamRef;
+  readonly #log: Losses;
+  /** The stream's `losses` at the last response. */
+  #losses: number;
   readonly #listeners = new Set<() => void>();
   /** The running reads, the oldest first. */
   readonly #reads = new Set<{ readonly sinceMs: number }>();
@@ -50,13 +57,16 @@ export class RemoteView {
   #isKnown = false;
   #isDeleted = false;
   #isClosed = false;
-  #isWatching = false;
+  /** The stream's `losses` when the running loop of long polls began. Undefined if none runs. */
+  #watchedLosses: number | undefined;
   /** Whether the last long poll was answered, and the next one is on its way. */
   #isPolling = false;
   /** The result of the last long poll. All readers that follow the stream need these records next. */
   #newest: { readonly startOffset: number; readonly answer: PeerReadResponse } | undefined;
 
-  constructor(context: RouteContext, stream: StreamRef) {
+  constructor(context: RouteContext, stream: StreamRef, log: Losses) {
+    this.#log = log;
+    this.#losses = log.losses;
     this.#context = context;
     this.#stream = stream;
   }
@@ -69,6 +79,16 @@ export class RemoteView {
     return this.#highWatermark;
   }
 
+  /** The end that a copy must have reached to serve this node's clients. */
+  get seenOffset(): number {
+    return this.#isVoid ? 0 : this.#highWatermark;
+  }
+
+  /** Whether the stream may have lost records since the last response. */
+  get #isVoid(): boolean {
+    return this.#losses !== this.#log.losses;
+  }
+
   get lagMs(): number | undefined {
     return this.#lagMs;
   }
@@ -79,7 +99,7 @@ export class RemoteView {
 
   /** Known once a read has reached the end. */
   get isClosed(): boolean {
-    return this.#isClosed;
+    return this.#isClosed && !this.#isVoid;
   }
 
   /**
@@ -87,7 +107,7 @@ export class RemoteView {
    * as any response that this node has ever served.
    */
   get isKnown(): boolean {
-    return this.#isKnown;
+    return this.#isKnown && !this.#isVoid;
   }
 
   /** Advances the view to offsets that clients may have seen. The view never moves backward. */
@@ -99,7 +119,7 @@ export class RemoteView {
   /** Whether this view's long poll waits at `offset`, or has just read from there. Such a start needs no check. */
   follows(offset: number): boolean {
     const isLive = offset === this.#highWatermark || offset === this.#newest?.startOffset;
-    return this.#isPolling && isLive && offset >= this.#logStart;
+    return this.#isPolling && !this.#isVoid && isLive && offset >= this.#logStart;
   }
 
   /** See `Stream.readPatienceMs`. This node doesn't know which records are only in the archive. */
@@ -115,8 +135,8 @@ export class RemoteView {
     const newest = requester.routing === "forwarded" ? undefined : this.#takeNewest(read);
     if (newest !== undefined) return newest;
     // Wait for a lagging node only if there are known records to read. A read at the end of the stream returns at once.
-    const hasMore = read.start.at === "offset" && read.start.offset < this.#highWatermark;
-    const seen = { atLeastOffset: this.#highWatermark, waitMs: hasMore ? seenMaxWaitMs : 0 };
+    const hasMore = read.start.at === "offset" && read.start.offset < this.seenOffset;
+    const seen = { atLeastOffset: this.seenOffset, waitMs: hasMore ? seenMaxWaitMs : 0 };
     const running = { sinceMs: this.#context.clock.monotonicMs() };
     this.#reads.add(running);
     try {
@@ -135,7 +155,7 @@ export class RemoteView {
    * from the cache after its first reader.
    */
   #takeNewest(read: PeerRead): PeerReadResponse | undefined {
-    if (this.#newest === undefined || !isAnsweredBy(this.#newest, read)) return undefined;
+    if (this.#newest === undefined || this.#isVoid || !isAnsweredBy(this.#newest, read)) return undefined;
     const { answer } = this.#newest;
     if (answer.nextOffset !== this.#highWatermark) return undefined;
     const bytes = answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
@@ -145,21 +165,36 @@ export class RemoteView {
 
   /** Reads at one node, and records where the stream starts and ends. */
   async readAt(node: string, read: PeerRead, callOptions: PeerCallOptions): Promise<PeerReadResponse> {
+    const { seenOffset, isClosed: wasClosed } = this;
     const response = await this.#context.peers.call(node, readPath, readRequest(this.#stream, read), callOptions);
     const ends = readEnds(response);
     this.#node = node;
-    this.advance(ends);
-    this.#lagMs = ends.lagMs;
-    if (ends.closed && !this.#isClosed) {
-      this.#isClosed = true;
-      for (const listener of [...this.#listeners]) listener();
-    }
+    const isShorter = read.linearizable && (ends.highWatermark < seenOffset || (wasClosed && !ends.closed));
+    // rule leader-voids-seen-end: the catalogue doesn't announce an offline repair, and may announce a recovery late
+    if (isShorter || (wasClosed && ends.highWatermark > seenOffset)) this.#log.recordsLost();
+    this.#record(ends);
     // The other node may have missed a trim, so its log start may be lower than the one that this node has already
     // reported. Such a response can't be passed on unchanged.
     const isUnchanged = response.length <= (read.forClient?.responseMaxBytes ?? -1) && ends.logStart === this.#logStart;
     return isUnchanged
       ? { batches: [], response, ...ends }
       : { batches: readBatches(response, this.#stream.id), ...ends };
+  }
+
+  #record(ends: Omit<PeerReadResponse, "batches">): void {
+    const isNews = this.#isVoid || (ends.closed && !this.#isClosed);
+    if (this.#isVoid) {
+      this.#losses = this.#log.losses;
+      this.#logStart = 0;
+      this.#highWatermark = 0;
+      this.#isKnown = false;
+      this.#isClosed = false;
+      this.#newest = undefined;
+    }
+    this.advance(ends);
+    this.#lagMs = ends.lagMs;
+    this.#isClosed ||= ends.closed === true;
+    if (isNews) for (const listener of [...this.#listeners]) listener();
   }
 
   /**
@@ -193,6 +228,9 @@ export class RemoteView {
     let last: unknown = noHolder(label);
     const corruptions: TailraceError[] = [];
     const archiveFailures: unknown[] = [];
+    const { seenOffset } = this;
+    /** The ends of the copies that were too short for the request. */
+    const shortEnds: number[] = [];
     for (const node of nodes) {
       const timeoutMs = withinDeadline(requester, limits.forwardMaxMs);
       const abort = new AbortController();
@@ -208,11 +246,16 @@ export class RemoteView {
         if (isArchiveFailure(error)) archiveFailures.push(error);
         else if (isCorruption(error)) corruptions.push(error);
         else if (!isWorthAnotherNode(error)) throw error;
-        else if (error instanceof TailraceError) last = error;
+        else if (error instanceof TailraceError) {
+          last = error;
+          if (error.facts.nextOffset !== undefined) shortEnds.push(error.facts.nextOffset);
+        }
       } finally {
         stop();
       }
     }
+    // Either these copies lag, or the stream has lost records. The next request asks the leader.
+    if (shortEnds.length > 0 && Math.max(...shortEnds) < seenOffset) this.#isKnown = false;
     if (archiveFailures.length > 0) throw archiveFailures.find(isCorruption) ?? archiveFailures[0];
     const [corruption] = corruptions;
     if (corruption === undefined) throw last;
@@ -223,22 +266,29 @@ export class RemoteView {
   watch(listener: () => void): () => void {
     const entry = (): void => listener();
     this.#listeners.add(entry);
-    if (!this.#isWatching) void this.#watch();
+    this.poll();
     return () => this.#listeners.delete(entry);
+  }
+
+  /** Starts the long polls for the listeners. Replaces a poll that waits for the end from before a loss. */
+  poll(): void {
+    if (this.#watchedLosses !== this.#log.losses) void this.#watch();
   }
 
   async #watch(): Promise<void> {
     const { clock, limits } = this.#context;
-    this.#isWatching = true;
+    const { losses } = this.#log;
+    this.#watchedLosses = losses;
+    this.#isPolling = false;
     const label = { what: `Cannot follow stream "${this.#stream.name}"`, stream: this.#stream.name };
     const waitMs = Math.min(limits.readMaxWaitMs, limits.forwardMaxMs / 2);
     // Whether `#highWatermark` is known to be a valid start for a read. False until the first response, and after an
     // error. While it is false, the poll asks only for the stream's bounds.
     let isReadable = false;
-    while (this.#listeners.size > 0 && !this.#isDeleted && !this.#isClosed) {
+    while (this.#listeners.size > 0 && !this.#isDeleted && !this.isClosed) {
       const before = this.#highWatermark;
       const end = { start: { at: "offset", offset: before }, maxBytes: newestMaxBytes, controlBatches: false } as const;
-      const next = { ...(isReadable ? end : boundsOnly), atLeastOffset: before + 1, waitMs };
+      const next = { ...(isReadable ? end : boundsOnly), atLeastOffset: this.#isVoid ? 0 : before + 1, waitMs };
       try {
         const answer = await this.ask(label, (node, callOptions) => this.readAt(node, next, callOptions), itself);
         this.#newest = isReadable ? { startOffset: before, answer } : undefined;
@@ -250,10 +300,11 @@ export class RemoteView {
         isReadable &&= isQuiet;
         if (!isQuiet && !this.#isDeleted) await sleep(clock, pollRetryMs);
       }
-      this.#isPolling = isReadable;
       if (this.#highWatermark > before || this.#isDeleted) for (const listener of [...this.#listeners]) listener();
+      if (this.#watchedLosses !== losses) return;
+      this.#isPolling = isReadable;
     }
-    this.#isWatching = false;
+    this.#watchedLosses = undefined;
     this.#isPolling = false;
     this.#newest = undefined;
   }

@@ -15,6 +15,8 @@ import { pathOf, type UnaryMethod } from "./peers.ts";
  */
 export interface ServedStream
   extends Omit<Stream, "fence" | "change" | "trim" | "update" | "describe" | "extent" | "readLog" | "readPage"> {
+  /** The end that this node has seen in other copies than its current one. Absent on a standalone node. */
+  readonly seenOffset?: number;
   /** Serves a request at the stream's leader. @throws {TailraceError} */
   atLeader<T>(request: LeaderRequest<T>): Promise<T>;
   /** Serves a request at a node that has a copy of the stream, preferably at this node. @throws {TailraceError} */

@@ -102,7 +102,8 @@ function retainedBytes({ batches }: ReadOutput): number {
 /** Whether the read can stop waiting: records are available now, or none will ever be. */
 function isReadable(stream: ServedStream, startOffset: number, { endOffset }: ReadQuery): boolean {
   const isOver = stream.deleted || stream.closed || (endOffset !== undefined && endOffset <= startOffset);
-  return isOver || stream.highWatermark > startOffset;
+  // A recovery may move the end below the start. The read then fails.
+  return isOver || stream.highWatermark !== startOffset;
 }
 
 interface PlannedRead {

@@ -419,6 +419,9 @@ class FollowedStream implements FeedReader {
     const tail = this.#tail;
     const { stream } = this;
     if (stream.deleted) return await tail.send(this.end("deleted"));
+    // Fails if a recovery has removed records that were sent. The reader would skip those that take their offsets.
+    if (this.#nextOffset > stream.highWatermark)
+      await tail.call.race(stream.resolve({ at: "offset", offset: this.#nextOffset }));
     // The close must be known before the read, or the read could miss the control batch that closes the stream.
     const { closed } = stream;
     this.#isDrained = tail.query.form !== "stored";

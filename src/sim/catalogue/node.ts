@@ -1,6 +1,6 @@
 /**
  * A simulated node that runs the real catalogue: `_meta`, the streams in it, their expiry, and the reconciler. Only
- * gossip and the forwarding of requests are left out.
+ * gossip is left out. `router.ts` adds the forwarding of requests.
  * @module
  */
 

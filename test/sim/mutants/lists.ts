@@ -5,6 +5,7 @@ import { dormancy } from "./dormancy.ts";
 import { gossip } from "./gossip.ts";
 import { lifecycle } from "./lifecycle.ts";
 import { log } from "./log.ts";
+import { routing } from "./routing.ts";
 import type { Mutants } from "./runner.ts";
 
 /** All mutants, by the part of the source that they break. */
@@ -15,5 +16,6 @@ export const lists: Readonly<Record<string, Mutants>> = {
   catalogue,
   lifecycle,
   archive,
+  routing,
   gossip,
 };

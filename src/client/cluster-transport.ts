@@ -5,6 +5,7 @@
  *   configured addresses, and the nodes there forward them.
  * - A client reads its own appends, whichever node answers.
  * - A call is retried only if it is a read, if it never reached a node, or if it is an append that stored nothing.
+ * - Calls leave a node that says that it is stale, unless there is no better one.
  * - An idle client stops discovery and checks, so it doesn't keep its process alive.
  * - In Cloudflare Workers, no work outlives a request (see `sharing.ts`). There, a call starts one round of discovery when
  *   that is due, and any round or check may be dropped midway.
@@ -16,7 +17,7 @@ import { RecentValues } from "../base/recent-values.ts";
 import { Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, type ReadRequestSchema, Routing } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { createClient, once, type TailraceClient } from "./client.ts";
-import { isCopyFailure, type RequestError, toRequestError } from "./errors.ts";
+import { isCopyFailure, type RequestError, stalenessOf, toRequestError } from "./errors.ts";
 import type { PickedCall, Picker, ReachableNode } from "./picker.ts";
 import { checkMaxMs, type FoundNode, identityAt, type Resolver } from "./resolver.ts";
 import { pause, unref } from "./retry.ts";
@@ -66,6 +67,10 @@ const readOwnAppendsMs = 5_000;
 const leaderMaxAgeMs = 5_000;
 /** A node that could not get a call to a leader may be cut off. For this long, the client tries others first. */
 const avoidMs = 60_000;
+/** A node counts as stale for this long after it has said so: more than two heartbeats. */
+const staleMs = 12_000;
+/** A streaming call stays at a stale node for at least this long. The other nodes may have just rejected it. */
+const stayMinMs = 3_000;
 
 /** An address, and the state of the node at that address. */
 class Node implements ReachableNode {
@@ -84,6 +89,7 @@ class Node implements ReachableNode {
   /** From this time on, the node is forgotten if it is down. 0 while the resolver lists it. */
   forgetAtMs = 0;
   avoidUntilMs = 0;
+  staleUntilMs = 0;
 
   constructor(url: string, transport: Transport, isConfigured: boolean) {
     this.url = url;
@@ -105,6 +111,10 @@ class Node implements ReachableNode {
 
   get isReachable(): boolean {
     return this.found !== undefined && this.isUp && this.latencyMs >= 0;
+  }
+
+  get isFresh(): boolean {
+    return (this.isConfigured ? this.isUp : this.isReachable) && Date.now() >= this.staleUntilMs;
   }
 }
 
@@ -152,14 +162,22 @@ export class ClusterTransport implements Transport {
     // Start discovery at the second call: a client that makes only one call doesn't need other nodes. With
     // "configured", other nodes are only a fallback, which must be known before the first node fails.
     if (this.#calls++ > 0 || this.#options.picker === "configured") this.#maintain();
-    return await this.#send(method.name, input, signal, async (node, message) => {
-      const call = this.#enter(node, signal);
-      try {
-        return await node.transport.unary(method, call.signal, timeoutMs, header, message, contextValues);
-      } finally {
-        call.leave();
-      }
-    });
+    let staleness: RequestError | undefined;
+    const send = () =>
+      this.#send(method.name, input, signal, async (node, message) => {
+        const call = this.#enter(node, signal);
+        try {
+          const response = await node.transport.unary(method, call.signal, timeoutMs, header, message, contextValues);
+          staleness = this.#whyLeave(node, response.message);
+          return response;
+        } finally {
+          call.leave();
+        }
+      });
+    const response = await send();
+    if (staleness === undefined) return response;
+    // Only reads can be stale, so the call is safe to repeat.
+    return await send().catch((error) => (toRequestError(error, signal).isPassing ? response : Promise.reject(error)));
   };
 
   stream: Transport["stream"] = async (method, signal, timeoutMs, header, input, contextValues) => {
@@ -174,7 +192,12 @@ export class ClusterTransport implements Transport {
         this.#failed(node, toRequestError(error, signal), method.name === "AppendStream");
       try {
         const response = await node.transport.stream(method, call.signal, timeoutMs, header, messages, contextValues);
-        return { ...response, message: watched(response.message, failed, end) };
+        const staysUntilMs = Date.now() + stayMinMs;
+        const check = (message: object) => {
+          const staleness = this.#whyLeave(node, message);
+          if (staleness && Date.now() >= staysUntilMs) throw staleness;
+        };
+        return { ...response, message: watched(response.message, check, failed, end) };
       } catch (error) {
         // Unimplemented is not the node's fault: fetch can't open an `AppendStream` to any node.
         if (toRequestError(error).code !== Code.Unimplemented) failed(error);
@@ -286,11 +309,24 @@ export class ClusterTransport implements Transport {
     return anyNode ?? ([...this.#nodes.values()][0] as Node);
   }
 
-  /** In the order in which they were added, except that avoided nodes come last, the longest avoided first. */
+  /**
+   * In the order in which they were added, except that avoided nodes come last, the longest avoided first. Stale nodes
+   * are left out while there is a better one.
+   */
   #untried(tried: ReadonlySet<Node>): Node[] {
     const nowMs = Date.now();
-    const nodes = [...this.#nodes.values()].filter((node) => !tried.has(node));
+    let nodes = [...this.#nodes.values()].filter((node) => !tried.has(node));
+    if (nodes.some((node) => node.isFresh)) nodes = nodes.filter((node) => nowMs >= node.staleUntilMs);
     return nodes.sort((a, b) => Math.max(a.avoidUntilMs, nowMs) - Math.max(b.avoidUntilMs, nowMs));
+  }
+
+  /** Records whether a message says that its node is stale. Returns an error if so, and another node may be better. */
+  #whyLeave(node: Node, message: object): RequestError | undefined {
+    const staleness = stalenessOf(message);
+    if (staleness === undefined) return undefined;
+    node.staleUntilMs = Date.now() + staleMs;
+    node.avoidUntilMs = Date.now() + avoidMs;
+    return [...this.#nodes.values()].some((other) => other.isFresh) ? staleness : undefined;
   }
 
   /** Records a failed call. Returns whether another node may succeed. */
@@ -503,11 +539,15 @@ function resumed<T>(first: Promise<IteratorResult<T>>, rest: AsyncIterator<T>): 
 
 async function* watched<T>(
   messages: AsyncIterable<T>,
+  check: (message: T) => void,
   failed: (error: unknown) => void,
   end: () => void,
 ): AsyncGenerator<T, void> {
   try {
-    yield* messages;
+    for await (const message of messages) {
+      check(message);
+      yield message;
+    }
   } catch (error) {
     failed(error);
     throw error;

@@ -3,13 +3,13 @@
  * @module
  */
 import type { Transport } from "@connectrpc/connect";
-import { type RequestError, toRequestError } from "./errors.ts";
+import { type RequestError, stalenessOf, toRequestError } from "./errors.ts";
 
 /**
  * Whether the client's calls get through.
  * - `connecting`: no call has had an outcome yet.
  * - `online`: a node has answered the latest call.
- * - `offline`: the latest call reached no node, or none that is ready. Calls keep retrying.
+ * - `offline`: the latest call reached no node, or only one that is stale or not ready. Calls keep retrying.
  */
 export type Connection =
   | { readonly state: "connecting" | "online"; readonly error?: undefined }
@@ -24,10 +24,17 @@ export function observed(transport: Transport, report: (connection: Connection) 
     if (error.kind !== "aborted") report(error.detail && !error.isPassing ? online : { state: "offline", error });
     throw cause;
   };
-  async function* reported<T>(messages: AsyncIterable<T>, signal: AbortSignal | undefined): AsyncGenerator<T, void> {
+  const answered = (message: object) => {
+    const error = stalenessOf(message);
+    report(error ? { state: "offline", error } : online);
+  };
+  async function* reported<T extends object>(
+    messages: AsyncIterable<T>,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<T, void> {
     try {
       for await (const message of messages) {
-        report(online);
+        answered(message);
         yield message;
       }
     } catch (error) {
@@ -37,7 +44,7 @@ export function observed(transport: Transport, report: (connection: Connection) 
   return {
     async unary(method, signal, ...call) {
       const response = await transport.unary(method, signal, ...call).catch((error) => failed(error, signal));
-      report(online);
+      answered(response.message);
       return response;
     },
     async stream(method, signal, ...call) {

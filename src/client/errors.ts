@@ -182,6 +182,17 @@ export class SilenceError extends RequestError {
   }
 }
 
+/** Returns an error if a response, or a frame of a tail, says that its node is stale. */
+export function stalenessOf(message: object): RequestError | undefined {
+  const { stale, frame } = message as { stale?: boolean; frame?: { value?: { stale?: boolean } } };
+  if (!(stale ?? frame?.value?.stale)) return undefined;
+  return new RequestError(
+    "refused",
+    Code.Unavailable,
+    "the node has lost contact with the leader, and may lack records",
+  );
+}
+
 /** Whether the node can't read its copy of the stream. Other nodes may have an intact copy. */
 export function isCopyFailure({ kind, code, detail }: RequestError): boolean {
   const reason = detail?.reason;

@@ -10,7 +10,7 @@ import { Form, type TailEnd, TailEndReason, type TailResponse } from "../wire/ge
 import type { Batch } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { toPosition } from "../wire/position.ts";
 import type { TailraceClient } from "./client.ts";
-import { hasTooManyOpen, isCopyFailure, isTokenFailure, RequestError, toRequestError } from "./errors.ts";
+import { hasTooManyOpen, isCopyFailure, isTokenFailure, RequestError, stalenessOf, toRequestError } from "./errors.ts";
 import { atOffset, type Freshness, type ReadPart, readParts, recordsOf, type StartPosition } from "./reader.ts";
 import { backoffMs, lastTryMs, patientTriesMax, pause, Watchdog } from "./retry.ts";
 
@@ -34,6 +34,8 @@ export interface FollowOptions extends Freshness {
   readonly hasNewCredential?: (() => boolean) | undefined;
   /** Called after reconnecting, with the offset at which reading continues. */
   readonly onReconnected?: (offset: number) => void;
+  /** Called at each heartbeat: with an error if the node is stale and there is no better one, otherwise without. */
+  readonly onStaleness?: ((why: RequestError | undefined) => void) | undefined;
   /** Called on each connection, when the caller has taken the records that were stored before. */
   readonly onCaughtUp?: (() => unknown) | undefined;
   /** Supplies the frames of the tail. Default: a call of its own. */
@@ -122,7 +124,7 @@ function isNotReady({ detail }: RequestError, { atLeastOffset }: Freshness): boo
 /** Yields the parts of one connection, and updates `position` for the next connection. Returns at a close. */
 async function* partsOfConnection(
   client: TailraceClient,
-  { stream, onCaughtUp, tail = (from, signal) => openTail(client, [from], signal) }: FollowOptions,
+  { stream, onCaughtUp, onStaleness, tail = (from, signal) => openTail(client, [from], signal) }: FollowOptions,
   position: FollowPosition,
   signal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
@@ -145,7 +147,7 @@ async function* partsOfConnection(
   await onCaughtUp?.();
   if (isClosed) return;
   const { previousDigest } = position;
-  for await (const part of tailParts(tail, { stream, next, streamId, previousDigest }, signal)) {
+  for await (const part of tailParts(tail, { stream, next, streamId, previousDigest }, signal, onStaleness)) {
     advance(part);
     yield part;
   }
@@ -164,6 +166,7 @@ async function* tailParts(
   tail: NonNullable<FollowOptions["tail"]>,
   from: TailPosition,
   callerSignal: AbortSignal,
+  onStaleness: FollowOptions["onStaleness"],
 ): AsyncGenerator<ReadPart, void> {
   const { stream, streamId } = from;
   let next = from.next;
@@ -173,6 +176,7 @@ async function* tailParts(
       watchdog.reset();
       if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) return;
       if (frame.case === "end") throw endOf(stream, frame.value);
+      if (frame.case === "heartbeat") onStaleness?.(stalenessOf(frame.value));
       if (frame.case !== "batch") continue;
       const part = partOf(frame.value, next, streamId);
       next = part.nextOffset;

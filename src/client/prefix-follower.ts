@@ -17,7 +17,7 @@ import { type Stream, StreamState } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../wire/position.ts";
 import type { NodeClient } from "./client.ts";
 import { type CommitConditions, Cursor } from "./cursor.ts";
-import { hasTooManyOpen, isDeletion, RequestError, toRequestError } from "./errors.ts";
+import { hasTooManyOpen, isDeletion, RequestError, stalenessOf, toRequestError } from "./errors.ts";
 import { noDigest, type StartPosition } from "./reader.ts";
 import {
   backoffMs,
@@ -78,6 +78,8 @@ export interface PrefixEvents extends TailEvents {
   /** The watch has lost its node, and will be retried. */
   onDisconnected(why: RequestError): void;
   onReconnected(): void;
+  /** As in `FollowOptions`, for the watch. */
+  onStaleness?(why: RequestError | undefined): void;
 }
 
 interface ListedPosition extends StreamPosition {
@@ -227,11 +229,12 @@ export class PrefixFollower {
       const watchdog = new Watchdog(signal);
       let delayMs = silenceMaxMs;
       try {
-        for await (const { changes } of this.#client.streams.watch({ prefix }, { signal: watchdog.signal })) {
+        for await (const frame of this.#client.streams.watch({ prefix }, { signal: watchdog.signal })) {
           watchdog.reset();
           if (isLost) events?.onReconnected();
+          events?.onStaleness?.(stalenessOf(frame));
           [this.#isWatching, isLost, failedTries] = [true, false, 0];
-          for (const { id, name, deleted } of changes) {
+          for (const { id, name, deleted } of frame.changes) {
             if (deleted || this.#positions.get(id)?.isListed || includes?.(name) === false) continue;
             this.#calmUntilMs = 0;
             this.#outdated.abort();

@@ -110,6 +110,11 @@ export class Readiness {
     return undefined;
   }
 
+  /** How long this node has known no leader of the cluster. Infinite if it has known none since it started. */
+  get leaderlessMs(): number {
+    return this.#isLed() ? 0 : this.#options.clock.monotonicMs() - (this.#ledAtMs ?? Number.NEGATIVE_INFINITY);
+  }
+
   /** Whether the node has yet to find out in which dormant streams it is behind. Nobody can tell its lag until then. */
   get isComparing(): boolean {
     return !this.#hasCaughtUp && this.#isLed() && this.#options.dormancy?.()?.hasSwept === false;

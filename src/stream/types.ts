@@ -330,6 +330,8 @@ export interface Streams<S = Stream> {
    * leader.
    */
   listable(requester?: Requester): Promise<void>;
+  /** Whether this node would not learn of new or deleted streams now. Absent on a standalone node. */
+  isStale?(): boolean;
   /** Absent settings get the defaults of the prefix or the node. Idempotent for equal settings. Throws `stream_exists`. */
   create(
     name: string,

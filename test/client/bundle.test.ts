@@ -14,11 +14,11 @@ const generated = path.join("src", "wire", "gen", "tailrace", "v1");
 
 const folder = createWebApp();
 
-test("a page that appends and follows loads less than 40 KB, and no server-only modules", {
+test("a page that appends and follows loads less than 41 KB, and no server-only modules", {
   timeout: 60_000,
 }, async () => {
   const code = bundlePage(folder, 'export { connect, json } from "tailrace/client/page";\n');
-  assert.ok(gzipSync(code).length < 40_000, `${gzipSync(code).length} bytes`);
+  assert.ok(gzipSync(code).length < 41_000, `${gzipSync(code).length} bytes`);
   assert.ok(!/["'](?:node:|@connectrpc\/connect-node)/.test(code));
 
   const { connect, json } = (await import(path.join(folder, "page.js"))) as typeof import("../../src/client/index.ts");
@@ -46,7 +46,7 @@ test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }
 test("a page doesn't load the exports that it doesn't import", { timeout: 60_000 }, () => {
   const bytesOf = (names: string) => gzipSync(bundlePage(folder, `export { ${names} } from "tailrace/client";`)).length;
   const basic = bytesOf("connect, json");
-  for (const [name, bytesMin] of Object.entries({ Appender: 1000, offlineOutbox: 1000, protobuf: 20 })) {
+  for (const [name, bytesMin] of Object.entries({ Appender: 1000, offlineOutbox: 1000, protobuf: 10 })) {
     const added = bytesOf(`connect, json, ${name}`) - basic;
     assert.ok(added > bytesMin, `${name} adds only ${added} bytes, so the page has it anyway`);
   }

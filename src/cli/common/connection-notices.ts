@@ -14,10 +14,12 @@ export function connectionNotices(): {
   onDisconnected(why: RequestError): void;
   onReconnected(offset?: number): void;
   onThrottled(why: RequestError): void;
+  onStaleness(why: RequestError | undefined): void;
 } {
   const shown = new Set<string>();
   let lostMs = 0;
   let throttledMs: number | undefined;
+  let isStale = false;
   return {
     onDisconnected(why) {
       const text = sentences(why.message, why.detail?.needsArchive ? "Waiting for the archive" : "Connecting again");
@@ -30,6 +32,11 @@ export function connectionNotices(): {
     onReconnected(offset) {
       notice(offset === undefined ? "connected again" : `connected again, continuing at offset ${offset}`);
       shown.clear();
+    },
+    onStaleness(why) {
+      if (isStale === (why !== undefined)) return;
+      isStale = !isStale;
+      notice(why ? sentences(why.message, "Waiting") : "in contact with the leader again");
     },
     onThrottled(why) {
       const nowMs = performance.now();

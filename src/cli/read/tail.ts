@@ -101,11 +101,12 @@ function followerOf(
 
 /** @param unmatched The patterns that no stream has matched so far. */
 function noticesOf(unmatched: ReadonlySet<string>): PrefixEvents {
-  const { onDisconnected, onReconnected } = connectionNotices();
+  const { onDisconnected, onReconnected, onStaleness } = connectionNotices();
   const tailNotices = connectionNotices();
   return {
     onDisconnected,
     onReconnected,
+    onStaleness,
     onListed() {
       const which = shownCredential() === undefined ? "" : " that you have permission to read";
       for (const pattern of unmatched) notice(`no stream${which} matches "${pattern}" yet. Waiting for one.`);

@@ -4,7 +4,7 @@
  */
 
 import { counted, formatBytes, formatCount, formatRate } from "../../base/units.ts";
-import { toRequestError } from "../../client/index.ts";
+import { type RequestError, stalenessOf, toRequestError } from "../../client/errors.ts";
 import { pause } from "../../client/retry.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { totalBytesOf } from "../../wire/stream-size.ts";
@@ -52,10 +52,12 @@ export async function watchStreams(options: ListOptions): Promise<never> {
   let isLost = false;
   for (; ; await pause(intervalMs)) {
     const samples = new Map<bigint, Sample>();
+    let staleness: RequestError | undefined;
     try {
-      for await (const { streams } of pagesOf(requestPage)) {
+      for await (const page of pagesOf(requestPage)) {
+        staleness ??= stalenessOf(page);
         const atMs = performance.now();
-        for (const stream of streams) samples.set(stream.id, sampleOf(stream, atMs, last?.get(stream.id)));
+        for (const stream of page.streams) samples.set(stream.id, sampleOf(stream, atMs, last?.get(stream.id)));
       }
     } catch (error) {
       const failure = toRequestError(error);
@@ -67,11 +69,12 @@ export async function watchStreams(options: ListOptions): Promise<never> {
       continue;
     }
     if (isLost && !isLive) notices.onReconnected();
+    if (!isLive) notices.onStaleness(staleness);
     isLost = false;
     const time = new Date().toISOString();
     const listed = [...samples.values()];
     if (json) await output.write(listed.map((sample) => sampleJson(time, sample)).join(""));
-    else if (isLive) await output.write(screen(summary(time, listed), listed));
+    else if (isLive) await output.write(screen(staleness?.message ?? summary(time, listed), listed));
     else await output.write(lines(time, listed, last === undefined));
     last = samples;
   }

@@ -46,6 +46,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     answerMaxMs: limits.forwardMaxMs,
   });
   disposal.defer("peers", () => forward.close());
+  let readiness: Readiness | undefined;
   const routed = new ClusterStreams({
     local: streams,
     peers: forward,
@@ -53,6 +54,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     limits,
     createOnAppend,
     whyNoChanges: () => (isSoleVoter(replicating) ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
+    leaderlessMs: () => readiness?.leaderlessMs ?? 0,
     holders: (group) => holdersOf(group, streams, replicating),
     isAlive: (peer) => membership.isAlive(peer),
     onMembers: (listener) => membership.onChange(listener),
@@ -78,7 +80,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
   await waitForLeader(replicating);
   // A node that can't read its catalogue never catches up, so its start would wait for ever.
   await fault.race(streams.caughtUp());
-  const readiness = new Readiness({
+  readiness = new Readiness({
     node,
     meta: () => driver.core.group(metaGroup),
     clock: systemClock,

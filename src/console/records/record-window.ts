@@ -151,6 +151,7 @@ export class RecordWindow {
         lastFailure.set(why);
         this.#publish({ isReconnecting: true });
       },
+      onStaleness: (why) => this.#publish({ isReconnecting: why !== undefined }),
     });
     try {
       for await (const { batches, nextOffset, digest } of parts) {

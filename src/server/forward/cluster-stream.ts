@@ -22,10 +22,12 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
 import {
   groupOf,
+  isCutOff,
   LeaderRoute,
   otherHolders,
   type RouteContext,
   rejectionOfChange,
+  staleAfterMs,
   withinDeadline,
 } from "./leader-route.ts";
 import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
@@ -65,6 +67,8 @@ export class ClusterStream implements ServedStream {
   readonly #views: WeakMap<LocalStream, RemoteView>;
   readonly #requester: Requester;
   readonly #route: LeaderRoute;
+  /** Since when each call of `isStale` has found the stream without a source of new records. */
+  #unfedSinceMs: number | undefined;
   #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
 
   constructor({ context, local, views, requester }: ClusterStreamOptions) {
@@ -109,6 +113,24 @@ export class ClusterStream implements ServedStream {
 
   get lagMs(): number | undefined {
     return this.#replica ? this.#local.lagMs : this.#view().lagMs;
+  }
+
+  isStale(): boolean {
+    const context = this.#context;
+    const replica = this.#replica;
+    const lagMs = this.closed ? 0 : replica?.lagMs;
+    if (lagMs !== undefined) {
+      this.#unfedSinceMs = undefined;
+      return lagMs >= staleAfterMs;
+    }
+    // A dormant replica needs no leader, and an older node doesn't tell an observer its lag.
+    const isUnfed = replica
+      ? !replica.isOnDemand && this.#local.log.stored.nodes.includes(context.peers.self)
+      : this.#view().isUnserved;
+    const nowMs = context.clock.monotonicMs();
+    this.#unfedSinceMs = isUnfed ? (this.#unfedSinceMs ?? nowMs) : undefined;
+    const hasLostContact = isCutOff(context) || nowMs - (this.#unfedSinceMs ?? nowMs) >= staleAfterMs;
+    return hasLostContact && otherHolders(context, this.id).length > 0;
   }
 
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;

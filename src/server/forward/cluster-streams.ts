@@ -27,7 +27,14 @@ import { settingsMessage } from "../../wire/settings.ts";
 import { ClusterForks } from "./cluster-forks.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
-import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
+import {
+  groupOf,
+  isCutOff,
+  LeaderRoute,
+  type LeaderWork,
+  type RouteContext,
+  rejectionOfChange,
+} from "./leader-route.ts";
 import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peers.ts";
 import { hasReason, notKnownYet } from "./rejections.ts";
 import type { RemoteView } from "./remote-view.ts";
@@ -195,6 +202,10 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   async listable(requester: Requester = itself): Promise<void> {
     if (this.#local.get(metaName).log.replica?.isIncomplete) await this.caughtUp(requester);
+  }
+
+  isStale(): boolean {
+    return isCutOff(this.#context);
   }
 
   list(

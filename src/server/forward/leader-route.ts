@@ -43,6 +43,8 @@ export interface RouteContext {
   readonly waits: Waits;
   /** Returns why this node accepts no changes of streams, cursors and groups now, if that is so. */
   readonly whyNoChanges?: () => { readonly why: string; readonly todo: string } | undefined;
+  /** How long this node has known no leader of the cluster. */
+  readonly leaderlessMs?: () => number;
   /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
   /** Whether gossip considers another node alive. */
@@ -425,6 +427,14 @@ export function otherHolders({ peers, holders }: RouteContext, group: number): r
 export function isDown(context: RouteContext, group: number, node: string): boolean {
   const { isAlive, peers } = context;
   return node !== peers.self && !isAlive(node) && otherHolders(context, group).some(isAlive);
+}
+
+/** A node counts as stale after this long without contact with a leader. An election takes less. */
+export const staleAfterMs = 5_000;
+
+/** Whether this node has lost contact with its cluster, or the cluster has lost its majority. */
+export function isCutOff({ leaderlessMs }: RouteContext): boolean {
+  return (leaderlessMs?.() ?? 0) >= staleAfterMs;
 }
 
 /** The shorter of `maxMs` and the time until the client's deadline. */

@@ -55,6 +55,7 @@ export class RemoteView {
   #highWatermark = 0;
   #lagMs: number | undefined;
   #isKnown = false;
+  #isUnserved = false;
   #isDeleted = false;
   #isClosed = false;
   /** The stream's `losses` when the running loop of long polls began. Undefined if none runs. */
@@ -91,6 +92,11 @@ export class RemoteView {
 
   get lagMs(): number | undefined {
     return this.#lagMs;
+  }
+
+  /** Whether the last request found no copy that has reached `seenOffset`. */
+  get isUnserved(): boolean {
+    return this.#isUnserved;
   }
 
   get isDeleted(): boolean {
@@ -192,6 +198,7 @@ export class RemoteView {
       this.#newest = undefined;
     }
     this.advance(ends);
+    this.#isUnserved = false;
     this.#lagMs = ends.lagMs;
     this.#isClosed ||= ends.closed === true;
     if (isNews) for (const listener of [...this.#listeners]) listener();
@@ -249,14 +256,16 @@ export class RemoteView {
         else if (error instanceof TailraceError) {
           last = error;
           if (error.facts.nextOffset !== undefined) shortEnds.push(error.facts.nextOffset);
+          this.#isUnserved &&= Math.max(...shortEnds) < seenOffset;
         }
       } finally {
         stop();
       }
     }
-    // Either these copies lag, or the stream has lost records. The next request asks the leader.
-    if (shortEnds.length > 0 && Math.max(...shortEnds) < seenOffset) this.#isKnown = false;
     if (archiveFailures.length > 0) throw archiveFailures.find(isCorruption) ?? archiveFailures[0];
+    this.#isUnserved = Math.max(...shortEnds) < seenOffset;
+    // Either these copies lag, or the stream has lost records. The next request asks the leader.
+    if (shortEnds.length > 0 && this.#isUnserved) this.#isKnown = false;
     const [corruption] = corruptions;
     if (corruption === undefined) throw last;
     throw corruptions.length >= holders.length ? corruption : noIntactCopy(label, corruption);

@@ -16,6 +16,7 @@ const exposedHeaders = [
     (name) => `stream-${name}`,
   ),
   ...["epoch", "seq", "expected-seq", "received-seq"].map((name) => `producer-${name}`),
+  "tailrace-stale",
   "location",
 ].join(",");
 

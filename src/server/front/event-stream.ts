@@ -40,7 +40,7 @@ export function streamEvents(
     }
     return writeChunks(exchange, encoder.encode(frame));
   };
-  return Promise.resolve(api.pipeline.run(logService.tail, { ...query, send }, call)).then(
+  return Promise.resolve(api.pipeline.run(logService.tail, { ...query, send, endsIfStale: true }, call)).then(
     () => {
       exchange.end();
       return "ok";

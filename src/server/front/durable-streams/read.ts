@@ -68,7 +68,7 @@ export async function longPoll(
   const answer = await api.pipeline.run(durableStreams.poll, query, call);
   const { batches, streamId, nextOffset, isAtClose } = answer;
   const isEmpty = batches.length === 0;
-  const isUpToDate = isEmpty || nextOffset >= answer.highWatermark;
+  const isUpToDate = isEmpty || (nextOffset >= answer.highWatermark && !answer.isStale);
   const headers: HeaderFields = { ...positionHeaders(nextOffset, isAtClose), "cache-control": noStore };
   if (isUpToDate) headers["stream-up-to-date"] = "true";
   if (!isAtClose) headers["stream-cursor"] = String(nextCursor(cursor, streamId, api.clock.nowMicros()));
@@ -76,7 +76,7 @@ export async function longPoll(
 
   if (start.at !== "latest") {
     // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
-    const isReusable = continues !== undefined || !isUpToDate;
+    const isReusable = !answer.isStale && (continues !== undefined || !isUpToDate);
     headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
     headers["etag"] = entityTag(startOffsetOf(answer), answer, isUpToDate);
     if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);

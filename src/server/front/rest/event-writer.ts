@@ -67,13 +67,13 @@ export class EventWriter {
     const stream = followed.name;
     switch (frame.kind) {
       case "heartbeat": {
-        const { streamId, logStart, nextOffset, highWatermark, caughtUp } = frame.heartbeat;
+        const { streamId, logStart, nextOffset, highWatermark, caughtUp, stale } = frame.heartbeat;
         followed.position = this.#positionOf(frame.heartbeat);
         const offsets = asStrings({ streamId, logStart, nextOffset, highWatermark });
-        return this.event("heartbeat", { stream, exists: true, ...offsets, caughtUp });
+        return this.event("heartbeat", { stream, exists: true, ...offsets, caughtUp, stale });
       }
       case "absent":
-        return this.event("heartbeat", { stream, exists: false, caughtUp: true });
+        return this.event("heartbeat", { stream, exists: false, caughtUp: true, stale: frame.stale });
       case "gap": {
         const { startOffset, nextOffset } = frame;
         followed.position = { nextOffset, streamId: idOf(followed) };

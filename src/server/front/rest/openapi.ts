@@ -122,6 +122,7 @@ const streamHeaders = {
 const readHeaders = {
   ...streamHeaders,
   "Tailrace-Next-Offset": header("The offset to read from next"),
+  "Tailrace-Stale": header("Present if the node has lost contact with the leader", oneOf("true")),
   "Tailrace-Closed": header("Present if the response reaches the end of a closed stream", oneOf("true")),
   "Tailrace-High-Watermark": header("The offset after the stream's last record"),
   "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),

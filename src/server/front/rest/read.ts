@@ -97,6 +97,7 @@ function positionHeaders(answer: ReadOutput, query: Query): Record<string, strin
     "tailrace-high-watermark": String(highWatermark),
   };
   if (lagMs !== undefined) headers["tailrace-lag-ms"] = String(Math.ceil(lagMs));
+  if (answer.isStale) headers["tailrace-stale"] = "true";
   const digest = answer.digest && Buffer.from(answer.digest).toString("hex");
   if (digest !== undefined) headers["tailrace-digest"] = digest;
   if (answer.isAtClose) headers["tailrace-closed"] = "true";

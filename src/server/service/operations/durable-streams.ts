@@ -18,6 +18,7 @@ import { forkStream } from "./fork.ts";
 import { logService } from "./log-service.ts";
 import { type ReadOutput, read } from "./read.ts";
 import type { ReadQuery } from "./requests.ts";
+import { streamStale } from "./staleness.ts";
 import { streamService } from "./streams.ts";
 
 /** The settings that the protocol knows. None of them can change. */
@@ -72,7 +73,12 @@ export const durableStreams = {
   }),
   poll: operation<Poll, ReadOutput>(logService.read.method, {
     needs: { of: "request", operation: "view", field: "stream", waits: () => true },
-    run: poll,
+    async run(api, query, call) {
+      const answer = await poll(api, query, call);
+      // In this protocol, an empty response says that the reader is up to date.
+      if (answer.isStale && answer.batches.length === 0) throw streamStale(query.stream);
+      return answer;
+    },
   }),
   head: operation<HeadRequest, StreamHead>(streamService.getStream.method, {
     needs: { of: "request", operation: "view", field: "name" },

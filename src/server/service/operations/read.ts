@@ -13,6 +13,7 @@ import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import { readReserved, reserveMemory } from "./read-memory.ts";
 import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
+import { whenStale } from "./staleness.ts";
 
 /** The result of a read. */
 export interface ReadOutput {
@@ -32,6 +33,8 @@ export interface ReadOutput {
   readonly highWatermark: number;
   /** How long ago this node last had all committed records. Undefined if no leader is known. */
   readonly lagMs: number | undefined;
+  /** See `ServedStream.isStale`. */
+  readonly isStale?: boolean;
   /** True if every later read with the same stream id, start and end returns the same records. */
   readonly isImmutable: boolean;
   /** The stream is closed, and `nextOffset` is its end. */
@@ -61,7 +64,8 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   stream.use();
   // Feeds read neither control batches nor by index.
   const waitsAt = query.form === "stored" || query.startIndex !== undefined ? undefined : startOffset;
-  const offer = await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call, waitsAt);
+  const wait = { endMs, waitsAt, endsIfStale: true };
+  const offer = await waitUntil(api, stream, () => isReadable(stream, startOffset, query), wait, call);
   const shared =
     offer?.startOffset === startOffset && waitsAt !== undefined && isWithin(offer, query) ? offer : undefined;
   if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
@@ -120,7 +124,10 @@ async function readOnce(
   { startOffset, fitsBytes, shared }: PlannedRead,
   query: ReadQuery,
 ): Promise<ReadOutput> {
-  const { endOffset, startIndex, maxRecords, form, message } = query;
+  const { endOffset, startIndex, maxRecords, form } = query;
+  const isStale = (!query.isLinearizable || query.waitMs > 0) && stream.isStale?.() === true;
+  // Another node's response would not say that this node is stale.
+  const message = isStale ? undefined : query.message;
   // Shared batches were read earlier, so the stream's state now says nothing about them.
   const [seenBefore, wasClosed] = shared ? [startOffset, false] : [stream.highWatermark, stream.closed];
   const found: ServedReadResult = shared
@@ -165,6 +172,8 @@ async function readOnce(
     shared,
     ...position,
     lagMs,
+    // A cache would keep the flag with the range.
+    isStale: isStale && !isImmutable,
     isImmutable,
     isAtClose,
     keeping: stream.settings,
@@ -187,33 +196,45 @@ async function waitForOffset(
   call: Call,
 ): Promise<void> {
   await call.race(stream.ready());
-  await waitUntil(api, stream, () => stream.deleted || stream.closed || stream.highWatermark >= atLeast, endMs, call);
+  await waitUntil(
+    api,
+    stream,
+    () => stream.deleted || stream.closed || stream.highWatermark >= atLeast,
+    { endMs },
+    call,
+  );
   if (stream.deleted) throw deleted(stream);
   const { highWatermark: nextOffset, name, logStart } = stream;
   if (nextOffset < atLeast && !stream.closed) throw nodeLags(name, atLeast, { nextOffset, logStart });
 }
 
+interface Wait {
+  readonly endMs: number;
+  /** The offset of the records that the caller wants next. */
+  readonly waitsAt?: number | undefined;
+  readonly endsIfStale?: boolean;
+}
+
 /**
  * Waits until `isDone` returns true, `endMs` has passed, or the node stops.
- * @param waitsAt The offset of the records that the caller wants next.
  * @returns The batches that the stream's feed has offered last, if any.
  */
 async function waitUntil(
   api: ApiContext,
   stream: ServedStream,
   isDone: () => boolean,
-  endMs: number,
+  { endMs, waitsAt, endsIfStale }: Wait,
   call: Call,
-  waitsAt?: number,
 ): Promise<SharedRead | undefined> {
   const leftMs = endMs - api.clock.monotonicMs();
   if (leftMs <= 0 || isDone()) return undefined;
   const waker = new Waker();
   let isOver = false;
-  const timer = api.clock.after(leftMs, () => {
+  const end = () => {
     isOver = true;
     waker.wake();
-  });
+  };
+  const timer = api.clock.after(leftMs, end);
   let offer: SharedRead | undefined;
   const changed = (offered: SharedRead | undefined) => {
     offer = offered;
@@ -222,6 +243,7 @@ async function waitUntil(
   const reader = { stream, waitsAt, changed };
   const feed = api.feeds.join(reader);
   const stops = [stream.hold(), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
+  if (endsIfStale) stops.push(whenStale(api.clock, stream, end));
   try {
     while (!isOver && !isDone()) {
       if (call.ended !== undefined) throw call.ended;

@@ -48,6 +48,7 @@ import { leasing } from "./lease-records.ts";
 import { readReserved, reserveMemory } from "./read-memory.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
 import { responseMaxBytes } from "./response-size.ts";
+import { streamStale, whenStale } from "./staleness.ts";
 
 interface ReceiveQuery {
   readonly maxRecords: number;
@@ -110,6 +111,7 @@ export async function receiveRecords(
     const receiver = new Receiver({ api, call, stream, name, query, receivers });
     const response = await (waitMs > 0 ? receiver.wait() : receiver.poll());
     if (call.ended !== undefined) throw call.ended;
+    if (response === undefined && waitMs > 0 && stream.isStale?.()) throw streamStale(stream.name);
     return response ?? receiver.response();
   });
 }
@@ -186,7 +188,7 @@ class Receiver {
       };
     });
     const timer = api.clock.after(query.endMs - api.clock.monotonicMs(), end);
-    const stops = [api.drain.onDrain(end), call.onEnd(end), stream.hold()];
+    const stops = [api.drain.onDrain(end), call.onEnd(end), stream.hold(), whenStale(api.clock, stream, end)];
     receivers.waiting++;
     try {
       if (!(await receivers.watch(ended))) return undefined;

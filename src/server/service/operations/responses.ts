@@ -66,6 +66,7 @@ export function readResponse(result: ReadOutput, form: ResponseForm, encoding: E
     highWatermark: fromPosition(result.highWatermark),
     lagMs: result.lagMs === undefined ? undefined : Math.min(Math.ceil(result.lagMs), uint32Max),
     closed: result.isAtClose,
+    stale: result.isStale || undefined,
   });
 }
 
@@ -88,7 +89,7 @@ export function tailResponses(frame: TailFrame, form: ResponseForm, encoding: En
 function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
   switch (frame.kind) {
     case "heartbeat": {
-      const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest } = frame.heartbeat;
+      const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest, stale } = frame.heartbeat;
       const value = {
         streamId: fromPosition(streamId),
         nextOffset: fromPosition(nextOffset),
@@ -96,6 +97,7 @@ function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
         caughtUp,
         logStart: fromPosition(logStart),
         digest,
+        stale,
       };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
     }

@@ -214,6 +214,7 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
   const limit = pageSizeOf(request);
   const requester = pageRequester(api, call);
   await call.race(openStreams(api).listable(requester));
+  const stale = openStreams(api).isStale?.() || undefined;
   const policyChanges = api.permissions.changes;
   const { streams: listed, prefixes, nextPageToken } = await viewablePage(api, request, { limit, requester }, call);
   const streams = (await describeAll(listed, call)).map((stream) => withDetails(api, stream, call));
@@ -222,7 +223,7 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
     const why = "the access policy changed while they were counted";
     throw new TailraceError("not_ready", { what: "Cannot list the streams", why, todo: "Try again" });
   }
-  return create(ListStreamsResponseSchema, { streams, prefixes, nextPageToken });
+  return create(ListStreamsResponseSchema, { streams, prefixes, nextPageToken, stale });
 }
 
 /** Sets the fields that need more than the permission to view the stream. */

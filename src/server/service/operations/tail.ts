@@ -26,6 +26,7 @@ import { withStream } from "../stream-by-name.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { framesOf, responseMaxBytes } from "./response-size.ts";
+import { streamStale } from "./staleness.ts";
 
 /** A tail, and where its frames go. */
 export interface TailCommand extends TailQuery {
@@ -36,6 +37,11 @@ export interface TailCommand extends TailQuery {
    * only if payloads are sent without being re-encoded.
    */
   readonly onSent?: ((slices: readonly BatchSlice[]) => void) | undefined;
+  /**
+   * Ends a tail of one stream when it turns stale, after its last record. That takes a reader that reconnects by itself
+   * back to its load balancer. A tail that begins stale stays open: its reader has found no better node.
+   */
+  readonly endsIfStale?: true;
 }
 
 /** A frame of a tail. `stream` is the stream's number in the request. */
@@ -43,7 +49,7 @@ export type TailFrame =
   | BatchesFrame
   | { readonly kind: "heartbeat"; readonly stream: number; readonly heartbeat: TailHeartbeat }
   /** The heartbeat of a stream that doesn't exist yet. */
-  | { readonly kind: "absent"; readonly stream: number }
+  | { readonly kind: "absent"; readonly stream: number; readonly stale?: true | undefined }
   | { readonly kind: "gap"; readonly stream: number; readonly startOffset: number; readonly nextOffset: number }
   | {
       readonly kind: "end";
@@ -80,6 +86,8 @@ export interface TailHeartbeat {
   readonly logStart: number;
   /** The digest of `nextOffset` (see `history.ts`), if the request has a `previousDigest`. */
   readonly digest?: Uint8Array | undefined;
+  /** See `ServedStream.isStale`. */
+  readonly stale?: true | undefined;
 }
 
 /** How long a client should wait before it reconnects. */
@@ -324,6 +332,8 @@ class FollowedStream implements FeedReader {
   #lastIndex: number | undefined;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
+  /** Whether a heartbeat was not stale. */
+  #wasFresh = false;
   /** Whether the last read found nothing, not even control batches. */
   #isDrained = false;
   /** Shared batches to send next. No reservation covers them yet, so they are dropped at the next heartbeat. */
@@ -397,6 +407,8 @@ class FollowedStream implements FeedReader {
     const caughtUp = this.#nextOffset >= highWatermark;
     this.#offer = undefined;
     this.#wasCaughtUp ||= caughtUp;
+    const stale = this.stream.isStale?.() || undefined;
+    this.#wasFresh ||= !stale;
     const heartbeat = {
       streamId: id,
       nextOffset: this.#nextOffset,
@@ -404,6 +416,7 @@ class FollowedStream implements FeedReader {
       caughtUp,
       logStart,
       digest: this.#digest,
+      stale,
     };
     return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });
   }
@@ -428,6 +441,8 @@ class FollowedStream implements FeedReader {
     const sentBytes = this.#mayRead() ? await this.#sendBatches() : 0;
     const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closed);
     if (last !== undefined) await tail.send(last);
+    const isStuck = last?.kind === "heartbeat" && last.heartbeat.stale && last.heartbeat.caughtUp;
+    if (isStuck && this.#wasFresh && tail.query.endsIfStale && !tail.hasSeveralStreams) throw streamStale(stream.name);
   }
 
   #frameAfter(sentBytes: number, wasClosed: boolean): TailFrame | undefined {
@@ -621,7 +636,9 @@ class MissingStream {
 
   heartbeat(): TailFrame {
     this.lastFrameMs = this.#tail.api.clock.monotonicMs();
-    return { kind: "absent", stream: this.#number };
+    const state = this.#tail.api.state();
+    const stale = (state.kind === "serving" && state.streams.isStale?.()) || undefined;
+    return { kind: "absent", stream: this.#number, stale };
   }
 
   end(reason: "deleted" | "reconnect"): TailFrame {

@@ -61,7 +61,7 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
       for (; watched.count > tails * streamsPerTail; tails++) stops.push(api.clients.tailing(call));
       const caughtUp = watched.isCaughtUp;
       if (changes.length > 0 || caughtUp !== wasCaughtUp || clock.monotonicMs() >= heartbeatAtMs) {
-        yield create(WatchResponseSchema, { changes, caughtUp });
+        yield create(WatchResponseSchema, { changes, caughtUp, stale: openStreams(api).isStale?.() || undefined });
         heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
       }
       await sleepAtMost(clock, waker, watched.hasMore ? 0 : heartbeatAtMs - clock.monotonicMs());

@@ -365,7 +365,7 @@ const layers: readonly Layer[] = [
     imports: ["log/check", "cli", "cli/settings", "membership", "replica", "log", "host", "wire", "model", "base"],
     packages: ["commander", "node:*"],
   },
-  { part: "sim", imports: "all", packages: ["commander", "pino", "node:*"], touchesWorld: true },
+  { part: "sim", imports: "all", packages: ["@bufbuild/protobuf", "commander", "pino", "node:*"], touchesWorld: true },
   { part: "sim/history", imports: ["base"] },
   { part: "node", imports: "all", packages: ["@bufbuild/protobuf", "hono", "pino", "prom-client", "node:*"] },
   { part: "node.ts", imports: ["node"] },

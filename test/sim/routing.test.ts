@@ -4,6 +4,6 @@ import { testEach } from "./mutants/each.ts";
 import { routing } from "./mutants/routing.ts";
 import { randomRuns } from "./support/random-runs.ts";
 
-randomRuns(routingSimulation, { from: 1, seeds: 12, mustCover: routingSimulation.expectedEvents, longFactor: 20 });
+randomRuns(routingSimulation, { from: 1, seeds: 8, mustCover: routingSimulation.expectedEvents, longFactor: 30 });
 
 testEach(routing);

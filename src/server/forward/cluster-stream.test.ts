@@ -376,15 +376,27 @@ describe("a stream whose log moves away from this node", () => {
   });
 });
 
+test("a recovered stream has its new end at once", async () => {
+  const { stream, log } = await shortenedStream(4);
+  log.changed({ ...log.stored, soleVoter: { replica: "a/disk/0", endIndex: 3, number: 1 } });
+  assert.deepEqual([await stream.resolve({ at: "latest" }), stream.highWatermark], [4, 4]);
+});
+
 test("a stream that was shortened offline gets its new end from the leader", async () => {
-  let end = 10;
+  const { stream } = await shortenedStream(4);
+  await assert.rejects(stream.resolve({ at: "latest" }), { reason: "not_ready" });
+  assert.deepEqual([await stream.resolve({ at: "latest" }), stream.highWatermark], [4, 4]);
+});
+
+/** A stream on another node, which has lost records since this node read it. */
+async function shortenedStream(newEnd: number) {
+  let end = 2 * newEnd;
   const read: ScriptedNodes["read"] = async (_node, { name }, { atLeastOffset = 0 }) => {
     if (atLeastOffset > end) throw nodeLags(name, atLeastOffset, { logStart: 0, nextOffset: end });
     return { batches: [], nextOffset: end, logStart: 0, highWatermark: end, lagMs: 0 };
   };
-  const { stream } = streamOf(new ScriptedGroup(false), { read }, ["a"]);
-  assert.equal(await stream.resolve({ at: "latest" }), 10);
-  end = 4;
-  await assert.rejects(stream.resolve({ at: "latest" }), { reason: "not_ready" });
-  assert.deepEqual([await stream.resolve({ at: "latest" }), stream.highWatermark], [4, 4]);
-});
+  const found = streamOf(new ScriptedGroup(false), { read }, ["a"]);
+  assert.equal(await found.stream.resolve({ at: "latest" }), end);
+  end = newEnd;
+  return found;
+}

@@ -21,6 +21,7 @@ export const routing: Mutants = {
       broken: "a node keeps the end that it saw before a recovery",
       rule: "recovery-voids-seen-end",
       instead: "",
+      fails: "src/server/forward/cluster-stream.test.ts > a recovered stream",
       runs: { seeds: 60, says: /true end|a close that the stream lacks/ },
     },
     {

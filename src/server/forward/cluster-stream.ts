@@ -22,10 +22,12 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
 import {
   groupOf,
+  isCutOff,
   LeaderRoute,
   otherHolders,
   type RouteContext,
   rejectionOfChange,
+  staleAfterMs,
   withinDeadline,
 } from "./leader-route.ts";
 import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
@@ -65,6 +67,8 @@ export class ClusterStream implements ServedStream {
   readonly #views: WeakMap<LocalStream, RemoteView>;
   readonly #requester: Requester;
   readonly #route: LeaderRoute;
+  /** Since when each call of `isStale` has found the stream without a source of new records. */
+  #unfedSinceMs: number | undefined;
   #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
 
   constructor({ context, local, views, requester }: ClusterStreamOptions) {
@@ -95,6 +99,10 @@ export class ClusterStream implements ServedStream {
     return this.#replica ? this.#local.highWatermark : this.#view().highWatermark;
   }
 
+  get seenOffset(): number {
+    return Math.max(this.#views.get(this.#local)?.seenOffset ?? 0, this.#local.log.lastOffsets.highWatermark);
+  }
+
   get deleted(): boolean {
     return this.#local.deleted || (this.#replica === undefined && this.#view().isDeleted);
   }
@@ -105,6 +113,24 @@ export class ClusterStream implements ServedStream {
 
   get lagMs(): number | undefined {
     return this.#replica ? this.#local.lagMs : this.#view().lagMs;
+  }
+
+  isStale(): boolean {
+    const context = this.#context;
+    const replica = this.#replica;
+    const lagMs = this.closed ? 0 : replica?.lagMs;
+    if (lagMs !== undefined) {
+      this.#unfedSinceMs = undefined;
+      return lagMs >= staleAfterMs;
+    }
+    // A dormant replica needs no leader, and an older node doesn't tell an observer its lag.
+    const isUnfed = replica
+      ? !replica.isOnDemand && this.#local.log.stored.nodes.includes(context.peers.self)
+      : this.#view().isUnserved;
+    const nowMs = context.clock.monotonicMs();
+    this.#unfedSinceMs = isUnfed ? (this.#unfedSinceMs ?? nowMs) : undefined;
+    const hasLostContact = isCutOff(context) || nowMs - (this.#unfedSinceMs ?? nowMs) >= staleAfterMs;
+    return hasLostContact && otherHolders(context, this.id).length > 0;
   }
 
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
@@ -216,7 +242,8 @@ export class ClusterStream implements ServedStream {
     let stopThere: (() => void) | undefined;
     const follow = () => {
       if (this.#replica === undefined) {
-        stopThere ??= this.#view().watch(listener);
+        if (stopThere === undefined) stopThere = this.#view().watch(listener);
+        else this.#view().poll();
         return;
       }
       stopThere?.();
@@ -489,9 +516,7 @@ export class ClusterStream implements ServedStream {
   get #replica(): Replica | undefined {
     const { replica, isCatalogue } = this.#local.log;
     if (replica === undefined || isCatalogue) return replica;
-    const remoteOffset = this.#views.get(this.#local)?.highWatermark ?? 0;
-    const seenOffset = Math.max(remoteOffset, this.#local.log.lastOffsets.highWatermark);
-    return replica.isIncomplete || replica.isStuck || replica.commit.offset < seenOffset ? undefined : replica;
+    return replica.isIncomplete || replica.isStuck || replica.commit.offset < this.seenOffset ? undefined : replica;
   }
 
   /**
@@ -499,7 +524,8 @@ export class ClusterStream implements ServedStream {
    * that a remote read never returns an older state.
    */
   #view(): RemoteView {
-    const view = this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id });
+    const view =
+      this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id }, this.#local.log);
     this.#views.set(this.#local, view);
     const { lastOffsets, replica } = this.#local.log;
     view.advance(replica?.isStuck && replica.isLoaded ? this.#local : lastOffsets);

@@ -27,6 +27,7 @@ import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { framesOf, responseMaxBytes } from "./response-size.ts";
+import { streamStale } from "./staleness.ts";
 
 /** A tail, and where its frames go. */
 export interface TailCommand extends TailQuery {
@@ -37,6 +38,11 @@ export interface TailCommand extends TailQuery {
    * only if payloads are sent without being re-encoded.
    */
   readonly onSent?: ((slices: readonly BatchSlice[]) => void) | undefined;
+  /**
+   * Ends a tail of one stream when it turns stale, after its last record. That takes a reader that reconnects by itself
+   * back to its load balancer. A tail that begins stale stays open: its reader has found no better node.
+   */
+  readonly endsIfStale?: true;
 }
 
 /** A frame of a tail. `stream` is the stream's number in the request. */
@@ -44,7 +50,7 @@ export type TailFrame =
   | BatchesFrame
   | { readonly kind: "heartbeat"; readonly stream: number; readonly heartbeat: TailHeartbeat }
   /** The heartbeat of a stream that doesn't exist yet. */
-  | { readonly kind: "absent"; readonly stream: number }
+  | { readonly kind: "absent"; readonly stream: number; readonly stale?: true | undefined }
   | { readonly kind: "gap"; readonly stream: number; readonly startOffset: number; readonly nextOffset: number }
   | {
       readonly kind: "end";
@@ -81,6 +87,8 @@ export interface TailHeartbeat {
   readonly logStart: number;
   /** The digest of `nextOffset` (see `history.ts`), if the request has a `previousDigest`. */
   readonly digest?: Uint8Array | undefined;
+  /** See `ServedStream.isStale`. */
+  readonly stale?: true | undefined;
 }
 
 /** How long a client should wait before it reconnects. */
@@ -325,6 +333,8 @@ class FollowedStream implements FeedReader {
   #lastIndex: number | undefined;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
+  /** Whether a heartbeat was not stale. */
+  #wasFresh = false;
   /** Whether the last read found nothing, not even control batches. */
   #isDrained = false;
   /** Shared batches to send next. No reservation covers them yet, so they are dropped at the next heartbeat. */
@@ -398,6 +408,8 @@ class FollowedStream implements FeedReader {
     const caughtUp = this.#nextOffset >= highWatermark;
     this.#offer = undefined;
     this.#wasCaughtUp ||= caughtUp;
+    const stale = this.stream.isStale?.() || undefined;
+    this.#wasFresh ||= !stale;
     const heartbeat = {
       streamId: id,
       nextOffset: this.#nextOffset,
@@ -405,6 +417,7 @@ class FollowedStream implements FeedReader {
       caughtUp,
       logStart,
       digest: this.#digest,
+      stale,
     };
     return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });
   }
@@ -420,12 +433,17 @@ class FollowedStream implements FeedReader {
     const tail = this.#tail;
     const { stream } = this;
     if (stream.deleted) return await tail.send(this.end("deleted"));
+    // Fails if a recovery has removed records that were sent. The reader would skip those that take their offsets.
+    if (this.#nextOffset > stream.highWatermark)
+      await tail.call.race(stream.resolve({ at: "offset", offset: this.#nextOffset }));
     // The close must be known before the read, or the read could miss the control batch that closes the stream.
     const { closed } = stream;
     this.#isDrained = tail.query.form !== "stored";
     const sentBytes = this.#mayRead() ? await this.#sendBatches() : 0;
     const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closed);
     if (last !== undefined) await tail.send(last);
+    const isStuck = last?.kind === "heartbeat" && last.heartbeat.stale && last.heartbeat.caughtUp;
+    if (isStuck && this.#wasFresh && tail.query.endsIfStale && !tail.hasSeveralStreams) throw streamStale(stream.name);
   }
 
   #frameAfter(sentBytes: number, wasClosed: boolean): TailFrame | undefined {
@@ -619,7 +637,9 @@ class MissingStream {
 
   heartbeat(): TailFrame {
     this.lastFrameMs = this.#tail.api.clock.monotonicMs();
-    return { kind: "absent", stream: this.#number };
+    const state = this.#tail.api.state();
+    const stale = (state.kind === "serving" && state.streams.isStale?.()) || undefined;
+    return { kind: "absent", stream: this.#number, stale };
   }
 
   end(reason: "deleted" | "reconnect"): TailFrame {

@@ -15,7 +15,14 @@ const emptyDisks = new Map(["d", "e"].map((node): [string, NodeCopies] => [node,
  */
 function clusterWith(
   answers: readonly (((copy: StreamCopy) => NodeCopies | undefined) | undefined)[],
-  { known = (_node?: string): boolean => true, disks = emptyDisks, deleting = "", second = "s2", secondOn = "c" } = {},
+  {
+    known = (_node?: string): boolean => true,
+    disks = emptyDisks,
+    deleting = "",
+    second = "s2",
+    secondOn = "c",
+    dead = [] as string[],
+  } = {},
 ) {
   const left = [...answers];
   let streams = ["a", secondOn].map(
@@ -58,7 +65,10 @@ function clusterWith(
       },
     } as never,
     nodes: {
-      members: () => ["a", "c", ...lostNodes].filter(known).map((id) => ({ id, state: "alive" })) as never,
+      members: () =>
+        ["a", "c", ...lostNodes]
+          .filter(known)
+          .map((id) => ({ id, state: dead.includes(id) ? "dead" : "alive" })) as never,
       onChange: () => () => {},
     },
     clock: systemClock,
@@ -69,6 +79,7 @@ function clusterWith(
     health: () => ({ kind: "serving" as const }),
     askHealthOf: async () => undefined,
     async copiesOf(node) {
+      if (dead.includes(node)) return undefined;
       const first = node === "c" ? left.shift() : undefined;
       return first ? first(copyOn(node)) : (disks.get(node) ?? answer(node));
     },
@@ -110,7 +121,7 @@ test("consumers move back after `_consumers` is recovered, and before their stre
 
 test("streams are recovered although `_consumers` has no copy left", async () => {
   const noCopy = Array.from({ length: 100 }, () => (): NodeCopies => ({ disk: "c/disk", copies: [] }));
-  const { context, decided, rewinds } = clusterWith(noCopy, { second: "_consumers", secondOn: "d" });
+  const { context, decided, rewinds } = clusterWith(noCopy, { second: "_consumers", secondOn: "d", dead: lostNodes });
   await recoverStreams(context, lostNodes, true);
   assert.deepEqual([[...decided.keys()], rewinds], [[1], []]);
 });

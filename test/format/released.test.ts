@@ -17,7 +17,7 @@ import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { releasedCommit } from "../support/released.ts";
+import { releasedCommit, secondReleasedCommit } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
@@ -123,12 +123,35 @@ for (const archive of fs.readdirSync(archives)) {
       const admin = await as("admin", ["admin"]);
       const policy = fs.readFileSync(path.join(root, "secured.policy"), "utf8");
       assert.equal(await printed(node.url, ["acl", "show", ...admin]), policy);
-      assert.match(await printed(node.url, ["read", "_audit", ...admin]), /"target":"token:60d6eb2005c92893 for read/);
+      assert.match(await printed(node.url, ["read", "_audit", ...admin]), /"target":"token:[0-9a-f]{16} for read/);
       await printed(node.url, ["read", "invoices/eu", ...(await as("billing", []))]);
       const denied = await runCli(node.url, ["read", "invoices/eu", ...(await as("visitor", ["reader"]))]);
       assert.match(denied.stderr, /cert:visitor/);
       assert.deepEqual([denied.code, denied.stdout.length], [1, 0]);
     });
+
+    if (commit === secondReleasedCommit) return;
+
+    for (const folder of ["edge", "edge-restored"]) {
+      test(`${folder}: closes, forks, defaults, archives and subscriptions are kept`, {
+        timeout: 120_000,
+      }, async () => {
+        const isRestored = folder !== "edge";
+        const archive = path.join(root, isRestored ? "edge-backup" : "edge-archive");
+        if (isRestored) await printed("", ["restore", archive, path.join(root, folder)]);
+        const node = await start(folder, "--archive", archive, "--push-key", path.join(root, "edge.push-key"));
+        await assertSame(node, path.join(root, "edge"));
+        const described = (name: string) => printed(node.url, ["streams", "describe", name, "--json"]);
+        assert.match(await described("answers/1"), /"closed":true,.*"keptUntil":"2035-01-01T/);
+        assert.match(await described("answers/2"), /"forkedFrom":\{"source":"answers\/1","sourceId":4,"endOffset":40,/);
+        const { defaults } = await withClient(node.url, ({ streams }) => streams.listDefaults({}));
+        assert.deepEqual(
+          defaults.map(({ prefix }) => prefix),
+          ["answers/"],
+        );
+        assert.match(await printed(node.url, ["push", "ls"]), /^billing .*paused/m);
+      });
+    }
   });
 }
 

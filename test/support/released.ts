@@ -15,7 +15,9 @@ import { needs, type Skip, unless } from "./skip.ts";
 export const releasedCommit = "675f75e";
 /** The first release with TLS, access control, consumer groups and backups. */
 export const secondReleasedCommit = "1e7a800";
-export const releasedCommits = [releasedCommit, secondReleasedCommit];
+/** The first release with lifetimes, forks, the archive and subscriptions. */
+export const thirdReleasedCommit = "6d80f5e";
+export const releasedCommits = [releasedCommit, secondReleasedCommit, thirdReleasedCommit];
 export const repository = fileURLToPath(new URL("../../", import.meta.url));
 
 /** Whether tests can run a release. */

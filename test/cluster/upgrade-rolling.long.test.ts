@@ -3,6 +3,7 @@
  * describes.
  */
 import assert from "node:assert/strict";
+import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
@@ -12,7 +13,7 @@ import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, needsRelease, unpackReleased } from "../support/released.ts";
+import { hasReleased, needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 import { SteadyWriter } from "./support/steady-writer.ts";
@@ -51,16 +52,33 @@ test("a cluster is upgraded, downgraded and upgraded again, and no append fails"
   await untilPrints(cluster.node(0), ["cluster", "members"], /(?:0\.1\.0 .*\n.*){3}/);
   await roll(cliCommand);
   await untilPrints(cluster.node(0), ["cluster", "status"], /nothing is wrong\n[\s\S]*downgrade to/);
-  for (const writer of writers) await writer.stop();
-  for (const { stream, acknowledged } of writers) {
-    const expected = Array.from({ length: acknowledged }, (_, number) => `${number}\n`).join("");
-    for (const url of cluster.urls) {
-      const { stdout } = await runCli(url, ["read", stream, "--consistency", "linearizable"]);
-      assert.equal(stdout.toString(), expected);
-    }
-  }
+  await assertAllStored(writers, cluster.urls);
   await untilPrints(cluster.node(1), ["cursors", "show", "from/n0", "billing", "--json"], /"offset":7,/);
   await untilPrints(cluster.node(1), ["groups", "ls"], /packers/);
+});
+
+test(`a cluster of ${thirdReleasedCommit} is upgraded under load, and a node can go back`, {
+  ...needsRelease(thirdReleasedCommit),
+  timeout: options.timeout,
+}, async () => {
+  const folder = path.join(sources, thirdReleasedCommit);
+  fs.mkdirSync(folder);
+  unpackReleased(folder, thirdReleasedCommit);
+  const third = [process.execPath, path.join(folder, "src", "cli", "main.ts")];
+  await using cluster = await startCluster({ nodes, program: third });
+  const [first, last] = [cluster.node(0), cluster.node(2)];
+  const writers = cluster.urls.map((url, at) => writerAt(url, `from/n${at}`));
+  const progress = () => Promise.all(writers.map((writer) => writer.appendMore()));
+  const change = async (node: ClusterNode, program: readonly string[]) => {
+    await restart(node, program);
+    await progress();
+  };
+  await progress();
+  for (const node of cluster.nodes) await change(node, cliCommand);
+  await change(last, third);
+  await untilPrints(first, ["streams", "create", "typed", "--content-type", "text/plain"], /created/);
+  await change(last, cliCommand);
+  await assertAllStored(writers, cluster.urls);
 });
 
 test("a downgrade is not possible after cluster recover: released nodes accept the lost disk", options, async () => {
@@ -77,6 +95,18 @@ test("a downgrade is not possible after cluster recover: released nodes accept t
   for (const at of [0, 1, 2]) await restart(cluster.node(at), released);
   await untilPrints(cluster.node(0), ["cluster", "members"], /^n2 .* alive +0\.1\.0 /m);
 });
+
+/** Stops the writers. Each node must have each acknowledged record once. */
+async function assertAllStored(writers: readonly SteadyWriter[], urls: readonly string[]): Promise<void> {
+  for (const writer of writers) await writer.stop();
+  for (const { stream, acknowledged } of writers) {
+    const expected = Array.from({ length: acknowledged }, (_, number) => `${number}\n`).join("");
+    for (const url of urls) {
+      const { stdout } = await runCli(url, ["read", stream, "--consistency", "linearizable"]);
+      assert.equal(stdout.toString(), expected);
+    }
+  }
+}
 
 /** Resolves when the node is ready again. A running node must stop cleanly. */
 async function restart(node: ClusterNode, program: readonly string[]): Promise<void> {

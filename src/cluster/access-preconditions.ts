@@ -11,7 +11,7 @@ const namesMax = 10;
 /**
  * Checks that every running node requires certificates on its peer port. Otherwise anyone who reaches the port can
  * forward a request in any caller's name, so an access policy would protect nothing. The `--insecure-*` flags waive the
- * check.
+ * check. A node that is down checks itself when it learns of the policy (`node/policy.ts`).
  * @throws {TailraceError} `cluster_refused`, naming the nodes and the flags to change.
  */
 export async function checkPeerPorts(context: AdminContext, what: string): Promise<void> {

@@ -7,17 +7,17 @@
 
 import { TailraceError } from "../model/errors.ts";
 import type { NodeId } from "../raft/types.ts";
-import { requireArchive } from "../server/forward/archive-view.ts";
 import type {
   ClusterChanges,
   LeadershipMoved,
   LeadershipRequest,
   RecoveredStream,
 } from "../server/forward/cluster-view.ts";
+import { passGate } from "../server/forward/first-use.ts";
 import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
 import type { Requester } from "../stream/types.ts";
 import { grantsView, type StoredPolicy, type StoredToken } from "../wire/catalogue.ts";
-import { archiveFeature, type GatedFeature } from "../wire/features.ts";
+import { currentLevel, type GatedFeature } from "../wire/features.ts";
 import { checkPeerPorts } from "./access-preconditions.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
 import { FeatureGate } from "./feature-gate.ts";
@@ -104,18 +104,23 @@ export class ClusterAdmin implements ClusterChanges {
     );
   }
 
-  async useFeature(feature: GatedFeature, action: string, requester: Requester): Promise<void> {
+  useFeature(feature: GatedFeature, action: string, requester: Requester): Promise<void> {
     const context = this.#context;
     const { streams } = context;
-    const archive =
-      feature === archiveFeature ? requireArchive(context.dependencies.archive, context.self, action) : undefined;
-    if (streams.features.includes(feature)) return;
-    await this.features.check(feature, action);
-    const record = async () => {
-      if (archive !== undefined) await this.features.prepareArchive(archive, action);
-      await context.committed(action, streams.useFeature(feature));
-    };
-    await this.#onLeader(requester, record, (leader, forwarded) => leader.useFeature(feature, action, forwarded));
+    const remote: Remote<void> = (leader, forwarded) => leader.useFeature(feature, action, forwarded);
+    return passGate({ id: context.self, streams, archive: context.dependencies.archive }, feature, action, {
+      confirm: async () => {
+        await this.features.check(feature, action);
+        // With a level and a policy, a node whose peer port is open would exit.
+        if (feature === currentLevel && streams.policy !== undefined) await checkPeerPorts(context, action);
+      },
+      askArchives: () => this.features.askArchives(),
+      onLeader: async (record) => {
+        await this.#onNextLeader(requester, () => context.committed(action, record()), remote);
+        // Wait, so that the next request to this node needs only a majority.
+        if (feature === currentLevel) await context.until(() => streams.features.includes(feature));
+      },
+    });
   }
 
   async revokeToken(id: string, requester: Requester): Promise<void> {
@@ -128,6 +133,29 @@ export class ClusterAdmin implements ClusterChanges {
     );
     // Wait, so that this node rejects the token from now on.
     await context.until(() => tokens.all?.has(id) !== true);
+  }
+
+  /**
+   * Like `#onLeader`, but waits for an election, as the append or creation that needs the change would. The change must
+   * be safe to repeat.
+   */
+  async #onNextLeader(requester: Requester, local: () => Promise<void>, remote: Remote<void>): Promise<void> {
+    const context = this.#context;
+    let failure: unknown;
+    const isDone = await context.until(async () => {
+      try {
+        await this.#onLeader(requester, local, remote);
+        return true;
+      } catch (error) {
+        const voters = context.voters();
+        const mayElect = 2 * context.maybeUp().filter((node) => voters.includes(node)).length > voters.length;
+        const isNotReady = error instanceof TailraceError && error.reason === "not_ready";
+        if (!isNotReady || !mayElect || requester.routing === "forwarded") throw error;
+        failure = error;
+        return false;
+      }
+    });
+    if (!isDone) throw failure;
   }
 
   /**

@@ -1,16 +1,17 @@
 /**
- * The one gate for all that older nodes can't read (`wire/features.ts`). It asks the other nodes which features they
- * support. The result can change in both directions, because nodes may be downgraded, and older ones may join.
+ * Finds out whether all nodes support a feature (`wire/features.ts`). Unless the catalogue guarantees it, they are asked.
+ * Their answer can change in both directions, because nodes may be downgraded, and older ones may join.
  * @module
  */
 
 import { present } from "../base/assert.ts";
 import { waitAtMost } from "../base/sleep.ts";
 import type { NodeId } from "../raft/types.ts";
-import { type ArchiveView, askArchiveStatus, prepareArchive } from "../server/forward/archive-view.ts";
+import { askArchiveStatus } from "../server/forward/archive-view.ts";
 import type { ClusterFeatures, ClusterSupport } from "../server/forward/cluster-view.ts";
 import { itself } from "../server/forward/peers.ts";
-import { type StoredFeature, type TransientFeature, usedFeatures } from "../wire/features.ts";
+import { isGuaranteed, type StoredFeature, type TransientFeature } from "../wire/features.ts";
+import type { ArchiveNode } from "../wire/gen/tailrace/v1/archive_pb.ts";
 import { type AdminContext, listed, rejected } from "./admin-context.ts";
 
 /** Maximum number of nodes listed in an error. */
@@ -40,7 +41,7 @@ export class FeatureGate implements ClusterFeatures {
    */
   async check(feature: StoredFeature, action: string): Promise<void> {
     const context = this.#context;
-    if (usedFeatures(context.streams).includes(feature)) return;
+    if (isGuaranteed(feature, context.streams)) return;
     const versions = new Map(context.members().map(({ id, version }) => [id, version]));
     const obstacleAt = async (node: NodeId) => {
       const isSupported = await context.dependencies.askWhetherReads(node, feature);
@@ -54,11 +55,10 @@ export class FeatureGate implements ClusterFeatures {
     throw rejected(action, why, hint);
   }
 
-  /** Precedes the first use of `archive`, at the leader of the catalogue. */
-  async prepareArchive(archive: ArchiveView, action: string): Promise<void> {
+  askArchives(): readonly Promise<ArchiveNode>[] {
     const { peers } = this.#context.dependencies;
     const ask = (node: NodeId) => askArchiveStatus(present(peers, "a node that knows others has peers"), node, itself);
-    await prepareArchive(archive, () => this.otherReaders().map(ask), action);
+    return this.otherReaders().map(ask);
   }
 
   otherReaders(): readonly NodeId[] {
@@ -99,6 +99,7 @@ class TrackedSupport implements ClusterSupport {
   }
 
   isOnAllNodes(): boolean | undefined {
+    if (isGuaranteed(this.#feature, this.#context.streams)) return true;
     const ageMs = this.#ageMs;
     if (ageMs >= askAgainMs) this.#round ??= this.#askAll();
     return ageMs < verdictMaxAgeMs ? this.#verdict : undefined;

@@ -221,6 +221,10 @@ export class Discovery {
     return copy && this.#options.clock.monotonicMs() - copy.atMs < copyRememberedMs ? copy.address : undefined;
   }
 
+  latestHandshake(node: NodeId): Handshake | undefined {
+    return this.#peers.get(node);
+  }
+
   /** The peer address in the node's latest handshake. */
   addressOf(node: NodeId): string | undefined {
     return this.#peers.get(node)?.peerAddress;

@@ -47,6 +47,8 @@ export interface MembershipOptions {
   readonly isLost: (node: NodeId, diskId: string) => boolean;
   /** Returns the response to a join request, or undefined while this node has no cluster. */
   readonly firstBatch: () => JoinResponse | undefined;
+  /** The levels that the catalogue lists. A node that lacks one may not join. */
+  readonly requiredLevels?: () => readonly string[];
   readonly net: MemberNet;
   readonly resolve: Resolve;
   readonly throttledLog: ThrottledLog;

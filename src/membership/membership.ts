@@ -26,6 +26,7 @@ import { invalidField, TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { hexOf } from "../replica/core-batch.ts";
+import { supportedLevels } from "../wire/features.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
 import { BootstrapDriver } from "./bootstrap-driver.ts";
 import { BootstrapFile, type CopyRecord } from "./bootstrap-file.ts";
@@ -60,6 +61,8 @@ export class Membership implements MemberList, MemberService {
    * the peer port.
    */
   readonly staysOut: Promise<void>;
+  /** Whether an earlier process on this data folder has accepted a bootstrap proposal. */
+  readonly resumesBootstrap: boolean;
   readonly #options: MembershipOptions;
   readonly #settings: MembershipSettings;
   readonly #bootstrap: BootstrapDriver;
@@ -99,6 +102,7 @@ export class Membership implements MemberList, MemberService {
     if (bootstrapExpect > bootstrapVotersMax)
       throw new RangeError(`bootstrapExpect must be at most ${bootstrapVotersMax}`);
     this.#options = options;
+    this.resumesBootstrap = file.agreement.accepted !== undefined;
     this.#settings = { ...defaultMembershipSettings, ...options.settings };
     const { probeIntervalMs, slowProbeIntervalMs } = this.#settings;
     this.#clusterId = clusterId ?? "";
@@ -234,6 +238,12 @@ export class Membership implements MemberList, MemberService {
     return address === undefined ? undefined : `http://${address}`;
   }
 
+  /** According to the node's latest handshake. Undefined if there was none. */
+  supportsLevel(node: NodeId, level: string): boolean | undefined {
+    const handshake = this.#discovery.latestHandshake(node);
+    return handshake && handshake.levels?.includes(level) === true;
+  }
+
   onChange(listener: () => void): () => void {
     return this.#listeners.add(listener);
   }
@@ -252,6 +262,11 @@ export class Membership implements MemberList, MemberService {
     if (clusterId !== this.#clusterId) {
       const why = `node "${this.#options.nodeId}" belongs to another cluster`;
       throw invalidField("cluster_id", why, "Repeat the handshake");
+    }
+    // The node would exit when it reads the catalogue, but it would be a member by then.
+    if (this.#options.requiredLevels?.().some((level) => this.supportsLevel(node, level) === false)) {
+      const why = `the cluster was founded or finalized by a newer version than that of node "${node}"`;
+      throw new TailraceError("cluster_refused", { what: "Cannot join", why, todo: "Upgrade that node" });
     }
     const response = this.#options.firstBatch();
     if (response) {
@@ -368,6 +383,7 @@ export class Membership implements MemberList, MemberService {
       ...self,
       nowMicros: clock.nowMicros(),
       bootstrapExpect: this.#clusterId === "" ? this.#expect : 0,
+      levels: supportedLevels,
       knownPeers: knownPeers.slice(0, namedPeersMax),
     };
   }

@@ -7,7 +7,7 @@ import { present } from "../base/assert.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { clusterTimeMicros } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
-import type { ReplicaId } from "../raft/types.ts";
+import { nodeOf, type ReplicaId } from "../raft/types.ts";
 import { creationOf, decodeStoredCheckpoint } from "../replica/checkpoints.ts";
 import { newGroup } from "../replica/cluster-replicas.ts";
 import { bytesOf, hexOf, nameOf, replicaOf } from "../replica/core-batch.ts";
@@ -15,6 +15,8 @@ import { emptyState } from "../replica/types.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import { noneChosen } from "../wire/catalogue.ts";
+import { decodeVoters } from "../wire/checkpoint.ts";
+import { currentLevel } from "../wire/features.ts";
 import type { FirstMetaBatch } from "./types.ts";
 
 /** The cluster that a data folder belongs to. */
@@ -26,6 +28,8 @@ export interface FolderCluster {
    * repair, this field holds a placeholder batch 0, which the leader's first checkpoint replaces.
    */
   readonly firstBatch: FirstMetaBatch;
+  /** Whether a standalone node of this level created the folder, and is still its only voter. */
+  readonly isNewStandalone: boolean;
 }
 
 /** The first batch of `_meta` in a new cluster. */
@@ -68,8 +72,16 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
   const { catalogue, voters } = decodeStoredCheckpoint(base);
   const clusterId = hexOf(present(catalogue, "a checkpoint of _meta has the catalogue").clusterId);
   const { baseOffset: startOffset, appendTimeMicros, payload } = base;
-  if (index > 0) return { clusterId, firstBatch: { ...firstBatchOf(clusterId, voters.map(nameOf)), appendTimeMicros } };
-  return { clusterId, firstBatch: { checkpoint: payload.slice(), startOffset, appendTimeMicros } };
+  // The replica of a standalone node has no node id.
+  const isStandalone = decodeVoters(log.note).every((voter) => nodeOf(nameOf(voter)) === "");
+  const isNewStandalone = isStandalone && catalogue?.creatorLevel === currentLevel;
+  if (index > 0)
+    return {
+      clusterId,
+      isNewStandalone,
+      firstBatch: { ...firstBatchOf(clusterId, voters.map(nameOf)), appendTimeMicros },
+    };
+  return { clusterId, isNewStandalone, firstBatch: { checkpoint: payload.slice(), startOffset, appendTimeMicros } };
 }
 
 function unreadable(why: string): DataFolderError {

@@ -41,6 +41,8 @@ export interface Handshake extends Pick<Member, "peerAddress" | "apiUrl" | "regi
   readonly nowMicros: number;
   /** The size of the cluster that the sender wants to bootstrap. 0 if the sender only joins. */
   readonly bootstrapExpect: number;
+  /** The levels that the sender supports. Absent if its version has none. */
+  readonly levels?: readonly string[];
   /** The peers that the sender knows. */
   readonly knownPeers: readonly { readonly node: NodeId; readonly peerAddress: string }[];
 }

@@ -12,11 +12,11 @@ import { systemRandom } from "../host/random.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
-import { useFeatureStandalone } from "../server/api/standalone-cluster.ts";
+import { passGate } from "../server/forward/first-use.ts";
 import type { CatalogueCluster } from "../stream/local-streams.ts";
 import { type LocalStreams, openStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
-import type { UseFeature } from "../wire/features.ts";
+import { currentLevel, type UseFeature } from "../wire/features.ts";
 import type { NodeContext } from "./context.ts";
 import { warnOfUsage } from "./log-texts.ts";
 import type { Ports } from "./ports.ts";
@@ -36,7 +36,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   const useFeature: UseFeature = (feature, action) =>
     replicating
       ? replicating.current.useFeature(feature, action)
-      : useFeatureStandalone({ id: folder.nodeId, streams, archive }, feature, action);
+      : passGate({ id: folder.nodeId, streams, archive }, feature, action);
   const streams: LocalStreams = await openStreams({
     logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),
     limits,
@@ -52,6 +52,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     retentionIntervalMs: options.retentionIntervalMs ?? 10_000,
     clusterId: () => systemRandom.bytes(16),
     nowMicros: systemClock.nowMicros,
+    creatorLevel: currentLevel,
   });
   archive?.follow(streams);
   disposal.defer("streams", () => streams.stop());

@@ -9,6 +9,7 @@ import type { DataFolder } from "../log/state/types.ts";
 import { diskAdvice, freeSpaceReserve } from "../model/disk-advice.ts";
 import { DataFolderError, DiskError, type NoSpaceError } from "../model/disk-errors.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
+import { StartError } from "./start-checks.ts";
 
 /** Logs the result of opening the data folder: a summary line, and one line for each corrupt log. */
 export function logStart(folder: DataFolder, streams: LocalStreams, logger: Logger): void {
@@ -93,7 +94,7 @@ export function logDiskFailure(error: Error, logger: Logger): void {
 
 /** Logs a fatal error, and returns the reason that `/readyz` reports. */
 export function logFault(error: Error, logger: Logger): string {
-  if (error instanceof DataFolderError) {
+  if (error instanceof DataFolderError || error instanceof StartError) {
     logger.fatal(`${error.message}. ${error.todo}`);
     return error.message;
   }

@@ -4,6 +4,7 @@
  */
 import { type Routing, startRouting } from "../cluster/start/route.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
+import { currentLevel } from "../wire/features.ts";
 import type { Catalogue } from "./cluster.ts";
 import type { Ports } from "./ports.ts";
 import { openPeerPortError } from "./start-checks.ts";
@@ -24,15 +25,35 @@ export async function enforcePolicy(ports: Ports, { streams, replicating }: Cata
   const { policy, security } = ports;
   policy.follow(streams, () => replicating?.others.endBlocked());
   security.policyKnown();
-  checkPeerPort(ports);
+  checkPeerPort(ports, streams);
   const routing = replicating && (await startRouting(replicating, streams));
   // A node that joins a cluster gets the policy from that cluster, so check again.
-  checkPeerPort(ports);
+  checkPeerPort(ports, streams);
+  if (routing) watchPeerPort(ports, routing);
   void policy.confirm(routing && (() => routing.routed.caughtUp()));
   return { streams, routing };
 }
 
-function checkPeerPort({ permissions, security }: Ports): void {
-  const isOpen = security.report.exposures?.includes("peers_without_certificates");
-  if (permissions.hasPolicy && isOpen) throw openPeerPortError("enforce the access policy");
+/** A node that was cut off, or has started without a leader, learns of the first policy while it runs. */
+function watchPeerPort(ports: Ports, { streams, options }: Routing): void {
+  const stop = streams.onChange(() => {
+    if (!ports.permissions.hasPolicy || !streams.features.includes(currentLevel)) return;
+    stop();
+    try {
+      checkPeerPort(ports, streams);
+    } catch (error) {
+      options.fault.raise(error);
+    }
+  });
+}
+
+function checkPeerPort({ permissions, security }: Ports, streams: LocalStreams): void {
+  if (!permissions.hasPolicy) return;
+  const { exposures = [] } = security.report;
+  const what = "enforce the access policy";
+  if (exposures.includes("peers_without_certificates")) throw openPeerPortError(what);
+  // With a level, the first policy may have been set while this node was down, and so could not object.
+  if (exposures.includes("peer_certificates_optional") && streams.features.includes(currentLevel)) {
+    throw openPeerPortError(what, "Remove --tls-mode optional");
+  }
 }

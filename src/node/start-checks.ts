@@ -22,10 +22,10 @@ export class StartError extends HintedError {
 }
 
 /** The error for a peer port without certificates. Such a port can't distinguish nodes from other callers. */
-export function openPeerPortError(what: string): StartError {
+export function openPeerPortError(what: string, remedy = "Add --peer-cert, --peer-key and --peer-ca"): StartError {
   return new StartError(
     `The node can't ${what}, because anyone who can reach its peer port can impersonate any caller`,
-    "Add --peer-cert, --peer-key and --peer-ca. If an open peer port is intended, add --insecure-no-tls and --insecure-no-authentication",
+    `${remedy}. If an open peer port is intended, add --insecure-no-tls and --insecure-no-authentication`,
   );
 }
 

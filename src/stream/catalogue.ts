@@ -93,6 +93,7 @@ export class Catalogue {
   marksVersion = 0;
   /** Increases whenever a stream is created, placed or deleted. */
   placementsVersion = 0;
+  readonly #creatorLevel: string | undefined;
   readonly #entries = new CatalogueEntries();
   readonly #byId = new Map<number, StoredStream>();
   readonly #idsByName = new Map<string, number>();
@@ -111,6 +112,7 @@ export class Catalogue {
     this.tokens = tokens;
     this.defaults = defaults;
     this.archiveId = stored.archiveId;
+    this.#creatorLevel = stored.creatorLevel;
     for (const stream of streams.toSorted((a, b) => a.id - b.id)) this.#add(stream);
   }
 
@@ -193,6 +195,7 @@ export class Catalogue {
       tokens,
       defaults,
       archiveId,
+      ...(this.#creatorLevel && { creatorLevel: this.#creatorLevel }),
     };
     if (this.#uncommitted.length === 0) return committed;
     // Copy only the entries that the changes affect: a copy of 100,000 would delay every checkpoint.

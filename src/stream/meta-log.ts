@@ -38,6 +38,8 @@ export interface FirstStart {
   /** 16 random bytes. */
   readonly clusterId: () => Uint8Array;
   readonly nowMicros: () => number;
+  /** See `StoredCatalogue`. */
+  readonly creatorLevel?: string;
 }
 
 /** Receives the changes of the catalogue. */
@@ -231,7 +233,7 @@ class MetaMachine implements GroupMachine {
 async function createMeta(
   replicas: Replicas,
   machine: GroupMachine,
-  { clusterId, nowMicros }: FirstStart,
+  { clusterId, nowMicros, creatorLevel }: FirstStart,
 ): Promise<Replica> {
   for (const group of replicas.groups())
     throw unreadable(`the data folder has a log for group ${group}, but none for ${metaName} (group 0)`);
@@ -239,7 +241,7 @@ async function createMeta(
     name: metaName,
     settings: { version: 1, ...builtInSettings },
     ...emptyState,
-    catalogue: { clusterId: clusterId(), streams: [], chosen: noneChosen },
+    catalogue: { clusterId: clusterId(), streams: [], chosen: noneChosen, ...(creatorLevel && { creatorLevel }) },
   };
   const { creation } = replicas.describeNew(state, 0);
   const { replica, made } = replicas.create({ group: metaGroup, creation, appendTimeMicros: nowMicros() }, machine);

@@ -59,6 +59,8 @@ export interface StoredCatalogue {
   readonly streams: readonly StoredStream[];
   /** Nodes that an operator added to or removed from the cluster's voters. */
   readonly chosen: ChosenVoters;
+  /** The level of the standalone node that created the catalogue. It doesn't rule out a downgrade. */
+  readonly creatorLevel?: string;
   /** The features that a `featureUsed` change has named. */
   readonly features?: readonly GatedFeature[];
   /** Undefined until a policy is set. */
@@ -282,6 +284,7 @@ export function encodeCatalogue({
   tokens,
   defaults = new Map(),
   archiveId,
+  creatorLevel = "",
 }: StoredCatalogue): Catalogue {
   // A restore or a repair may have the policy from elsewhere than the list of features.
   const isUsed = (feature: GatedFeature) =>
@@ -294,6 +297,7 @@ export function encodeCatalogue({
     clusterId,
     ...(archiveId && { archiveId }),
     needs,
+    creatorLevel,
     policy: policy && toPolicy(policy),
     tokens: [...(tokens?.values() ?? [])].map(toToken),
     defaults: [...defaults].map(([prefix, settings]) => ({ prefix, settings: settingsMessage(settings) })),
@@ -323,6 +327,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
   const defaults = new Map(catalogue.defaults.map(({ prefix, settings }) => [prefix, givenSettings(settings)]));
   return {
     clusterId,
+    ...(catalogue.creatorLevel === "" ? {} : { creatorLevel: catalogue.creatorLevel }),
     ...(features.length === 0 ? {} : { features }),
     ...(policy === undefined ? {} : { policy: fromPolicy(policy) }),
     ...(needs.includes("tokens") ? { tokens: new Map(tokens.map((token) => [token.id, fromToken(token)])) } : {}),

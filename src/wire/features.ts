@@ -6,6 +6,9 @@
  * A row of `streamSettings` or `controlKinds` introduces a feature just by naming it. Rows may share a name, but never
  * with a feature that is released: that release would claim to support the new row. docs/reference/upgrades.md lists
  * the names.
+ *
+ * A *level* is a feature that stands for all features of a release. Once the catalogue lists it, no older node can take
+ * part, so the gate asks no node about these features. Each is still off until its own first use.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -43,13 +46,39 @@ const namedFeatures = [
  */
 const transientFeatures = ["event_digests", "short_lived_streams"] as const;
 
+/** The level of this version. A release with new features adds one. */
+export const currentLevel = "level_1";
+
+/** The features of each level. A released list never changes: its nodes would be taken to support the addition. */
+const levels = new Map<typeof currentLevel, readonly string[]>([
+  [
+    currentLevel,
+    [
+      "policy",
+      "tokens",
+      "view",
+      "route_setters",
+      "token_signers",
+      "key_backlogs",
+      "forks",
+      "push",
+      "many_streams",
+      "archive",
+      "lifecycle",
+      "event_digests",
+      "short_lived_streams",
+    ],
+  ],
+]);
+export const supportedLevels = [...levels.keys()];
+
 /** A row of `streamSettings` or `controlKinds`. */
 export type GatedRow = object & { readonly feature?: string | undefined };
 
 /** Only this module creates such names, so code can't record a misspelled feature that no node could read. */
 type RowFeature = string & { readonly namedByRow: true };
 
-export type GatedFeature = (typeof namedFeatures)[number] | RowFeature;
+export type GatedFeature = (typeof namedFeatures)[number] | RowFeature | (typeof supportedLevels)[number];
 /** A feature that the catalogue lists once it was used. */
 export type StoredFeature = (typeof catalogueContents)[number] | GatedFeature;
 export type TransientFeature = (typeof transientFeatures)[number];
@@ -59,6 +88,7 @@ const tableRows: readonly GatedRow[] = [...settingRows.map(({ setting }) => sett
 
 export const gatedFeatures: readonly GatedFeature[] = [
   ...new Set([...namedFeatures, ...(namedBy(tableRows) as RowFeature[])]),
+  ...supportedLevels,
 ];
 export const storedFeatures: readonly StoredFeature[] = [...catalogueContents, ...gatedFeatures];
 /** The features that a node of this version reports in `HealthResponse.reads`. */
@@ -100,6 +130,12 @@ export interface FeatureUses {
 export function usedFeatures({ policy, tokens, features }: FeatureUses): StoredFeature[] {
   const contents = { policy, tokens: tokens.all };
   return [...catalogueContents.filter((name) => contents[name] !== undefined), ...features];
+}
+
+/** Whether the catalogue proves that all nodes support a feature, including those that are down. */
+export function isGuaranteed(feature: Feature, uses: FeatureUses): boolean {
+  const isInLevel = [...levels].some(([level, names]) => uses.features.includes(level) && names.includes(feature));
+  return isInLevel || usedFeatures(uses).some((used) => used === feature);
 }
 
 function namedBy(rows: readonly GatedRow[]): string[] {

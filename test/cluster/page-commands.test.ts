@@ -27,7 +27,8 @@ test("docs/guide/cluster.md: three nodes form a cluster", options, async () => {
   assert.match(run("reference/cluster.md", "tailrace cluster members"), /^a .*\nb .*\nc /m);
   run("reference/cluster.md", "tailrace cluster transfer", { NODE: "a" });
   assert.match(run("reference/cluster.md", "curl HOST/v1/cluster", { HOST: urlOf("b") }), /"c"/);
-  assert.match(run("reference/upgrades.md", "tailrace cluster status"), /downgrade to 0\.1\.0: possible\n$/);
+  assert.match(run("reference/upgrades.md", "tailrace cluster status"), /downgrade to 0\.1\.0: not possible, .*\n$/);
+  assert.match(run("reference/upgrades.md", "tailrace cluster finalize"), /rules out a downgrade/);
 });
 
 test("docs/reference/runbook.md and docs/reference/debugging.md: a running cluster is examined", options, async () => {

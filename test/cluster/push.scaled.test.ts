@@ -165,9 +165,15 @@ test("a node of an earlier release, without a key or with another key fails SetS
   fs.mkdirSync(sources);
   unpackReleased(sources, secondReleasedCommit);
   const cluster = await startCluster({
-    nodes: [{ args }, { role: "observer", program: [process.execPath, path.join(sources, "src/cli/main.ts")] }],
+    nodes: ["a", { role: "observer" }],
+    program: [process.execPath, path.join(sources, "src/cli/main.ts")],
   });
   t.after(() => cluster.close());
+  await cluster.node("a").restart({ program: cliCommand, args });
+  await until(async () => {
+    const { servers } = await call(cluster.node("a").url, (client) => client.cluster.getServers({}));
+    return servers.length === 2;
+  });
   const { url } = await startEndpoint(t);
   const set = (batch = 1) =>
     call(cluster.node("a").url, ({ push }) => push.setSubscription({ ...subscription, url, batch }));

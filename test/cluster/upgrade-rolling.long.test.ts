@@ -57,7 +57,7 @@ test("a cluster is upgraded, downgraded and upgraded again, and no append fails"
   await untilPrints(cluster.node(1), ["groups", "ls"], /packers/);
 });
 
-test(`a cluster of ${thirdReleasedCommit} is upgraded under load, and a node can go back`, {
+test(`a cluster of ${thirdReleasedCommit} is upgraded under load, and a node can go back until it is finalized`, {
   ...needsRelease(thirdReleasedCommit),
   timeout: options.timeout,
 }, async () => {
@@ -77,12 +77,24 @@ test(`a cluster of ${thirdReleasedCommit} is upgraded under load, and a node can
   for (const node of cluster.nodes) await change(node, cliCommand);
   await change(last, third);
   await untilPrints(first, ["streams", "create", "typed", "--content-type", "text/plain"], /created/);
+  const finalize = ["cluster", "finalize"];
+  assert.match((await runCli(first.url, finalize)).stderr, /these nodes can't: n2 \(version /);
   await change(last, cliCommand);
+  await untilPrints(first, ["cluster", "status"], /nothing is wrong\n[\s\S]*run "tailrace cluster finalize"/);
+  await untilPrints(last, finalize, /rules out a downgrade/);
+  await untilPrints(first, ["cluster", "status"], /^downgrade to 6d80f5e: not possible/m);
+  await progress();
   await assertAllStored(writers, cluster.urls);
+
+  await last.end("SIGTERM");
+  await untilPrints(first, ["streams", "fork", "typed", "forked"], /forked/);
+  await assert.rejects(restart(last, third), /Cannot read the catalogue of streams in _meta/);
+  await restart(last, cliCommand);
 });
 
 test("a downgrade is not possible after cluster recover: released nodes accept the lost disk", options, async () => {
-  await using cluster = await startCluster({ nodes });
+  await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
+  await restart(cluster.node(2), cliCommand);
   for (const name of ["a", "b", "c"]) {
     await untilPrints(cluster.node(0), ["streams", "create", name, "--replication-factor", "1"], /created/);
   }

@@ -1,16 +1,20 @@
 /** The stream's leader is killed repeatedly under the protocol's own producer and readers, behind a load balancer. */
 import assert from "node:assert/strict";
+import * as path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { DurableStream, DurableStreamError, FetchError, IdempotentProducer, stream } from "@durable-streams/client";
 import { caughtUp } from "../cluster/support/judge.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
+import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
 import { startRoundRobinProxy } from "../support/round-robin-proxy.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { json, request } from "./requests.ts";
 
 const kills = isLong ? 20 : 3;
+const sources = temporaryFolder();
 const name = "orders";
 /** The producer sends five batches at a time. The test keeps a few more queued, so that each kill interrupts some. */
 const batchesQueued = 8;
@@ -146,10 +150,13 @@ class Reader {
   }
 }
 
-test("the first typed stream of a cluster that lacks a node gets a status that clients retry", {
+test("the first typed stream of a cluster that lacks an older node gets a status that clients retry", {
   timeout: 200_000,
+  ...needsRelease(thirdReleasedCommit),
 }, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  unpackReleased(sources, thirdReleasedCommit);
+  const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
+  await withCluster({ nodes: ["a", "b", { program }] }, async (cluster) => {
     const [called, missing] = [cluster.node("a"), cluster.node("c")];
     await missing.end("SIGKILL");
     await until(async () => {

@@ -69,6 +69,7 @@ test("every RPC that changes anything other than records is audited, whatever it
     "AccessService/RevokeToken",
     "AccessService/SetPolicy",
     "ClusterService/AddVoter",
+    "ClusterService/FinalizeUpgrade",
     "ClusterService/RecoverStreams",
     "ClusterService/RemoveVoter",
     "ClusterService/TransferLeadership",

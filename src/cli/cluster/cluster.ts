@@ -48,6 +48,11 @@ export async function removeVoter(nodeId: string, options: ClientOptions & { for
   await printResult(options, { voters }, `node ${nodeId} is not a voter any more; the voters are ${voters.join(", ")}`);
 }
 
+export async function finalizeUpgrade(options: ClientOptions): Promise<void> {
+  await withCluster(options.server, ({ cluster }) => cluster.finalizeUpgrade({}));
+  await printResult(options, { isFinalized: true }, "the cluster is finalized, which rules out a downgrade");
+}
+
 /** With `--accept-loss`, the exit code is `failed` if a stream doesn't accept appends yet. */
 export async function recoverStreams(
   lostNodeIds: string[],

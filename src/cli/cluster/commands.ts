@@ -111,6 +111,19 @@ majority of the voters is lost, because then no change can be committed.
     .option("--json", "print JSON")
     .action(async (node, options) => (await load()).removeVoter(node, options));
 
+  clientCommand(cluster, "finalize", {
+    summary: "finish an upgrade, which rules out a downgrade",
+    description: `
+      Records that all nodes run this version. This rules out a downgrade, and can't be undone: a node of an earlier
+      release can neither start nor join afterwards. All nodes must be up and upgraded.
+
+      Until then, the first use of a feature, such as the first close or fork, fails while any node is down. Afterwards a
+      majority is enough. A cluster that never had an older node is finalized from its start.`,
+    examples: ["tailrace cluster finalize"],
+  })
+    .option("--json", "print JSON")
+    .action(async (options) => (await load()).finalizeUpgrade(options));
+
   clientCommand(cluster, "recover", {
     summary: "recover streams after the disks of several nodes are lost",
     description: `

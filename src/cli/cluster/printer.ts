@@ -15,6 +15,7 @@ import {
   streamsWords,
 } from "../../cluster/diagnosis/words.ts";
 import { toExposures } from "../../wire/exposure.ts";
+import { currentLevel } from "../../wire/features.ts";
 import { type Downgrade, type Server, ServerHealth } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toPosition } from "../../wire/position.ts";
@@ -46,11 +47,24 @@ export function statusText(overview: Overview, nowMs: number): string {
   ]);
   const table = columns([["ID", "REGION", "ROLE", "STATE", "LEADS", "HOLDS", "BEHIND"], ...rows]);
   const lines = [head, ...(findingLines.length === 0 ? ["nothing is wrong"] : findingLines), "", table];
+  const isStandalone = servers.every(({ peerAddress }) => peerAddress === "");
+  if (isFinalized(overview) === false && !isStandalone) lines.push("", finalizeReminder);
   if (cluster.downgrade) lines.push("", ...downgradeLines(cluster.downgrade));
   return lines.map((line) => `${line}\n`).join("");
 }
 
+/** Not a warning: `--strict` must pass while an operator keeps the option of a downgrade. */
+const finalizeReminder =
+  "not finalized: the first use of a feature fails while any node is down. " +
+  'Once all nodes are upgraded, run "tailrace cluster finalize", which rules out a downgrade.';
+
+/** Undefined if the nodes can't tell. */
+function isFinalized({ cluster }: Overview): boolean | undefined {
+  return cluster.downgrade?.blockedBy.includes(currentLevel);
+}
+
 const blockerWords = new Map([
+  [currentLevel, "the cluster was founded or finalized by a later version"],
   ["policy", "an access policy was set"],
   ["tokens", "an access token was created"],
   ["recover", "disks were declared lost by cluster recover"],
@@ -63,14 +77,34 @@ const blockerWords = new Map([
   ["push", "a subscription was set, or a record got a due time"],
 ]);
 
-/** The release after 0.1.0, and the features that it can read. It has no version number of its own. */
-const secondRelease = { version: "1e7a800", reads: ["policy", "tokens", "recover"] };
+const secondReads = ["policy", "tokens", "recover"];
+/** The releases after 0.1.0, newest first, and the features that they can read. They go by their commits. */
+const laterReleases = [
+  {
+    version: "6d80f5e",
+    reads: [
+      ...secondReads,
+      "view",
+      "route_setters",
+      "token_signers",
+      "key_backlogs",
+      "forks",
+      "push",
+      "many_streams",
+      "archive",
+      "lifecycle",
+    ],
+  },
+  { version: "1e7a800", reads: secondReads },
+];
 
-/** Has a line for the second release only if a downgrade to it is not possible. */
+/** Has a line for a later release only if a downgrade to it is not possible. */
 function downgradeLines(downgrade: Downgrade): readonly string[] {
-  const blockedBy = downgrade.blockedBy.filter((name) => !secondRelease.reads.includes(name));
-  const second = blockedBy.length === 0 ? [] : [{ ...downgrade, version: secondRelease.version, blockedBy }];
-  return [...second, downgrade].map(downgradeWords);
+  const later = laterReleases.flatMap(({ version, reads }) => {
+    const blockedBy = downgrade.blockedBy.filter((name) => !reads.includes(name));
+    return blockedBy.length === 0 ? [] : { ...downgrade, version, blockedBy };
+  });
+  return [...later, downgrade].map(downgradeWords);
 }
 
 function downgradeWords({ version, blockedBy }: Downgrade): string {
@@ -109,6 +143,7 @@ export function statusJson(overview: Overview, nowMs: number): object {
     leaderlessStreams: cluster.leaderlessStreams.map(({ name, voters }) => ({ name, voters })),
     underReplicated: toPosition(cluster.underReplicated, "under_replicated"),
     underReplicatedStreams: cluster.underReplicatedStreams,
+    isFinalized: isFinalized(overview),
     downgrade: downgrade && {
       version: downgrade.version,
       isPossible: downgrade.blockedBy.length === 0,

@@ -25,6 +25,7 @@ import { isCorruption } from "../../replica/replica-errors.ts";
 import { MemberNetwork } from "../../server/peer/member-network.ts";
 import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
+import { supportedLevels } from "../../wire/features.ts";
 import { checkSameCluster, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";
 import { OtherNodes } from "../other-nodes.ts";
 import type { Listening } from "./listen.ts";
@@ -36,6 +37,8 @@ export interface Joined extends Listening {
   readonly clusterId: string;
   readonly membership: Membership;
   readonly others: OtherNodes;
+  /** The first voters, if this process is one of them and has just founded the cluster. Otherwise empty. */
+  readonly founders: readonly NodeId[];
   /** Whether the local catalogue was corrupt, and has to be copied from another node. */
   readonly isMetaRebuilt: boolean;
   /** Whether the node may start serving while the cluster has no leader. True if it has its own, intact catalogue. */
@@ -45,6 +48,8 @@ export interface Joined extends Listening {
 /** A member's response to a node that joins. */
 interface Origin extends JoinResponse {
   readonly clusterId: string;
+  /** Whether this start founds the cluster, with this node as its only voter. */
+  readonly isSoleFounder?: boolean;
 }
 
 /** Interval at which a node that is not active yet reports what it is waiting for. */
@@ -69,7 +74,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
   const { seeds, bootstrapExpect = 1 } = options.cluster;
   const mayCreate = !isMetaCorrupt && seeds.length === 0 && bootstrapExpect === 1;
   const origin = stored ?? (mayCreate ? await createCluster(folder, options) : undefined);
-  const { clusterId, membership } = origin
+  const { clusterId, membership, founders } = origin
     ? await rejoin(listening, folder, origin, isMetaCorrupt)
     : await findCluster(listening, folder, isMetaCorrupt);
   return {
@@ -78,6 +83,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
     node,
     clusterId,
     membership,
+    founders,
     others: new OtherNodes({ membership, transports, certificates, isBlocked }),
     isMetaRebuilt: isMetaCorrupt,
     // A node whose catalogue was rebuilt must wait for a leader, because it knows no streams until it hears from one.
@@ -89,7 +95,14 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
 async function storedOrigin(folder: DataFolder, isMetaCorrupt: boolean): Promise<Origin | undefined> {
   try {
     const stored = await clusterOf(folder);
-    return stored && { clusterId: stored.clusterId, firstBatch: stored.firstBatch, voters: [selfOf(folder)] };
+    return (
+      stored && {
+        clusterId: stored.clusterId,
+        firstBatch: stored.firstBatch,
+        voters: [selfOf(folder)],
+        isSoleFounder: stored.isNewStandalone,
+      }
+    );
   } catch (error) {
     if (isMetaCorrupt && isCorruption(error)) return undefined;
     throw error;
@@ -102,7 +115,7 @@ async function createCluster(folder: DataFolder, { logger }: ClusterNodeOptions)
   const firstBatch = firstBatchOf(clusterId, voters);
   await createMeta(folder, firstBatch);
   logger.info({ clusterId }, `Bootstrapped the cluster ${clusterId}`);
-  return { clusterId, firstBatch, voters };
+  return { clusterId, firstBatch, voters, isSoleFounder: true };
 }
 
 async function rejoin(
@@ -110,7 +123,7 @@ async function rejoin(
   folder: DataFolder,
   origin: Origin,
   isMetaCorrupt: boolean,
-): Promise<Pick<Joined, "clusterId" | "membership">> {
+): Promise<Pick<Joined, "clusterId" | "membership" | "founders">> {
   const { options } = listening;
   const { cluster, fault } = options;
   const { clusterId } = origin;
@@ -121,7 +134,7 @@ async function rejoin(
     await rebuildMeta({ folder, clusterId, membership, net, clock: systemClock, isStopped: () => fault.isRaised });
     fault.throwIfRaised();
   }
-  return { clusterId, membership };
+  return { clusterId, membership, founders: origin.isSoleFounder ? [folder.nodeId] : [] };
 }
 
 /**
@@ -133,7 +146,7 @@ async function findCluster(
   listening: Listening,
   folder: DataFolder,
   isIdUnreadable: boolean,
-): Promise<Pick<Joined, "clusterId" | "membership">> {
+): Promise<Pick<Joined, "clusterId" | "membership" | "founders">> {
   const { options } = listening;
   const { cluster, logger } = options;
   const { bootstrapExpect: _, ...joinOnly } = cluster;
@@ -157,7 +170,9 @@ async function findCluster(
         "and becomes a voter again when it has caught up",
     );
   }
-  return { clusterId, membership };
+  // A node that accepted the proposal in an earlier run may have had an older version then.
+  const isFounder = found.kind === "bootstrapped" && !membership.resumesBootstrap;
+  return { clusterId, membership, founders: isFounder ? voters.map(nodeOf) : [] };
 }
 
 function originOf(found: Found): Origin {
@@ -191,6 +206,7 @@ async function startMembership(
       const latestVoters = current.replicating?.driver.core.group(metaGroup)?.log.voters;
       return known && { firstBatch: known.firstBatch, voters: latestVoters ?? known.voters };
     },
+    requiredLevels: () => supportedLevels.filter((level) => current.routing?.streams.features.includes(level)),
     throttledLog,
     clock: systemClock,
     isLost: (node, disk) => current.isLost(`${node}/${disk}`),

@@ -13,6 +13,7 @@ import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
 import { Readiness } from "../readiness.ts";
+import { recordFoundingLevel } from "./founding-level.ts";
 import type { Replicating } from "./replicate.ts";
 
 export interface Routing extends Replicating {
@@ -80,6 +81,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
   await waitForLeader(replicating);
   // A node that can't read its catalogue never catches up, so its start would wait for ever.
   await fault.race(streams.caughtUp());
+  await recordFoundingLevel(replicating, streams);
   readiness = new Readiness({
     node,
     meta: () => driver.core.group(metaGroup),

@@ -4,7 +4,7 @@ import type { Streams } from "../../stream/types.ts";
 import { grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
 import { archiveFeature, type GatedFeature } from "../../wire/features.ts";
-import { type ArchiveView, type ClusterArchives, prepareArchive, requireArchive } from "../forward/archive-view.ts";
+import type { ArchiveView, ClusterArchives } from "../forward/archive-view.ts";
 import type {
   ClusterStatus,
   ClusterTokens,
@@ -13,6 +13,7 @@ import type {
   ServerStatus,
   StreamNodes,
 } from "../forward/cluster-view.ts";
+import { passGate } from "../forward/first-use.ts";
 
 export interface StandaloneNode {
   readonly id: string;
@@ -29,19 +30,6 @@ export interface StandaloneNode {
   readonly health: () => ServerHealth;
   /** Undefined if the node has no archive. */
   readonly archive?: ArchiveView | undefined;
-}
-
-/** The gate of a standalone node, which has no other nodes to ask. */
-export async function useFeatureStandalone(
-  { id, streams, archive }: Pick<StandaloneNode, "id" | "streams" | "archive">,
-  feature: GatedFeature,
-  action: string,
-): Promise<void> {
-  if (feature === archiveFeature) {
-    const required = requireArchive(archive, id, action);
-    if (!streams.features.includes(feature)) await prepareArchive(required, () => [], action);
-  }
-  await streams.useFeature(feature);
 }
 
 /** The cluster of a standalone node: the node has no peer port, so it always remains the only member. */
@@ -110,7 +98,7 @@ export class StandaloneCluster implements ClusterView {
   }
 
   useFeature(feature: GatedFeature, action: string): Promise<void> {
-    return useFeatureStandalone(this.#node, feature, action);
+    return passGate(this.#node, feature, action);
   }
 
   archives(): ClusterArchives {

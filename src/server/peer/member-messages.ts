@@ -9,6 +9,7 @@ import type { Callback, Handshake, HandshakeResponse, JoinResponse } from "../..
 import { bootstrapVotersMax } from "../../model/cluster-options.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import { isNodeId } from "../../model/node-id.ts";
+import { supportedLevels } from "../../wire/features.ts";
 import type {
   Greeting,
   GreetingSchema,
@@ -33,10 +34,11 @@ const textMaxBytes = 255;
 const whyMaxLength = 1000;
 
 export function handshakeMessage(handshake: Handshake): MessageInitShape<typeof GreetingSchema> {
-  const { node, disk, apiUrl, nowMicros, knownPeers, ...sameNames } = handshake;
+  const { node, disk, apiUrl, nowMicros, knownPeers, levels = [], ...sameNames } = handshake;
   return {
     ...sameNames,
     protocol: peerProtocol,
+    levels: [...levels],
     nodeId: node,
     diskId: disk,
     apiAddress: apiUrl,
@@ -57,7 +59,9 @@ export function readHandshake(greeting: Greeting | undefined): Handshake {
     throw invalidField("greeting.node_id", "it is not a valid node id", "Use 1 to 63 characters from [a-zA-Z0-9._-]");
   if (!readHostPort(peerAddress))
     throw invalidField("greeting.peer_address", "it is not HOST:PORT", "Send an address and a port");
+  const levels = supportedLevels.filter((level) => greeting.levels.includes(level));
   return {
+    ...(levels.length > 0 && { levels }),
     node,
     disk,
     instance,

@@ -8,11 +8,15 @@ import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { isNodeId } from "../../../model/node-id.ts";
+import { currentLevel } from "../../../wire/features.ts";
 import {
   type AddVoterRequest,
   type AddVoterResponse,
   AddVoterResponseSchema,
   ClusterService,
+  type FinalizeUpgradeRequest,
+  type FinalizeUpgradeResponse,
+  FinalizeUpgradeResponseSchema,
   type GetServersRequest,
   type GetServersResponse,
   GetServersResponseSchema,
@@ -64,6 +68,7 @@ export const clusterService = operationsOf(ClusterService, {
   removeVoter: { needs: administering, run: removeVoter },
   transferLeadership: { needs: administering, run: transferLeadership },
   recoverStreams: { needs: administering, run: recoverStreams },
+  finalizeUpgrade: { needs: administering, run: finalizeUpgrade },
 });
 
 export async function getServers(
@@ -147,6 +152,15 @@ async function recoverStreams(
   }
   const streams = await call.race(openCluster(api).recoverStreams(lost, acceptLoss, call));
   return create(RecoverStreamsResponseSchema, { streams: streams.map(recoveredMessage) });
+}
+
+async function finalizeUpgrade(
+  api: ApiContext,
+  _: FinalizeUpgradeRequest,
+  call: Call,
+): Promise<FinalizeUpgradeResponse> {
+  await call.race(openCluster(api).useFeature(currentLevel, "Cannot finalize the upgrade", call));
+  return create(FinalizeUpgradeResponseSchema);
 }
 
 async function statusOf(api: ApiContext, namesMax: number, call: Call) {

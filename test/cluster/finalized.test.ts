@@ -1,0 +1,130 @@
+/** Which clusters are finalized from their start, and so need only a majority for the first use of a feature. */
+import assert from "node:assert/strict";
+import * as path from "node:path";
+import { test } from "node:test";
+import { ask, askRpc, Credentials } from "../protocols/support/secured-node.ts";
+import { run, runOk } from "../support/backups.ts";
+import { startCluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { cliCommand } from "../support/node-process.ts";
+import { hasReleased, needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsIsolation } from "../support/skip.ts";
+import { until } from "../support/until.ts";
+
+const timeout = 180_000;
+const withRelease = { timeout, ...needsRelease(thirdReleasedCommit) };
+const [folder, sources] = [temporaryFolder(), temporaryFolder()];
+if (hasReleased(thirdReleasedCommit)) unpackReleased(sources, thirdReleasedCommit);
+const released = [process.execPath, path.join(sources, "src/cli/main.ts")];
+
+test("three new nodes lose their leader, and each first use succeeds at once", { timeout }, async () => {
+  const known = await Credentials.create(path.join(folder, "certs"));
+  const admin = await known.certificate("root", { roles: ["admin"] });
+  await using cluster = await startCluster({ nodes: 3, tls: known.authority });
+  let { url } = cluster.node("a");
+  const rpc = async (name: string, message: object) => {
+    const { status, body } = await askRpc(url, name, message, admin);
+    assert.equal(status, 200, body);
+    return JSON.parse(body);
+  };
+  await rpc("LogService/Append", { stream: "a", records: [{}] });
+  const before = (await rpc("ClusterService/GetServers", {})).cluster;
+  await cluster.node(before.leader).end("SIGKILL");
+  url = cluster.node(before.leader === "a" ? "b" : "a").url;
+
+  const due = { name: "tailrace-due", value: btoa("2100-01-01T00:00:00Z") };
+  await rpc("LogService/Append", { stream: "a", records: [{ headers: [due] }], close: true });
+  await rpc("StreamService/CreateStream", { name: "brief", settings: { idleTtlS: 600 } });
+  await rpc("StreamService/ForkStream", { name: "fork", source: "a" });
+  assert.equal((await ask(url, { method: "PUT", path: "/v1/stream/put" }, admin)).status, 201);
+  await rpc("AccessService/CreateToken", { allow: ["view"], streams: ["a"] });
+  await rpc("AccessService/SetPolicy", { policy: JSON.stringify({ rules: [] }) });
+
+  const { blockedBy } = (await rpc("ClusterService/GetServers", {})).cluster.downgrade;
+  assert.deepEqual(before.downgrade.blockedBy, ["level_1"]);
+  assert.deepEqual(blockedBy.sort(), [
+    "forks",
+    "level_1",
+    "lifecycle",
+    "policy",
+    "push",
+    "token_signers",
+    "tokens",
+    "view",
+  ]);
+});
+
+test("a node with an open peer port that missed the first policy exits", { timeout, ...needsIsolation() }, async () => {
+  const known = await Credentials.create(path.join(folder, "open-certs"));
+  const admin = await known.certificate("root", { roles: ["admin"] });
+  await using cluster = await startCluster({ nodes: ["a", { role: "observer" }], start: 1, tls: known.authority });
+  const open = cluster.node("b");
+  const reachable = ["--peer-listen", `0.0.0.0:${open.peerPort}`, "--advertise-peer", open.peerAddress];
+  await open.restart({ clientCa: undefined, args: [...reachable, "--tls-mode", "optional"] });
+  open.pause();
+  const { status, body } = await askRpc(
+    cluster.node("a").url,
+    "AccessService/SetPolicy",
+    { policy: '{"rules":[]}' },
+    admin,
+  );
+  assert.equal(status, 200, body);
+  open.resume();
+  await until(
+    () => !open.isUp,
+    () => open.output,
+  );
+  const why = /can't enforce the access policy.*Remove --tls-mode optional/;
+  assert.match(open.output, why);
+  assert.doesNotMatch(open.output, /internal error/);
+  await assert.rejects(open.restart(), why);
+  await open.restart({ args: reachable });
+});
+
+test("a new standalone node is finalized with its peer port, and no older node can join", withRelease, async () => {
+  await using cluster = await startCluster({ nodes: [{ standalone: true }, "b"], voters: 1, start: 1 });
+  const [node, old] = [cluster.node("a"), cluster.node("b")];
+  assert.deepEqual(await blockersAt(node), []);
+  await node.restart({ standalone: false });
+  assert.deepEqual(await blockersAt(node), ["level_1"]);
+
+  old.start({ program: released });
+  await until(
+    () => old.output.includes("founded or finalized by a newer version"),
+    () => old.output,
+  );
+  await old.end("SIGKILL");
+  await old.restart({ program: cliCommand });
+
+  const [backup, data] = [path.join(folder, "backup"), path.join(folder, "restored")];
+  await runOk(node.url, ["backup", backup]);
+  await runOk("", ["restore", backup, data, "--node-id", "a"]);
+  await cluster.end("SIGKILL");
+  await node.restart({ data });
+  assert.deepEqual(await blockersAt(node), ["level_1"]);
+});
+
+test("an upgraded standalone node is not finalized with its peer port", withRelease, async () => {
+  await using cluster = await startCluster({ nodes: 1, standalone: true, program: released });
+  await cluster.node("a").restart({ standalone: false, program: cliCommand });
+  assert.deepEqual(await blockersAt(cluster.node("a")), []);
+});
+
+test("a cluster with an older founder is finalized only by the command", withRelease, async () => {
+  await using cluster = await startCluster({ nodes: ["a", "b", { program: released }] });
+  const [{ url }, old] = [cluster.node("a"), cluster.node("c")];
+  const finalize = ["cluster", "finalize"];
+  assert.match((await run(url, finalize)).stderr, /Cannot finalize the upgrade: .* c \(version /);
+  await old.restart({ program: cliCommand });
+  assert.match(
+    (await run(url, ["cluster", "status"])).stdout,
+    /^not finalized: .*\n\ndowngrade to 0\.1\.0: possible$/m,
+  );
+  assert.match(await runOk(url, finalize), /rules out a downgrade/);
+  assert.deepEqual(await blockersAt(cluster.node("a")), ["level_1"]);
+});
+
+async function blockersAt({ url }: ClusterNode): Promise<readonly string[]> {
+  return JSON.parse(await (await fetch(`${url}/v1/cluster`)).text()).cluster.downgrade.blockedBy ?? [];
+}

@@ -121,9 +121,9 @@ test("consumers move back after `_consumers` is recovered, and before their stre
 
 test("streams are recovered although `_consumers` has no copy left", async () => {
   const noCopy = Array.from({ length: 100 }, () => (): NodeCopies => ({ disk: "c/disk", copies: [] }));
-  const { context, decided, rewinds } = clusterWith(noCopy, { second: "_consumers", secondOn: "d", dead: lostNodes });
-  await recoverStreams(context, lostNodes, true);
-  assert.deepEqual([[...decided.keys()], rewinds], [[1], []]);
+  const { context, rewinds } = clusterWith(noCopy, { second: "_consumers", secondOn: "d", dead: lostNodes });
+  const recovered = await recoverStreams(context, lostNodes, true);
+  assert.deepEqual([recovered.find(({ name }) => name === "s1")?.isRecovered, rewinds], [true, []]);
 });
 
 test("a stream whose deletion waited for a leader is deleted", async () => {

@@ -42,6 +42,8 @@ class Server {
         voterSets: [{ index: 0, voters: [self, replicaId("3", "a", 0)] }],
       };
       this.#step({ kind: "open", opened: { group, self, hardState, floor: { term: 0, index: 0 }, log } });
+      // A follower serves fetches only after a leader has confirmed its commit index.
+      present(this.#node.group(group), "it was opened").commitIsCurrent = true;
     }
     this.begin();
   }

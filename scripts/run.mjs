@@ -23,7 +23,7 @@ for (const [signal, status] of [
   ["SIGINT", 130],
   ["SIGTERM", 143],
 ]) {
-  process.once(signal, () => {
+  process.on(signal, () => {
     for (const pid of groups) endGroup(pid);
     process.exit(status);
   });

@@ -23,7 +23,7 @@ import { AdminContext, type AdminDependencies, notReady } from "./admin-context.
 import { FeatureGate } from "./feature-gate.ts";
 import { leaderOf } from "./group-status.ts";
 import { transfer } from "./leader-changes.ts";
-import { recoverStreams } from "./stream-recovery.ts";
+import { checkCanRewind, recoverStreams } from "./stream-recovery.ts";
 import { addVoter, removeVoter } from "./voter-changes.ts";
 
 export interface ClusterAdminOptions extends AdminDependencies {
@@ -60,14 +60,16 @@ export class ClusterAdmin implements ClusterChanges {
     return this.#onLeader(requester, () => transfer(this.#context, request), remote);
   }
 
-  recoverStreams(
+  async recoverStreams(
     lostNodes: readonly string[],
     acceptLoss: boolean,
     requester: Requester,
   ): Promise<readonly RecoveredStream[]> {
     const remote: Remote<readonly RecoveredStream[]> = (leader, forwarded) =>
       leader.recoverStreams(lostNodes, acceptLoss, forwarded);
-    return this.#onLeader(requester, () => recoverStreams(this.#context, lostNodes, acceptLoss), remote);
+    // The node that the client called checks this, because the leader may be one of the older nodes.
+    if (acceptLoss) await checkCanRewind(this.#context);
+    return await this.#onLeader(requester, () => recoverStreams(this.#context, lostNodes, acceptLoss), remote);
   }
 
   async setPolicy(policy: StoredPolicy, requester: Requester): Promise<void> {

@@ -18,6 +18,7 @@ import type { RecoveredStream } from "../server/forward/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
 import { consumersName } from "../stream/consumer-settings.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
+import { currentLevel, isGuaranteed } from "../wire/features.ts";
 import { type AdminContext, notReady, rejected } from "./admin-context.ts";
 import { nodesOf } from "./group-status.ts";
 import { type CopiesSeen, copyLeft, isLostReplica, type LostMajority, lostMajorities } from "./lost-copies.ts";
@@ -63,6 +64,21 @@ export async function recoverStreams(
   checkDisksKnown(context, lostNodes, answers, found);
   await declareLost(context, lostNodes, answers);
   return await resumeStreams(context, lostNodes, found);
+}
+
+/** Rejects a recovery if the cluster has consumers, and a running node is too old to move them back. */
+export async function checkCanRewind(context: AdminContext): Promise<void> {
+  if (consumersIdOf(context) === undefined || isGuaranteed(currentLevel, context.streams)) return;
+  const others = context.maybeUp().filter((node) => node !== context.self);
+  const answers = await Promise.all(others.map((node) => context.dependencies.askWhetherReads(node, currentLevel)));
+  const older = others.filter((_, at) => answers[at] === false);
+  if (older.length === 0) return;
+  const why = `consumers would skip new records, because these nodes are too old to move them back: ${older.join(", ")}`;
+  throw rejected(what, why, "Upgrade those nodes, then run the command again");
+}
+
+function consumersIdOf({ streams }: AdminContext): number | undefined {
+  return [...streams.stored()].find(({ creation }) => creation.name === consumersName)?.id;
 }
 
 /** Chooses the copy that each stream continues with, and waits until the stream has a leader there. */
@@ -226,7 +242,7 @@ async function decide(context: AdminContext, losses: readonly LostMajority[]): P
     const soleVoter = { replica: best.replica, endIndex: best.endIndex, number: (last?.number ?? 0) + 1 };
     return [{ placement: { id, nodes, soleVoter }, endOffset: best.endOffset }];
   });
-  const consumersId = [...context.streams.stored()].find(({ creation }) => creation.name === consumersName)?.id;
+  const consumersId = consumersIdOf(context);
   const ofConsumers = decisions.find(({ placement }) => placement.id === consumersId);
   if (ofConsumers !== undefined) await place(context, [ofConsumers.placement]);
   // With its last copy, `_consumers` has lost all positions. Waiting for it would keep every stream from recovering.

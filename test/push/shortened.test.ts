@@ -10,6 +10,7 @@ import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
+import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 import { assertNoneSkipped, consume, stream } from "./support/consumed.ts";
 
@@ -62,3 +63,21 @@ test("cluster recover moves consumers back", { timeout }, async () => {
   await until(async () => (await runCli(leader.url, ["cluster", "recover", holder.id, "--accept-loss"])).code === 0);
   await assertNoneSkipped(leader.url, receiver, 0n);
 });
+
+test(
+  "cluster recover is rejected while a node can't move consumers back",
+  needsRelease(thirdReleasedCommit),
+  async () => {
+    const sources = temporaryFolder();
+    unpackReleased(sources, thirdReleasedCommit);
+    const older = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
+    await using cluster = await startCluster({ nodes: ["a", older, "c"] });
+    const { url } = cluster.node("a");
+    await using client = connect(url);
+    await client.services.streams.createStream({ name: stream });
+    await client.services.consumers.commitCursor({ stream, cursor: "billing" });
+    await cluster.end("SIGTERM", ["c"]);
+    const { code, stderr } = await runCli(url, ["cluster", "recover", "c", "--accept-loss"]);
+    assert.deepEqual([code, /too old to move them back: b/.test(stderr)], [1, true], stderr);
+  },
+);

@@ -43,6 +43,11 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   const lines: string[] = [];
   const isAnyEmpty = streams.some(({ nodeId, missingNodeIds }) => nodeId === "" && missingNodeIds.length === 0);
   if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "was" : "would be"} recreated with no records.`);
+  if (streams.some(({ stream }) => stream === "_consumers")) {
+    lines.push(
+      "_consumers holds the cursors, groups and subscriptions. List them after the recovery, and create the lost ones again.",
+    );
+  }
   const missing = [...new Set(streams.flatMap(({ missingNodeIds }) => missingNodeIds))].sort().join(", ");
   if (missing !== "") {
     lines.push(
@@ -63,7 +68,7 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   }
   if (isDone) {
     lines.push(
-      "Lost offsets are reused. Cursors, groups and subscriptions were moved back to match: do the same for readers that keep their own offset.",
+      "Lost offsets are reused. Nodes of this version have moved cursors, groups and subscriptions back to match: do the same for readers that keep their own offset.",
     );
   }
   return lines.join("\n");

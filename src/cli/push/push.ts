@@ -78,7 +78,10 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
     notice(`${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${subscription.origin}.${keep}`);
   }
   noticePause(name, subscription.state);
-  if (subscription.state === SubscriptionState.BLOCKED) notice(`${name} is blocked. ${onOneLine(subscription.reason)}`);
+  // The state is from before the change, so it says nothing about a new owner.
+  const keepsOwner = !options.takeOver && words.length === 0;
+  if (keepsOwner && subscription.state === SubscriptionState.BLOCKED)
+    notice(`${name} is blocked. ${onOneLine(subscription.reason)}`);
   if (headersDropped) notice("the stored headers were dropped, because the URL has changed. Set them with --header.");
   if (!created && options.from !== undefined) {
     notice(`--from has no effect on an existing subscription. Use ${commandFor("replay", name)} --from.`);

@@ -52,7 +52,7 @@ export class PushOwners implements Owners {
       why: isBlocked
         ? "the access policy blocks it"
         : "no rule grants that, and roles in a credential don't count for push",
-      todo: `Allow it in the access policy, or have another caller ${takeOverHint}`,
+      todo: `Allow it in the access policy, or remove the subscription. If you trust its URL, ${takeOverHint}`,
     };
   }
 }

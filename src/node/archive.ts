@@ -256,10 +256,19 @@ export class ServedArchive implements ArchiveView {
   }
 
   async listStranded(pageToken: string): Promise<ListStrandedObjectsResponse> {
-    // A data folder from before the first use still owns the archive.
-    if (!this.#isInUse && (await this.#ownership()).standing !== ArchiveStanding.OWNED)
-      return create(ListStrandedObjectsResponseSchema);
-    return await explained("Cannot list the stranded objects", strandedPage(this.live.survey, pageToken));
+    const what = "Cannot list the stranded objects";
+    // A data folder from before the first use may still own the archive.
+    const standing = this.#isInUse ? undefined : (await this.#ownership()).standing;
+    if (standing === ArchiveStanding.ABSENT) return create(ListStrandedObjectsResponseSchema);
+    if (standing === ArchiveStanding.FOREIGN) {
+      const todo = "If this cluster was restored from that one, restore it again with --archive and this location";
+      throw new TailraceError("cluster_refused", {
+        what,
+        why: `${this.#location} has another cluster's archive`,
+        todo,
+      });
+    }
+    return await explained(what, strandedPage(this.live.survey, pageToken));
   }
 
   readStranded(key: string): Promise<ReadStrandedObjectResponse> {

@@ -102,8 +102,30 @@ test(
   options,
   async () => {
     const [archive, data] = [copyOf(original), newPath()];
-    assert.match((await run("", ["restore", earlyBackup, data, "--archive", archive])).stderr, /offsets 1 to 19/);
+    const { stdout, stderr } = await run("", ["restore", earlyBackup, data, "--archive", archive]);
+    assert.match(stderr, /offsets 1 to 19/);
+    assert.ok(stdout.includes(`Start every node with --archive ${archive}\n`), stdout);
     flipBit(piecesIn(archive)[1] ?? "");
     assert.deepEqual(await salvaged(await startWithArchive(archive, data), 1), ["s 1-5", "s 6-20", "newer 0-8"]);
   },
 );
+
+test("a restored stream that is deleted before the adoption leaves its later records", options, async () => {
+  const [archive, data] = [copyOf(original), newPath()];
+  await run("", ["restore", archive, data]);
+  const node = await startWithArchive(archive, data);
+  await node.client.services.streams.deleteStream({ name: "s" });
+  await run(node.url, ["archive", "adopt"]);
+  await sweeps(archive);
+  assert.deepEqual(await salvaged(node), ["s 0-20", "newer 0-8"]);
+});
+
+test("check and salvage give no all-clear for an archive that the restore wasn't told of", options, async () => {
+  const data = newPath();
+  await run("", ["restore", earlyBackup, data]);
+  const node = await startWithArchive(copyOf(original), data);
+  for (const command of ["check", "salvage"]) {
+    const { code, stderr } = await run(node.url, ["archive", command]);
+    assert.deepEqual([code, /restore it again with --archive/.test(stderr)], [1, true], stderr);
+  }
+});

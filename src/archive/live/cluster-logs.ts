@@ -53,9 +53,11 @@ export async function compareWithLog(
 /**
  * Returns a function that tells whether a stream that the catalogue lacks was lost, rather than deleted. A stream's id
  * is the index of its creation in the catalogue's log, and a rebuilt log begins with the streams that survived.
- * @param isInherited The objects are those of another cluster, which has used the later ids for other streams.
+ * @param isInherited The objects are those of another cluster, which may have written more to any stream. So even a
+ *   stream that this cluster has deleted counts as lost.
  */
 export function lostStreams(streams: LocalStreams, isInherited: boolean): (id: number) => Promise<boolean> {
+  if (isInherited) return async () => true;
   const meta = streams.get(metaName);
   const baseIndex = present(meta.log.replica, "every node has the catalogue").base.index;
   const batchAt = async (index: number) =>
@@ -63,10 +65,9 @@ export function lostStreams(streams: LocalStreams, isInherited: boolean): (id: n
   const readSurvivors = async () => {
     const base = present(await batchAt(baseIndex), "the catalogue begins with a checkpoint");
     const isRebuilt = predecessorOf(base)?.digest.every((byte) => byte === 0);
-    if (!isRebuilt && !isInherited) return undefined;
+    if (!isRebuilt) return undefined;
     const { catalogue } = decodeCheckpoint(base.payload.subarray(checkpointPrefixBytes));
-    // A stream that has expired before the adoption may have had later records, and nobody has chosen to delete those.
-    return new Set(catalogue?.streams.filter(({ lifetime }) => !(isInherited && lifetime)).map(({ id }) => id));
+    return new Set(catalogue?.streams.map(({ id }) => id));
   };
   let survivors: ReturnType<typeof readSurvivors> | undefined;
   return async (id) => {
@@ -74,7 +75,7 @@ export function lostStreams(streams: LocalStreams, isInherited: boolean): (id: n
       survivors ??= readSurvivors();
       return (await survivors)?.has(id) === false;
     }
-    if (isInherited || !streams.isDeleted(id)) return true;
+    if (!streams.isDeleted(id)) return true;
     const batch = await batchAt(id);
     return batch?.kind !== BatchKind.records || decodeMetaChange(batch.payload)?.kind !== "created";
   };

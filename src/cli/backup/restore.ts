@@ -109,7 +109,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
   ];
   const facts = { ...jsonOf(restored), folder: dataFolder, damaged: damageJson(damaged, options.part), expiring };
   const hints = [
-    ...(archiveId === undefined ? [] : archiveHints(place, restored)),
+    ...(archiveId === undefined ? [] : archiveHints(place, restored, options)),
     ...(policy ? [policyHint(policy)] : []),
     purgeHint,
   ];
@@ -121,12 +121,12 @@ function policyHint({ version }: StoredPolicy): string {
   return `The access policy is back at version ${version}: blocks that were added after the backup are lifted, and rules that were removed apply again. Before you let clients connect or resume subscriptions, check "tailrace acl show", and repeat each "tailrace acl block"`;
 }
 
-function archiveHints(place: string, { logs }: Manifest): string[] {
-  const start = logs.some(({ archived }) => archived)
+function archiveHints(place: string, { logs }: Manifest, { archive }: RestoreOptions): string[] {
+  const guess = logs.some(({ archived }) => archived)
     ? `Archived records are not in the folder. Start every node with --archive ${shellWord(place)}, or with the location of the old cluster's archive if that is another`
     : "The old cluster has an archive. Start every node with --archive and its location";
   return [
-    start,
+    archive === undefined ? guess : `Start every node with --archive ${shellWord(archive)}`,
     'The new cluster only reads the archive, and its disks fill up, until you run "tailrace archive adopt". Adopt the archive of the old cluster only if that cluster is gone for good',
     'That archive may have records that are newer than the backup: "tailrace archive check" names them',
   ];

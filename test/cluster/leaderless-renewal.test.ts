@@ -29,24 +29,27 @@ test("a stream without a majority is kept while its reader retries", { timeout: 
     }
   };
   const names: string[] = [];
+  // Tails keep all streams until enough are on the holder. If those of the other nodes expired, they would get all new ones.
+  const tails: Response[] = [];
   for (let count = 0; names.length < reads.length; count++) {
     const name = `s${count}`;
     await streams.createStream({ name, settings: { replicationFactor: 1n, idleTtlS: 5n } });
+    tails.push(await fetch(`${asked.url}/v1/stream/${name}?offset=-1&live=sse`));
     await log.append({ stream: name, records: [{}] });
     if (await votesIn(holder, name)) names.push(name);
-    for (const stream of names) await log.append({ stream, records: [{}] });
   }
   await holder.end("SIGTERM");
   const readers = reads.map((pathOf, at) => retry(pathOf(names[at] ?? "")));
   try {
+    for (const { body } of tails) await body?.cancel();
     await streams.createStream({ name: "unread", settings: { idleTtlS: 6n } });
     await until(async () => (await streams.listStreams({ prefix: "unread" })).streams.length === 0);
     holder.start();
     await holder.ready();
     const { streams: kept } = await streams.listStreams({});
     assert.deepEqual(
-      kept.map(({ name }) => name),
-      names.toSorted(),
+      names.filter((name) => kept.some((stream) => stream.name === name)),
+      names,
     );
   } finally {
     done.abort();

@@ -28,7 +28,7 @@ import { hasReleased, needsRelease, unpackReleased } from "../support/released.t
 import { payloadOf } from "../support/streams.ts";
 import { until, waitMaxMs } from "../support/until.ts";
 import { connect, type Protocol, protocols } from "./support/cluster-client.ts";
-import { lead } from "./support/servers.ts";
+import { lead, untilReported } from "./support/servers.ts";
 
 const sources = temporaryFolder();
 if (hasReleased()) unpackReleased(sources);
@@ -208,6 +208,10 @@ test("the first access policy waits until the last node is upgraded", options, a
       stderr,
     );
   };
+  for (const node of [first, second])
+    await untilReported(node, "the old version is known", ({ servers }) =>
+      servers.some(({ version }) => version === "0.1.0"),
+    );
   // The error names the old node, whichever version leads.
   for (const leader of [old, first]) {
     await lead(leader, "_meta");

@@ -88,6 +88,7 @@ test("docs/reference/runbook.md: a halted subscription is examined and resumed",
   await until(() => shell.sh("tailrace read failed") === "one\n");
   run("reference/runbook.md", "tailrace push replay", { NAME });
   await until(() => receiver.requests.at(-1)?.stream === "failed");
+  assert.match(run("reference/runbook.md", "tailrace push ls"), /billing/);
   shell.sh(`tailrace push rm ${NAME}`);
 });
 

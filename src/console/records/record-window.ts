@@ -151,7 +151,11 @@ export class RecordWindow {
         lastFailure.set(why);
         this.#publish({ isReconnecting: true });
       },
-      onStaleness: (why) => this.#publish({ isReconnecting: why !== undefined }),
+      onStaleness: (why) => {
+        // A busy stream has many heartbeats, and each publication renders the window.
+        const isReconnecting = why !== undefined;
+        if (isReconnecting !== this.state.value.isReconnecting) this.#publish({ isReconnecting });
+      },
     });
     try {
       for await (const { batches, nextOffset, digest } of parts) {

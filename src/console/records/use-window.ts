@@ -1,4 +1,4 @@
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RequestError } from "../../client/errors.ts";
 import { type Call, isVisible, liveMs, poll } from "../core/query.ts";
 import { useStore } from "../core/store.ts";
@@ -37,7 +37,8 @@ export function useWindow(window: RecordWindow, { wantsTail, highWatermark }: Wi
     return () => stop.abort();
   }, [window, task]);
 
-  useEffect(() => {
+  // A layout effect too: a resumed tail must skip ahead before its first response arrives.
+  useLayoutEffect(() => {
     if (!wantsTail || !isShown || error !== undefined) return;
     // A tail that is resumed must be at the end at once. After that, it has one interval to reach each end.
     let due = latest.current;

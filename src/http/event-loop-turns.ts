@@ -7,6 +7,8 @@ export const turnMaxBytes = 256 << 10;
 export const freeTurns = 8;
 /** The fixed cost of a batch, added to its size. */
 const batchBytes = 1 << 10;
+/** Batches up to this size have a budget of their own, so that live readers don't wait behind bulk reads. */
+const smallMaxBytes = 16 << 10;
 
 interface Waiting {
   readonly bytes: number;
@@ -19,11 +21,20 @@ interface Waiting {
  * in the same turn.
  */
 export class EventLoopTurns {
+  readonly #small = new TurnQueue();
+  readonly #large = new TurnQueue();
+
+  /** Resolves when a batch of `bytes` may be encoded. Returns undefined if it may be encoded at once. */
+  take(bytes: number): Promise<void> | undefined {
+    return (bytes <= smallMaxBytes ? this.#small : this.#large).take(bytes);
+  }
+}
+
+class TurnQueue {
   #leftBytes = turnMaxBytes;
   #isScheduled = false;
   #waiting: Waiting[] = [];
 
-  /** Resolves when a batch of `bytes` may be encoded. Returns undefined if it may be encoded at once. */
   take(bytes: number): Promise<void> | undefined {
     if (!this.#isScheduled) this.#schedule();
     if (this.#leftBytes > 0) {

@@ -24,6 +24,8 @@ export interface BodyReader {
    * the reader processes. By default, bytes count as processed on delivery.
    */
   readonly isPaced?: boolean;
+  /** Whether the flow-control window of a paced reader may grow now. By default, it may. */
+  mayWiden?(): boolean;
   /** @param chunk Never modified afterwards, so the reader may keep it. */
   data(chunk: Uint8Array): void;
   /** The body is complete. */
@@ -85,9 +87,6 @@ export interface ExchangeOptions {
 const lingerMaxMs = 30_000;
 const lingerIdleMs = 5_000;
 
-/** How often `mayPause` is checked while a client reads nothing. */
-const pauseCheckMs = 10_000;
-
 /** Large responses are written in pieces, to distinguish a client that reads slowly from one that reads nothing. */
 const pieceMaxBytes = 64 << 10;
 
@@ -124,7 +123,11 @@ export abstract class Exchange {
   /** Another node forwarded the request. */
   isForwarded = false;
   /** Whether a client that has stopped reading may stay connected. By default, it may not. */
-  mayPause: (() => boolean) | undefined;
+  mayPause = false;
+  /** Since when the client has blocked the response by not reading. Undefined if it doesn't. */
+  blockedSinceMs: number | undefined;
+  /** Is told the size of each write that the client blocks, and 0 when that write is complete. */
+  unsent: { count(exchange: Exchange, bytes: number): void } | undefined;
   /** The client has too many connections. */
   isExcess = false;
   /** The client bypassed the trusted proxies: it connected without TLS, which only those proxies may do. */
@@ -199,6 +202,14 @@ export abstract class Exchange {
     return this.#isEncrypted || (this.header("x-forwarded-proto") ?? this.header(":scheme")) === "https";
   }
 
+  /** The size of the request's URL and headers. */
+  get headBytes(): number {
+    const { headers } = this;
+    let bytes = this.url.length;
+    for (const name in headers) bytes += name.length + String(headers[name]).length;
+    return bytes;
+  }
+
   get isHttp2(): boolean {
     return this.httpVersion.startsWith("2");
   }
@@ -239,7 +250,9 @@ export abstract class Exchange {
    */
   write(chunk: Uint8Array): Promise<void> | undefined {
     if (chunk.length > pieceMaxBytes) return this.#writePieces(chunk);
-    return this.#writePiece(chunk) ? undefined : this.#writable();
+    if (this.#writePiece(chunk)) return undefined;
+    const writable = this.#writable(chunk.length);
+    return this.unsent === undefined ? writable : writable.then(() => this.unsent?.count(this, 0));
   }
 
   /** Ends the response without waiting for the rest of the request. */
@@ -322,10 +335,17 @@ export abstract class Exchange {
    * stopping and the client can continue at another node.
    */
   shortenStallLimit(maxMs: number): void {
-    this.mayPause = undefined;
+    this.mayPause = false;
     this.#stallReason = "unavailable";
     this.#answerStallMaxMs = Math.min(this.#answerStallMaxMs, maxMs);
-    if (this.#stall !== undefined && !this.#isClosed) this.#limitStall();
+    if (this.blockedSinceMs !== undefined && !this.#isClosed) this.#limitStall();
+  }
+
+  /** Breaks off the response, because its client doesn't read. */
+  breakOff(): void {
+    this.reset(this.#stallReason);
+    // A socket reports its end later, and the response's memory is wanted now.
+    this.closed(false);
   }
 
   /** Resets the exchange, whether or not a response was sent. */
@@ -337,6 +357,7 @@ export abstract class Exchange {
   protected closed(isComplete: boolean): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    if (this.blockedSinceMs !== undefined) this.unsent?.count(this, 0);
     this.#stall?.cancel();
     const listeners = this.#onClose;
     this.#onClose = [];
@@ -351,13 +372,15 @@ export abstract class Exchange {
     this.#writers = undefined;
     this.#stall?.cancel();
     this.#stall = undefined;
+    this.blockedSinceMs = undefined;
     for (const resume of writers) resume();
   }
 
   async #writePieces(chunk: Uint8Array): Promise<void> {
     for (let at = 0; at < chunk.length; at += pieceMaxBytes) {
-      if (!this.#writePiece(chunk.subarray(at, at + pieceMaxBytes))) await this.#writable();
+      if (!this.#writePiece(chunk.subarray(at, at + pieceMaxBytes))) await this.#writable(chunk.length);
     }
+    this.unsent?.count(this, 0);
   }
 
   #writePiece(piece: Uint8Array): boolean {
@@ -365,21 +388,23 @@ export abstract class Exchange {
   }
 
   /** Resolves when more can be written, or the exchange is closed. */
-  #writable(): Promise<void> {
+  #writable(unsentBytes: number): Promise<void> {
     return new Promise((resolve) => {
-      this.#limitStall(this.mayPause);
       this.#writers ??= [];
       this.#writers.push(resolve);
+      this.#block(unsentBytes);
     });
   }
 
-  #limitStall(mayPause?: () => boolean): void {
+  #block(unsentBytes: number): void {
+    this.blockedSinceMs = this.#clock.monotonicMs();
+    if (!this.mayPause) this.#limitStall();
+    this.unsent?.count(this, unsentBytes + this.headBytes);
+  }
+
+  #limitStall(): void {
     this.#stall?.cancel();
-    const maxMs = mayPause === undefined ? this.#answerStallMaxMs : Math.min(this.#answerStallMaxMs, pauseCheckMs);
-    this.#stall = this.#clock.after(maxMs, () => {
-      if (mayPause?.()) this.#limitStall(mayPause);
-      else this.reset(this.#stallReason);
-    });
+    this.#stall = this.#clock.after(this.#answerStallMaxMs, () => this.reset(this.#stallReason));
   }
 
   #end(chunk: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void {
@@ -396,7 +421,10 @@ export abstract class Exchange {
     }
     this.sendEnd(last, trailers);
     // Usually the whole response has been sent by now. If not, limit how long the client may stall.
-    if (!this.#isClosed) this.#limitStall();
+    if (!this.#isClosed) {
+      this.mayPause = false;
+      this.#block(last?.length ?? 0);
+    }
     if (isBodyLeft) {
       this.#discardRest(() => {
         if (!this.isReceived) this.reset("answered");

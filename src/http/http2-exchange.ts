@@ -76,6 +76,10 @@ export class Http2Exchange extends Exchange implements CallEvents {
     return this.#request.header(name);
   }
 
+  override get headBytes(): number {
+    return this.#request.bytes;
+  }
+
   get isReceived(): boolean {
     return this.#isReceived;
   }
@@ -102,7 +106,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
 
   taken(bytes: number): void {
     this.#heldBytes -= bytes;
-    if (this.#connection.consumed(this.#streamId, bytes)) this.#flush();
+    if (this.#connection.consumed(this.#streamId, bytes, this.#reader)) this.#flush();
   }
 
   override claimed(bytes: number): void {

@@ -476,7 +476,7 @@ describe("a client that reads nothing of its response", () => {
   test("stays connected if it may pause", async () => {
     const clock = new ManualClock();
     const listener = (exchange: Exchange) => {
-      exchange.mayPause = () => true;
+      exchange.mayPause = true;
       void exchange.stream(200, {}, [new Uint8Array(9), new Uint8Array(9)]);
     };
     const body = async (client: Http2Socket) => {

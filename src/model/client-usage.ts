@@ -3,16 +3,19 @@ import type { Limits } from "./limits.ts";
 
 /** The resources that one client uses on a node. */
 export class ClientUsage {
+  /** Its subject, or else its network. */
+  readonly name: string;
   connections = 0;
   /** Open calls, tails included. */
   calls = 0;
   tails = 0;
-  /** Memory held by responses that the client has not read yet. */
-  responseBytes = 0;
+  /** Memory of its open calls, without their bodies and responses. */
+  callBytes = 0;
   readonly requests: TokenBucket;
   readonly appendedBytes: TokenBucket;
 
-  constructor(limits: Limits, nowMs: number) {
+  constructor(name: string, limits: Limits, nowMs: number) {
+    this.name = name;
     this.requests = new TokenBucket(limits.clientRequestsMaxPerS, nowMs);
     this.appendedBytes = new TokenBucket(limits.clientAppendsMaxBytesPerS, nowMs);
   }

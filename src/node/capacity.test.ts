@@ -9,6 +9,7 @@ import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
 import type { DataFolder } from "../log/state/types.ts";
+import { memoryBudgets } from "../model/memory-budgets.ts";
 import { checkJournalFits, lackOfInodes, lackOfMemory, type WantedCapacity } from "./capacity.ts";
 import { createNode } from "./create-node.ts";
 import { servingHealth } from "./health.ts";
@@ -55,10 +56,17 @@ test("a node with journal files that are too small for its streams_max doesn't s
   });
 });
 
-test("a lack of memory or inodes is reported with the need, and only for a raised limit", () => {
-  assert.match(lackOfMemory(wanted(100_000), 1e9)?.why ?? "", /needs about 1\.4 GB of memory .* has 1\.0 GB/);
-  assert.equal(lackOfMemory(wanted(100_000), 2e9), undefined);
-  assert.equal(lackOfMemory(wanted(10_000), 1e8), undefined);
+test("the default budgets fit into any memory from 512 MiB on, and a lack is reported with the need", () => {
+  const lack = (streams: number, bytes: number) =>
+    lackOfMemory(memoryBudgets(bytes, wanted(streams)), wanted(streams), bytes);
+  for (let mebibytes = 512; mebibytes <= 8_192; mebibytes += 16)
+    assert.equal(lack(10_000, mebibytes * 2 ** 20), undefined);
+  assert.match(lack(10_000, 256 << 20)?.why ?? "", /needs about 419\.4 MB of memory .* has 268\.4 MB/);
+  assert.match(lack(100_000, 1e9)?.todo ?? "", /lower --streams-max/);
+  assert.equal(lack(100_000, 2e9), undefined);
+});
+
+test("a lack of inodes is reported with the need, and only for a raised limit", () => {
   const inodes = (totalInodes: number) => ({ ...volume(10e9), totalInodes });
   assert.match(lackOfInodes(wanted(100_000), inodes(300_000))?.why ?? "", /400,000 inodes, .* has 300,000/);
   assert.equal(lackOfInodes(wanted(100_000), inodes(400_000)), undefined);

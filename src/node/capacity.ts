@@ -1,6 +1,5 @@
 /**
- * Checks that a node has the disk and the memory for a `streams_max` above the default. `tailrace doctor` runs these
- * checks too.
+ * Checks that a node has the disk and the memory for its limits. `tailrace doctor` runs these checks too.
  *
  * A journal that is too small stops the start: the node could not store streams that its cluster accepts. Memory and
  * inodes only cause a warning, because the need is an estimate, and the node may hold far fewer streams than its limit.
@@ -12,11 +11,10 @@ import type { DiskSpace } from "../host/disk.ts";
 import type { LogOptions } from "../log/state/settings.ts";
 import { fileBytesOnVolume, fileBytesPerStream, volumeBytesFor } from "../model/journal-size.ts";
 import { defaultLimits } from "../model/limits.ts";
+import { type MemoryBudgets, neededMemoryBytes, type StreamsWanted } from "../model/memory-budgets.ts";
 import { StartError } from "./start-checks.ts";
 
-export interface WantedCapacity {
-  readonly streamsMax: number;
-  readonly isInCluster: boolean;
+export interface WantedCapacity extends StreamsWanted {
   /** With the default size of journal files filled in. */
   readonly log: LogOptions;
 }
@@ -27,9 +25,6 @@ export interface Lack {
 }
 
 const mebibyte = 1 << 20;
-/** Memory for the runtime and for uncollected garbage. */
-export const runtimeMemoryBytes = 256 * mebibyte;
-const memoryPerStreamBytes = { standalone: 8 << 10, cluster: 12 << 10 };
 /** Two folders, a segment and its index. */
 const inodesPerStream = 4;
 
@@ -53,19 +48,13 @@ export function checkJournalFits({ streamsMax, log }: WantedCapacity, { totalByt
   );
 }
 
-/** Memory for the streams beyond the default limit. `runtimeMemoryBytes` covers the others. */
-export function streamsMemoryBytes({ streamsMax, isInCluster }: Omit<WantedCapacity, "log">): number {
-  const { cluster, standalone } = memoryPerStreamBytes;
-  return Math.max(streamsMax - defaultLimits.streamsMax, 0) * (isInCluster ? cluster : standalone);
-}
-
-export function lackOfMemory(wanted: WantedCapacity, limitBytes: number): Lack | undefined {
-  const streamsBytes = streamsMemoryBytes(wanted);
-  const neededBytes = runtimeMemoryBytes + streamsBytes;
-  if (streamsBytes === 0 || limitBytes >= neededBytes) return undefined;
+export function lackOfMemory(budgets: MemoryBudgets, streams: StreamsWanted, limitBytes: number): Lack | undefined {
+  const neededBytes = neededMemoryBytes(budgets, streams);
+  if (limitBytes >= neededBytes) return undefined;
+  const flags = `${streams.streamsMax > defaultLimits.streamsMax ? "--streams-max, " : ""}--append-queue-max-bytes and --answers-max-bytes`;
   return {
-    why: `${limitOf(wanted.streamsMax)} needs about ${formatBytes(neededBytes)} of memory with idle streams, but the node has ${formatBytes(limitBytes)}`,
-    todo: "Give the node more memory, or lower --streams-max. Otherwise it may be killed as streams are created",
+    why: `The node needs about ${formatBytes(neededBytes)} of memory under full load, but has ${formatBytes(limitBytes)}`,
+    todo: `Give the node more memory, or lower ${flags}. Otherwise it may be killed`,
   };
 }
 

@@ -57,8 +57,8 @@ export async function createContext(
   const isStandalone = options.cluster === undefined;
   const time = new AgreedClock({ clock: systemClock, isStandalone, warn: (text) => logger.warn(text) });
   const fault = new Fault();
-  const archive =
-    options.archive && new (await import("./archive.ts")).ServedArchive(options.archive, { ...given, fault, time });
+  const archiving = options.archive && { ...options.archive, cacheBytes: settings.budgets.archiveCacheBytes };
+  const archive = archiving && new (await import("./archive.ts")).ServedArchive(archiving, { ...given, fault, time });
   return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, push, archive, time, fault };
 }
 

@@ -92,7 +92,7 @@ export interface ArchiveOptions {
    * credentials come from the environment, as for AWS's own tools.
    */
   readonly location: string;
-  /** Memory for objects that were read from the archive: 16 MiB or more. Default: 64 MiB. */
+  /** Memory for objects that were read from the archive: 16 MiB or more. Default: 64 MiB, or less on a node with little memory. */
   readonly cacheBytes?: number | undefined;
   /** Deleted records leave the archive after one or two of these intervals. Default: one day. */
   readonly sweepIntervalMs?: number | undefined;

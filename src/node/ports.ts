@@ -8,6 +8,7 @@ import { systemClock } from "../host/clock.ts";
 import { collectAfterBytes } from "../host/garbage.ts";
 import { inspectionOf } from "../host/inspection.ts";
 import { LogLevel } from "../host/log-level.ts";
+import { memoryLimitBytes } from "../host/memory-limit.ts";
 import type { Address } from "../http/port.ts";
 import { plainLocation } from "../model/archive-location.ts";
 import { type Api, createApi } from "../server/api/api.ts";
@@ -109,7 +110,11 @@ async function openApiPort(context: NodeContext, credentials: Credentials, guard
 
 function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions, openCalls, audit }: Guard): Api {
   const { options, logger, registry, status, limits, proxies, proxyProtocolFrom, tracer } = context;
+  // Bodies count until they are written. So a client's share of their memory is also its share of the append queue.
+  const requestBodiesMaxBytes = Math.max(limits.appendQueueMaxBytes, 4 * limits.requestMaxBytes);
+  const settings = { requestBodiesMaxBytes, ...options.api };
   return createApi({
+    budgets: context.budgets,
     elsewhere: () => status.elsewhere,
     state: () => status.state,
     limits,
@@ -121,7 +126,7 @@ function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions
     registry,
     version,
     // Without its own port the node can't tell who can reach it, so cross-origin pages must be allowed explicitly.
-    settings: options.listen ? (options.api ?? {}) : { ...options.api, corsOrigins: options.api?.corsOrigins ?? [] },
+    settings: options.listen ? settings : { ...settings, corsOrigins: settings.corsOrigins ?? [] },
     tls,
     tokens,
     permissions,
@@ -129,6 +134,8 @@ function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions
     proxies,
     proxyProtocolFrom,
     allocated: collectAfterBytes(garbageMaxBytes),
+    // Bulk appends are faster without these collections, so a node with more memory runs fewer.
+    received: collectAfterBytes(memoryLimitBytes() / 32),
     audit: audit.log,
     tracer,
     debug: {

@@ -5,12 +5,14 @@
 
 import { HintedError } from "../base/hinted-error.ts";
 import { ipRangesHint } from "../base/ip-address.ts";
+import { memoryLimitBytes } from "../host/memory-limit.ts";
 import { TrustedProxies } from "../host/trusted-proxies.ts";
 import type { LogOptions } from "../log/state/settings.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { journalFileBytesFor } from "../model/journal-size.ts";
 import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "../model/limits.ts";
+import { type MemoryBudgets, memoryBudgets } from "../model/memory-budgets.ts";
 import type { StreamSettings } from "../model/stream-settings.ts";
 import type { TracingOptions } from "../model/trace.ts";
 import { builtInSettings, fillSettings } from "../stream/settings.ts";
@@ -32,6 +34,7 @@ export function openPeerPortError(what: string, remedy = "Add --peer-cert, --pee
 /** The options of a node, with their defaults. */
 export interface CheckedSettings {
   readonly limits: Limits;
+  readonly budgets: MemoryBudgets;
   /** The default settings of new streams. */
   readonly defaults: StreamSettings;
   readonly log: LogOptions;
@@ -51,14 +54,29 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPortError("require authentication");
   if (options.tracing !== undefined) checkTracing(options.tracing);
   if (options.archive !== undefined) checkArchive(options.archive);
-  const limits = checkedLimits(options.limits ?? {});
+  const budgets = budgetsOf(options);
+  const { appendQueueMaxBytes, answersMaxBytes, indexMemoryBytes } = budgets;
+  const limits = checkedLimits({ ...options.limits, appendQueueMaxBytes, answersMaxBytes });
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
   const proxies = options.trustedProxies && openProxies(options.trustedProxies);
   const proxyProtocolFrom = options.proxyProtocolFrom && openProxies(options.proxyProtocolFrom);
   const journalFileBytes =
     options.log?.journalFileBytes ?? journalFileBytesFor(limits.streamsMax, options.log?.journalFiles);
-  const log = { ...options.log, journalFileBytes, appendQueueMaxBytes: limits.appendQueueMaxBytes };
-  return { limits, defaults, log, proxies, proxyProtocolFrom };
+  const log = { ...options.log, journalFileBytes, appendQueueMaxBytes, indexMemoryBytes };
+  return { limits, budgets, defaults, log, proxies, proxyProtocolFrom };
+}
+
+/** The budgets that the options name, and defaults that fit the memory of this process. */
+function budgetsOf({ limits, cluster, archive, log }: NodeOptions): MemoryBudgets {
+  const streams = { streamsMax: limits?.streamsMax || defaultLimits.streamsMax, isInCluster: cluster !== undefined };
+  const defaults = memoryBudgets(memoryLimitBytes(), streams);
+  return {
+    ...defaults,
+    appendQueueMaxBytes: limits?.appendQueueMaxBytes ?? defaults.appendQueueMaxBytes,
+    answersMaxBytes: limits?.answersMaxBytes ?? defaults.answersMaxBytes,
+    archiveCacheBytes: archive?.cacheBytes ?? defaults.archiveCacheBytes,
+    indexMemoryBytes: log?.indexMemoryBytes ?? defaults.indexMemoryBytes,
+  };
 }
 
 function checkWithoutPort({ tls, cluster, proxyProtocolFrom }: NodeOptions): void {

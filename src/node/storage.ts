@@ -46,13 +46,13 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
 }
 
 /** Rejects a `streams_max` that the journal can't hold, and warns of too little memory and too few inodes. */
-async function checkCapacity({ options, logger, limits, log, dataFolder }: NodeContext): Promise<void> {
+async function checkCapacity({ options, logger, limits, budgets, log, dataFolder }: NodeContext): Promise<void> {
   const disk = nodeDisk();
   await disk.makeFolder(dataFolder, { isPrivate: true });
   const space = await disk.space(dataFolder);
   const wanted = { streamsMax: limits.streamsMax, isInCluster: options.cluster !== undefined, log };
   checkJournalFits(wanted, space);
-  for (const lack of [lackOfMemory(wanted, memoryLimitBytes()), lackOfInodes(wanted, space)]) {
+  for (const lack of [lackOfMemory(budgets, wanted, memoryLimitBytes()), lackOfInodes(wanted, space)]) {
     if (lack !== undefined) logger.warn(`${lack.why}. ${lack.todo}`);
   }
 }

@@ -163,6 +163,12 @@ export class LocalStream implements Stream, RetainedStream {
     return offset < base.offset || needsControls ? cachedReadMaxMs : undefined;
   }
 
+  localBytesFrom(offset: number): number {
+    const { replica } = this.log;
+    const isStored = replica !== undefined && offset >= replica.base.offset;
+    return isStored ? replica.storedBytes : Number.POSITIVE_INFINITY;
+  }
+
   async read(request: ReadRequest): Promise<ReadResult> {
     const baseIndex = this.log.replica?.base.index;
     await this.log.ready();

@@ -213,6 +213,8 @@ export interface Stream {
    * readers may be waiting for, such as its share of memory.
    */
   readPatienceMs(offset: number, read?: Pick<ReadRequest, "startIndex" | "controlBatches">): number | undefined;
+  /** Upper bound for the size of the batches from `offset` on. Undefined if another node would serve them. */
+  localBytesFrom(offset: number): number | undefined;
   /** The offset at which reading from `start` begins. Throws `below_log_start` and `past_end`. */
   resolve(start: Start): Promise<number>;
   /** Calls `listener` after each commit and at deletion, until the returned function is called. */

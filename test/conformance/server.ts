@@ -40,7 +40,7 @@ const api = {
   clock: systemClock,
   limits: { ...defaultLimits, requestMaxBytes },
   bodyTimeoutMs: defaultApiSettings.bodyTimeoutMs,
-  bodyMemory: new BodyMemory(defaultApiSettings.requestBodiesMaxBytes),
+  bodyMemory: new BodyMemory(defaultApiSettings.requestBodiesMaxBytes, systemClock),
   mapError: mapError(),
 };
 const handlers = createHandlers();
@@ -123,6 +123,7 @@ async function serve(exchange: Exchange): Promise<void> {
     const call = new Call("0", path, exchange);
     exchange.whenClosed((isComplete) => (isComplete ? call.finish() : call.end("canceled")));
     await serveByConnect(api, call, requestKindOf(exchange), handler);
+    call.body?.close();
   }
   exchange.handlerEnded();
 }

@@ -9,7 +9,8 @@ import { memoryLimitBytes } from "../../host/memory-limit.ts";
 import { readSystemFile } from "../../host/mounts.ts";
 import { logSettings } from "../../log/state/settings.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
-import { runtimeMemoryBytes, streamsMemoryBytes } from "../../node/capacity.ts";
+import { memoryBudgets, neededMemoryBytes } from "../../model/memory-budgets.ts";
+import { lackOfMemory } from "../../node/capacity.ts";
 import { fewThreads } from "../../node/start-checks.ts";
 import type { Settings } from "../settings/schema.ts";
 import type { Finding } from "./finding.ts";
@@ -63,19 +64,22 @@ function softLimit(name: string): number | undefined {
   return limit === "unlimited" ? Number.POSITIVE_INFINITY : Number(limit);
 }
 
-function checkMemory({ appendQueueMaxBytes, answersMaxBytes, streamsMax, peerListen }: Settings): Finding {
-  const streamsBytes = streamsMemoryBytes({ streamsMax, isInCluster: peerListen !== undefined });
-  const { arenaBytes, indexMemoryBytes } = logSettings();
-  // Reads and tails have separate budgets of `answersMaxBytes`.
-  const neededBytes =
-    appendQueueMaxBytes + 2 * answersMaxBytes + arenaBytes + indexMemoryBytes + runtimeMemoryBytes + streamsBytes;
+function checkMemory({
+  appendQueueMaxBytes,
+  answersMaxBytes,
+  archiveCacheBytes,
+  streamsMax,
+  peerListen,
+}: Settings): Finding {
+  const streams = { streamsMax, isInCluster: peerListen !== undefined };
   const limitBytes = memoryLimitBytes();
+  const budgets = { ...memoryBudgets(limitBytes, streams), appendQueueMaxBytes, answersMaxBytes, archiveCacheBytes };
+  const neededBytes = neededMemoryBytes(budgets, streams);
   const [limit, needed] = [limitBytes, neededBytes].map(formatBytes);
   const message = `The node has ${limit} of memory, and needs about ${needed} when its queues are full`;
   const finding: Finding = { check: "memory", status: "ok", message, measured: { limitBytes, neededBytes } };
-  if (limitBytes >= neededBytes) return finding;
-  const hint = `Give the node more memory, or lower ${streamsBytes > 0 ? "--streams-max, " : ""}--append-queue-max-bytes and --answers-max-bytes`;
-  return { ...finding, status: "warning", hint };
+  const lack = lackOfMemory(budgets, streams, limitBytes);
+  return lack === undefined ? finding : { ...finding, status: "warning", hint: lack.todo };
 }
 
 function checkThreads(): Finding {

@@ -4,7 +4,9 @@
  * @module
  */
 
+import { memoryLimitBytes } from "../../host/memory-limit.ts";
 import { journalFileBytesFor } from "../../model/journal-size.ts";
+import { memoryBudgets } from "../../model/memory-budgets.ts";
 import { CommandError } from "../common/exit.ts";
 import type { FileEntry } from "./file.ts";
 import type { Value } from "./kinds.ts";
@@ -59,6 +61,11 @@ export async function resolveSettings(input: SettingsInput): Promise<ResolvedSet
   }
   if (sources.journalFileBytes?.kind === "default") {
     values.journalFileBytes = journalFileBytesFor(Number(values.streamsMax), Number(values.journalFiles));
+  }
+  const streams = { streamsMax: Number(values.streamsMax), isInCluster: values.peerListen !== undefined };
+  const budgets = memoryBudgets(memoryLimitBytes(), streams);
+  for (const key of ["appendQueueMaxBytes", "answersMaxBytes", "archiveCacheBytes"] as const) {
+    if (sources[key]?.kind === "default") values[key] = budgets[key];
   }
   return { values: values as Settings, sources: sources as ResolvedSettings["sources"], warnings };
 }

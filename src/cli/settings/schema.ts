@@ -42,6 +42,8 @@ export interface Entry {
   readonly isSecret?: boolean;
 }
 
+const shrinks = "The default is lower [with less than 2 GiB](client-limits.md#memory)";
+
 /**
  * Names are derived from the keys: `logLevel` becomes the flag `--log-level`, the variable `TAILRACE_LOG_LEVEL` and the
  * name `log-level` in the file.
@@ -292,6 +294,7 @@ const entries = {
     default: "64MiB",
     min: 16 << 20,
     help: "memory for objects that were read from the archive",
+    docs: `memory for objects that were read from the archive. ${shrinks}`,
   },
   archiveSweepInterval: {
     group: "archive",
@@ -342,18 +345,13 @@ const entries = {
     readMaxWaitMs: { help: "maximum time that a long poll waits for its first record" },
     answersMaxBytes: {
       help: "maximum size of the responses that clients have not received yet; further reads wait",
-      docs:
-        "maximum size of the batches in responses that clients have not received yet; further reads wait. " +
-        "A batch counts four times while it is encoded as JSON or text. " +
-        "Concurrent responses to [one client](client-limits.md) may use at most three quarters. " +
-        "Tails share a second budget of the same size, in which a batch counts four times while it is sent. " +
-        "A tail that waits for memory keeps sending heartbeats",
+      docs: `maximum size of the large responses that clients have not received yet; further reads wait. ${shrinks}`,
     },
     answerStallMaxMs: {
       help: "maximum time that a client may pause while reading a response",
       docs:
         "maximum time that a client may stop reading a response before it is disconnected. " +
-        "A tail may pause indefinitely, but only for 10 s while other tails wait for memory (`answers_max_bytes`)",
+        "A tail may pause indefinitely, unless [others need its memory](client-limits.md#memory)",
     },
     tailMaxStreams: { help: "maximum streams in one tail" },
     tailHeartbeatMs: { help: "interval of heartbeats in an idle tail" },
@@ -369,7 +367,10 @@ const entries = {
       help: "maximum share of the cursors, groups, subscriptions and access tokens that one authenticated client creates",
     },
     storedMaxBytes: { help: "maximum size of the stored data, across all streams" },
-    appendQueueMaxBytes: { help: "maximum size of the appends that wait to be written, across all streams" },
+    appendQueueMaxBytes: {
+      help: "maximum size of the appends that are arriving or wait to be written, across all streams",
+      docs: `maximum size of the appends that are arriving or wait to be written, across all streams. ${shrinks}`,
+    },
     appendStreamMaxInFlight: { help: "maximum unacknowledged appends of one AppendStream call" },
     leaderMaxWaitMs: { help: "maximum time that a request waits for a leader" },
     forwardMaxMs: { help: "maximum time to wait for the response to a forwarded request" },

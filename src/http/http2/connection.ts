@@ -39,6 +39,11 @@ export interface ConnectionEvents {
   onClose(error: ConnectionError | undefined): void;
 }
 
+interface WindowOwner {
+  /** Whether a call's receive window may grow. By default, it may. */
+  mayWiden?(): boolean;
+}
+
 export abstract class Http2Connection<Events extends StreamEvents = StreamEvents> {
   protected readonly options: Http2Options;
   protected readonly writer = new FrameWriter();
@@ -189,13 +194,13 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
    * Reports that the owner has processed `bytes` of a call, so the other side may send that many more.
    * @returns Whether there is something to write.
    */
-  consumed(streamId: number, bytes: number): boolean {
+  consumed(streamId: number, bytes: number, owner?: WindowOwner): boolean {
     const stream = this.streams.get(streamId);
     if (stream === undefined || this.isClosed) return false;
     assert(bytes <= stream.unreadBytes, "more was consumed than received");
     stream.unreadBytes -= bytes;
     if (stream.unclaimedBytes > stream.unreadBytes) this.#claim(stream, stream.unclaimedBytes - stream.unreadBytes);
-    return this.#extendStreamWindow(stream);
+    return this.#extendStreamWindow(stream, owner);
   }
 
   /** Checks whether the other side is alive. */
@@ -455,13 +460,14 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /** Extends a call's receive window once half of the window is used up. Returns whether the window was extended. */
-  #extendStreamWindow(stream: Stream<Events>): boolean {
+  #extendStreamWindow(stream: Stream<Events>, owner: WindowOwner | undefined): boolean {
     if (stream.isReceived || stream.isClosed) return false;
     const { receiveWindowFull: fullBytes, receiveWindow, unreadBytes } = stream;
     const usedBytes = fullBytes - receiveWindow - unreadBytes;
     if (usedBytes < fullBytes / 2) return false;
     // If the owner has read everything, the window may be the bottleneck, so double it, up to `streamWindowMaxBytes`.
-    const growthBytes = unreadBytes === 0 ? Math.min(fullBytes, this.options.streamWindowMaxBytes - fullBytes) : 0;
+    const grows = unreadBytes === 0 && owner?.mayWiden?.() !== false;
+    const growthBytes = grows ? Math.min(fullBytes, this.options.streamWindowMaxBytes - fullBytes) : 0;
     stream.receiveWindowFull += growthBytes;
     stream.receiveWindow += usedBytes + growthBytes;
     this.writer.windowUpdate(stream.id, usedBytes + growthBytes);

@@ -47,6 +47,13 @@ export class RequestHead {
     return this.#fields.filter(({ name }) => !name.startsWith(":"));
   }
 
+  /** The size of all names and values. */
+  get bytes(): number {
+    let bytes = 0;
+    for (const { name, value } of this.#fields) bytes += name.length + value.length;
+    return bytes;
+  }
+
   /** The value of a field, by its name in lower case. Several values are joined. */
   header(name: string): string | undefined {
     let found: string | undefined;

@@ -20,6 +20,7 @@ import { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { type Address, Port, type PortOptions } from "../../http/port.ts";
 import type { Limits } from "../../model/limits.ts";
+import { ampleBudgets, type MemoryBudgets } from "../../model/memory-budgets.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
 import type { Tracer } from "../../model/trace.ts";
 import { Push } from "../../push/push.ts";
@@ -47,8 +48,9 @@ import { AppendTimes } from "../service/metrics/append-times.ts";
 import { registerReadinessMetric } from "../service/metrics/process-metrics.ts";
 import { Pipeline } from "../service/pipeline.ts";
 import { readinessOf } from "../service/readiness.ts";
-import { ResponseMemory, readWaitMaxMs } from "../service/response-memory.ts";
+import { ResponseMemory } from "../service/response-memory.ts";
 import { rewindAtLeader } from "../service/rewind-consumers.ts";
+import { UnsentResponses } from "../service/unsent-responses.ts";
 import { createApp } from "./app.ts";
 import { type ApiSettings, defaultApiSettings } from "./settings.ts";
 
@@ -56,6 +58,8 @@ export interface ApiOptions {
   /** The current state of the node, read for each call: the port may open before the streams do. */
   readonly state: () => NodeState;
   readonly limits: Limits;
+  /** Default: those of a node with ample memory. */
+  readonly budgets?: MemoryBudgets;
   /** Settings of streams that are created by their first append. If absent, appends don't create streams. */
   readonly newStreamSettings?: StreamSettings | undefined;
   readonly clock: Clock;
@@ -74,6 +78,8 @@ export interface ApiOptions {
   readonly proxies?: TrustedProxies | undefined;
   /** Called with the size of large buffers that will soon be garbage. */
   readonly allocated?: (bytes: number) => void;
+  /** Like `allocated`, for request bodies. */
+  readonly received?: (bytes: number) => void;
   /** Proxies that may report their clients' addresses by the PROXY protocol. */
   readonly proxyProtocolFrom?: TrustedProxies | undefined;
   /** By default, only administrators are authorized, unless the node has no authentication and no policy. */
@@ -139,7 +145,7 @@ const mountedResponsesMaxMs = 2_500;
 const answerMinMs = 200;
 
 export function createApi(options: ApiOptions): Api {
-  const { limits, clock, registry, logger } = options;
+  const { limits, clock, registry, logger, budgets = ampleBudgets } = options;
   const settings: ApiSettings = { ...defaultApiSettings, ...options.settings };
   const drain = new Drain();
   const metrics = new ApiMetrics(registry, {
@@ -162,7 +168,13 @@ export function createApi(options: ApiOptions): Api {
     permissions,
     openCalls,
   });
-  const clients = new ClientLimits({ limits, clock, callers, proxies: options.proxies });
+  const clients = new ClientLimits({
+    limits,
+    callsMaxBytes: budgets.callsMaxBytes,
+    clock,
+    callers,
+    proxies: options.proxies,
+  });
   const consumers = new ConsumerLog({
     time: options.time,
     limits,
@@ -204,8 +216,7 @@ export function createApi(options: ApiOptions): Api {
     audit,
     callers,
     clients,
-    responseMemory: new ResponseMemory(limits.answersMaxBytes, clock, readWaitMaxMs),
-    tailMemory: new ResponseMemory(limits.answersMaxBytes, clock, undefined),
+    responseMemory: new ResponseMemory(limits.answersMaxBytes, clock),
     turns: new EventLoopTurns(),
   };
   registerReadinessMetric(registry, () => readinessOf(api).ready);
@@ -220,7 +231,8 @@ export function createApi(options: ApiOptions): Api {
     mapError,
     cors: createCors(origins),
     bodyTimeoutMs: settings.bodyTimeoutMs,
-    bodyMemory: new BodyMemory(settings.requestBodiesMaxBytes),
+    bodyMemory: new BodyMemory(settings.requestBodiesMaxBytes, clock, options.received),
+    unsent: new UnsentResponses(budgets.unsentMaxBytes),
   };
   const { version, proxies } = options;
   const onlyFrom = options.tls === undefined ? proxies : undefined;

@@ -119,6 +119,8 @@ export function createApp(api: FrontContext, options: AppOptions): App {
 
   /** Sends the response that `serve` returns, unless a front has answered the request itself. */
   function respond(request: WebRequest, serve: () => ReturnType<Serve>): void {
+    // A peer reads at once, and its connection carries the responses of many clients.
+    if (!request.exchange.isForwarded) request.exchange.unsent = api.unsent;
     let result: ReturnType<Serve>;
     try {
       result = serve();

@@ -14,7 +14,7 @@ export interface ApiSettings extends PortSettings {
   readonly console: boolean;
   /** Time limit for receiving the body of a unary request, or one message of a streaming call. */
   readonly bodyTimeoutMs: number;
-  /** Limit for the bytes of all requests that are being received. */
+  /** Limit for the bytes of all requests that are being received or served. A node's default is its `appendQueueMaxBytes`. */
   readonly requestBodiesMaxBytes: number;
   /** How long calls may continue when the node stops. Then they are aborted. */
   readonly drainGraceMs: number;

@@ -214,6 +214,10 @@ export class ClusterStream implements ServedStream {
     );
   }
 
+  localBytesFrom(offset: number): number | undefined {
+    return this.#replica && this.#local.localBytesFrom(offset);
+  }
+
   readPatienceMs(offset: number, read?: Pick<ServedRead, "startIndex" | "controlBatches">): number | undefined {
     if (this.#replica) return this.#local.readPatienceMs(offset, read);
     return this.#local.log.context.mayBeArchived() ? this.#view().readPatienceMs(offset) : undefined;

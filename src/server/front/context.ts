@@ -7,6 +7,7 @@ import type { Call } from "../service/call/call.ts";
 import type { CallReports } from "../service/call-reports.ts";
 import type { ApiContext } from "../service/context.ts";
 import type { Pipeline } from "../service/pipeline.ts";
+import type { UnsentResponses } from "../service/unsent-responses.ts";
 import type { Cors } from "./cors.ts";
 import type { WebRequest } from "./web-request.ts";
 
@@ -19,6 +20,7 @@ export interface FrontContext extends ApiContext {
   /** Time limit for receiving the body of a unary request. */
   readonly bodyTimeoutMs: number;
   readonly bodyMemory: BodyMemory;
+  readonly unsent: UnsentResponses;
 }
 
 /** A call that arrived by HTTP. */
@@ -38,5 +40,5 @@ export function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Prom
   const body = new PlainBody(maxBytes, web.header("content-length"));
   const received = receiveMessage(api, call, body);
   if (encodings.length === 0) return received;
-  return received.then((bytes) => decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory }));
+  return received.then((bytes) => decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) }));
 }

@@ -20,7 +20,6 @@ import type { NodeId } from "../../raft/types.ts";
 import type { EndsPage, EndsRequest } from "../../replica/log-ends.ts";
 import type { EndsSource } from "../../stream/stream-ends.ts";
 import { ForkService, GossipService, LeaseService, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { BodyMemory } from "../protocol/body-memory.ts";
 import { errorMapper } from "../protocol/errors.ts";
 import { forwardedHeader } from "../protocol/forwarded-headers.ts";
 import { RequestBody } from "../protocol/request-body.ts";
@@ -252,9 +251,6 @@ function opened<T>(component: T | undefined, message: string): T {
   return component;
 }
 
-/** No limit is needed: the maximum message size and HTTP/2 flow control bound what a peer can send. */
-const memory = new BodyMemory(Number.POSITIVE_INFINITY);
-
 interface PeerRequest {
   readonly body: AsyncIterable<Uint8Array> & AsyncIterator<Uint8Array>;
   /** Aborted when the peer disconnects. */
@@ -286,7 +282,7 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
     return () => {};
   };
   onEnd((reason) => abort.abort(reason));
-  const body = new RequestBody(exchange, { onEnd }, { memory, framing: "prefixed", explain: (reason) => reason });
+  const body = new RequestBody(exchange, { onEnd }, { framing: "prefixed", explain: (reason) => reason });
   try {
     await answer(exchange, { body, signal: abort.signal, call });
   } catch (error) {

@@ -7,7 +7,6 @@ import type { Exchange } from "../../http/exchange.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { Port } from "../../http/port.ts";
 import { SessionRequestSchema, SessionResponseSchema } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { BodyMemory } from "../protocol/body-memory.ts";
 import { RequestBody } from "../protocol/request-body.ts";
 import { PeerClient } from "./peer-client.ts";
 import { type SessionHandler, serveSession, sessionPath } from "./session-stream.ts";
@@ -16,8 +15,7 @@ describe("a session between two nodes", () => {
   let handler: SessionHandler;
   let answer: (exchange: Exchange) => void;
   const serveIt = (exchange: Exchange) => {
-    const memory = new BodyMemory(Number.POSITIVE_INFINITY);
-    const options = { memory, framing: "prefixed" as const, explain: (reason: unknown) => reason };
+    const options = { framing: "prefixed" as const, explain: (reason: unknown) => reason };
     const body = new RequestBody(exchange, { onEnd: () => () => {} }, options);
     void serveSession(exchange, body, handler).finally(() => exchange.handlerEnded());
   };

@@ -31,7 +31,7 @@ export async function serveSession(
   body: AsyncIterator<Uint8Array>,
   handler: SessionHandler,
 ): Promise<void> {
-  exchange.mayPause = () => true;
+  exchange.mayPause = true;
   exchange.startStream(200, headers);
   let failure: ConnectError | undefined;
   try {

@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import * as zlib from "node:zlib";
+import { stalledCall } from "../../../test/support/stalled-call.ts";
+import { systemClock } from "../../host/clock.ts";
 import { BodyMemory } from "./body-memory.ts";
 import { acceptedEncodings, decompressChunks } from "./compression.ts";
 
@@ -15,7 +17,7 @@ async function* chunksOf(bytes: Uint8Array, size: number): AsyncGenerator<Uint8A
 }
 
 async function unpacked(packed: Uint8Array, names: readonly string[], size: number): Promise<string> {
-  const memory = new BodyMemory(64 << 20);
+  const memory = new BodyMemory(64 << 20, systemClock).of(stalledCall());
   const output: Uint8Array[] = [];
   try {
     for await (const chunk of decompressChunks(chunksOf(packed, size), names, { maxBytes, memory })) output.push(chunk);
@@ -67,7 +69,7 @@ test("decompresses no faster than the output is consumed", async () => {
   const bomb = zlib.gzipSync(Buffer.alloc(32 << 20));
   const chunks = decompressChunks(chunksOf(bomb, bomb.length), ["gzip"], {
     maxBytes,
-    memory: new BodyMemory(maxBytes),
+    memory: new BodyMemory(maxBytes, systemClock).of(stalledCall()),
   });
   await chunks.next();
   await pause(200);

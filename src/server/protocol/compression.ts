@@ -15,8 +15,9 @@ import { joinBytes, plainBytes } from "../../base/bytes.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import { type ErrorDetail, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import type { BodyMemory } from "./body-memory.ts";
+import type { HeldBody } from "./body-memory.ts";
 import { ChunkDecoder, type Decoder } from "./chunk-decoder.ts";
+import { rejectionOf } from "./errors.ts";
 import { tooLarge } from "./message-body.ts";
 import { zstdFrameBytes } from "./zstd-frame.ts";
 
@@ -226,7 +227,7 @@ export function isUnsupportedEncoding(detail: ErrorDetail | undefined): boolean 
 }
 
 /**
- * Decompresses a body.
+ * Decompresses a body. The result stays reserved in `memory`.
  * @param names As `encodingsIn` returns them.
  * @throws {TailraceError} `limit`: the output is larger than `maxBytes`; `invalid_field`: the body is corrupt, or is
  *   not in the named encoding.
@@ -234,7 +235,7 @@ export function isUnsupportedEncoding(detail: ErrorDetail | undefined): boolean 
 export async function decompress(
   body: Uint8Array,
   names: readonly string[],
-  { maxBytes, memory }: { readonly maxBytes: number; readonly memory?: BodyMemory },
+  { maxBytes, memory }: { readonly maxBytes: number; readonly memory?: HeldBody | undefined },
 ): Promise<Uint8Array> {
   let bytes = body;
   for (const name of names.toReversed()) bytes = await decompressOnce(bytes, encodingOf(name), maxBytes, memory);
@@ -245,30 +246,27 @@ async function decompressOnce(
   compressed: Uint8Array,
   { name, isRepeatable, decompress }: Encoding,
   maxBytes: number,
-  memory: BodyMemory | undefined,
+  memory: HeldBody | undefined,
 ): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
-  let heldBytes = 0;
   const add = (chunk: Uint8Array) => {
     bytes += chunk.length;
     if (bytes > maxBytes) throw tooLarge(maxBytes);
     memory?.reserve(chunk.length);
-    heldBytes += chunk.length;
     chunks.push(chunk);
   };
   try {
     let at = 0;
     for (let parts = 0; parts === 0 || (isRepeatable && at < compressed.length); parts++) {
       if (parts === partsMax) throw new Error(`it has more than ${partsMax} concatenated parts`);
-      at += await decompress(compressed.subarray(at), { maxBytes, add });
+      const decode = () => decompress(compressed.subarray(at), { maxBytes, add });
+      at += await (memory?.decoding(decode) ?? decode());
     }
     if (at < compressed.length) throw new Error(`the compressed data ends at byte ${at} of ${compressed.length}`);
     return plainBytes(Buffer.concat(chunks, bytes));
   } catch (error) {
     throw corrupt(name, error);
-  } finally {
-    memory?.release(heldBytes);
   }
 }
 
@@ -282,7 +280,7 @@ function corrupt(name: string, error: unknown): TailraceError {
 interface ChunkLimits {
   /** Applies only to encodings that this runtime can't decompress incrementally. */
   readonly maxBytes: number;
-  readonly memory: BodyMemory;
+  readonly memory: HeldBody;
 }
 
 /**
@@ -309,7 +307,7 @@ async function* streamed(
   chunks: AsyncIterable<Uint8Array>,
   { name, isRepeatable }: Encoding,
   { create, windowBytes, isComplete }: Streaming,
-  memory: BodyMemory,
+  memory: HeldBody,
 ): AsyncGenerator<Uint8Array, void> {
   let decoder: ChunkDecoder | undefined;
   let compressed: Uint8Array = new Uint8Array(0);
@@ -358,27 +356,38 @@ async function* buffered(
       heldBytes += chunk.length;
       compressed.push(chunk);
     }
-    yield await decompressOnce(joinBytes(compressed), encoding, maxBytes, memory);
+    const whole = await decompressOnce(joinBytes(compressed), encoding, maxBytes, memory);
+    heldBytes += whole.length;
+    yield whole;
   } finally {
     memory.release(heldBytes);
   }
 }
 
 /** For the connect-es handlers, which compress and decompress each message separately. */
-export const compressions: readonly Compression[] = encodings.map(({ name, compress }) => ({
-  name,
-  async compress(bytes) {
-    return new Uint8Array(await promisify(compress)(bytes));
-  },
-  async decompress(bytes, maxBytes) {
-    if (bytes.length === 0) return new Uint8Array(0);
-    try {
-      return new Uint8Array(await decompress(bytes, [name], { maxBytes }));
-    } catch (error) {
-      // This error has no `ErrorDetail` yet. `completeErrors` adds it to the response.
-      const isTooLarge = error instanceof TailraceError && error.reason === "limit";
-      const message = errorMessageOf(error);
-      throw new ConnectError(message, isTooLarge ? Code.ResourceExhausted : Code.InvalidArgument);
-    }
-  },
-}));
+export const compressions: readonly Compression[] = compressionsWithin(undefined);
+
+/** @param memory The memory of one call. It holds the last message that was decompressed. */
+export function compressionsWithin(memory: HeldBody | undefined): Compression[] {
+  let lastBytes = 0;
+  return encodings.map(({ name, compress }) => ({
+    name,
+    async compress(bytes) {
+      return new Uint8Array(await promisify(compress)(bytes));
+    },
+    async decompress(bytes, maxBytes) {
+      if (bytes.length === 0) return new Uint8Array(0);
+      try {
+        memory?.release(lastBytes);
+        const message = await decompress(bytes, [name], { maxBytes, memory });
+        lastBytes = message.length;
+        return new Uint8Array(message);
+      } catch (error) {
+        if (error instanceof TailraceError && error.facts.retryAfterMs !== undefined) throw rejectionOf(error);
+        // This error has no `ErrorDetail` yet. `completeErrors` adds it to the response.
+        const isTooLarge = error instanceof TailraceError && error.reason === "limit";
+        throw new ConnectError(errorMessageOf(error), isTooLarge ? Code.ResourceExhausted : Code.InvalidArgument);
+      }
+    },
+  }));
+}

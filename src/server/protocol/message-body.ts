@@ -9,7 +9,7 @@ import { joinBytes } from "../../base/bytes.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { limitExceeded, type TailraceError } from "../../model/errors.ts";
-import type { BodyMemory } from "./body-memory.ts";
+import type { BodyMemory, BodyOwner } from "./body-memory.ts";
 
 export interface BodyLimits {
   readonly clock: Clock;
@@ -24,16 +24,17 @@ export interface EndingCall {
 }
 
 /**
- * Resolves with the message that `body` has assembled, once the whole request has arrived.
+ * Resolves with the message that `body` has assembled, once the whole request has arrived. Its memory counts until the
+ * call has ended.
  * @throws {TailraceError | ConnectError} The body is invalid or too slow, or the call ended.
  */
 export function wholeBody(
   api: BodyLimits,
-  call: EndingCall & { readonly channel: Exchange },
+  call: EndingCall & BodyOwner & { readonly channel: Exchange },
   body: MessageBody,
 ): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    let heldBytes = 0;
+    const memory = api.bodyMemory.of(call);
     let isOver = false;
     let timer: Timer | undefined;
     let stop = () => {};
@@ -41,18 +42,18 @@ export function wholeBody(
       isOver = true;
       timer?.cancel();
       stop();
-      api.bodyMemory.release(heldBytes);
     };
     const fail = (error: unknown) => {
       settle();
+      // Other bodies may need the memory before the call has ended.
+      memory.release(memory.bytes);
       reject(error);
     };
     call.channel.read({
       data(chunk) {
         if (isOver) return;
         try {
-          api.bodyMemory.reserve(chunk.length);
-          heldBytes += chunk.length;
+          memory.reserve(chunk.length);
           body.add(chunk);
         } catch (error) {
           fail(error);
@@ -109,7 +110,7 @@ export class EnvelopedBody implements MessageBody {
   finish(): Uint8Array {
     if (this.#bytes === 0) throw new ConnectError("The request has no message", Code.Unimplemented);
     if (this.#bytes !== prefixBytes + this.#length) throw messageTruncated();
-    return joined(this.#chunks).subarray(prefixBytes);
+    return joined(this.#chunks.splice(0)).subarray(prefixBytes);
   }
 
   #readPrefix(): void {
@@ -160,7 +161,7 @@ export class PlainBody implements MessageBody {
   }
 
   finish(): Uint8Array {
-    return joined(this.#chunks);
+    return joined(this.#chunks.splice(0));
   }
 }
 

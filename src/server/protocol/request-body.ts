@@ -1,6 +1,6 @@
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
-import type { BodyMemory } from "./body-memory.ts";
+import type { StreamedMemory } from "./body-memory.ts";
 import type { EndingCall } from "./message-body.ts";
 import { prefixBytes, tooSlow } from "./message-body.ts";
 
@@ -11,7 +11,8 @@ import { prefixBytes, tooSlow } from "./message-body.ts";
 type Framing = "one message" | "prefixed" | "none";
 
 interface RequestBodyOptions {
-  readonly memory: BodyMemory;
+  /** Absent for peers: the maximum message size and flow control bound what they can send. */
+  readonly memory?: StreamedMemory;
   readonly framing: Framing;
   /** Time limit for receiving a message, once it has begun to arrive. If absent, there is no limit. */
   readonly timeout?: { readonly clock: Clock; readonly bodyTimeoutMs: number };
@@ -25,7 +26,7 @@ interface RequestBodyOptions {
  */
 export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   readonly #exchange: Exchange;
-  readonly #memory: BodyMemory;
+  readonly #memory: StreamedMemory | undefined;
   readonly #timeout: RequestBodyOptions["timeout"];
   readonly #explain: (reason: unknown) => unknown;
   /** The incomplete message that the reader holds. */
@@ -33,8 +34,6 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   readonly #chunks: Uint8Array[] = [];
   #stop: () => void = () => {};
   #timer: Timer | undefined;
-  /** Bytes reserved for the reader's incomplete message, and for the queued chunks that `reserveSpare` accepted. */
-  #heldBytes = 0;
   #hasEnded = false;
   #failure: { readonly error: unknown } | undefined;
   #waiting: { resolve(result: IteratorResult<Uint8Array>): void; reject(error: unknown): void } | undefined;
@@ -46,9 +45,14 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     this.#timeout = options.timeout;
     this.#message = new IncompleteMessage(options.framing);
     this.#explain = options.explain ?? ((reason) => reason);
-    this.#stop = call.onEnd((reason) => this.fail(reason));
+    this.#stop = call.onEnd((reason) => {
+      // A call that has given way has no memory for them.
+      if (this.#memory?.unread.bytes === 0) this.#chunks.length = 0;
+      this.fail(reason);
+    });
+    const mayWiden = () => options.framing === "one message" || (this.#memory?.unread.widen() ?? true);
     // If data has already arrived, `read` delivers it synchronously.
-    exchange.read({ isPaced: true, data: (chunk) => this.#push(chunk), end: () => this.#end() });
+    exchange.read({ isPaced: true, mayWiden, data: (chunk) => this.#push(chunk), end: () => this.#end() });
     if (options.framing === "one message" && !this.#hasEnded) this.#limitTime();
   }
 
@@ -59,6 +63,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   next(): Promise<IteratorResult<Uint8Array>> {
     const chunk = this.#chunks.shift();
     if (chunk !== undefined) {
+      this.#memory?.unread.release(chunk.length);
       try {
         this.#deliver(chunk);
       } catch (error) {
@@ -66,14 +71,8 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
       }
       return Promise.resolve({ done: false, value: chunk });
     }
-    if (this.#failure !== undefined) {
-      this.#release(this.#heldBytes);
-      return Promise.reject(this.#failure.error);
-    }
-    if (this.#hasEnded) {
-      this.#release(this.#heldBytes);
-      return Promise.resolve({ done: true, value: undefined });
-    }
+    if (this.#failure !== undefined) return Promise.reject(this.#failure.error);
+    if (this.#hasEnded) return Promise.resolve({ done: true, value: undefined });
     // The reader is waiting for the rest of a message, so the timeout starts.
     if (this.#message.bytes > 0) this.#limitTime();
     return new Promise((resolve, reject) => {
@@ -83,7 +82,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
 
   return(): Promise<IteratorResult<Uint8Array>> {
     this.#chunks.length = 0;
-    this.#release(this.#heldBytes);
+    this.#memory?.unread.close();
     this.#end();
     return Promise.resolve({ done: true, value: undefined });
   }
@@ -95,37 +94,32 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     this.#failure = { error };
     this.#close();
     if (this.#waiting === undefined) return;
-    this.#release(this.#heldBytes);
     this.#waiting.reject(error);
     this.#waiting = undefined;
   }
 
-  #release(bytes: number): void {
-    this.#memory.release(bytes);
-    this.#heldBytes -= bytes;
+  #push(chunk: Uint8Array): void {
+    if (this.#hasEnded) {
+      this.#exchange.claimed(chunk.length);
+      return;
+    }
+    try {
+      if (this.#waiting === undefined) this.#queue(chunk);
+      else this.#deliver(chunk);
+    } catch (error) {
+      this.fail(error);
+    }
+    this.#waiting?.resolve({ done: false, value: chunk });
+    this.#waiting = undefined;
   }
 
-  #push(chunk: Uint8Array): void {
-    const { length } = chunk;
-    if (this.#hasEnded) {
-      this.#exchange.claimed(length);
-    } else if (this.#waiting === undefined) {
-      this.#chunks.push(chunk);
-      // Without spare memory, the chunk counts against its connection's flow-control window, which slows only that
-      // client.
-      if (!this.#memory.reserveSpare(length)) return;
-      this.#heldBytes += length;
-      this.#exchange.claimed(length);
-    } else {
-      try {
-        this.#deliver(chunk);
-      } catch (error) {
-        this.fail(error);
-        return;
-      }
-      this.#waiting.resolve({ done: false, value: chunk });
-      this.#waiting = undefined;
-    }
+  /** @throws {TailraceError} There is no memory for the chunk. */
+  #queue(chunk: Uint8Array): void {
+    const unread = this.#memory?.unread;
+    unread?.reserve(chunk.length);
+    this.#chunks.push(chunk);
+    // Without spare memory, the chunk counts against its connection's flow-control window, which slows only that client.
+    if (unread?.hasSpare !== false) this.#exchange.claimed(chunk.length);
   }
 
   /**
@@ -133,14 +127,12 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
    * @throws {TailraceError} There is no memory for the reader's incomplete message.
    */
   #deliver(chunk: Uint8Array): void {
-    const { length } = chunk;
-    const waitingBytes = this.#heldBytes - this.#message.bytes;
+    const heldBytes = this.#message.bytes;
     this.#message.add(chunk);
-    const heldBytes = Math.max(0, waitingBytes - length) + this.#message.bytes;
-    if (heldBytes > this.#heldBytes) this.#memory.reserve(heldBytes - this.#heldBytes);
-    else this.#memory.release(this.#heldBytes - heldBytes);
-    this.#heldBytes = heldBytes;
-    this.#exchange.taken(length);
+    const moreBytes = this.#message.bytes - heldBytes;
+    if (moreBytes > 0) this.#memory?.read.reserve(moreBytes);
+    else this.#memory?.read.release(-moreBytes);
+    this.#exchange.taken(chunk.length);
   }
 
   /** Fails the body if the incomplete message doesn't arrive in time. */

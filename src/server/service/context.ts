@@ -69,8 +69,6 @@ export interface ApiContext {
   readonly responseMemory: ResponseMemory;
   /** Called with the size of large buffers that will soon be garbage. */
   readonly allocated: ((bytes: number) => void) | undefined;
-  /** Memory for the batches that tails are sending. Separate, so that slow tails can't block reads. */
-  readonly tailMemory: ResponseMemory;
   readonly turns: EventLoopTurns;
 }
 

@@ -8,8 +8,10 @@ import type { ConnectError } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
 import type { Caller } from "../../access/caller.ts";
 import { assert } from "../../base/assert.ts";
+import { checkStreamName } from "../../model/stream-name.ts";
 import type { ErrorMapper } from "../protocol/errors.ts";
 import { forwardedIdHeader } from "../protocol/forwarded-headers.ts";
+import { noCredential } from "./auth/caller-errors.ts";
 import { type Arrival, isPlainlyAnonymous } from "./auth/callers.ts";
 import { runAuthorized } from "./authorized-run.ts";
 import { Call } from "./call/call.ts";
@@ -97,6 +99,23 @@ export class Pipeline {
     return this.#api.openCalls.follow(call, needs.operation, stream);
   }
 
+  /**
+   * Rejects a caller that lacks an operation's permission, before the request's body is read.
+   * @param stream The name in the request's path, if it has one. Without it, only a missing credential is certain.
+   * @throws {TailraceError}
+   */
+  authorizeEarly({ needs, isAppend }: Endpoint, call: Call, stream?: string): void {
+    const { permissions } = this.#api;
+    if (needs.of === "request" && stream !== undefined) {
+      checkStreamName(stream, needs.field);
+      call.stream = stream;
+      permissions.require(call, needs.operation, stream, needs.verb);
+    } else if (isAppend && call.subject === undefined && permissions.anonymousMay?.includes("append") === false) {
+      permissions.requireCurrent();
+      throw noCredential(permissions.checkedCredentials);
+    }
+  }
+
   /** Returns a new call id. A forwarded request keeps its id. */
   nextCallId(channel?: Channel): string {
     const forwarded = channel?.isForwarded ? channel.header(forwardedIdHeader) : undefined;
@@ -121,6 +140,7 @@ export class Pipeline {
     const end = (outcome: Outcome) => {
       const isReported = !endpoint.isQuiet || outcome !== "ok";
       if (isReported) this.#report(endpoint, call, front.protocol, outcome, clock.monotonicMs() - startMs);
+      call.body?.close();
       front.ended?.();
     };
     front.serve(call).then(end, (error: unknown) => {

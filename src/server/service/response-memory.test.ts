@@ -1,96 +1,110 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bareExchange } from "../../../test/support/bare-exchange.ts";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
-import type { Exchange } from "../../http/exchange.ts";
-import { ClientUsage } from "../../model/client-usage.ts";
-import { defaultLimits } from "../../model/limits.ts";
-import { Call } from "./call/call.ts";
+import { stalledCall } from "../../../test/support/stalled-call.ts";
 import { ResponseMemory } from "./response-memory.ts";
 
-const newMemory = (maxBytes: number) => new ResponseMemory(maxBytes, new ManualClock(), undefined);
-const newClient = () => new ClientUsage(defaultLimits, 0);
+const mebibyte = 1 << 20;
 
-/** Begins or queues a read. The returned function ends it, as if its response was sent or its client disconnected. */
-function read(memory: ResponseMemory, client: ClientUsage, bytes = 1): () => void {
-  return open(memory, client, bytes).close;
+/** All sizes are in MiB. */
+function newMemory(size: number) {
+  const clock = new ManualClock();
+  const memory = new ResponseMemory(size * mebibyte, clock);
+  const reads: { client: string; size: number; hasBegun: boolean; call: ReturnType<typeof stalledCall> }[] = [];
+  /** Begins or queues a read. */
+  function read(client: string, size = 1) {
+    const call = stalledCall(client, clock);
+    const wait = memory.take(call, size * mebibyte);
+    const entry = { client, size, call, hasBegun: wait === undefined };
+    wait?.then(
+      () => Object.assign(entry, { hasBegun: true }),
+      () => {},
+    );
+    reads.push(entry);
+    return { close: () => call.channel.destroy(), stall: () => void call.channel.write(new Uint8Array(mebibyte)) };
+  }
+  async function held(...clients: string[]): Promise<number[]> {
+    await Promise.resolve();
+    const open = reads.filter(({ hasBegun, call }) => hasBegun && !call.channel.isClosed);
+    return clients.map((name) => open.reduce((sum, { client, size }) => sum + (client === name ? size : 0), 0));
+  }
+  return { clock, memory, read, held };
 }
 
-function open(memory: ResponseMemory, client: ClientUsage, bytes: number): { exchange: Exchange; close: () => void } {
-  const listeners: (() => void)[] = [];
-  const exchange = { client, isClosed: false, whenClosed: (listener: () => void) => listeners.push(listener) };
-  const call = new Call("1", "LogService/Read", bareExchange());
-  const close = () => {
-    exchange.isClosed = true;
-    call.end("canceled");
-    for (const listener of listeners) listener();
-  };
-  const opened = { exchange: exchange as unknown as Exchange, close };
-  memory.take(opened.exchange, bytes, call)?.catch(() => {});
-  return opened;
-}
-
-test("slow clients leave memory for others", () => {
-  const memory = newMemory(64);
-  const slow = [newClient(), newClient(), newClient()];
-  const held = () => slow.map(({ responseBytes }) => responseBytes);
-  const reads = slow.map((client) => Array.from({ length: 100 }, () => read(memory, client)));
-  assert.deepEqual(held(), [48, 12, 3]);
-  const close = read(memory, newClient());
-  assert.equal(memory.bytes, 64);
-  close();
+test("slow clients leave memory for others", async () => {
+  const { memory, read, held } = newMemory(64);
+  const slow = ["a", "b", "c"];
+  const reads = slow.map((client) => Array.from({ length: 100 }, () => read(client)));
+  assert.deepEqual(await held(...slow), [48, 12, 3]);
+  const last = read("d");
+  assert.equal(memory.bytes, 64 * mebibyte);
+  last.close();
   // The memory that the first client releases is shared among all clients.
-  for (const close of reads[0]?.slice(0, 40) ?? []) close();
-  assert.deepEqual(held(), [18, 20, 20]);
-  for (const close of reads.flat()) close();
-  assert.deepEqual(held(), [0, 0, 0]);
+  for (const { close } of reads[0]?.slice(0, 40) ?? []) close();
+  assert.deepEqual(await held(...slow), [18, 20, 20]);
+  for (const { close } of reads.flat()) close();
+  assert.equal(memory.bytes, 0);
 });
 
-test("waiting clients take turns", () => {
-  const memory = newMemory(2);
-  const full = [read(memory, newClient()), read(memory, newClient())];
-  const [busy, modest] = [newClient(), newClient()];
-  const [first] = Array.from({ length: 3 }, () => read(memory, busy));
-  read(memory, modest);
-  full[0]?.();
-  assert.deepEqual([busy.responseBytes, modest.responseBytes], [1, 0]);
-  first?.();
-  assert.deepEqual([busy.responseBytes, modest.responseBytes], [0, 1]);
+test("waiting clients take turns", async () => {
+  const { read, held } = newMemory(2);
+  const full = [read("a"), read("b")];
+  const [first] = Array.from({ length: 3 }, () => read("busy"));
+  read("modest");
+  full[0]?.close();
+  assert.deepEqual(await held("busy", "modest"), [1, 0]);
+  first?.close();
+  assert.deepEqual(await held("busy", "modest"), [0, 1]);
 });
 
-test("a small read waits behind another client's large read until that one is cancelled", () => {
-  const memory = newMemory(10);
-  read(memory, newClient(), 8);
-  const [large, small] = [newClient(), newClient()];
-  const giveUp = read(memory, large, 4);
-  read(memory, small);
-  assert.deepEqual([large.responseBytes, small.responseBytes], [0, 0]);
-  giveUp();
-  assert.deepEqual([large.responseBytes, small.responseBytes], [0, 1]);
+test("a read waits behind another client's larger read until that one is cancelled", async () => {
+  const { read, held } = newMemory(10);
+  read("a", 8);
+  const larger = read("larger", 4);
+  read("smaller");
+  assert.deepEqual(await held("larger", "smaller"), [0, 0]);
+  larger.close();
+  assert.deepEqual(await held("larger", "smaller"), [0, 1]);
 });
 
-test("a single response may be larger than the limit", () => {
-  const memory = newMemory(10);
-  const client = newClient();
-  const close = read(memory, client, 20);
-  read(memory, client, 30);
-  assert.equal(client.responseBytes, 20);
-  close();
-  assert.equal(client.responseBytes, 30);
+test("a single response may be larger than the limit", async () => {
+  const { read, held } = newMemory(10);
+  const first = read("a", 20);
+  read("a", 30);
+  assert.deepEqual(await held("a"), [20]);
+  first.close();
+  assert.deepEqual(await held("a"), [30]);
 });
 
-test("a response's memory is reported as wanted if its own client, or a client that holds none, is waiting", () => {
-  const memory = newMemory(64);
-  const [busy, modest] = [newClient(), newClient()];
-  const wanted = () => [ofBusy, ofModest].map(({ exchange }) => memory.isWanted(exchange));
-  const ofBusy = open(memory, busy, 40);
-  const ofModest = open(memory, modest, 4);
-  assert.deepEqual(wanted(), [false, false]);
-  const giveUp = read(memory, busy, 18);
-  assert.deepEqual(wanted(), [true, false]);
-  giveUp();
-  read(memory, newClient(), 30);
-  assert.deepEqual(wanted(), [true, true]);
-  ofBusy.close();
-  assert.deepEqual(wanted(), [false, false]);
+test("while large responses fill their memory, a read keeps a small result, and drops a large one", () => {
+  const { memory, read } = newMemory(16);
+  for (let user = 0; user < 12; user++) read(`user ${user}`, 4);
+  const kept = [1, mebibyte].map((bytes) => {
+    const call = stalledCall("user 0");
+    assert.equal(memory.takeForRead(call, 4 * mebibyte), undefined);
+    return memory.keep(call, bytes);
+  });
+  assert.deepEqual([kept, memory.bytes], [[true, false], 16 * mebibyte + 1]);
+});
+
+test("stalled responses give way only when another client waits, and only as many as it needs", async () => {
+  const { clock, read, held } = newMemory(16);
+  read("reading", 8);
+  for (const client of ["a", "b"]) read(client, 4).stall();
+  await clock.pass(30_000);
+  read("waiting", 4);
+  assert.deepEqual(await held("reading", "a", "b", "waiting"), [8, 4, 4, 0]);
+  await clock.pass(1_000);
+  assert.deepEqual(await held("reading", "a", "b", "waiting"), [8, 0, 4, 4]);
+});
+
+test("a client that waits for its own share displaces only its own stalled responses, after 10 s", async () => {
+  const { clock, read, held } = newMemory(64);
+  read("busy", 40).stall();
+  read("modest", 4).stall();
+  read("busy", 18);
+  await clock.pass(9_000);
+  assert.deepEqual(await held("busy", "modest"), [40, 4]);
+  await clock.pass(2_000);
+  assert.deepEqual(await held("busy", "modest"), [18, 4]);
 });

@@ -22,6 +22,7 @@ export async function appendBody(
   stream: string,
 ): Promise<WebResponse> {
   const options = appendOptionsIn(web);
+  api.pipeline.authorizeEarly(logService.append, call, stream);
   const body = await bodyOf(web, api, call);
   const isBareClose = body.length === 0 && options.close === true;
   const mediaType = isBareClose ? undefined : declaredType(web);

@@ -6,6 +6,7 @@
  * twice, first for its length: without one, a proxy that speaks HTTP/1.0 takes a broken connection for the body's end.
  * @module
  */
+import type { ResponseHeaders } from "../../../http/exchange.ts";
 import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { nodeLags } from "../../forward/rejections.ts";
@@ -17,7 +18,7 @@ import type { Outcome } from "../../service/pipeline.ts";
 import { cacheBriefly, matchesTag } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { bodyOfSlices, jsonType } from "./messages.ts";
-import { entityTag, headHeaders, type Reading, readQueryOf, startOffsetOf } from "./read.ts";
+import { endOf, entityTag, headHeaders, type Reading, readQueryOf, startOffsetOf } from "./read.ts";
 import { positionHeaders } from "./reply.ts";
 
 /** Soft limit on a response. Clients hold a whole response in memory, and JavaScript's strings end at twice this size. */
@@ -49,19 +50,16 @@ export async function catchUp(
     return "ok";
   }
   const query = { ...readQueryOf(api, stream, start), isLinearizable: true };
-  const first = await api.pipeline.run(logService.read, query, call);
-  if (continues?.(first.streamId) === false) throw readerOutdated(stream);
-  const contentType = first.keeping.contentType || anyBytesType;
-  const mediaType = mediaTypeOf(contentType);
-  const startOffset = startOffsetOf(first);
-  const endOffset = first.batches.length === 0 ? startOffset : first.highWatermark;
-  const range = { stream, streamId: first.streamId, found: first.found, mediaType, startOffset, endOffset };
-  const body = bodyOfSlices(first.batches, mediaType);
-  let [last, length] = [first, body.length];
+  const { range, first, body, ...measured } = await readFirst(api, call, query);
+  if (continues?.(range.streamId) === false) throw readerOutdated(stream);
+  const { startOffset, endOffset, mediaType } = range;
+  let { last, length } = measured;
   while (last.nextOffset < endOffset && length < responseMaxBytes) {
-    last = await readFrom(api, call, range, last.nextOffset);
-    // Two arrays become one: `][` turns into a comma.
-    length += bodyOfSlices(last.batches, mediaType).length - (mediaType === jsonType ? 1 : 0);
+    last = await readFrom(api, call, range, last.nextOffset, (read) => {
+      // Two arrays become one: `][` turns into a comma.
+      length += bodyOfSlices(read.batches, mediaType).length - (mediaType === jsonType ? 1 : 0);
+      return endOf(read);
+    });
   }
 
   const isUpToDate = last.nextOffset >= endOffset;
@@ -77,50 +75,79 @@ export async function catchUp(
     exchange.end();
     return "ok";
   }
-  api.responseMemory.correct(exchange, body.length);
-  exchange.writeHead(200, { ...headers, "content-type": contentType, "content-length": String(length) });
-  // Return without awaiting, so that these reads are not kept for as long as the client reads.
-  return sendBody(api, call, { ...range, startOffset: first.nextOffset, endOffset: last.nextOffset, length }, body);
+  const contentType = first.keeping.contentType || anyBytesType;
+  const head = { ...headers, "content-type": contentType, "content-length": String(length) };
+  if (body === undefined) return sendRange(api, call, { ...range, endOffset: last.nextOffset, length }, head);
+  api.responseMemory.correct(call, body.length);
+  exchange.writeHead(200, head);
+  exchange.end(body);
+  return "ok";
 }
 
-/** Sends the body of the first read, and then the rest. If a read fails, breaks the connection. */
-async function sendBody(
+/** Keeps the body only if it is the whole response. Otherwise it would wait for the next read without a reservation. */
+async function readFirst(api: FrontContext, call: HttpCall, query: ReadQuery) {
+  const read = await api.pipeline.run(logService.read, query, call);
+  const { streamId, found, batches } = read;
+  const mediaType = mediaTypeOf(read.keeping.contentType || anyBytesType);
+  const startOffset = startOffsetOf(read);
+  const endOffset = batches.length === 0 ? startOffset : read.highWatermark;
+  const range: Range = { stream: query.stream, streamId, found, mediaType, startOffset, endOffset };
+  const body = bodyOfSlices(batches, mediaType);
+  const first: ReadOutput = { ...read, batches: [], digest: undefined };
+  return { range, first, last: endOf(read), length: body.length, body: read.nextOffset < endOffset ? undefined : body };
+}
+
+/** Reads the range again, and sends it. If a read fails after the response has begun, breaks the connection. */
+async function sendRange(
   api: FrontContext,
   call: HttpCall,
-  rest: Range & { readonly length: number },
-  firstBody: Uint8Array,
+  range: Range & { readonly length: number },
+  head: ResponseHeaders,
 ): Promise<Outcome> {
   const { channel: exchange } = call;
-  const isJson = rest.mediaType === jsonType;
+  const isJson = range.mediaType === jsonType;
+  let [offset, length, hasBegun] = [range.startOffset, 0, false];
+  const send = ({ batches, nextOffset }: ReadOutput) => {
+    const isLast = nextOffset >= range.endOffset;
+    const body = bodyOfSlices(batches, range.mediaType).subarray(0, isJson && !isLast ? -1 : undefined);
+    if (isJson && hasBegun) body[0] = comma;
+    offset = nextOffset;
+    length += body.length;
+    // A recovery may have replaced records since they were measured.
+    if (length > range.length || (isLast && length < range.length)) throw replaced(range.stream);
+    api.responseMemory.correct(call, body.length);
+    if (!hasBegun) exchange.writeHead(200, head);
+    hasBegun = true;
+    return isLast ? exchange.end(body) : exchange.write(body);
+  };
   try {
-    let [body, length] = [firstBody, firstBody.length];
-    for (let offset = rest.startOffset; offset < rest.endOffset; ) {
-      await exchange.write(isJson ? body.subarray(0, -1) : body);
-      const { batches, nextOffset } = await readFrom(api, call, rest, offset);
-      offset = nextOffset;
-      body = bodyOfSlices(batches, rest.mediaType);
-      if (isJson) body[0] = comma;
-      length += body.length - (isJson ? 1 : 0);
-      // A recovery may have replaced records since they were measured.
-      if (length > rest.length || (offset === rest.endOffset && length < rest.length)) throw replaced(rest.stream);
-    }
-    exchange.end(body);
+    while (offset < range.endOffset) await readFrom(api, call, range, offset, send);
     return "ok";
   } catch (error) {
+    if (!hasBegun) throw error;
     exchange.destroy();
     return api.mapError(error, call.context);
   }
 }
 
-/** Reads at least one record of a range that is known to be committed. Releases the memory of the previous read. */
-async function readFrom(api: FrontContext, call: HttpCall, range: Range, offset: number): Promise<ReadOutput> {
+/**
+ * Reads at least one record of a range that is known to be committed. The read takes the place of the previous one in
+ * memory, so only `use` gets its batches: a waiting caller would keep them alive.
+ */
+async function readFrom<T>(
+  api: FrontContext,
+  call: HttpCall,
+  range: Range,
+  offset: number,
+  use: (read: ReadOutput) => T,
+): Promise<T> {
   const { stream, streamId, found, endOffset } = range;
   const query: ReadQuery = { ...readQueryOf(api, stream, { at: "offset", offset }), streamId, found, endOffset };
   // A node without a copy may ask a replica that lags, and then needs a second attempt.
   for (let isLinearizable = false; ; isLinearizable = true) {
-    api.responseMemory.correct(call.channel, 0);
+    api.responseMemory.correct(call, 0);
     const read = await api.pipeline.run(logService.read, { ...query, isLinearizable }, call);
-    if (read.batches.length > 0) return read;
+    if (read.batches.length > 0) return use(read);
     if (isLinearizable) throw nodeLags(stream, endOffset, { logStart: read.logStart, nextOffset: read.highWatermark });
   }
 }

@@ -34,6 +34,7 @@ export async function createStream(
   const settings = settingsIn(web);
   const forkPoint = forkPointIn(web);
   const close = isClosing(web);
+  api.pipeline.authorizeEarly(durableStreams.create, call, name);
   const body = await bodyOf(web, api, call);
   // A request that can't be completed must not leave an empty stream behind.
   const declared = settings.contentType && checkedPayload(api, body, settings.contentType);

@@ -78,13 +78,13 @@ export async function longPoll(
     // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
     const isReusable = !answer.isStale && (continues !== undefined || !isUpToDate);
     headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
-    headers["etag"] = entityTag(startOffsetOf(answer), answer, isUpToDate);
+    headers["etag"] = entityTag(startOffsetOf(answer), endOf(answer), isUpToDate);
     if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);
   }
   const contentType = answer.keeping.contentType || anyBytesType;
   const encode = () => bodyOfSlices(batches, mediaTypeOf(contentType));
   const body = answer.shared ? encodedOnce(answer.shared, "durable_streams body", encode) : encode();
-  api.responseMemory.correct(call.channel, body.length);
+  api.responseMemory.correct(call, body.length);
   headers["content-type"] = contentType;
   return new WebResponse(200, headers, body);
 }
@@ -99,10 +99,19 @@ export function startOffsetOf({ batches: [first], nextOffset }: ReadOutput): num
   return first === undefined ? nextOffset : first.batch.baseOffset + first.skip;
 }
 
-/** The digest tells a restored stream from the original. A 304 can't remove a header, so the tag covers them, too. */
-export function entityTag(startOffset: number, last: ReadOutput, isUpToDate: boolean): string {
-  const { streamId, batches, nextOffset, isAtClose } = last;
+/** Where a read ends. It retains no batch. */
+interface ReadEnd extends Pick<ReadOutput, "streamId" | "nextOffset" | "isAtClose"> {
+  readonly digest: string;
+}
+
+export function endOf({ streamId, batches, nextOffset, isAtClose }: ReadOutput): ReadEnd {
   const digest = Buffer.from(batches.at(-1)?.batch.digest.subarray(0, 8) ?? []).toString("hex");
+  return { streamId, nextOffset, isAtClose, digest };
+}
+
+/** The digest tells a restored stream from the original. A 304 can't remove a header, so the tag covers them, too. */
+export function entityTag(startOffset: number, end: ReadEnd, isUpToDate: boolean): string {
+  const { streamId, digest, nextOffset, isAtClose } = end;
   return `"${streamId}:${startOffset}:${nextOffset}:${digest}${isAtClose ? ":c" : isUpToDate ? ":u" : ""}"`;
 }
 

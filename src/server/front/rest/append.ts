@@ -57,6 +57,7 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
     const counts = { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing };
     return receiptResponse(toJsonString(AppendResponseSchema, receipt, allFields), counts);
   }
+  api.pipeline.authorizeEarly(logService.append, call, stream);
   const body = await bodyOf(web, api, call);
   // An empty body is an empty record, unless it closes the stream.
   const isRecord = split === undefined && !(options.close && body.length === 0);
@@ -109,12 +110,12 @@ async function appendStreamed(
 ): Promise<BodyUpload> {
   const encodings = encodingsIn(web.header(encodingHeader));
   await api.pipeline.hold(logService.append, target.stream, call);
-  const memory = api.bodyMemory;
-  const received = new RequestBody(call.channel, call, { memory, framing: "none" });
+  const memory = api.bodyMemory.of(call);
+  const received = new RequestBody(call.channel, call, { memory: api.bodyMemory.streamed(call), framing: "none" });
   const chunks = decompressChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory });
   const upload = new BodyUpload(api, call, target);
   try {
-    for await (const batch of bodyBatches(api, chunks, format, pace)) await upload.append(batch);
+    for await (const batch of bodyBatches(api, memory, chunks, format, pace)) await upload.append(batch);
     await upload.finish();
     return upload;
   } catch (error) {

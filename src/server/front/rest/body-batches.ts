@@ -8,6 +8,7 @@
 
 import type { RecordFields } from "../../../model/record-fields.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
+import type { HeldBody } from "../../protocol/body-memory.ts";
 import { tooSlow } from "../../protocol/message-body.ts";
 import { stopping } from "../../service/context.ts";
 import { type BodyFormat, type OnValue, splitterFor } from "../body-splitters.ts";
@@ -44,19 +45,20 @@ export type Pace = "sized" | "patient" | "live";
  */
 export async function* bodyBatches(
   api: FrontContext,
+  memory: HeldBody,
   chunks: AsyncIterator<Uint8Array>,
   format: BodyFormat,
   pace: Pace,
 ): AsyncGenerator<BodyBatch, void> {
-  const { clock, bodyMemory, bodyTimeoutMs } = api;
+  const { clock, bodyTimeoutMs } = api;
   const batcher = new Batcher(api, format.fields);
   const splitter = splitterFor(format, api.limits.recordMaxBytes, batcher.add);
   let waitMaxMs = pace === "live" ? lingerMs : bodyTimeoutMs;
   let heldBytes = 0;
   const reserve = () => {
     const bytes = batcher.bytes + splitter.partialBytes;
-    if (bytes > heldBytes) bodyMemory.reserve(bytes - heldBytes);
-    else bodyMemory.release(heldBytes - bytes);
+    if (bytes > heldBytes) memory.reserve(bytes - heldBytes);
+    else memory.release(heldBytes - bytes);
     heldBytes = bytes;
   };
   /** The time at which the request times out, unless a batch is sealed first. */
@@ -89,7 +91,7 @@ export async function* bodyBatches(
     yield* batcher.takeAll();
     throw error;
   } finally {
-    bodyMemory.release(heldBytes);
+    memory.release(heldBytes);
   }
 }
 

@@ -50,6 +50,7 @@ export async function serveMessage(
     if (query.has(name)) fields[field] = parameterValue(query, name, fieldOf(route, field));
     else if (ifMissing !== undefined) throw invalidField(name, "it is missing", ifMissing);
   }
+  if (isOnStream && rest.hasBody) api.pipeline.authorizeEarly(route, call, streamOf(web));
   const request = rest.hasBody
     ? messageIn(await bodyOf(web, api, call), method.input, fields)
     : create(method.input, fields);

@@ -67,7 +67,7 @@ export async function readRecords(web: WebRequest, api: FrontContext, call: Http
   const response = await recordsResponse(answer, representation, { turns: api.turns, headers, acceptsGzip });
   // Only the body is left, and each part of it is released when it is sent.
   const length = response instanceof Response ? response.headers.get("content-length") : null;
-  if (length !== null) api.responseMemory.correct(call.channel, Number(length));
+  if (length !== null) api.responseMemory.correct(call, Number(length));
   return response;
 }
 

@@ -47,6 +47,7 @@ export async function listAll(web: WebRequest, api: FrontContext, call: HttpCall
 export async function createOne(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
   const name = streamOf(web);
   queryOf(web, []);
+  api.pipeline.authorizeEarly(streamService.createStream, call, name);
   const body = await bodyOf(web, api, call);
   const request = create(CreateStreamRequestSchema, {
     name,
@@ -67,6 +68,7 @@ export async function describeOne(web: WebRequest, api: FrontContext, call: Http
 export async function changeSettings(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
   const name = streamOf(web);
   const query = conditionalQuery(web, ["expected_version", "stream_id"]);
+  api.pipeline.authorizeEarly(streamService.updateStream, call, name);
   const request = create(UpdateStreamRequestSchema, {
     name,
     streamId: bigintOf(query, "stream_id"),

@@ -58,7 +58,7 @@ export async function serveByConnect(
   const abort = new AbortController();
   call.onEnd((reason) => abort.abort(explain(reason)));
   const body = new RequestBody(exchange, call, {
-    memory: api.bodyMemory,
+    memory: api.bodyMemory.streamed(call),
     framing: isOneMessage ? "one message" : "prefixed",
     timeout: api,
     explain,
@@ -71,14 +71,14 @@ export async function serveByConnect(
       request = decodedText(request, explain);
     }
     // A proxy stops sending the request once the response begins, so the request is received first.
-    if (isHalfDuplex) request = wholeRequest(api, request);
+    if (isHalfDuplex) request = wholeRequest(api, call, request);
     // A unary Connect call may have any HTTP content encoding. The connect-es handler gets the decoded body.
     if (!kind.isEnveloped && header.has(encodingHeader)) {
-      request = wholeRequest(api, request, header.get(encodingHeader), header.get("content-length"));
+      request = wholeRequest(api, call, request, header.get(encodingHeader), header.get("content-length"));
       header.delete(encodingHeader);
       header.delete("content-length");
     }
-    if (methodKind === "server_streaming") exchange.mayPause = () => true;
+    if (methodKind === "server_streaming") exchange.mayPause = true;
     const response = await handler({
       // A half-duplex call poses as HTTP/2, because connect-es rejects all bidirectional calls over HTTP/1.1.
       httpVersion: isHalfDuplex ? "2" : exchange.httpVersion,
@@ -127,6 +127,7 @@ async function* checkedRequest(body: Chunks, call: Call): Chunks {
 /** Yields the whole body as one chunk, decompressed. */
 async function* wholeRequest(
   api: AdapterContext,
+  call: Call,
   body: Chunks,
   encoding?: string | null,
   length?: string | null,
@@ -136,7 +137,7 @@ async function* wholeRequest(
   const whole = new PlainBody(maxBytes, length ?? undefined);
   for await (const chunk of body) whole.add(chunk);
   const bytes = whole.finish();
-  yield bytes.length === 0 ? bytes : await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory });
+  yield bytes.length === 0 ? bytes : await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) });
 }
 
 /** Converts the errors of a body. The connect-es handlers would report anything but a ConnectError as INTERNAL. */

@@ -17,7 +17,7 @@ import {
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { type Record, RecordsSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { appendMethod, appendStreamMethod, undecodedRecords } from "../../../wire/undecoded-records.ts";
-import { compressions } from "../../protocol/compression.ts";
+import { compressions, compressionsWithin } from "../../protocol/compression.ts";
 import { jsonTextDecoder } from "../../protocol/json-text.ts";
 import type { Call } from "../../service/call/call.ts";
 import { decodingCost } from "../../service/decoding-cost.ts";
@@ -32,10 +32,8 @@ import type { FrontContext, HttpCall } from "../context.ts";
 import { callKey } from "./adapter.ts";
 import { tailSender } from "./tail-sender.ts";
 
-export interface ConnectHandlers {
-  readonly json: UniversalHandler;
-  readonly protobuf: UniversalHandler;
-}
+/** Returns the handler for a call. */
+export type ConnectHandlers = (call: HttpCall, encoding: Encoding) => UniversalHandler;
 
 interface Conversion {
   /** The method as connect-es should decode it. */
@@ -51,10 +49,31 @@ export function connectHandlers(api: FrontContext, operation: RpcOperation, read
   };
   const [json, protobuf] = [recordConversion(api, operation, "json"), recordConversion(api, operation, "protobuf")];
   const forJson = handlerOf(api, json ?? plain, readMaxBytes);
-  return { json: forJson, protobuf: protobuf === undefined ? forJson : handlerOf(api, protobuf, readMaxBytes) };
+  const shared = { json: forJson, protobuf: protobuf === undefined ? forJson : handlerOf(api, protobuf, readMaxBytes) };
+  return (call, encoding) => {
+    if (!hasCompressedMessages(call)) return shared[encoding];
+    // connect-es doesn't tell a decompressor its call, whose memory the output must count in.
+    const counted = compressionsWithin(api.bodyMemory.of(call));
+    return handlerOf(api, { json, protobuf }[encoding] ?? plain, readMaxBytes, counted);
+  };
 }
 
-function handlerOf(api: FrontContext, { method, run }: Conversion, readMaxBytes: number): UniversalHandler {
+function hasCompressedMessages({ channel }: HttpCall): boolean {
+  const inQuery = channel.method === "GET" ? new URLSearchParams(channel.url.replace(/^[^?]*/, "")) : undefined;
+  const names = [
+    channel.header("grpc-encoding"),
+    channel.header("connect-content-encoding"),
+    inQuery?.get("compression"),
+  ];
+  return names.some((name) => name && name !== "identity");
+}
+
+function handlerOf(
+  api: FrontContext,
+  { method, run }: Conversion,
+  readMaxBytes: number,
+  accepted = compressions,
+): UniversalHandler {
   const unary = async (request: never, context: HandlerContext) => {
     const call = callOf(context);
     try {
@@ -73,7 +92,7 @@ function handlerOf(api: FrontContext, { method, run }: Conversion, readMaxBytes:
   }
   // The connect-es serialization accepts `textDecoder`, although the router's option type doesn't declare it.
   const jsonOptions = { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(method) };
-  const router = createConnectRouter({ acceptCompression: [...compressions], readMaxBytes, jsonOptions });
+  const router = createConnectRouter({ acceptCompression: [...accepted], readMaxBytes, jsonOptions });
   router.rpc(method, (method.methodKind === "unary" ? unary : streaming) as never);
   return present(router.handlers[0], "the router has the RPC");
 }

@@ -67,7 +67,11 @@ export async function serveHot(
       return "ok";
     }
     case "bidi_streaming": {
-      const body = new RequestBody(exchange, call, { memory: api.bodyMemory, framing: "prefixed", timeout: api });
+      const body = new RequestBody(exchange, call, {
+        memory: api.bodyMemory.streamed(call),
+        framing: "prefixed",
+        timeout: api,
+      });
       try {
         return await sendMessages(exchange, protocol, handler.serve(new EnvelopedMessages(body, maxBytes), call));
       } finally {

@@ -90,6 +90,11 @@ export function createRpcFront(api: FrontContext): RpcFront {
           // the request id, unless the id also appears in a span or log line.
           if (hotIn === undefined || rpc?.operation.isStream || api.reports.isReported(call)) addIdHeaders(api, call);
           if (rpc === undefined) return rejectUnknown(call, protocol, path);
+          try {
+            api.pipeline.authorizeEarly(rpc.operation, call);
+          } catch (error) {
+            return Promise.reject(error);
+          }
           return rpc.hot && hotIn ? serveHot(api, call, hotIn, rpc.hot) : serveOther(call, rpc);
         },
         fail(call, failure) {
@@ -112,7 +117,7 @@ function serveOther(call: HttpCall, { operation, handlers, context, isStandard }
   const isHalfDuplex = streamsRequests && isStandard && !canStream;
   if (streamsRequests && !exchange.isHttp2 && kind.isEnveloped && !isHalfDuplex)
     return Promise.reject(needsHttp2(call));
-  return serveByConnect(context, call, kind, kind.isJson ? handlers.json : handlers.protobuf, isHalfDuplex);
+  return serveByConnect(context, call, kind, handlers(call, kind.isJson ? "json" : "protobuf"), isHalfDuplex);
 }
 
 function addIdHeaders(api: FrontContext, call: HttpCall): void {

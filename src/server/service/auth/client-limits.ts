@@ -10,6 +10,7 @@ import { RecentValues } from "../../../base/recent-values.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { TrustedProxies } from "../../../host/trusted-proxies.ts";
 import type { ClientConnection } from "../../../http/port.ts";
+import { isWithinShare } from "../../../model/client-share.ts";
 import { ClientUsage } from "../../../model/client-usage.ts";
 import { limitExceeded, TailraceError } from "../../../model/errors.ts";
 import { type Limits, limitName } from "../../../model/limits.ts";
@@ -24,6 +25,11 @@ const clientsMax = 10_000;
 /** How long a client should wait before it retries, after it has reached a concurrency limit. */
 const retryAfterMs = 1_000;
 
+/** The memory of an open call, besides its headers. */
+const callBytes = 8 << 10;
+/** The last eighth of the memory for calls is left to clients that hold no more than this. */
+const modestMaxBytes = 32 * callBytes;
+
 /** Hints for clients that reach a limit. */
 const hints = {
   clientConnectionsMax: "Send several calls over one connection",
@@ -35,6 +41,8 @@ const hints = {
 
 export interface ClientLimitsOptions {
   readonly limits: Limits;
+  /** Limit on the memory of all open calls. */
+  readonly callsMaxBytes: number;
   readonly clock: Clock;
   readonly callers: Callers;
   readonly proxies: TrustedProxies | undefined;
@@ -50,9 +58,12 @@ export class ClientLimits {
   readonly #connected = new Set<ClientUsage>();
   /** Caches `networkOf`. */
   readonly #networks = new RecentValues<string>(clientsMax);
+  readonly #callsMaxBytes: number;
+  #callsBytes = 0;
 
-  constructor({ limits, clock, callers, proxies }: ClientLimitsOptions) {
+  constructor({ limits, callsMaxBytes, clock, callers, proxies }: ClientLimitsOptions) {
     this.#limits = limits;
+    this.#callsMaxBytes = callsMaxBytes;
     this.#clock = clock;
     this.#callers = callers;
     this.#proxies = proxies;
@@ -158,12 +169,28 @@ export class ClientLimits {
     if (this.#isReached("clientCallsMax", client.calls)) return this.#error("clientCallsMax", retryAfterMs);
     const waitMs = client.requests.take(1, this.#clock.monotonicMs());
     if (waitMs > 0) return this.#error("clientRequestsMaxPerS", waitMs);
+    const bytes = callBytes + channel.headBytes;
+    if (!this.#hasMemory(client, bytes)) {
+      const limit = { name: "open_calls_max_bytes", value: this.#callsMaxBytes };
+      const hint = "Wait until other calls have ended, or give the node more memory";
+      return limitExceeded("Cannot serve the client", limit, hint, { retryAfterMs });
+    }
     client.calls++;
+    client.callBytes += bytes;
+    this.#callsBytes += bytes;
     channel.client = client;
     channel.whenClosed(() => {
       client.calls--;
+      client.callBytes -= bytes;
+      this.#callsBytes -= bytes;
     });
     return undefined;
+  }
+
+  #hasMemory(client: ClientUsage, bytes: number): boolean {
+    const heldBytes = client.callBytes + bytes;
+    const freeBytes = this.#callsMaxBytes - this.#callsBytes - bytes;
+    return heldBytes <= modestMaxBytes ? freeBytes >= 0 : isWithinShare(heldBytes, freeBytes - this.#callsMaxBytes / 8);
   }
 
   /** Failed logins, and requests from blocked callers, are limited by `FailedLogins`. */
@@ -206,7 +233,7 @@ export class ClientLimits {
   #byName(name: string): ClientUsage {
     const known = this.#clients.get(name);
     if (known !== undefined) return known;
-    const client = new ClientUsage(this.#limits, this.#clock.monotonicMs());
+    const client = new ClientUsage(name, this.#limits, this.#clock.monotonicMs());
     this.#clients.set(name, client);
     return client;
   }

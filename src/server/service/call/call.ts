@@ -7,6 +7,7 @@ import type { Clock, Timer } from "../../../host/clock.ts";
 import { CallEndedError } from "../../../model/errors.ts";
 import type { Span, TracedRequest } from "../../../model/trace.ts";
 import type { Requester, Routing } from "../../../stream/types.ts";
+import type { HeldBody } from "../../protocol/body-memory.ts";
 import type { ErrorContext } from "../../protocol/errors.ts";
 import { forwardedForHeader } from "../../protocol/forwarded-headers.ts";
 import type { Channel } from "./channel.ts";
@@ -49,6 +50,8 @@ export class Call<C extends Channel = Channel> implements Requester {
   failedRequest: Pick<ErrorContext, "endsCall" | "requestNumber"> | undefined;
   /** Set if the call is traced. */
   span: Span | undefined;
+  /** The memory of the request, if it has a body. */
+  body: HeldBody | undefined;
   readonly needs: Need[] = [];
   /** Whether `OpenCalls` ends the call as soon as its caller loses a permission. */
   isFollowed = false;
@@ -60,6 +63,7 @@ export class Call<C extends Channel = Channel> implements Requester {
   /** The caller that began the call, if `renew` has replaced it. */
   firstCaller: Caller | undefined;
   #caller: Caller | undefined;
+  #clientName: string | undefined;
   #ended: Error | undefined;
   #listeners: Set<(reason: Error) => void> | undefined;
   #deadline: Timer | undefined;
@@ -134,6 +138,17 @@ export class Call<C extends Channel = Channel> implements Requester {
 
   get subject(): string | undefined {
     return this.caller && clientOf(this.caller.subject);
+  }
+
+  /** The client whose shares of memory the call uses. It is the same on each node that the call is forwarded to. */
+  get clientName(): string {
+    this.#clientName ??= this.channel.client?.name ?? this.subject ?? this.address;
+    return this.#clientName;
+  }
+
+  /** Whether the call only waits for something to send. */
+  get isWatching(): boolean {
+    return this.isFollowed && this.needs.every(({ operation }) => readingOperations.includes(operation));
   }
 
   get identity(): string | undefined {

@@ -13,7 +13,15 @@ export interface Channel {
   /** The client that the call counts against. Undefined if no per-client limits apply. */
   client: ClientUsage | undefined;
   /** Whether a client that has stopped reading may stay connected. By default, it may not. */
-  mayPause: (() => boolean) | undefined;
+  mayPause: boolean;
+  /** Since when the client has blocked the response by not reading. Undefined if it doesn't. */
+  readonly blockedSinceMs: number | undefined;
+  /** Counts the bytes of a blocked response. Undefined if a reservation covers them. */
+  unsent: { count(channel: Channel, bytes: number): void } | undefined;
+  /** The size of the request's URL and headers. */
+  readonly headBytes: number;
+  /** Whether the whole request has arrived. */
+  readonly isReceived: boolean;
   /** Whether the response is complete, or the client is gone. */
   readonly isClosed: boolean;
   /** The call's metadata with this lower-case name. */
@@ -22,4 +30,6 @@ export interface Channel {
   whenClosed(listener: (isComplete: boolean) => void): void;
   /** Disconnects the client if it reads nothing for `maxMs`. */
   shortenStallLimit(maxMs: number): void;
+  /** Breaks off the response, as if its client had stalled for too long. */
+  breakOff(): void;
 }

@@ -5,7 +5,8 @@ export interface Endpoint {
   /** The name in metrics, spans and the audit log. Users can't choose it. */
   readonly name: string;
   readonly needs:
-    | { readonly of: "cluster" | "request" | "response" | "subscription"; readonly operation: Operation }
+    | { readonly of: "request"; readonly operation: Operation; readonly field: string; readonly verb?: string }
+    | { readonly of: "cluster" | "response" | "subscription"; readonly operation: Operation }
     | CallerNeeds;
   /** Whether a call lasts for as long as its client wants. Its duration then says nothing about the node. */
   readonly isStream?: boolean;

@@ -1,7 +1,8 @@
 /**
  * Pipelined appends in one call: requests are accepted while earlier ones are being written, and answered in order.
  * - An invalid request is rejected before the next request is read, and no later request is stored.
- * - At most `append_stream_max_in_flight` requests are unanswered. Beyond that, the client's next request is not read.
+ * - At most `append_stream_max_in_flight` requests are unanswered, or one while the client is short of memory. Beyond
+ *   that, its next request is not read.
  * - When the node stops, it accepts no more requests, and the call ends after the last response.
  * @module
  */
@@ -161,7 +162,8 @@ class Intake {
   async run(): Promise<void> {
     try {
       while (!this.#isStopped) {
-        if (this.#unanswered >= this.#api.limits.appendStreamMaxInFlight) {
+        const inFlightMax = this.#call.body?.hasSpare === false ? 1 : this.#api.limits.appendStreamMaxInFlight;
+        if (this.#unanswered >= inFlightMax) {
           await this.#emptied.sleep();
           continue;
         }
@@ -179,6 +181,8 @@ class Intake {
 
   async #take(command: AppendCommand): Promise<void> {
     this.#api.clients.appending(this.#call, command.payload.length, 1);
+    const { body } = this.#call;
+    body?.reserve(command.payload.length);
     const gate = passGate(this.#api, command, this.#call);
     if (gate !== undefined) await gate;
     const stream = await this.#streamOf(command);
@@ -192,7 +196,9 @@ class Intake {
     if (span) endWith(span, outcome);
     if (options.close) this.#api.audit.closing(this.#call, outcome);
     const release = holdForAppend(stream);
+    body?.keepUntil(outcome);
     const ended = () => {
+      body?.release(command.payload.length);
       release();
       this.#api.appendTimes.ended(stream.name, startMs);
     };

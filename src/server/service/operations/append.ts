@@ -46,6 +46,7 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
       }
       const outcome = stream.atLeader(appending);
       if (options.close) api.audit.closing(call, outcome.then(rangeOf));
+      if (call.remainingMs !== undefined || call.ended !== undefined) call.body?.keepUntil(outcome);
       const appended = await call.raceDeadline(outcome);
       const range = rangeOf(appended);
       api.metrics.appended(call, range, payload.length);

@@ -191,7 +191,7 @@ async function copy(api: ApiContext, draft: ServedStream, fork: Fork, call: Call
       const read = () =>
         range.startOffset < fork.endOffset ? readBatch(source, range, limits, call) : readPartial(source, fork, call);
       const records = await withMemory(api, call, read, source.readPatienceMs(offset));
-      api.responseMemory.correct(call.channel, records.length);
+      api.responseMemory.correct(call, records.length);
       await withinRate(api, records.length, call);
       call.authorize();
       const request = { name: draft.name, streamId: fromPosition(draft.id), offset: fromPosition(offset), records };
@@ -211,8 +211,7 @@ async function withMemory(
   patienceMs: number | undefined,
 ): Promise<Uint8Array> {
   const reservedBytes = api.limits.batchMaxBytes;
-  api.responseMemory.correct(call.channel, 0);
-  await api.responseMemory.take(call.channel, reservedBytes, call);
+  await api.responseMemory.take(call, reservedBytes);
   return await readReserved(api, call, { read, reservedBytes, patienceMs });
 }
 

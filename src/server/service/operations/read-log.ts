@@ -20,7 +20,7 @@ import { forwarded } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { withStream } from "../stream-by-name.ts";
-import { readReserved, reserveMemory } from "./read-memory.ts";
+import { readReserved } from "./read-memory.ts";
 import { requestedStreamId } from "./requests.ts";
 
 /** Soft limit: a larger first batch is returned alone. */
@@ -76,7 +76,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   };
   const there = forwarded(StreamService.method.readLog, request);
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
-    if (endIndex > 0) await reserveMemory(api, call, responseMaxBytes);
+    if (endIndex > 0) await api.responseMemory.take(call, responseMaxBytes);
     const verb = "read the log of stream";
     const read = () => call.race(stream.atLeader({ verb, here, there, withoutLeader, repeats: true, isRead: true }));
     const patienceMs = endIndex > 0 ? stream.readPatienceMs(stream.logStart) : undefined;

@@ -3,8 +3,10 @@
  * @module
  */
 import { settlesWithin } from "../../../base/sleep.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
+import { smallMaxBytes } from "../response-memory.ts";
 
 export interface ReservedRead<T> {
   /** May be called twice. Must reject when the call ends. */
@@ -15,29 +17,57 @@ export interface ReservedRead<T> {
   readonly patienceMs: number | undefined;
 }
 
-/** Reserves memory for the response. A forwarded read doesn't wait: the node that forwarded it has waited already. */
-export async function reserveMemory({ responseMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
-  const { channel, routing } = call;
-  if (routing === "forwarded") responseMemory.correct(channel, bytes);
-  else await responseMemory.take(channel, bytes, call);
+/** A read whose result may have any size. */
+export interface SizedRead<T> extends Omit<ReservedRead<T>, "reservedBytes"> {
+  /** The most that the read takes before its result is encoded: see `readBoundBytes`. */
+  readonly boundBytes: number;
+  /** The memory that a result takes until it is sent. */
+  readonly bytesOf: (result: T) => number;
+}
+
+/** Reads, and leaves the call with a reservation for the result. Reads again if the first result found no room. */
+export async function readWithinMemory<T>(api: ApiContext, call: Call, sized: SizedRead<T>): Promise<T> {
+  const { responseMemory } = api;
+  const { read, patienceMs, boundBytes, bytesOf } = sized;
+  await responseMemory.takeForRead(call, boundBytes);
+  // A dropped result must not pass through this function, which would keep it alive during the wait.
+  const first = await patiently(api, call, sized).then((result) => {
+    const bytes = bytesOf(result);
+    if (responseMemory.keep(call, bytes)) return { result };
+    api.allocated?.(Math.min(bytes, boundBytes));
+    return bytes;
+  });
+  if (typeof first !== "number") return first.result;
+  await responseMemory.take(call, first);
+  const result = await readReserved(api, call, { read, patienceMs, reservedBytes: first });
+  responseMemory.correct(call, bytesOf(result));
+  return result;
+}
+
+/** Upper bound for the batches of a read from `offset`. A first batch is read whole, whatever `maxBytes` says. */
+export function readBoundBytes({ limits }: ApiContext, stream: ServedStream, offset: number, maxBytes: number): number {
+  const storedBytes = stream.localBytesFrom(offset);
+  // The node that has the batches bounds the reads that it serves.
+  if (storedBytes === undefined || offset >= stream.highWatermark) return smallMaxBytes;
+  return Math.min(storedBytes, Math.max(maxBytes, limits.batchMaxBytes));
 }
 
 /** Gives up the call's reservation while the archive is slow, because reads of local records may need that memory. */
 export function readReserved<T>(api: ApiContext, call: Call, reserved: ReservedRead<T>): Promise<T> {
-  const { read, patienceMs } = reserved;
-  return patienceMs === undefined ? read() : readArchived(api, call, { ...reserved, patienceMs });
+  return patiently(api, call, reserved, () => api.responseMemory.take(call, reserved.reservedBytes));
 }
 
-async function readArchived<T>(
+async function patiently<T>(
   { clock, responseMemory }: ApiContext,
   call: Call,
-  { read, reservedBytes, patienceMs }: ReservedRead<T> & { readonly patienceMs: number },
+  { read, patienceMs }: Omit<ReservedRead<T>, "reservedBytes">,
+  reserveAgain?: () => Promise<void> | undefined,
 ): Promise<T> {
   let reading: Promise<T> | undefined = read();
-  if (await settlesWithin(clock, reading, patienceMs)) return await reading;
-  responseMemory.correct(call.channel, 0);
+  if (patienceMs === undefined || (await settlesWithin(clock, reading, patienceMs))) return await reading;
+  responseMemory.correct(call, 0);
   await reading;
-  const reserved = call.routing === "forwarded" ? undefined : responseMemory.take(call.channel, reservedBytes, call);
+  const reserved = reserveAgain?.();
   // The batches can't wait without a reservation. Their piece is in the cache now.
   if (reserved !== undefined) reading = undefined;
   await reserved;

@@ -11,7 +11,7 @@ import { isWithin, type SharedRead } from "../feeds.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
-import { readReserved, reserveMemory } from "./read-memory.ts";
+import { readBoundBytes, readWithinMemory } from "./read-memory.ts";
 import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
 import { whenStale } from "./staleness.ts";
@@ -72,14 +72,14 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
   const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
   const copies = sending === "encoded" ? memoryPerByte : 1;
-  const reservedBytes = copies * (shared?.bytes ?? Math.min(query.maxBytes, fits));
-  await reserveMemory(api, call, reservedBytes);
+  const maxBytes = Math.min(query.maxBytes, fits);
+  const boundBytes = shared ? copies * shared.bytes : readBoundBytes(api, stream, startOffset, maxBytes);
+  const bytesOf = (read: ReadOutput) => Math.max(sizeOf(read), retainedBytes(read)) + (copies - 1) * sizeOf(read);
   const readNow = () => call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
   const controls = { startIndex: query.startIndex, controlBatches: query.form === "stored" };
   const patienceMs = shared ? undefined : stream.readPatienceMs(startOffset, controls);
-  const answer = await asUse(stream, readReserved(api, call, { read: readNow, reservedBytes, patienceMs }));
-  const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
-  api.responseMemory.correct(call.channel, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
+  const answer = await asUse(stream, readWithinMemory(api, call, { read: readNow, boundBytes, bytesOf, patienceMs }));
+  const bytes = sizeOf(answer);
   if (sending === "encoded" && shared === undefined) countEncoded(api, bytes);
   api.metrics.read(call, answer.nextOffset - startOffset, bytes);
   call.span?.set({
@@ -90,6 +90,10 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const turn = api.turns.take(bytes);
   if (turn !== undefined) await turn;
   return answer;
+}
+
+function sizeOf({ response, batches }: ReadOutput): number {
+  return response?.length ?? batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
 }
 
 /** The memory that a response retains. Payloads are not copied, so a slow client keeps whole read buffers alive. */

@@ -77,7 +77,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     limits: defaultLimits,
     clock: systemClock,
     metrics: { read: () => {} },
-    responseMemory: new ResponseMemory(defaultLimits.answersMaxBytes, systemClock, undefined),
+    responseMemory: new ResponseMemory(defaultLimits.answersMaxBytes, systemClock),
   } as unknown as ApiContext;
   return {
     api,

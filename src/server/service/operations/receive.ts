@@ -46,7 +46,7 @@ import { atConsumersLeader, withNamedStream } from "./consumer-requests.ts";
 import { moveError } from "./dead-letter-routes.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
 import { leasing } from "./lease-records.ts";
-import { readReserved, reserveMemory } from "./read-memory.ts";
+import { readReserved } from "./read-memory.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
 import { responseMaxBytes } from "./response-size.ts";
 import { streamStale, whenStale } from "./staleness.ts";
@@ -241,13 +241,13 @@ class Receiver {
     let response: ReceiveRecordsResponse | undefined;
     try {
       if (call.ended !== undefined) return undefined;
-      await reserveMemory(api, call, query.maxBytes);
+      await api.responseMemory.take(call, query.maxBytes);
       response = await this.#leaseNow();
       return response;
     } finally {
       // Release the reserved memory. Otherwise this call's next reservation would wait for memory that the call itself
       // holds.
-      if (response === undefined) api.responseMemory.correct(call.channel, 0);
+      if (response === undefined) api.responseMemory.correct(call, 0);
       receivers.turns.release();
     }
   }
@@ -395,7 +395,7 @@ class Receiver {
       if (failed?.status === "rejected" && received.length === 0)
         throw moveError(api, call, granted.deadLetterStream, failed.reason);
     }
-    if (received.length > 0) api.responseMemory.correct(call.channel, sumBytes);
+    if (received.length > 0) api.responseMemory.correct(call, sumBytes);
     api.metrics.read(call, received.length, sumBytes);
     return received;
   }

@@ -5,7 +5,7 @@
  *   has received the previous batches, so a slow client costs the memory of one read.
  * - A tail that has sent everything is idle. It then sends the small batches that its stream's feed offers at once,
  *   without a read, a promise or a timer. Anything else wakes it, and its streams take turns again.
- * - All tails share the memory for these reads. A tail that waits for memory still sends heartbeats.
+ * - A tail that waits for memory still sends heartbeats.
  * - A stream that waits for the archive gives up its turn and its memory, and wakes the tail when its batches arrive.
  * - Waiting ends when the call ends or the node stops. If the node stops, each stream gets a last frame.
  * @module
@@ -21,13 +21,14 @@ import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.ts";
 import { noDigest } from "../history.ts";
-import type { ResponseMemory } from "../response-memory.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
+import { readBoundBytes } from "./read-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { framesOf, responseMaxBytes } from "./response-size.ts";
 import { streamStale } from "./staleness.ts";
+import { TailMemory } from "./tail-memory.ts";
 
 /** A tail, and where its frames go. */
 export interface TailCommand extends TailQuery {
@@ -129,7 +130,7 @@ class Tail {
   readonly api: ApiContext;
   readonly query: TailCommand;
   readonly call: Call;
-  readonly memory: ReadMemory;
+  readonly memory: TailMemory;
   /** No turn is running, and the client has taken all frames. */
   isIdle = false;
   /** Number of streams that keep the result of a late read. */
@@ -148,7 +149,7 @@ class Tail {
     this.query = query;
     this.call = call;
     this.#outcome = outcome;
-    this.memory = new ReadMemory(api.tailMemory, call, this.wake);
+    this.memory = new TailMemory(api.responseMemory, call, this.wake);
   }
 
   get hasSeveralStreams(): boolean {
@@ -254,61 +255,6 @@ class Tail {
     this.#stopCounting?.();
     for (const stream of this.#open) stream.stop();
     this.api.metrics.tailClosed();
-  }
-}
-
-/** Memory for the batches that a tail is sending. */
-class ReadMemory {
-  readonly #memory: ResponseMemory;
-  readonly #call: Call;
-  readonly #wake: () => void;
-  #state: "none" | "waiting" | "held" = "none";
-
-  constructor(memory: ResponseMemory, call: Call, wake: () => void) {
-    this.#memory = memory;
-    this.#call = call;
-    this.#wake = wake;
-    const { channel } = call;
-    // A client that has stopped reading may stay connected, unless another response is waiting for this tail's memory.
-    channel.mayPause = () => !memory.isWanted(channel);
-  }
-
-  /** Whether the tail waits for memory. */
-  get isAwaited(): boolean {
-    return this.#state === "waiting";
-  }
-
-  /** Returns whether there is memory for `bytes` of batches. If not, wakes the tail once the memory is available. */
-  take(bytes: number): boolean {
-    const { channel } = this.#call;
-    if (this.#state === "none") {
-      const reserved = this.#memory.take(channel, memoryPerByte * bytes, this.#call);
-      this.#state = reserved === undefined ? "held" : "waiting";
-      const begin = () => {
-        this.#state = "held";
-        this.#wake();
-      };
-      // The reservation fails only if the call ends, which wakes the tail, too.
-      reserved?.then(begin, () => {});
-    }
-    return this.#state === "held";
-  }
-
-  /** Adjusts the reservation to the memory that the read actually uses. */
-  correct(memoryBytes: number): void {
-    this.#memory.correct(this.#call.channel, memoryBytes);
-  }
-
-  /** Counts memory that is in use already. */
-  hold(memoryBytes: number): void {
-    this.#state = "held";
-    this.correct(memoryBytes);
-  }
-
-  release(): void {
-    if (this.#state !== "held") return;
-    this.#state = "none";
-    this.correct(0);
   }
 }
 
@@ -458,13 +404,16 @@ class FollowedStream implements FeedReader {
 
   /** Whether there may be batches to send, and there is memory for them. */
   #mayRead(): boolean {
-    const { query, memory } = this.#tail;
+    const { api, query, memory } = this.#tail;
     const { endOffset } = this.#request;
     if (endOffset !== undefined && this.#nextOffset >= endOffset) return false;
     if (query.form !== "stored" && this.#nextOffset >= this.stream.highWatermark) return false;
     if (this.#late === "waiting") return false;
-    // Reserve `maxBytes`, not `readMaxBytes`, because a single batch may be larger than `readMaxBytes`.
-    const hasMemory = memory.take(this.#offer?.bytes ?? query.maxBytes);
+    const offeredBytes = this.#offer && memoryPerByte * this.#offer.bytes;
+    const hasMemory = memory.take(
+      this,
+      offeredBytes ?? readBoundBytes(api, this.stream, this.#nextOffset, bulkReadMaxBytes),
+    );
     if (!hasMemory) void this.#takeLate();
     return hasMemory;
   }
@@ -486,7 +435,10 @@ class FollowedStream implements FeedReader {
     if (offer !== undefined && this.#needsCheck(slices)) await this.checkHistory();
     const bytes = payloadBytes(slices);
     this.#isBulk = onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
-    memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
+    if (!memory.keep(this, this.#isBulk ? bytes : memoryPerByte * bytes)) {
+      api.allocated?.(bytes);
+      return 0;
+    }
     if (onSent === undefined && offer === undefined) countEncoded(api, bytes);
     for (const { batch, take } of slices) api.metrics.read(call, take, batch.payload.length);
     for (const part of offer ? [slices] : framesOf(slices, query.form, responseMaxBytes(query.maxBytes))) {
@@ -607,6 +559,7 @@ class FollowedStream implements FeedReader {
   stop(): void {
     void this.#takeLate();
     this.#feed.leave(this);
+    this.#tail.memory.forget(this);
     this.#release?.();
     this.#release = undefined;
   }

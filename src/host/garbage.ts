@@ -2,6 +2,7 @@
  * Asks Bun's collector to run earlier than it would. V8 needs no such help.
  * @module
  */
+import { memoryLimitBytes } from "./memory-limit.ts";
 
 declare const Bun: { gc(isSynchronous: boolean): number } | undefined;
 
@@ -28,14 +29,27 @@ export function collectAfterEach(count: number): () => void {
  *
  * Buffers that wait for a socket survive into the old generation, where the collector lets hundreds of megabytes pile
  * up, and a background collection doesn't free them. A full collection takes time in proportion to the live heap, so a
- * larger heap is collected less often.
+ * larger heap is collected less often, unless the process is near its memory limit.
  */
 export function collectAfterBytes(minBytes: number): (bytes: number) => void {
   let leftBytes = minBytes;
+  let limitBytes: number | undefined;
   return (bytes) => {
     leftBytes -= bytes;
     if (leftBytes > 0 || typeof Bun === "undefined") return;
     const liveBytes = Bun.gc(true);
-    leftBytes = Math.max(minBytes, liveBytes);
+    limitBytes ??= memoryLimitBytes();
+    // Each reported byte stands for several: sockets, TLS and decoders make copies of their own.
+    const affordableBytes = Math.max((limitBytes - residentBytes()) / 24, limitBytes / 64);
+    leftBytes = Math.min(Math.max(minBytes, liveBytes), affordableBytes);
   };
+}
+
+function residentBytes(): number {
+  try {
+    return process.memoryUsage.rss();
+  } catch {
+    // It needs a free file descriptor.
+    return 0;
+  }
 }

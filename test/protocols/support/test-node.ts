@@ -10,6 +10,7 @@ import type { TlsPaths } from "../../../src/base/tls-options.ts";
 import { type Clock, systemClock } from "../../../src/host/clock.ts";
 import { TlsFiles } from "../../../src/host/tls-files.ts";
 import { defaultLimits, type Limits } from "../../../src/model/limits.ts";
+import { ampleBudgets, type MemoryBudgets } from "../../../src/model/memory-budgets.ts";
 import { type Api, createApi } from "../../../src/server/api/api.ts";
 import type { ApiSettings } from "../../../src/server/api/settings.ts";
 import { StandaloneCluster } from "../../../src/server/api/standalone-cluster.ts";
@@ -41,6 +42,7 @@ export interface TestNode {
 
 export interface TestNodeOptions {
   readonly limits?: Partial<Limits>;
+  readonly budgets?: MemoryBudgets;
   readonly settings?: Partial<ApiSettings>;
   readonly createOnAppend?: boolean;
   /** The clock for the API's waits and deadlines. */
@@ -76,6 +78,7 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   const store = (entry: string) => void audited.push(JSON.parse(entry));
   const audit = options.isAudited ? new AuditLog({ clock: systemClock, logger, node: () => "n1", store }) : undefined;
   const api = createApi({
+    budgets: options.budgets ?? ampleBudgets,
     state: () => node.state,
     limits,
     newStreamSettings: createOnAppend ? builtInSettings : undefined,

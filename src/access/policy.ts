@@ -73,6 +73,15 @@ export function parsePolicy(text: string): Policy {
   return blocked.length === 0 ? parsed : { ...parsed, blocked };
 }
 
+/** Whether a stored policy has a rule with the operation `view`. False if it is invalid, and so grants nothing. */
+export function grantsView(text: string): boolean {
+  try {
+    return parsePolicy(text).rules.some(({ allow }) => allow.includes("view"));
+  } catch {
+    return false;
+  }
+}
+
 /** Formats a policy as JSON for `parsePolicy()`, with one line for each role, rule and blocked caller. */
 export function formatPolicy({ blocked = [], roles, rules }: Policy): string {
   const blockedLines = blocked.map((entry) => JSON.stringify(entry));

@@ -7,20 +7,19 @@
 
 import { TailraceError } from "../model/errors.ts";
 import type { NodeId } from "../raft/types.ts";
+import type { LeaderChanges } from "../server/forward/cluster-changes.ts";
 import type {
   ClusterChanges,
   LeadershipMoved,
   LeadershipRequest,
   RecoveredStream,
 } from "../server/forward/cluster-view.ts";
-import { passGate } from "../server/forward/first-use.ts";
+import { Features, featuresOfPolicy, featuresOfToken } from "../server/forward/first-use.ts";
 import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
 import type { Requester } from "../stream/types.ts";
-import { grantsView, type StoredPolicy, type StoredToken } from "../wire/catalogue.ts";
-import { currentLevel, type GatedFeature } from "../wire/features.ts";
-import { checkPeerPorts } from "./access-preconditions.ts";
+import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
-import { FeatureGate } from "./feature-gate.ts";
+import { ClusterGatePeers, otherReaders } from "./feature-gate.ts";
 import { leaderOf } from "./group-status.ts";
 import { transfer } from "./leader-changes.ts";
 import { checkCanRewind, recoverStreams } from "./stream-recovery.ts";
@@ -31,18 +30,29 @@ export interface ClusterAdminOptions extends AdminDependencies {
    * Returns a client for another node. That node either makes the change or responds with `not_leader`. The client's
    * methods throw `UnreachableError` if the request was not sent, and `NoResponseError` if no response arrived.
    */
-  readonly at: (node: NodeId) => ClusterChanges;
+  readonly at: (node: NodeId) => LeaderChanges;
 }
 
 export class ClusterAdmin implements ClusterChanges {
-  readonly features: FeatureGate;
+  readonly features: Features;
   readonly #context: AdminContext;
   readonly #at: ClusterAdminOptions["at"];
 
   constructor(options: ClusterAdminOptions) {
     this.#context = new AdminContext(options);
     this.#at = options.at;
-    this.features = new FeatureGate(this.#context);
+    const nodes = new ClusterGatePeers(this.#context, ({ feature, action, requester }, record) =>
+      this.#onNextLeader(
+        requester,
+        () => this.#context.committed(action, record()),
+        (leader, forwarded) => leader.useFeature(feature, forwarded),
+      ),
+    );
+    this.features = new Features({ id: this.#context.self, streams: options.streams, archive: options.archive }, nodes);
+  }
+
+  otherReaders(): readonly NodeId[] {
+    return otherReaders(this.#context);
   }
 
   addVoter(node: string, requester: Requester): Promise<readonly string[]> {
@@ -76,15 +86,7 @@ export class ClusterAdmin implements ClusterChanges {
     const context = this.#context;
     const set = "Cannot set the access policy";
     const { streams } = context;
-    // Only the first policy has preconditions. Later policy changes must always succeed, so that a stolen certificate
-    // can be blocked at once.
-    if (streams.policy === undefined) {
-      // The node that the client called runs the checks too, because the leader may run an older version that lacks
-      // these checks.
-      await this.features.check("policy", set);
-      await checkPeerPorts(context, set);
-    }
-    if (grantsView(policy)) await this.useFeature("view", `${set} with the operation "view"`, requester);
+    await this.features.use(featuresOfPolicy(policy), set, requester);
     await this.#onLeader(
       requester,
       () => context.committed(set, streams.setPolicy(policy)),
@@ -98,31 +100,12 @@ export class ClusterAdmin implements ClusterChanges {
     const context = this.#context;
     const create = "Cannot create an access token";
     const { tokens } = context.streams;
-    await this.features.check("tokens", create);
+    await this.features.use(featuresOfToken(token), create, requester);
     await this.#onLeader(
       requester,
       () => context.committed(create, tokens.create(token)),
       (leader, forwarded) => leader.createToken(token, forwarded),
     );
-  }
-
-  useFeature(feature: GatedFeature, action: string, requester: Requester): Promise<void> {
-    const context = this.#context;
-    const { streams } = context;
-    const remote: Remote<void> = (leader, forwarded) => leader.useFeature(feature, action, forwarded);
-    return passGate({ id: context.self, streams, archive: context.dependencies.archive }, feature, action, {
-      confirm: async () => {
-        await this.features.check(feature, action);
-        // With a level and a policy, a node whose peer port is open would exit.
-        if (feature === currentLevel && streams.policy !== undefined) await checkPeerPorts(context, action);
-      },
-      askArchives: () => this.features.askArchives(),
-      onLeader: async (record) => {
-        await this.#onNextLeader(requester, () => context.committed(action, record()), remote);
-        // Wait, so that the next request to this node needs only a majority.
-        if (feature === currentLevel) await context.until(() => streams.features.includes(feature));
-      },
-    });
   }
 
   async revokeToken(id: string, requester: Requester): Promise<void> {
@@ -192,7 +175,7 @@ export class ClusterAdmin implements ClusterChanges {
 }
 
 /** Forwards a client's change to another node. */
-type Remote<T> = (leader: ClusterChanges, forwarded: Requester) => Promise<T>;
+type Remote<T> = (leader: LeaderChanges, forwarded: Requester) => Promise<T>;
 
 const what = "Cannot change the cluster";
 

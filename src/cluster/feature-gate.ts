@@ -8,10 +8,11 @@ import { present } from "../base/assert.ts";
 import { waitAtMost } from "../base/sleep.ts";
 import type { NodeId } from "../raft/types.ts";
 import { askArchiveStatus } from "../server/forward/archive-view.ts";
-import type { ClusterFeatures, ClusterSupport } from "../server/forward/cluster-view.ts";
+import type { ClusterSupport, GatePeers } from "../server/forward/first-use.ts";
 import { itself } from "../server/forward/peers.ts";
-import { isGuaranteed, type StoredFeature, type TransientFeature } from "../wire/features.ts";
+import { type GatedFeature, isGuaranteed, type StoredFeature, type TransientFeature } from "../wire/features.ts";
 import type { ArchiveNode } from "../wire/gen/tailrace/v1/archive_pb.ts";
+import { checkPeerPorts } from "./access-preconditions.ts";
 import { type AdminContext, listed, rejected } from "./admin-context.ts";
 
 /** Maximum number of nodes listed in an error. */
@@ -23,11 +24,13 @@ const verdictMaxAgeMs = 30_000;
 /** How long `refresh` waits for a round. */
 const roundMaxWaitMs = 1_000;
 
-export class FeatureGate implements ClusterFeatures {
-  readonly transient: ClusterFeatures["transient"];
+export class ClusterGatePeers implements GatePeers {
+  readonly transient: GatePeers["transient"];
+  readonly onLeader: GatePeers["onLeader"];
   readonly #context: AdminContext;
 
-  constructor(context: AdminContext) {
+  constructor(context: AdminContext, onLeader: GatePeers["onLeader"]) {
+    this.onLeader = onLeader;
     this.#context = context;
     this.transient = {
       event_digests: new TrackedSupport(context, "event_digests"),
@@ -39,7 +42,7 @@ export class FeatureGate implements ClusterFeatures {
    * A first use can't be undone, so each node is asked again. A node that doesn't respond fails the check, unless an
    * operator removed it and it holds no streams.
    */
-  async check(feature: StoredFeature, action: string): Promise<void> {
+  async checkSupport(feature: StoredFeature, action: string): Promise<void> {
     const context = this.#context;
     if (isGuaranteed(feature, context.streams)) return;
     const versions = new Map(context.members().map(({ id, version }) => [id, version]));
@@ -58,11 +61,15 @@ export class FeatureGate implements ClusterFeatures {
   askArchives(): readonly Promise<ArchiveNode>[] {
     const { peers } = this.#context.dependencies;
     const ask = (node: NodeId) => askArchiveStatus(present(peers, "a node that knows others has peers"), node, itself);
-    return this.otherReaders().map(ask);
+    return otherReaders(this.#context).map(ask);
   }
 
-  otherReaders(): readonly NodeId[] {
-    return otherReaders(this.#context);
+  checkPeerPorts(action: string): Promise<void> {
+    return checkPeerPorts(this.#context, action);
+  }
+
+  async untilListed(feature: GatedFeature): Promise<void> {
+    await this.#context.until(() => this.#context.streams.features.includes(feature));
   }
 
   async checkPushKey(fingerprint: string, action: string): Promise<void> {
@@ -144,7 +151,7 @@ class TrackedSupport implements ClusterSupport {
 }
 
 /** The other nodes that replicate the catalogue, including those that are down and may start again. Sorted by id. */
-function otherReaders(context: AdminContext): readonly NodeId[] {
+export function otherReaders(context: AdminContext): readonly NodeId[] {
   const { streams } = context;
   const needed = new Set([...context.voters(), ...streams.loads.keys()]);
   const removed = new Set(streams.chosenVoters.removed);

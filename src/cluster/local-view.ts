@@ -108,7 +108,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 
   archives(): ClusterArchives {
     const { clusterId, driver, streams, nodes, archive, peers } = this.#options;
-    const readers = this.features.otherReaders();
+    const readers = this.otherReaders();
     const others = nodes.members().filter(({ id }) => readers.includes(id));
     const isUsed = streams.features.includes(archiveFeature);
     return { clusterId, self: driver.options.node, isUsed, archive, others, peers };

@@ -12,7 +12,7 @@ import { systemRandom } from "../host/random.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
-import { passGate } from "../server/forward/first-use.ts";
+import { Features } from "../server/forward/first-use.ts";
 import type { CatalogueCluster } from "../stream/local-streams.ts";
 import { type LocalStreams, openStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
@@ -36,7 +36,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   const useFeature: UseFeature = (feature, action) =>
     replicating
       ? replicating.current.useFeature(feature, action)
-      : passGate({ id: folder.nodeId, streams, archive }, feature, action);
+      : new Features({ id: folder.nodeId, streams, archive }).use([feature], action);
   const streams: LocalStreams = await openStreams({
     logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),
     limits,

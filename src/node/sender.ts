@@ -7,7 +7,6 @@ import { TailraceError } from "../model/errors.ts";
 import type { Push } from "../push/push.ts";
 import { isLeadershipError } from "../replica/replica-errors.ts";
 import type { ClusterView } from "../server/forward/cluster-view.ts";
-import { itself } from "../server/forward/peers.ts";
 import type { NodeContext } from "./context.ts";
 import type { GuardedStreams } from "./policy.ts";
 import type { Storage } from "./storage.ts";
@@ -29,8 +28,8 @@ export function startPush(
     access: context.push,
     watchEnds: watchEndsOf(context, guarded, storage),
     finalEndOf: (id) => streams.finalEndOf(id),
-    useFeature: (feature, action) => view.useFeature(feature, action, itself),
-    checkKey: async (fingerprint, action) => await view.features?.checkPushKey(fingerprint, action),
+    useFeature: (feature, action) => view.features.use([feature], action),
+    checkKey: async (fingerprint, action) => await view.features.nodes.checkPushKey(fingerprint, action),
     random: randomFraction,
     failed(error) {
       if (error instanceof TailraceError || isLeadershipError(error)) return;

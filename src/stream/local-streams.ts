@@ -9,7 +9,7 @@
  * @module
  */
 
-import { assert, present } from "../base/assert.ts";
+import { present } from "../base/assert.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
 import { limitExceeded } from "../model/errors.ts";
@@ -74,8 +74,7 @@ export interface StreamsOptions extends FirstStart {
   readonly nearLimit: UsageOptions["nearLimit"];
   /** Called if changes to the catalogue can't be applied. The node must exit. */
   readonly broken: (error: unknown) => void;
-  /** The gate. Without one, a feature is recorded unchecked, which only a standalone node may do. */
-  readonly useFeature: UseFeature | undefined;
+  readonly useFeature: UseFeature;
   /** Default: `clock`, as on a standalone node. */
   readonly time?: Pick<AgreedClock, "now">;
   /** Undefined on a standalone node. */
@@ -173,7 +172,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       markFactor: async (id) => {
         if (this.features.includes("many_streams")) await (cluster?.markAtLeader ?? this.markFactor)(id);
       },
-      useFeature: options.useFeature ?? ((feature) => this.#useFeatureStandalone(feature)),
+      useFeature: options.useFeature,
       renewals,
       time,
       mayTrimCatalogue: cluster?.mayTrimCatalogue ?? (() => logs.isStandalone),
@@ -354,17 +353,12 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   /**
-   * Records the first use of a feature.
+   * Records the first use of a feature, unchecked: this is the last step of the gate.
    * @throws {NotLeaderError} This node doesn't lead the catalogue.
    */
   async useFeature(feature: GatedFeature): Promise<void> {
     if (this.features.includes(feature)) return;
     await orDiskFull(this.#meta.append({ kind: "featureUsed", feature }), `Cannot use the feature "${feature}"`);
-  }
-
-  #useFeatureStandalone(feature: GatedFeature): Promise<void> {
-    assert(this.#options.logs.isStandalone, "a node of a cluster has a gate");
-    return this.useFeature(feature);
   }
 
   /** Resolves once all committed changes of the catalogue are applied on this node. */

@@ -108,11 +108,6 @@ export interface StoredPolicy {
   readonly text: string;
 }
 
-/** Whether a policy has a rule with the operation `view`. Relies on the layout of `formatPolicy()`. */
-export function grantsView({ text }: StoredPolicy): boolean {
-  return /"allow": \[[^\]]*"view"/.test(text);
-}
-
 /**
  * The nodes that an operator added to or removed from the voters. These choices override the target number of
  * voters.
@@ -286,9 +281,7 @@ export function encodeCatalogue({
   archiveId,
   creatorLevel = "",
 }: StoredCatalogue): Catalogue {
-  // A restore or a repair may have the policy from elsewhere than the list of features.
-  const isUsed = (feature: GatedFeature) =>
-    features.includes(feature) || (feature === "view" && policy !== undefined && grantsView(policy));
+  const isUsed = (feature: GatedFeature) => features.includes(feature);
   const needs = usedFeatures({ policy, tokens: { all: tokens }, features: gatedFeatures.filter(isUsed) });
   const isNoneChosen = chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0;
   // rule compact-needs-the-gate: an older node would find no streams in the checkpoint, and remove their logs

@@ -11,6 +11,7 @@ import type {
   RecoveredStream,
   ServerStatus,
 } from "../../src/server/forward/cluster-view.ts";
+import { Features } from "../../src/server/forward/first-use.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { noTokens } from "../support/no-tokens.ts";
@@ -66,7 +67,10 @@ class FakeCluster implements ClusterView {
 
   async createToken(): Promise<void> {}
 
-  async useFeature(): Promise<void> {}
+  readonly features = new Features({
+    id: "a",
+    streams: { policy: undefined, tokens: { all: undefined }, features: [], useFeature: async () => {} },
+  });
 
   async revokeToken(): Promise<void> {}
 

@@ -3,8 +3,6 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, test } from "node:test";
-import type { Operation } from "../../src/access/operations.ts";
-import { formatPolicy } from "../../src/access/policy.ts";
 import { encodeCatalogue, encodeMetaChange, noneChosen } from "../../src/wire/catalogue.ts";
 import { gatedFeatures } from "../../src/wire/features.ts";
 import { ask, askRpc, bearer, type Credential, Credentials } from "../protocols/support/secured-node.ts";
@@ -27,15 +25,10 @@ before(() => {
   if (hasReleased(secondReleasedCommit)) unpackReleased(sources, secondReleasedCommit);
 });
 
-test("the release rejects a catalogue that has used a gated feature, also a restored one", options, async () => {
+test("the release rejects a catalogue that has used a gated feature", options, async () => {
   const old = await import(path.join(sources, "src/wire/catalogue.ts"));
   const catalogue = { clusterId: new Uint8Array(16), streams: [], chosen: noneChosen };
-  const withPolicy = (operation: Operation) => {
-    const text = formatPolicy({ roles: new Map(), rules: [{ subject: "*", allow: [operation], streams: ["view"] }] });
-    return old.decodeCatalogue(encodeCatalogue({ ...catalogue, policy: { version: 1, text } }));
-  };
-  assert.notEqual(withPolicy("read"), undefined);
-  assert.equal(withPolicy("view"), undefined);
+  assert.notEqual(old.decodeCatalogue(encodeCatalogue(catalogue)), undefined);
   for (const feature of gatedFeatures) {
     assert.equal(old.decodeMetaChange(encodeMetaChange({ kind: "featureUsed", feature })), undefined);
     assert.equal(old.decodeCatalogue(encodeCatalogue({ ...catalogue, features: [feature] })), undefined);

@@ -175,7 +175,7 @@ class ViewedNode {
       nodes,
       clock: systemClock,
       leadersChosen: () => {},
-      at,
+      at: (other) => Object.assign(at(other), { useFeature: async () => {} }),
       copiesOf: async () => undefined,
       askPushKeys: async () => [],
       askWhetherReads: async (other) =>

@@ -364,6 +364,7 @@ const layers: readonly Layer[] = [
   {
     part: "cli/offline",
     imports: [
+      "access",
       "log/check",
       "cli",
       "cli/settings",

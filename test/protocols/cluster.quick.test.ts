@@ -13,6 +13,7 @@ import type {
   RecoveredStream,
   ServerStatus,
 } from "../../src/server/forward/cluster-view.ts";
+import { Features } from "../../src/server/forward/first-use.ts";
 import { GetServersResponseSchema, type WatchServersResponse } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Http2Session } from "../support/http2-session.ts";
@@ -94,7 +95,10 @@ class FakeCluster implements ClusterView {
 
   async createToken(): Promise<void> {}
 
-  async useFeature(): Promise<void> {}
+  readonly features = new Features({
+    id: "a",
+    streams: { policy: undefined, tokens: { all: undefined }, features: [], useFeature: async () => {} },
+  });
 
   async revokeToken(): Promise<void> {}
 

@@ -2,17 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TailraceError } from "../../src/model/errors.ts";
-import type { ClusterFeatures } from "../../src/server/forward/cluster-view.ts";
+import type { Features } from "../../src/server/forward/first-use.ts";
 import { withSettingRow } from "../support/setting-rows.ts";
 import { startTestNode } from "./support/test-node.ts";
 
-const unsupported = { isOnAllNodes: () => false, refresh: async () => {} };
-
-const closedGate: ClusterFeatures = {
+const closedGate: Pick<Features, "check"> = {
   check: (_feature, what) =>
     Promise.reject(new TailraceError("cluster_refused", { what, why: "b is older", todo: "Upgrade it" })),
-  checkPushKey: async () => {},
-  transient: { event_digests: unsupported, short_lived_streams: unsupported },
 };
 
 test("a request with a gated setting is not routed unless all nodes support its feature", () =>

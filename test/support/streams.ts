@@ -25,16 +25,16 @@ export interface StreamsTestOptions {
 }
 
 /** Opens the streams of a folder as a node does. */
-export function streamsOf(folder: DataFolder, options: StreamsTestOptions = {}): Promise<LocalStreams> {
+export async function streamsOf(folder: DataFolder, options: StreamsTestOptions = {}): Promise<LocalStreams> {
   const limits = { ...defaultLimits, ...options.limits };
-  return openStreams({
+  const streams: LocalStreams = await openStreams({
     logs: options.logs ?? new StandaloneReplicas(folder, limits),
     limits,
     defaults: { ...builtInSettings, ...options.defaults },
     createOnAppend: options.createOnAppend ?? true,
     clock: options.clock ?? systemClock,
     retentionIntervalMs: options.retentionIntervalMs ?? 2 ** 31 - 1,
-    useFeature: options.useFeature,
+    useFeature: options.useFeature ?? ((feature) => streams.useFeature(feature)),
     ...(options.time && { time: options.time }),
     nearLimit: options.nearLimit ?? (() => {}),
     broken: (error) => {
@@ -43,6 +43,7 @@ export function streamsOf(folder: DataFolder, options: StreamsTestOptions = {}):
     clusterId: () => new Uint8Array(16).fill(9),
     nowMicros: () => 5_000_000,
   });
+  return streams;
 }
 
 /** A payload with a record for each value. */

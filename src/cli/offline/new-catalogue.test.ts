@@ -6,7 +6,7 @@ import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.t
 import { lifecycle } from "../../wire/features.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
 
-test("a restore renews every idle lifetime, and keeps the defaults and the used features", () => {
+test("a restore renews every idle lifetime, and keeps the defaults and the features that it or its policy uses", () => {
   const lifetime = { expiresAtMicros: 0, idleTtlS: 60, renewedMicros: 5e6, hasExpired: false };
   const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
   const streams = [{ id: 1, createdMicros: 5e6, creation, nodes: [], isDeleting: false, lifetime }];
@@ -19,4 +19,11 @@ test("a restore renews every idle lifetime, and keeps the defaults and the used 
   const { catalogue } = decodeCheckpoint(batch.subarray(batchHeaderBytes + checkpointPrefixBytes));
   assert.deepEqual(catalogue?.streams[0]?.lifetime, { ...lifetime, renewedMicros: 0 });
   assert.deepEqual({ defaults: catalogue.defaults, features: catalogue.features }, kept);
+
+  for (const operation of ["read", "view"]) {
+    const text = JSON.stringify({ rules: [{ subject: "*", allow: [operation], streams: ["view"] }] });
+    const plan = { ...position, ...lost, ...kept, streams, policy: { version: 1, text } };
+    const bytes = catalogueCheckpoint(plan, voter, options).subarray(batchHeaderBytes + checkpointPrefixBytes);
+    assert.equal(decodeCheckpoint(bytes).catalogue?.features?.includes("view"), operation === "view");
+  }
 });

@@ -1,3 +1,4 @@
+import { grantsView } from "../../access/policy.ts";
 import type { Hash } from "../../host/hash.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
 import { firstCheckpoint } from "../../log/format/batch-writer.ts";
@@ -46,7 +47,8 @@ export function catalogueCheckpoint(
       chosen: noneChosen,
       policy: plan.policy,
       defaults: plan.defaults,
-      features: plan.features,
+      // The policy may come from elsewhere than the list of features.
+      features: plan.policy && grantsView(plan.policy.text) ? [...plan.features, "view"] : plan.features,
     },
   });
   const appendTimeMicros = Math.max(options.nowMicros, plan.sinceMicros);

@@ -12,7 +12,7 @@ import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import type { Replicas } from "../../replica/replicas.ts";
 import type { ClusterStreams } from "../../server/forward/cluster-streams.ts";
-import type { ClusterFeatures } from "../../server/forward/cluster-view.ts";
+import type { Features } from "../../server/forward/first-use.ts";
 import type { TokenChanges } from "../../server/peer/leader-rpcs.ts";
 import type { PeerSessions } from "../../server/peer/peer-service.ts";
 import type { ClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
@@ -45,8 +45,7 @@ interface Routing extends Replicating {
 
 interface Serving extends Routing {
   readonly tokens: TokenChanges;
-  readonly useFeature: UseFeature;
-  readonly features: ClusterFeatures;
+  readonly features: Features;
   readonly metrics: ClusterMetrics;
 }
 
@@ -80,7 +79,7 @@ export class CurrentStage {
 
   /** False until all nodes have confirmed that they support the feature. */
   isOnAllNodes(feature: TransientFeature): boolean {
-    return this.serving?.features.transient[feature].isOnAllNodes() === true;
+    return this.serving?.features.nodes.transient[feature].isOnAllNodes() === true;
   }
 
   /**
@@ -88,7 +87,7 @@ export class CurrentStage {
    * @throws {NotLeaderError} A first use must wait until the node serves.
    */
   readonly useFeature: UseFeature = async (feature, action) => {
-    if (this.serving) return await this.serving.useFeature(feature, action);
+    if (this.serving) return await this.serving.features.use([feature], action);
     if (!this.routing?.streams.features.includes(feature)) throw new NotLeaderError(metaGroup, null);
   };
 

@@ -7,12 +7,10 @@ import { systemClock } from "../../host/clock.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { clusterAt } from "../../server/forward/cluster-changes.ts";
 import type { ClusterView } from "../../server/forward/cluster-view.ts";
-import { itself } from "../../server/forward/peers.ts";
 import { askCopies, askDisk } from "../../server/peer/copies.ts";
 import { askPushKeys, askWhetherReads } from "../../server/peer/health.ts";
 import { registerClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import type { UseFeature } from "../../wire/features.ts";
 import { Abdication } from "../abdication.ts";
 import type { RewindConsumers } from "../admin-context.ts";
 import { localCopies } from "../local-copies.ts";
@@ -113,11 +111,9 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): ClusterVi
     votersWanted: cluster.votersWanted,
     foreignSeeds: () => membership.foreignSeeds.length,
   });
-  const useFeature: UseFeature = (feature, action) => view.useFeature(feature, action, itself);
   current.reach({
     ...routing,
     tokens: view,
-    useFeature,
     features: view.features,
     metrics: registerClusterMetrics(registry, source),
   });

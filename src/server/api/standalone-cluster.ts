@@ -1,9 +1,9 @@
 import { TailraceError } from "../../model/errors.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
-import { grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";
+import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
-import { archiveFeature, type GatedFeature } from "../../wire/features.ts";
+import { archiveFeature } from "../../wire/features.ts";
 import type { ArchiveView, ClusterArchives } from "../forward/archive-view.ts";
 import type {
   ClusterStatus,
@@ -13,7 +13,7 @@ import type {
   ServerStatus,
   StreamNodes,
 } from "../forward/cluster-view.ts";
-import { passGate } from "../forward/first-use.ts";
+import { Features, featuresOfPolicy, featuresOfToken } from "../forward/first-use.ts";
 
 export interface StandaloneNode {
   readonly id: string;
@@ -35,11 +35,13 @@ export interface StandaloneNode {
 /** The cluster of a standalone node: the node has no peer port, so it always remains the only member. */
 export class StandaloneCluster implements ClusterView {
   readonly tokens: ClusterTokens;
+  readonly features: Features;
   readonly #node: StandaloneNode;
 
   constructor(node: StandaloneNode) {
     const { streams } = node;
     this.#node = node;
+    this.features = new Features(node);
     this.tokens = {
       get all() {
         return streams.tokens.all;
@@ -93,12 +95,8 @@ export class StandaloneCluster implements ClusterView {
   }
 
   async setPolicy(policy: StoredPolicy): Promise<void> {
-    if (grantsView(policy)) await this.#node.streams.useFeature("view");
+    await this.features.use(featuresOfPolicy(policy), "Cannot set the access policy");
     await this.#node.streams.setPolicy(policy);
-  }
-
-  useFeature(feature: GatedFeature, action: string): Promise<void> {
-    return passGate(this.#node, feature, action);
   }
 
   archives(): ClusterArchives {
@@ -107,8 +105,9 @@ export class StandaloneCluster implements ClusterView {
     return { clusterId, self: id, isUsed, archive, others: [], peers: undefined };
   }
 
-  createToken(token: StoredToken): Promise<void> {
-    return this.#node.streams.tokens.create(token);
+  async createToken(token: StoredToken): Promise<void> {
+    await this.features.use(featuresOfToken(token), "Cannot create an access token");
+    await this.#node.streams.tokens.create(token);
   }
 
   revokeToken(id: string): Promise<void> {

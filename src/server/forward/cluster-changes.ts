@@ -5,6 +5,7 @@
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import type { Requester } from "../../stream/types.ts";
 import { encodeMetaChange, type MetaChange } from "../../wire/catalogue.ts";
+import type { GatedFeature } from "../../wire/features.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService, type TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
@@ -18,8 +19,13 @@ const changeMaxMs = 15_000;
 /** RecoverStreams gets more time, because it makes several changes. */
 const recoveryMaxMs = 60_000;
 
+export interface LeaderChanges extends ClusterChanges {
+  /** Makes the leader pass its own gate, and record the feature. */
+  useFeature(feature: GatedFeature, requester: Requester): Promise<void>;
+}
+
 /** Returns operations that run on `node`. They throw the errors of `Peers.call`. */
-export function clusterAt(peers: Peers, node: string): ClusterChanges {
+export function clusterAt(peers: Peers, node: string): LeaderChanges {
   const call = <I extends DescMessage, O extends DescMessage>(
     requester: Requester,
     method: UnaryMethod<I, O>,
@@ -53,7 +59,7 @@ export function clusterAt(peers: Peers, node: string): ClusterChanges {
     },
     createToken: (token, requester) => changeTokens(requester, { kind: "tokenCreated", token }),
     revokeToken: (id, requester) => changeTokens(requester, { kind: "tokenRevoked", id }),
-    useFeature: (feature, _action, requester) => changeTokens(requester, { kind: "featureUsed", feature }),
+    useFeature: (feature, requester) => changeTokens(requester, { kind: "featureUsed", feature }),
     recoverStreams: async (lostNodes, acceptLoss, requester) => {
       const request = { lostNodeIds: [...lostNodes], acceptLoss };
       const { streams } = await call(requester, recoverStreams, request, recoveryMaxMs);

@@ -10,8 +10,8 @@ import type { Notice } from "../../model/notice.ts";
 import type { Requester } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken, StoredTokens } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";
-import type { GatedFeature, StoredFeature, TransientFeature } from "../../wire/features.ts";
 import type { ClusterArchives } from "./archive-view.ts";
+import type { Features } from "./first-use.ts";
 import type { Peers } from "./peers.ts";
 
 /** The cluster, as one of its nodes knows it. */
@@ -192,11 +192,6 @@ export interface ClusterChanges {
   /** Stores an access token. The cluster's first token is rejected until every node supports access tokens. */
   createToken(token: StoredToken, requester: Requester): Promise<void>;
   revokeToken(id: string, requester: Requester): Promise<void>;
-  /**
-   * Must precede each use of a gated feature. The first use is rejected until every node supports the feature.
-   * @param action Begins the error message.
-   */
-  useFeature(feature: GatedFeature, action: string, requester: Requester): Promise<void>;
 }
 
 /** The nodes that replicate a stream. */
@@ -219,36 +214,9 @@ export interface ClusterView extends ClusterChanges {
   policy(requester: Requester): Promise<StoredPolicy | undefined>;
   readonly tokens: ClusterTokens;
   archives(): ClusterArchives;
-  /** Absent on a standalone node, which supports all its own features. */
-  readonly features?: ClusterFeatures;
+  readonly features: Features;
   /** Absent on a standalone node. */
   readonly peers?: Pick<Peers, "call"> | undefined;
-}
-
-/** Which features the other nodes support. */
-export interface ClusterFeatures {
-  /**
-   * Resolves if the feature was used before, or if all nodes support it. Records nothing.
-   * @param action Begins the error message.
-   * @throws {TailraceError} `cluster_refused`, naming the nodes that lack the feature or don't respond.
-   */
-  check(feature: StoredFeature, action: string): Promise<void>;
-  /**
-   * Resolves unless another node answers that it lacks this push key. A node that is down passes, so that subscriptions
-   * can be changed during its outage.
-   * @param action Begins the error message.
-   * @throws {TailraceError} `cluster_refused`, naming the nodes that lack the key.
-   */
-  checkPushKey(fingerprint: string, action: string): Promise<void>;
-  readonly transient: Readonly<Record<TransientFeature, ClusterSupport>>;
-}
-
-/** Whether all nodes support a feature. */
-export interface ClusterSupport {
-  /** False if a node is known to lack the feature. Undefined if a node hasn't answered yet. Cheap. */
-  isOnAllNodes(): boolean | undefined;
-  /** Waits briefly for the nodes, unless they have answered recently. Never rejects. */
-  refresh(): Promise<void>;
 }
 
 /** This node's view of the access tokens in the catalogue. */

@@ -16,12 +16,12 @@ import type { Requester } from "../../stream/types.ts";
 import { decodeMetaChange } from "../../wire/catalogue.ts";
 import type { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import type { ClusterChanges } from "../forward/cluster-view.ts";
+import type { ClusterView } from "../forward/cluster-view.ts";
 import { type ErrorMapper, rejectionOf } from "../protocol/errors.ts";
 import { asLeader, inCluster } from "./peer-call.ts";
 
 export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get" | "renew" | "markFactor">;
-export type TokenChanges = Pick<ClusterChanges, "createToken" | "revokeToken" | "useFeature">;
+export type TokenChanges = Pick<ClusterView, "createToken" | "revokeToken" | "features">;
 
 /** @param own Returns undefined unless this node belongs to the given cluster. */
 export function systemStreamsService(
@@ -74,7 +74,7 @@ export function tokenChangesService(
         else if (change?.kind === "factorMarked")
           await leading(ownStreams(clusterId), (streams) => streams.markFactor(change.id));
         else if (change?.kind === "featureUsed") {
-          await cluster.useFeature(change.feature, `Cannot use the feature "${change.feature}"`, forwarded);
+          await cluster.features.use([change.feature], `Cannot use the feature "${change.feature}"`, forwarded);
         } else
           throw new ConnectError(
             "The change is not about an access token, a feature or a replication factor",

@@ -148,7 +148,7 @@ function runGated(api: ApiContext, operation: Declared, name: string, request: u
   const features = operation.needs.of === "request" ? operation.needs.features?.(request) : undefined;
   if (features === undefined || features.length === 0) return runRouted(api, operation, name, request, call);
   const gate = openCluster(api).features;
-  const checks = features.map((feature) => gate?.check(feature, `Cannot use the feature "${feature}" on "${name}"`));
+  const checks = features.map((feature) => gate.check([feature], `Cannot use the feature "${feature}" on "${name}"`));
   return call.race(Promise.all(checks)).then(() => runRouted(api, operation, name, request, call));
 }
 

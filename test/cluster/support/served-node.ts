@@ -164,7 +164,7 @@ export class ServedNode {
         nowMicros: () => 1,
       },
       broken: (error) => driver.broken(error),
-      useFeature: undefined,
+      useFeature: () => Promise.reject(new Error("these nodes have no gate")),
     });
     const forward = new Forward({
       ...{ ...way, clock: systemClock, answerMaxMs: limits.forwardMaxMs },

@@ -104,8 +104,8 @@ async function follow(
   const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
   // All streams have ended. Status 204 tells a browser not to reconnect.
   if (followed.length === 0) return noContent(call);
-  const eventDigests = openCluster(api).features?.transient.event_digests;
-  await eventDigests?.refresh();
+  const eventDigests = openCluster(api).features.nodes.transient.event_digests;
+  await eventDigests.refresh();
   const hadDigests = resumed.some((position) => position !== "end" && position.digest !== undefined);
   const hasDigests = digestChoice(eventDigests, hadDigests);
   const streams = asked.streams.map(
@@ -120,10 +120,10 @@ async function follow(
 }
 
 /** An older node would reject an id with a digest. While a node is silent, a reader keeps the form that it has. */
-function digestChoice(feature: { isOnAllNodes(): boolean | undefined } | undefined, had: boolean): () => boolean {
+function digestChoice(feature: { isOnAllNodes(): boolean | undefined }, had: boolean): () => boolean {
   let hasDigests = had;
   return () => {
-    hasDigests = feature === undefined || (feature.isOnAllNodes() ?? hasDigests);
+    hasDigests = feature.isOnAllNodes() ?? hasDigests;
     return hasDigests;
   };
 }

@@ -159,7 +159,7 @@ async function finalizeUpgrade(
   _: FinalizeUpgradeRequest,
   call: Call,
 ): Promise<FinalizeUpgradeResponse> {
-  await call.race(openCluster(api).useFeature(currentLevel, "Cannot finalize the upgrade", call));
+  await call.race(openCluster(api).features.use([currentLevel], "Cannot finalize the upgrade", call));
   return create(FinalizeUpgradeResponseSchema);
 }
 

@@ -199,7 +199,7 @@ async function checkRoute(
   // Another node may have accepted a token that this one doesn't know yet.
   if (setter.token !== undefined) await call.race(cluster.tokens.caughtUp());
   try {
-    await call.race(cluster.useFeature("route_setters", "Cannot set a dead-letter stream", itself));
+    await call.race(cluster.features.use(["route_setters"], "Cannot set a dead-letter stream"));
   } catch (error) {
     if (!(error instanceof TailraceError && error.reason === "cluster_refused")) throw error;
     // Programs that set up their group at each start must keep working during an upgrade.

@@ -12,7 +12,6 @@ import {
   LeaseService,
 } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import { itself } from "../../forward/peers.ts";
 import { forwardedUnchanged } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
@@ -58,7 +57,7 @@ export function leasing(
         receiveId: request.receiveId,
         mustExist: request.mustExist,
         isRouteStopped: (group) => isRouteStopped(api, group),
-        useFeature: (feature, action) => openCluster(api).useFeature(feature, action, itself),
+        useFeature: (feature, action) => openCluster(api).features.use([feature], action),
       });
       if (typeof granted === "string") return create(LeaseRecordsResponseSchema, { [granted]: true });
       const { group, records, dead, dueMs } = granted;

@@ -219,7 +219,7 @@ async function rotateSecret(
   const context = changeContext(api, what);
   const isGiven = request.secret !== "";
   const secret = isGiven ? parseSecret(request.secret) : context.freshSecret;
-  await call.race(openCluster(api).features?.checkPushKey(context.keys.fingerprints[0], what) ?? Promise.resolve());
+  await call.race(openCluster(api).features.nodes.checkPushKey(context.keys.fingerprints[0], what));
   const subscription = await update(target, (known) => withSecret(known, secret, context));
   return create(method.rotateSecret.output, { subscription, secret: isGiven ? "" : formatSecret(secret) });
 }

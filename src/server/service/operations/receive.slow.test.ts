@@ -67,7 +67,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   const api = {
     state: () => ({
       kind: "serving",
-      cluster: { useFeature: async () => {} },
+      cluster: { features: { use: async () => {} } },
       streams: { find, get: (streamName: string) => streams.get(streamName), cursors: async () => log },
     }),
     drain: new Drain(),

@@ -25,7 +25,6 @@ import {
   SetSubscriptionResponseSchema,
 } from "../../../wire/gen/tailrace/v1/push_pb.ts";
 import { toMicros } from "../../../wire/timestamp.ts";
-import { itself } from "../../forward/peers.ts";
 import { asOwner, takeOverHint } from "../auth/push-owners.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
@@ -84,7 +83,7 @@ export async function prepareSubscription(
   const what = `Cannot set subscription "${name}"`;
   asOwner(call.caller, what);
   accessOf(api, what);
-  await call.race(openCluster(api).features?.check("push", what) ?? Promise.resolve());
+  await call.race(openCluster(api).features.check(["push"], what));
 }
 
 export async function setSubscription(
@@ -118,8 +117,8 @@ export async function setSubscription(
   // A dry run, so that a request that will fail doesn't record the feature.
   apply(target.known, changeContext(api, what));
   if (given.deadLetterStream) await checkDeadLetterStream(api, given.deadLetterStream, call);
-  await call.race(cluster.features?.checkPushKey(keys.fingerprints[0], what) ?? Promise.resolve());
-  await call.race(cluster.useFeature("push", what, itself));
+  await call.race(cluster.features.nodes.checkPushKey(keys.fingerprints[0], what));
+  await call.race(cluster.features.use(["push"], what));
 
   const context = changeContext(api, what);
   let last: SetResult | undefined;

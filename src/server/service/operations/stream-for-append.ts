@@ -17,8 +17,7 @@ import { RecordsProposal } from "../../../stream/records-proposal.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
 import { StreamMachine } from "../../../stream/stream-machine.ts";
-import { featuresOf, lifecycle } from "../../../wire/features.ts";
-import { itself } from "../../forward/peers.ts";
+import { featuresOf, type GatedFeature, lifecycle } from "../../../wire/features.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
@@ -30,23 +29,18 @@ import type { AppendCommand } from "./requests.ts";
  * leader would ignore the fields that it doesn't know. Undefined if there is nothing to wait for.
  */
 export function passGate(api: ApiContext, command: AppendCommand, call: Call): Promise<void> | undefined {
-  if (!hasDueTimes(command.payload)) return passOtherGates(api, command, call);
-  const action = `Cannot append a record with a due time to stream "${command.stream || call.stream}"`;
-  return call.race(openCluster(api).useFeature("push", action, itself)).then(() => passOtherGates(api, command, call));
-}
-
-function passOtherGates(api: ApiContext, command: AppendCommand, call: Call): Promise<void> | undefined {
-  const { stream, options, settings } = command;
-  const features = settings === undefined ? [] : featuresOf(settingsInUse(settings));
+  const { stream, payload, options, settings } = command;
+  const isDelayed = hasDueTimes(payload);
   const usesLifecycle = options.close || options.writerSequence;
-  if (!usesLifecycle && features.length === 0) return undefined;
-  const cluster = openCluster(api);
-  const action = `Cannot ${options.close ? "close" : "append to"} stream "${stream || call.stream}"`;
-  const use = () => (usesLifecycle ? cluster.useFeature(lifecycle, action, itself) : undefined);
+  const ofSettings = settings === undefined ? [] : featuresOf(settingsInUse(settings));
+  if (!isDelayed && !usesLifecycle && ofSettings.length === 0) return undefined;
+  const used: GatedFeature[] = isDelayed ? ["push"] : [];
+  if (usesLifecycle) used.push(lifecycle);
+  const plainVerb = options.close ? "close" : "append to";
+  const action = `Cannot ${isDelayed ? "append a record with a due time to" : plainVerb} stream "${stream || call.stream}"`;
+  const { features } = openCluster(api);
   // Settings count as a use only if they create a stream, so a rejected append doesn't rule out a downgrade.
-  const checks = features.flatMap((feature) => cluster.features?.check(feature, action) ?? []);
-  const passed = checks.length === 0 ? use() : Promise.all(checks).then(use);
-  return passed && call.race(passed);
+  return call.race(features.check(ofSettings, action).then(() => features.use(used, action)));
 }
 
 /** The synchronous fast path. Undefined if the lookup would wait or fail; `streamForAppend` handles these cases. */

@@ -49,7 +49,6 @@ import {
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings, settingsMessage } from "../../../wire/settings.ts";
 import { describe, streamMessage } from "../../forward/describe.ts";
-import { itself } from "../../forward/peers.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
@@ -286,10 +285,8 @@ async function setDefaults(api: ApiContext, request: SetDefaultsRequest, call: C
   const isRemoval = Object.keys(settings).length === 0;
   if (isRemoval) await call.race(openStreams(api).caughtUp(call));
   if (!isRemoval || openStreams(api).defaults.has(prefix)) {
-    // The features of the settings come first: they have more preconditions, and a rejection should record nothing.
-    const features = featuresOf(settingsInUse(settings)).filter((feature) => feature !== lifecycle);
-    for (const feature of [...features, lifecycle])
-      await call.race(openCluster(api).useFeature(feature, `Cannot set defaults for "${prefix}"`, itself));
+    const features = new Set([...settingFeatures(request), lifecycle]);
+    await call.race(openCluster(api).features.use([...features], `Cannot set defaults for "${prefix}"`));
     await call.race(openStreams(api).setDefaults(prefix, settings, call));
   }
   return create(SetDefaultsResponseSchema, { defaults: { prefix, settings: settingsMessage(settings) } });

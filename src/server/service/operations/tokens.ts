@@ -50,9 +50,6 @@ export async function createToken(
   const rights = rightsIn(request);
   const caller = creatorOf(call);
   checkOwnRights(api, call, rights);
-  if (rights.operations.includes("view")) {
-    await call.race(openCluster(api).useFeature("view", `${creating} with the operation "view"`, call));
-  }
   const creator = await storedCreator(api, call, caller.subject);
   const { id, text, secretHash } = createAccessToken();
   const createdMicros = api.clock.nowMicros();
@@ -112,13 +109,8 @@ async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredTok
 async function storedCreator(api: ApiContext, call: Call, subject: Subject): Promise<Subject> {
   const { signers, ...withoutSigners } = subject;
   if (signers === undefined) return subject;
-  try {
-    await call.race(openCluster(api).useFeature("token_signers", creating, call));
-    return subject;
-  } catch (error) {
-    if (error instanceof TailraceError && error.reason === "cluster_refused") return withoutSigners;
-    throw error;
-  }
+  const isStored = await call.race(openCluster(api).features.tryUse("token_signers", creating, call));
+  return isStored ? subject : withoutSigners;
 }
 
 function creatorOf({ caller }: Call): Caller {

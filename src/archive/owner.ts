@@ -15,6 +15,11 @@ export interface Owner {
   readonly archiveId: string;
   /** Absent in a backup's copy of an archive, until a cluster adopts it. */
   readonly clusterId?: string;
+  /**
+   * Random. A failed first use leaves its owner object behind, perhaps where only a node that is down would find it. So a
+   * finalized cluster marks each claim, and its catalogue names the one that counts.
+   */
+  readonly claimId?: string;
 }
 
 export const ownerKey = `${archiveFolder}owner`;

@@ -7,11 +7,16 @@
 import { present } from "../base/assert.ts";
 import { waitAtMost } from "../base/sleep.ts";
 import type { NodeId } from "../raft/types.ts";
-import { askArchiveStatus } from "../server/forward/archive-view.ts";
+import { type ArchivePeers, askArchiveStatus } from "../server/forward/archive-view.ts";
 import type { ClusterSupport, GatePeers } from "../server/forward/first-use.ts";
 import { itself } from "../server/forward/peers.ts";
-import { type GatedFeature, isGuaranteed, type StoredFeature, type TransientFeature } from "../wire/features.ts";
-import type { ArchiveNode } from "../wire/gen/tailrace/v1/archive_pb.ts";
+import {
+  currentLevel,
+  type GatedFeature,
+  isGuaranteed,
+  type StoredFeature,
+  type TransientFeature,
+} from "../wire/features.ts";
 import { checkPeerPorts } from "./access-preconditions.ts";
 import { type AdminContext, listed, rejected } from "./admin-context.ts";
 
@@ -58,10 +63,18 @@ export class ClusterGatePeers implements GatePeers {
     throw rejected(action, why, hint);
   }
 
-  askArchives(): readonly Promise<ArchiveNode>[] {
-    const { peers } = this.#context.dependencies;
-    const ask = (node: NodeId) => askArchiveStatus(present(peers, "a node that knows others has peers"), node, itself);
-    return otherReaders(this.#context).map(ask);
+  archives(): ArchivePeers {
+    const context = this.#context;
+    const { peers } = context.dependencies;
+    return {
+      ids: otherReaders(context),
+      ask: (node) => askArchiveStatus(present(peers, "a node that knows others has peers"), node, itself),
+      areEnough(nodes) {
+        const voters = context.voters();
+        const isMajority = 2 * voters.filter((voter) => nodes.includes(voter)).length > voters.length;
+        return isMajority && context.streams.features.includes(currentLevel);
+      },
+    };
   }
 
   checkPeerPorts(action: string): Promise<void> {

@@ -64,8 +64,8 @@ export interface LeasedRecords {
 export interface ConsumerGroupChange {
   readonly leaseMs?: number | undefined;
   readonly deadLetterStream?: string | undefined;
-  /** Is stored only together with `deadLetterStream`. */
-  readonly setter?: RouteSetter | undefined;
+  /** Chooses the setter to store. Is called only together with `deadLetterStream`. */
+  readonly setter?: (known: StoredConsumerGroup) => RouteSetter | undefined;
   /** Gets the changed group before it is stored. Throws to reject the change. */
   readonly check?: (group: StoredConsumerGroup) => void;
   readonly deliveriesMax?: number | undefined;
@@ -295,7 +295,7 @@ export class ConsumerGroups {
           ...known,
           leaseMs: settings.leaseMs ?? known.leaseMs,
           deadLetterStream: settings.deadLetterStream ?? known.deadLetterStream,
-          setter: settings.deadLetterStream === undefined ? known.setter : settings.setter,
+          setter: settings.deadLetterStream === undefined ? known.setter : settings.setter?.(known),
           deliveriesMax: settings.deliveriesMax ?? known.deliveriesMax,
         };
         const group = nextOffset === undefined ? changed : resetGroup(changed, nextOffset);

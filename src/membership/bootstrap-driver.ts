@@ -10,11 +10,12 @@ import {
   type BootstrapEffect,
   type BootstrapInput,
   type BootstrapMessage,
+  type BootstrapOptions,
   type Proposal,
 } from "./bootstrap.ts";
 import type { BootstrapFile } from "./bootstrap-file.ts";
 
-export interface BootstrapDriverOptions {
+export interface BootstrapDriverOptions extends Pick<BootstrapOptions, "levelOf"> {
   readonly self: ReplicaId;
   /** The number of voters in the new cluster. 0 if this node only joins. */
   readonly expect: number;
@@ -38,12 +39,12 @@ export class BootstrapDriver {
   #isStopped = false;
 
   constructor(options: BootstrapDriverOptions) {
-    const { self, file, random, newClusterId, clock } = options;
+    const { self, file, random, newClusterId, levelOf, clock } = options;
     const expect = options.expect === 0 ? Number.POSITIVE_INFINITY : options.expect;
     const ineligible = whyIneligible(options);
     this.#options = options;
     this.#core = new Bootstrap(
-      { self, expect, ineligible, state: file.agreement, random, newClusterId },
+      { self, expect, ineligible, state: file.agreement, random, newClusterId, levelOf },
       clock.monotonicMs(),
     );
     this.#step({ kind: "tick" });

@@ -20,6 +20,8 @@ export interface Proposal {
   readonly clusterId: string;
   /** The first voters. All of them must accept. */
   readonly replicas: readonly ReplicaId[];
+  /** The level that all of them support. Each stores it with the proposal, so any majority can record it later. */
+  readonly level?: string;
 }
 
 /** Durable state of a node: saved before any message that depends on it is sent. */
@@ -66,6 +68,8 @@ export interface BootstrapOptions {
   readonly state: BootstrapState;
   readonly random: () => number;
   readonly newClusterId: () => string;
+  /** The level for a proposal of these replicas. */
+  readonly levelOf?: ((replicas: readonly ReplicaId[]) => string | undefined) | undefined;
 }
 
 /** Interval at which the proposal is resent to replicas that haven't answered. */
@@ -253,7 +257,8 @@ export class Bootstrap {
     const { self, newClusterId, expect } = this.#options;
     if (this.#mayPropose() && this.#nowMs >= this.#proposeAtMs) {
       const replicas = [...this.#seen].sort().slice(0, expect);
-      this.#accept({ clusterId: newClusterId(), replicas });
+      const level = this.#options.levelOf?.(replicas);
+      this.#accept({ clusterId: newClusterId(), replicas, ...(level && { level }) });
     }
     const accepted = this.#accepted;
     if (!accepted || this.#ineligible !== undefined) return;

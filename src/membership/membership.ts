@@ -26,7 +26,7 @@ import { invalidField, TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { hexOf } from "../replica/core-batch.ts";
-import { supportedLevels } from "../wire/features.ts";
+import { currentLevel, supportedLevels } from "../wire/features.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
 import { BootstrapDriver } from "./bootstrap-driver.ts";
 import { BootstrapFile, type CopyRecord } from "./bootstrap-file.ts";
@@ -61,8 +61,6 @@ export class Membership implements MemberList, MemberService {
    * the peer port.
    */
   readonly staysOut: Promise<void>;
-  /** Whether an earlier process on this data folder has accepted a bootstrap proposal. */
-  readonly resumesBootstrap: boolean;
   readonly #options: MembershipOptions;
   readonly #settings: MembershipSettings;
   readonly #bootstrap: BootstrapDriver;
@@ -102,7 +100,6 @@ export class Membership implements MemberList, MemberService {
     if (bootstrapExpect > bootstrapVotersMax)
       throw new RangeError(`bootstrapExpect must be at most ${bootstrapVotersMax}`);
     this.#options = options;
-    this.resumesBootstrap = file.agreement.accepted !== undefined;
     this.#settings = { ...defaultMembershipSettings, ...options.settings };
     const { probeIntervalMs, slowProbeIntervalMs } = this.#settings;
     this.#clusterId = clusterId ?? "";
@@ -165,8 +162,12 @@ export class Membership implements MemberList, MemberService {
       logger,
       random: this.#randomFraction,
       newClusterId: () => newClusterId(clock.nowMicros(), random.bytes(16)),
+      levelOf: (replicas) =>
+        replicas.map(nodeOf).every((node) => node === nodeId || this.supportsLevel(node, currentLevel))
+          ? currentLevel
+          : undefined,
       send: (to, message) => this.#propose(to, message),
-      exists: (proposal) => this.#enterCluster({ kind: "bootstrapped", ...proposal }),
+      exists: ({ clusterId, replicas }) => this.#enterCluster({ kind: "bootstrapped", clusterId, replicas }),
     });
     const { copy } = this.#claims;
     if (copy) this.#stayOut(copy);
@@ -176,6 +177,12 @@ export class Membership implements MemberList, MemberService {
   /** The id of this node's cluster, once it is known. */
   get clusterId(): string | undefined {
     return this.#clusterId === "" ? undefined : this.#clusterId;
+  }
+
+  /** The level that all founders of the cluster supported. Known only to the founders, also after a restart. */
+  get foundingLevel(): string | undefined {
+    const { accepted } = this.#bootstrap;
+    return accepted?.clusterId === this.#clusterId ? accepted.level : undefined;
   }
 
   /** Whether this node stays out of the cluster because its data folder is a copy. */

@@ -16,7 +16,7 @@ import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import { noneChosen } from "../wire/catalogue.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
-import { currentLevel } from "../wire/features.ts";
+import { currentLevel, type GatedFeature } from "../wire/features.ts";
 import type { FirstMetaBatch } from "./types.ts";
 
 /** The cluster that a data folder belongs to. */
@@ -32,13 +32,20 @@ export interface FolderCluster {
   readonly isNewStandalone: boolean;
 }
 
-/** The first batch of `_meta` in a new cluster. */
-export function firstBatchOf(clusterId: string, voters: readonly ReplicaId[]): FirstMetaBatch {
+/**
+ * The first batch of `_meta` in a new cluster.
+ * @param features Only for a sole founder: several founders must derive the same bytes, whatever their versions.
+ */
+export function firstBatchOf(
+  clusterId: string,
+  voters: readonly ReplicaId[],
+  features: readonly GatedFeature[] = [],
+): FirstMetaBatch {
   const snapshot = {
     name: metaName,
     settings: { version: 1, ...builtInSettings },
     ...emptyState,
-    catalogue: { clusterId: bytesOf(clusterId), streams: [], chosen: noneChosen },
+    catalogue: { clusterId: bytesOf(clusterId), streams: [], chosen: noneChosen, features },
   };
   const { checkpoint, startOffset } = creationOf(snapshot, 0, voters.map(replicaOf));
   return { checkpoint, startOffset, appendTimeMicros: clusterTimeMicros(clusterId) };

@@ -34,7 +34,8 @@ export function checkJsonValues(payload: Uint8Array, field: string): void {
     if (fault !== undefined) {
       const path = field.endsWith("records") ? `${field}[${record}]` : field;
       const why = `the stream accepts only JSON, and the value of record ${record} ${fault}`;
-      throw invalidField(path, why, "Send one JSON value in each record, in UTF-8");
+      const whyWithoutView = `the stream doesn't accept the value of record ${record}`;
+      throw invalidField(path, why, "Send one JSON value in each record, in UTF-8").withFacts({ whyWithoutView });
     }
     record++;
   });

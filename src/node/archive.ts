@@ -16,8 +16,10 @@ import { takeTurn } from "../archive/turns.ts";
 import { present } from "../base/assert.ts";
 import type { Fault } from "../base/fault.ts";
 import { settlesWithin } from "../base/sleep.ts";
+import { hex } from "../base/units.ts";
 import { systemClock } from "../host/clock.ts";
 import { nodeDisk } from "../host/node-disk.ts";
+import { systemRandom } from "../host/random.ts";
 import { endOf, keptBytesOf } from "../model/archive-list.ts";
 import { isBucket } from "../model/archive-location.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -28,6 +30,7 @@ import type { AgreedClock } from "../stream/agreed-clock.ts";
 import { isBaseExplained } from "../stream/archived-log.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
+import { currentLevel } from "../wire/features.ts";
 import {
   type AdoptArchiveResponse,
   AdoptArchiveResponseSchema,
@@ -58,7 +61,7 @@ interface Dependencies {
   readonly time: AgreedClock;
 }
 
-type OwnershipFacts = Pick<ArchiveNode, "standing" | "ownerClusterId" | "obstacle">;
+type OwnershipFacts = Pick<ArchiveNode, "standing" | "ownerClusterId" | "claimId" | "obstacle">;
 
 const standings: Record<Standing, ArchiveStanding> = {
   owned: ArchiveStanding.OWNED,
@@ -111,7 +114,11 @@ export class ServedArchive implements ArchiveView {
   readonly #cacheBytes: number;
   readonly #readOwner = shared(() => this.#created.then(() => this.live.ownership.read()));
   readonly #retryBadObjects = shared(() => this.live.retryBadObjects());
-  readonly #claim = shared(() => this.live.ownership.claim());
+  /** The same for each attempt, because the write of a failed one may still arrive. */
+  readonly #claimId = hex(systemRandom.bytes(16));
+  readonly #claim = shared(() =>
+    this.live.ownership.claim(this.#streams.features.includes(currentLevel) ? this.#claimId : undefined),
+  );
   /** The result of the last read of the owner object. Undefined before the first. */
   #known: { readonly obstacle: string; readonly atMs: number } | undefined;
   /** When the last obstacle was found to be gone. Earlier errors are outdated. */
@@ -344,10 +351,15 @@ export class ServedArchive implements ArchiveView {
       const { standing, owner } = await this.#within(this.#readOwner(), archiveProbeMaxMs);
       const isUsable = standing === "owned" || (standing === "absent" && !this.#isInUse);
       const obstacle = isUsable ? "" : this.live.ownership.explain(standing, owner);
-      return { standing: standings[standing], ownerClusterId: owner?.clusterId ?? "", obstacle };
+      return {
+        standing: standings[standing],
+        ownerClusterId: owner?.clusterId ?? "",
+        claimId: owner?.claimId ?? "",
+        obstacle,
+      };
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
-      return { standing: ArchiveStanding.UNSPECIFIED, ownerClusterId: "", obstacle: error.message };
+      return { standing: ArchiveStanding.UNSPECIFIED, ownerClusterId: "", claimId: "", obstacle: error.message };
     }
   }
 

@@ -123,7 +123,7 @@ export class Courier {
       if (this.#pendingRetryMs === undefined) this.moveFailure = undefined;
     } catch (error) {
       const retryAtMs = this.#pendingRetryMs ?? delivery.leaseEndMs;
-      this.moveFailure = { reason: `Dead letters can't be moved. ${errorMessageOf(error)}`, retryAtMs };
+      this.moveFailure = { reason: `${moveFailed}. ${errorMessageOf(error)}`, retryAtMs };
     }
   }
 
@@ -145,3 +145,6 @@ function describe(outcome: PostOutcome): string {
   const isRedirect = outcome.status >= 300 && outcome.status < 400;
   return `the endpoint answered ${outcome.status}${isRedirect ? ", and redirects are not followed" : ""}`;
 }
+
+/** Begins the reason of a subscription whose dead-letter stream rejects a record. */
+export const moveFailed = "Dead letters can't be moved";

@@ -54,6 +54,7 @@ export type CatalogueView = Readonly<
     | "end"
     | "features"
     | "archiveId"
+    | "archiveClaimId"
     | "loads"
     | "stream"
     | "streams"
@@ -80,6 +81,7 @@ export class Catalogue {
   defaults: PrefixDefaults;
   /** Undefined until the cluster first uses its archive. */
   archiveId: Uint8Array | undefined;
+  archiveClaimId: string | undefined;
   /** What the placements give to each node. A node without replicas has no entry. */
   readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
   /** The ids of the streams whose deletion has started. */
@@ -112,6 +114,7 @@ export class Catalogue {
     this.tokens = tokens;
     this.defaults = defaults;
     this.archiveId = stored.archiveId;
+    this.archiveClaimId = stored.archiveClaimId;
     this.#creatorLevel = stored.creatorLevel;
     for (const stream of streams.toSorted((a, b) => a.id - b.id)) this.#add(stream);
   }
@@ -195,6 +198,7 @@ export class Catalogue {
       tokens,
       defaults,
       archiveId,
+      ...(this.archiveClaimId && { archiveClaimId: this.archiveClaimId }),
       ...(this.#creatorLevel && { creatorLevel: this.#creatorLevel }),
     };
     if (this.#uncommitted.length === 0) return committed;
@@ -301,7 +305,10 @@ export class Catalogue {
         return [];
       case "featureUsed":
         if (!this.features.includes(change.feature)) this.features = [...this.features, change.feature];
-        if (change.feature === archiveFeature) this.archiveId ??= new Uint8Array(this.clusterId);
+        if (change.feature === archiveFeature && this.archiveId === undefined) {
+          this.archiveId = new Uint8Array(this.clusterId);
+          this.archiveClaimId = change.archiveClaimId;
+        }
         return [];
       case "policySet":
         this.policy = policyAfter(this.policy, change.policy);

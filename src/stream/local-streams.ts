@@ -356,9 +356,10 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
    * Records the first use of a feature, unchecked: this is the last step of the gate.
    * @throws {NotLeaderError} This node doesn't lead the catalogue.
    */
-  async useFeature(feature: GatedFeature): Promise<void> {
+  async useFeature(feature: GatedFeature, archiveClaimId = ""): Promise<void> {
     if (this.features.includes(feature)) return;
-    await orDiskFull(this.#meta.append({ kind: "featureUsed", feature }), `Cannot use the feature "${feature}"`);
+    const recording = this.#meta.append({ kind: "featureUsed", feature, archiveClaimId });
+    await orDiskFull(recording, `Cannot use the feature "${feature}"`);
   }
 
   /** Resolves once all committed changes of the catalogue are applied on this node. */

@@ -70,6 +70,8 @@ export interface StoredCatalogue {
   readonly defaults?: PrefixDefaults | undefined;
   /** The cluster's id at the first use of its archive. Undefined before that. */
   readonly archiveId?: Uint8Array | undefined;
+  /** The claim that the first use has chosen (`archive/owner.ts`). */
+  readonly archiveClaimId?: string | undefined;
 }
 
 /** Access tokens by id. Immutable: a change creates a new map. */
@@ -136,7 +138,7 @@ export type MetaChange =
   | { readonly kind: "deleted"; readonly id: number }
   | { readonly kind: "placed"; readonly placements: readonly Placement[] }
   | ({ readonly kind: "chosen" } & ChosenVoters)
-  | { readonly kind: "featureUsed"; readonly feature: GatedFeature }
+  | { readonly kind: "featureUsed"; readonly feature: GatedFeature; readonly archiveClaimId?: string }
   /** Takes effect only if the new policy's version is one higher than the current version. */
   | { readonly kind: "policySet"; readonly policy: StoredPolicy }
   | { readonly kind: "tokenCreated"; readonly token: StoredToken }
@@ -158,7 +160,8 @@ export interface Placement {
 
 /** The payload of a batch of `_meta`: one record, whose value is the change. */
 export function encodeMetaChange(change: MetaChange): Uint8Array {
-  const message = create(MetaChangeSchema, { change: changeMessage(change) });
+  const archiveClaimId = (change.kind === "featureUsed" && change.archiveClaimId) || "";
+  const message = create(MetaChangeSchema, { change: changeMessage(change), archiveClaimId });
   const value = toBinary(MetaChangeSchema, message);
   return toBinary(RecordsSchema, create(RecordsSchema, { records: [{ value }] }));
 }
@@ -168,7 +171,7 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
   const { records } = fromBinary(RecordsSchema, payload);
   const [only] = records;
   if (only === undefined || records.length > 1) return undefined;
-  const { change } = fromBinary(MetaChangeSchema, only.value);
+  const { change, archiveClaimId } = fromBinary(MetaChangeSchema, only.value);
   switch (change.case) {
     case "streamCreated": {
       const { nodeIds: nodes, lifetime, fork } = change.value;
@@ -208,7 +211,7 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
     }
     case "featureUsed": {
       const feature = gatedFeature(change.value);
-      return feature && { kind: "featureUsed", feature };
+      return feature && { kind: "featureUsed", feature, ...(archiveClaimId && { archiveClaimId }) };
     }
     case "votersChosen":
       return { kind: "chosen", ...fromChosen(change.value) };
@@ -279,6 +282,7 @@ export function encodeCatalogue({
   tokens,
   defaults = new Map(),
   archiveId,
+  archiveClaimId = "",
   creatorLevel = "",
 }: StoredCatalogue): Catalogue {
   const isUsed = (feature: GatedFeature) => features.includes(feature);
@@ -289,6 +293,7 @@ export function encodeCatalogue({
   return create(CatalogueSchema, {
     clusterId,
     ...(archiveId && { archiveId }),
+    archiveClaimId,
     needs,
     creatorLevel,
     policy: policy && toPolicy(policy),
@@ -326,6 +331,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(needs.includes("tokens") ? { tokens: new Map(tokens.map((token) => [token.id, fromToken(token)])) } : {}),
     ...(defaults.size === 0 ? {} : { defaults }),
     ...(catalogue.archiveId.length === 0 ? {} : { archiveId: new Uint8Array(catalogue.archiveId) }),
+    ...(catalogue.archiveClaimId === "" ? {} : { archiveClaimId: catalogue.archiveClaimId }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
     streams: compactStreams ? decodeCompactStreams(compactStreams) : streams.map(fromEntry),
   };

@@ -30,7 +30,8 @@ test("restore and --check say which cluster's backup they take, and restore says
   const [first, second] = [await backUp(await start(), location), await backUp(await start(), location)];
   const said = `Taking the newest, ${second.name} of cluster ${second.clusterId}. For another cluster, add --cluster ${first.clusterId}`;
   for (const target of ["--check", newPath()]) {
-    const { code, stderr } = await run("", ["restore", location, target]);
+    const { code, stdout, stderr } = await run("", ["restore", location, target]);
+    assert.equal(stdout.includes("later rules and blocks are gone"), target !== "--check");
     assert.deepEqual([code, stderr.includes(said)], [0, true], stderr);
   }
   const { stdout, stderr } = await run("", ["restore", location, newPath(), "--json", "--cluster", first.clusterId]);

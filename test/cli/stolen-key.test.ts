@@ -74,7 +74,7 @@ test("routes stop with their setter's key, and those without a known key are mar
   node = await startNode(start);
   await route("by-jwt", thief);
   await route("by-old-token", oldToken);
-  const [working, stopped] = ["dead after 1", "dead stopped: set it again"];
+  const [working, stopped] = ["dead after 1", "dead stopped: set it again with --take-over"];
   const marked = "dead after 1, setter unknown: set it again";
   assert.deepEqual(await routes(), { "by-jwt": working, "by-old-token": marked, old: marked, owned: marked });
   assert.equal(JSON.parse(await run("groups", "show", "s", "old", "--json")).deadLettersSetterUnknown, true);

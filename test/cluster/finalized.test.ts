@@ -2,11 +2,14 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
-import { ask, askRpc, Credentials } from "../protocols/support/secured-node.ts";
+import { clusterOf, createMeta } from "../../src/membership/meta-creation.ts";
+import { metaGroup } from "../../src/stream/meta-log.ts";
+import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { ask, askRpc, Credentials, RpcCaller } from "../protocols/support/secured-node.ts";
 import { run, runOk } from "../support/backups.ts";
 import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
+import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
 import { needsIsolation } from "../support/skip.ts";
@@ -38,6 +41,7 @@ test("three new nodes lose their leader, and each first use succeeds at once", {
   await rpc("StreamService/CreateStream", { name: "brief", settings: { idleTtlS: 600 } });
   await rpc("StreamService/ForkStream", { name: "fork", source: "a" });
   assert.equal((await ask(url, { method: "PUT", path: "/v1/stream/put" }, admin)).status, 201);
+  await rpc("ConsumerService/SetGroup", { stream: "a", group: "g", deadLetterStream: "brief" });
   await rpc("AccessService/CreateToken", { allow: ["view"], streams: ["a"] });
   await rpc("AccessService/SetPolicy", { policy: JSON.stringify({ rules: [] }) });
 
@@ -49,10 +53,30 @@ test("three new nodes lose their leader, and each first use succeeds at once", {
     "lifecycle",
     "policy",
     "push",
+    "route_setters",
     "token_signers",
     "tokens",
     "view",
   ]);
+});
+
+test("a forwarded append doesn't show a stream's settings to a mere writer", { timeout }, async () => {
+  const known = await Credentials.create(path.join(folder, "writer-certs"));
+  const [admin, writer] = [await known.certificate("root", { roles: ["admin"] }), await known.certificate("writer")];
+  await using cluster = await startCluster({ nodes: ["a", { role: "observer" }], tls: known.authority });
+  const { url } = cluster.node("b");
+  const policy = JSON.stringify({ rules: [{ subject: "cert:writer", allow: ["append"], streams: ["*"] }] });
+  await askRpc(url, "AccessService/SetPolicy", { policy }, admin);
+  const settings = { recordMaxBytes: 4321, contentType: "application/json" };
+  await askRpc(url, "StreamService/CreateStream", { name: "a", settings }, admin);
+  const client = new RpcCaller(url, "gRPC", writer);
+  for (const method of [LogService.method.append, LogService.method.appendStream]) {
+    for (const value of ["x", "x".repeat(5000)]) {
+      const { error } = await client.call(method, { stream: "a", records: [{ value: btoa(value) }] });
+      assert.match(error?.message ?? "", /doesn't accept the value|over the stream's limit/);
+    }
+  }
+  client.close();
 });
 
 test("a node with an open peer port that missed the first policy exits", { timeout, ...needsIsolation() }, async () => {
@@ -105,6 +129,24 @@ test("a new standalone node is finalized with its peer port, and no older node c
   assert.deepEqual(await blockersAt(node), ["level_1"]);
 });
 
+test("the restored backup of a new standalone node is finalized with its peer port", { timeout }, async () => {
+  await using cluster = await startCluster({ nodes: 1, standalone: true });
+  const [node, backup, data] = [cluster.node("a"), path.join(folder, "backup-2"), path.join(folder, "restored-2")];
+  await runOk(node.url, ["backup", backup]);
+  await runOk("", ["restore", backup, data, "--node-id", "a"]);
+  await node.restart({ data, standalone: false });
+  assert.deepEqual(await blockersAt(node), ["level_1"]);
+});
+
+test("two founders finalize a cluster that crashed in mid-bootstrap", { timeout }, async () => {
+  await using cluster = await startCluster({ nodes: 3 });
+  await cluster.end("SIGKILL");
+  const survivors = [cluster.node("b"), cluster.node("c")];
+  for (const node of survivors) await keepOnlyFirstBatch(node);
+  await Promise.all(survivors.map((node) => node.restart()));
+  for (const node of survivors) await until(async () => (await blockersAt(node)).includes("level_1"));
+});
+
 test("an upgraded standalone node is not finalized with its peer port", withRelease, async () => {
   await using cluster = await startCluster({ nodes: 1, standalone: true, program: released });
   await cluster.node("a").restart({ standalone: false, program: cliCommand });
@@ -127,4 +169,13 @@ test("a cluster with an older founder is finalized only by the command", withRel
 
 async function blockersAt({ url }: ClusterNode): Promise<readonly string[]> {
   return JSON.parse(await (await fetch(`${url}/v1/cluster`)).text()).cluster.downgrade.blockedBy ?? [];
+}
+
+/** Puts a stopped founder back to the moment before the first election. */
+async function keepOnlyFirstBatch({ data }: ClusterNode): Promise<void> {
+  const opened = await openFolder(data);
+  const { firstBatch } = (await clusterOf(opened)) ?? assert.fail();
+  await opened.remove(metaGroup);
+  await createMeta(opened, firstBatch);
+  await opened.close();
 }

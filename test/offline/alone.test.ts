@@ -94,7 +94,9 @@ describe("a folder whose cluster is lost", () => {
     await withStreams(data, async (streams) => {
       for (const policy of policies) await streams.setPolicy(policy);
     });
-    assert.equal((await runCli(nowhere, ["repair", data, "--alone"])).code, 0);
+    const { code, stdout } = await runCli(nowhere, ["repair", data, "--alone"]);
+    assert.equal(code, 0);
+    assert.match(stdout.toString(), /access policy: version 2 .* later blocks are lifted/);
     assert.deepEqual(await withStreams(data, async ({ policy }) => policy), policies[1]);
   });
 

@@ -149,11 +149,12 @@ describe("a dead-letter route", { timeout: 30_000 }, () => {
     "may no longer append": () => allow(["configure", "read"], ["read"]),
   };
   for (const [name, lose] of Object.entries(losses)) {
-    test(`stops when its setter ${name}, until another caller sets it`, async () => {
+    test(`stops when its setter ${name}, until another caller takes it over`, async () => {
       assert.equal((await route(ana)).status, 200);
+      assert.equal((await route(admin)).status, 200);
       lose();
       assert.deepEqual(await outcome(), stopped);
-      await onGroup("SetGroup", admin, { deadLetterStream: dead, offset: "0" });
+      await onGroup("SetGroup", admin, { deadLetterStream: dead, offset: "0", takeOver: true });
       assert.deepEqual(await outcome(), moved);
     });
   }
@@ -168,9 +169,19 @@ describe("a dead-letter route", { timeout: 30_000 }, () => {
   test("stays stopped after a revoked token would have expired", { timeout: 30_000 }, async () => {
     const { credential, id, expired } = await tokenOfAna(4);
     assert.equal((await route(credential)).status, 200);
+    assert.equal((await route(ana)).status, 200);
     assert.equal((await rpc("AccessService/RevokeToken", { id }, ana)).status, 200);
     await expired();
     assert.deepEqual(await outcome(), stopped);
+  });
+
+  test("doesn't show its stream's settings to a worker that may only append there", async () => {
+    dead += "/json";
+    await rpc("StreamService/CreateStream", { name: dead, settings: { contentType: "application/json" } }, admin);
+    await route(ana);
+    const { leaseId } = await onGroup("ReceiveRecords", ana);
+    await onGroup("ReleaseRecords", ana, { leaseId, offsets: ["0"] });
+    assert.match((await onGroup("ReceiveRecords", ana)).message, /that stream did not accept it/);
   });
 
   test("shows a worker nothing of a stream that it has no rights on", async () => {

@@ -153,6 +153,8 @@ describe("a subscription", () => {
     await append("1");
     await until(async () => /"secret": it is closed/.test((await show()).reason));
     assert.match((await show(ana)).reason, /^The dead-letter stream can't be used/);
+    await allow(rule("cert:ana", ["read"]), rule("cert:bob", ["read"]), rule("cert:bob", ["append"], ["secret"]));
+    assert.match((await show(bob)).reason, /^Dead letters can't be moved\. Ask an administrator/);
 
     await rpc("ReplaySubscription", { name, deadLetters: true }, admin);
     await until(async () => (await show()).lastError?.stream === "secret");

@@ -57,6 +57,26 @@ test("errors quote a stream's settings only to callers who may view it", options
   }
 });
 
+test("a stream's size limits and content type are shown only to callers who may view it", options, async () => {
+  await send(admin, "PUT", "streams/record", '{"recordMaxBytes":54321}');
+  await send(admin, "PUT", "streams/batch", '{"batchMaxBytes":54321}');
+  await send(admin, "PUT", "defaults?prefix=typed/", '{"contentType":"application/json; secret=1"}');
+  await send(admin, "PUT", "streams/typed/a");
+  const value = "x".repeat(60_000);
+  for (const caller of [admin, writer]) {
+    const put = (body: string) => ask(node.url, { method: "PUT", path: "/v1/stream/typed/a", type: "", body }, caller);
+    const answers = [String((await put("")).headers["content-type"]), (await put("x")).body];
+    for (const stream of ["record", "batch", "typed/a", "typed/new"]) {
+      answers.push(await send(caller, "POST", `streams/${stream}/records`, value));
+      for (const rpc of ["append", "appendStream"] as const)
+        answers.push(await appendByGrpc(caller, rpc, { stream, records: [{ value: btoa(value) }] }));
+    }
+    for (const answer of answers) assert.equal(/\b54321\b|JSON|secret/.test(answer), caller === admin, answer);
+  }
+  const lines = `${"x".repeat(999)}\n`.repeat(300);
+  assert.match(await send(writer, "POST", "streams/batch/records?split=lines", lines), /"nextOffset":"?300/);
+});
+
 test("a close is audited on every front, and a plain append is not", options, async () => {
   const closes: Record<string, (stream: string) => Promise<unknown>> = {
     "rest/append": (stream) => send(writer, "POST", `streams/${stream}/records?close=true`, "b"),

@@ -74,7 +74,7 @@ export class NodeArchive implements StreamArchive {
     const { store, clock, time, pause, broken, sizes = defaultSizes } = options;
     const ownership = new Ownership(store, clock, () => {
       const { clusterId, catalogue } = present(this.#streams, "the archive follows the streams before they are used");
-      return { clusterId, archiveId: catalogue.archiveId };
+      return { clusterId, archiveId: catalogue.archiveId, claimId: catalogue.archiveClaimId };
     });
     const report = this.#report.bind(this);
     this.ownership = ownership;

@@ -119,6 +119,7 @@ export class ObjectCache {
       return content;
     }
     // A wrong location or an unmounted folder says nothing about the object.
+    ownership.checkInUse();
     await ownership.checkReadable();
     counts.badObjects += 1;
     const atMs = clock.monotonicMs();

@@ -18,13 +18,14 @@ export interface CatalogueIds {
   readonly clusterId: Uint8Array;
   /** Undefined until the cluster first uses its archive. */
   readonly archiveId: Uint8Array | undefined;
+  readonly claimId?: string | undefined;
 }
 
 /**
  * How the store relates to this cluster.
  * - `owned`: the cluster may upload, evict and delete.
  * - `adoptable`: it has the cluster's archive, but another cluster owns it, or none.
- * - `foreign`: it has another archive.
+ * - `foreign`: it has another archive, or a claim of this cluster that the first use has not chosen.
  * - `absent`: it has no owner object.
  */
 export type Standing = "owned" | "adoptable" | "foreign" | "absent";
@@ -41,9 +42,9 @@ export class Ownership {
   }
 
   /** This cluster as an owner. */
-  get self(): Required<Owner> {
-    const { clusterId, archiveId = clusterId } = this.#ids();
-    return { archiveId: hex(archiveId), clusterId: hex(clusterId) };
+  get self(): Owner & { readonly clusterId: string } {
+    const { clusterId, archiveId = clusterId, claimId } = this.#ids();
+    return { archiveId: hex(archiveId), clusterId: hex(clusterId), ...(claimId && { claimId }) };
   }
 
   /** Whether the archive comes from another cluster, and this one has not swept it yet. */
@@ -57,6 +58,7 @@ export class Ownership {
     const owner = await readOwner(this.#store);
     const { archiveId, clusterId } = this.self;
     if (owner?.archiveId !== archiveId) return { standing: owner === undefined ? "absent" : "foreign", owner };
+    if (this.#isAbandoned(owner)) return { standing: "foreign", owner };
     return { standing: owner.clusterId === clusterId ? "owned" : "adoptable", owner };
   }
 
@@ -67,37 +69,49 @@ export class Ownership {
     return standing;
   }
 
+  /** A node whose catalogue lags behind its streams can't tell yet which claim counts. @throws {ArchiveError} */
+  checkInUse(): void {
+    if (this.#ids().archiveId !== undefined) return;
+    throw new ArchiveError("This node has not learned of the archive's first use yet. Try again in a moment.");
+  }
+
   /** Must precede each upload, eviction and deletion. @throws {ArchiveError} */
   async check(): Promise<void> {
+    this.checkInUse();
+    await this.#checkOwned();
+  }
+
+  async #checkOwned(): Promise<void> {
     const { standing, owner } = await this.read();
     // rule only-the-owner-writes: a restored cluster would apply its retention to the objects of its original
     if (standing !== "owned") throw new ArchiveError(this.explain(standing, owner));
   }
 
   /** Before the cluster's first use of an archive: makes it the owner, unless the store has one. @throws {ArchiveError} */
-  async claim(): Promise<void> {
+  async claim(claimId?: string): Promise<void> {
     const isFirstUse = this.#ids().archiveId === undefined;
     if (isFirstUse && (await this.read()).standing === "absent") {
       // The sweep would take any objects for those of deleted streams.
       if (await this.#hasObjects()) throw new ArchiveError(this.explain("foreign", undefined));
-      await this.#claimAbsent();
+      await this.#claimAbsent({ ...this.self, ...(claimId && { claimId }) });
     }
-    await this.check();
+    await this.#checkOwned();
   }
 
   /**
    * Makes this cluster the owner of its archive. Returns the previous owner.
-   * @param force Also adopts a store without an owner object.
+   * @param force Also adopts a store without an owner object, or with an abandoned one.
    * @throws {ArchiveError}
    */
   async adopt({ force }: { readonly force: boolean }): Promise<Owner | undefined> {
     if (this.#ids().archiveId === undefined)
       throw new ArchiveError("This cluster has never archived a stream. Set a stream's local retention instead.");
     const { standing, owner } = await this.read();
-    if (standing === "foreign" || (standing === "absent" && !force))
-      throw new ArchiveError(this.explain(standing, owner));
-    if (standing === "absent") await this.#claimAbsent();
-    else if (standing === "adoptable") await writeOwner(this.#store, this.self);
+    if (standing === "owned") return owner;
+    const needsForce = standing === "absent" || this.#isAbandoned(owner);
+    if (needsForce ? !force : standing === "foreign") throw new ArchiveError(this.explain(standing, owner));
+    if (standing === "absent") await this.#claimAbsent(this.self);
+    else await writeOwner(this.#store, this.self);
     await this.check();
     return owner;
   }
@@ -109,6 +123,8 @@ export class Ownership {
       case "absent":
         return `${name} has no object ${ownerKey}. Check that --archive names this cluster's archive, and that a shared folder is mounted. If that object is lost, run "tailrace archive adopt --force".`;
       case "foreign":
+        if (this.#isAbandoned(owner))
+          return `${name} is not the location that this cluster has chosen: a failed first use has left its ${ownerKey}. Give this node the --archive of the others, or run "tailrace archive adopt --force" if all nodes report this.`;
         return `${name} has the archive of another cluster${owner === undefined ? "" : ` (${owner.clusterId ?? owner.archiveId})`}. Give --archive a location of this cluster's own.`;
       case "adoptable":
         return owner?.clusterId === undefined
@@ -117,8 +133,13 @@ export class Ownership {
     }
   }
 
-  #claimAbsent(): Promise<void> {
-    return claimOwner(this.#store, this.self, (ms) => sleep(this.#clock, ms));
+  #isAbandoned(owner: Owner | undefined): boolean {
+    const { clusterId, claimId } = this.self;
+    return claimId !== undefined && owner?.clusterId === clusterId && owner.claimId !== claimId;
+  }
+
+  #claimAbsent(owner: Owner): Promise<void> {
+    return claimOwner(this.#store, owner, (ms) => sleep(this.#clock, ms));
   }
 
   async #hasObjects(): Promise<boolean> {

@@ -62,6 +62,7 @@ export interface RestoredLogs {
   readonly policy: StoredPolicy | undefined;
   readonly defaults: PrefixDefaults;
   readonly features: readonly GatedFeature[];
+  readonly creatorLevel: string | undefined;
   readonly archiveId: Uint8Array | undefined;
   readonly catalogueEnd: Omit<LogPosition, "digest">;
   readonly damaged: readonly Survey[];
@@ -138,6 +139,7 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
     policy,
     defaults: seen.defaults,
     features: [...seen.features],
+    creatorLevel: seen.creatorLevel,
     archiveId: manifest.archiveId === undefined ? seen.archiveId : Buffer.from(manifest.archiveId, "hex"),
     catalogueEnd: { term: 0, appendTimeMicros: 0, ...last, index: endIndex, offset: meta.nextOffset },
     damaged,

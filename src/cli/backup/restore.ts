@@ -100,7 +100,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     notice(`The backup has ${countOf(restored)}. Start every node with --streams-max ${streams} or more.`);
   const start = policy
     ? "The backup has an access policy: start a node on the folder with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
-    : "Start a node on the folder";
+    : "The backup has no access policy, so later rules and blocks are gone. Start a node on the folder";
   const loss = damaged.length === 0 ? "" : `, ${counted(damaged.length, "log")} damaged`;
   const lines = [
     ...damageLines(damaged, options.part),
@@ -198,6 +198,7 @@ async function writeFolder(
     policy,
     defaults,
     features,
+    creatorLevel: restored.creatorLevel,
   };
   const nowMicros = systemClock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");

@@ -78,6 +78,7 @@ export function addGroups(program: Command): void {
     .argument("<group>", "name of the group")
     .option("--lease <time>", "time that a worker has to process a record, such as 30s", parseLease)
     .option("--dead-letters <stream>", 'stream for records that fail too often, or "" for none')
+    .option("--take-over", "make the route of --dead-letters depend on you, although another caller has set it")
     .option("--deliveries <number>", "number of deliveries before a record goes to --dead-letters", parseDeliveries)
     .option("--to <position>", positionHelp)
     .option("--json", "print JSON")

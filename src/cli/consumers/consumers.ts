@@ -75,7 +75,7 @@ const groups: ConsumerKind<Group> = {
     const { stream, name, lag, open, oldestOffset, leaseMs, deliveriesMax } = group;
     const target = group.deadLetterStreamHidden ? "(hidden)" : group.deadLetterStream;
     const mark = group.deadLettersSetterUnknown ? ", setter unknown: set it again" : "";
-    const when = group.deadLettersStopped ? "stopped: set it again" : `after ${deliveriesMax}${mark}`;
+    const when = group.deadLettersStopped ? "stopped: set it again with --take-over" : `after ${deliveriesMax}${mark}`;
     const deadLetters = target === "" ? "-" : `${target} ${when}`;
     const counts = [lag ?? "unknown", open, oldestOffset].map(String);
     const delayed = `${group.delayed}${group.delayedMaxReached ? " (stopped at delayed_max)" : ""}`;
@@ -157,6 +157,7 @@ interface SetGroupOptions extends ClientOptions {
   /** In seconds. */
   readonly lease?: number;
   readonly deadLetters?: string;
+  readonly takeOver?: boolean;
   readonly deliveries?: number;
   readonly to?: string;
 }
@@ -172,6 +173,7 @@ export async function setGroup(stream: string, name: string, options: SetGroupOp
       ...(lease === undefined ? {} : { leaseMs: lease * 1_000 }),
       ...(deadLetters === undefined ? {} : { deadLetterStream: deadLetters }),
       ...(deliveries === undefined ? {} : { deliveriesMax: deliveries }),
+      takeOver: options.takeOver === true,
     });
   });
   const group = present(response.group, "the response has no group");

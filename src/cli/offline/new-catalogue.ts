@@ -47,6 +47,8 @@ export function catalogueCheckpoint(
       chosen: noneChosen,
       policy: plan.policy,
       defaults: plan.defaults,
+      archiveClaimId: plan.archiveClaimId,
+      ...(plan.creatorLevel && { creatorLevel: plan.creatorLevel }),
       // The policy may come from elsewhere than the list of features.
       features: plan.policy && grantsView(plan.policy.text) ? [...plan.features, "view"] : plan.features,
     },

@@ -51,6 +51,8 @@ export interface NewCatalogue {
   readonly policy: StoredPolicy | undefined;
   readonly defaults: PrefixDefaults;
   readonly features: readonly GatedFeature[];
+  readonly creatorLevel?: string | undefined;
+  readonly archiveClaimId?: string | undefined;
 }
 
 /** The plan of a repair. */
@@ -208,6 +210,8 @@ function newCatalogue(
     policy: names.policy,
     defaults: names.defaults,
     features: [...names.features],
+    creatorLevel: names.creatorLevel,
+    archiveClaimId: names.archiveClaimId,
   };
 }
 
@@ -266,6 +270,12 @@ export function planLines(plan: RepairPlan): string[] {
         "Access tokens are not kept" +
         (isIntact ? "" : ". Deleted streams may reappear, and streams that have no log here may be missing"),
     );
+    if (catalogue.policy) {
+      lines.push(
+        `access policy: version ${catalogue.policy.version} is the newest in this folder. Any later blocks are lifted: ` +
+          'check "tailrace acl show" before you let clients connect',
+      );
+    }
   }
   for (const { group, base, recordedBase } of logs.map(({ log }) => log.known)) {
     if (recordedBase === undefined || recordedBase.offset === base.offset) continue;

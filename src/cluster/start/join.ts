@@ -25,7 +25,7 @@ import { isCorruption } from "../../replica/replica-errors.ts";
 import { MemberNetwork } from "../../server/peer/member-network.ts";
 import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { supportedLevels } from "../../wire/features.ts";
+import { currentLevel, supportedLevels } from "../../wire/features.ts";
 import { checkSameCluster, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";
 import { OtherNodes } from "../other-nodes.ts";
 import type { Listening } from "./listen.ts";
@@ -37,8 +37,8 @@ export interface Joined extends Listening {
   readonly clusterId: string;
   readonly membership: Membership;
   readonly others: OtherNodes;
-  /** The first voters, if this process is one of them and has just founded the cluster. Otherwise empty. */
-  readonly founders: readonly NodeId[];
+  /** Whether this node knows that only nodes of its level have founded the cluster. */
+  readonly isFoundedAtLevel: boolean;
   /** Whether the local catalogue was corrupt, and has to be copied from another node. */
   readonly isMetaRebuilt: boolean;
   /** Whether the node may start serving while the cluster has no leader. True if it has its own, intact catalogue. */
@@ -48,8 +48,8 @@ export interface Joined extends Listening {
 /** A member's response to a node that joins. */
 interface Origin extends JoinResponse {
   readonly clusterId: string;
-  /** Whether this start founds the cluster, with this node as its only voter. */
-  readonly isSoleFounder?: boolean;
+  /** See `FolderCluster`. */
+  readonly isNewStandalone?: boolean;
 }
 
 /** Interval at which a node that is not active yet reports what it is waiting for. */
@@ -74,7 +74,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
   const { seeds, bootstrapExpect = 1 } = options.cluster;
   const mayCreate = !isMetaCorrupt && seeds.length === 0 && bootstrapExpect === 1;
   const origin = stored ?? (mayCreate ? await createCluster(folder, options) : undefined);
-  const { clusterId, membership, founders } = origin
+  const { clusterId, membership } = origin
     ? await rejoin(listening, folder, origin, isMetaCorrupt)
     : await findCluster(listening, folder, isMetaCorrupt);
   return {
@@ -83,7 +83,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
     node,
     clusterId,
     membership,
-    founders,
+    isFoundedAtLevel: stored?.isNewStandalone === true || membership.foundingLevel === currentLevel,
     others: new OtherNodes({ membership, transports, certificates, isBlocked }),
     isMetaRebuilt: isMetaCorrupt,
     // A node whose catalogue was rebuilt must wait for a leader, because it knows no streams until it hears from one.
@@ -95,14 +95,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
 async function storedOrigin(folder: DataFolder, isMetaCorrupt: boolean): Promise<Origin | undefined> {
   try {
     const stored = await clusterOf(folder);
-    return (
-      stored && {
-        clusterId: stored.clusterId,
-        firstBatch: stored.firstBatch,
-        voters: [selfOf(folder)],
-        isSoleFounder: stored.isNewStandalone,
-      }
-    );
+    return stored && { ...stored, voters: [selfOf(folder)] };
   } catch (error) {
     if (isMetaCorrupt && isCorruption(error)) return undefined;
     throw error;
@@ -112,10 +105,10 @@ async function storedOrigin(folder: DataFolder, isMetaCorrupt: boolean): Promise
 async function createCluster(folder: DataFolder, { logger }: ClusterNodeOptions): Promise<Origin> {
   const clusterId = newClusterId(systemClock.nowMicros(), systemRandom.bytes(16));
   const voters = [selfOf(folder)];
-  const firstBatch = firstBatchOf(clusterId, voters);
+  const firstBatch = firstBatchOf(clusterId, voters, [currentLevel]);
   await createMeta(folder, firstBatch);
   logger.info({ clusterId }, `Bootstrapped the cluster ${clusterId}`);
-  return { clusterId, firstBatch, voters, isSoleFounder: true };
+  return { clusterId, firstBatch, voters };
 }
 
 async function rejoin(
@@ -123,7 +116,7 @@ async function rejoin(
   folder: DataFolder,
   origin: Origin,
   isMetaCorrupt: boolean,
-): Promise<Pick<Joined, "clusterId" | "membership" | "founders">> {
+): Promise<Pick<Joined, "clusterId" | "membership">> {
   const { options } = listening;
   const { cluster, fault } = options;
   const { clusterId } = origin;
@@ -134,7 +127,7 @@ async function rejoin(
     await rebuildMeta({ folder, clusterId, membership, net, clock: systemClock, isStopped: () => fault.isRaised });
     fault.throwIfRaised();
   }
-  return { clusterId, membership, founders: origin.isSoleFounder ? [folder.nodeId] : [] };
+  return { clusterId, membership };
 }
 
 /**
@@ -146,7 +139,7 @@ async function findCluster(
   listening: Listening,
   folder: DataFolder,
   isIdUnreadable: boolean,
-): Promise<Pick<Joined, "clusterId" | "membership" | "founders">> {
+): Promise<Pick<Joined, "clusterId" | "membership">> {
   const { options } = listening;
   const { cluster, logger } = options;
   const { bootstrapExpect: _, ...joinOnly } = cluster;
@@ -170,9 +163,7 @@ async function findCluster(
         "and becomes a voter again when it has caught up",
     );
   }
-  // A node that accepted the proposal in an earlier run may have had an older version then.
-  const isFounder = found.kind === "bootstrapped" && !membership.resumesBootstrap;
-  return { clusterId, membership, founders: isFounder ? voters.map(nodeOf) : [] };
+  return { clusterId, membership };
 }
 
 function originOf(found: Found): Origin {

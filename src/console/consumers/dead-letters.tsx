@@ -15,6 +15,7 @@ export function DeadLetters({ group }: { readonly group: Group }): VNode {
   const { stream, name, deadLetterStream } = group;
   const may = useMay();
   const words = ["tailrace", "groups", "set", stream, name, "--dead-letters", deadLetterStream || "STREAM"];
+  if (group.deadLettersStopped || group.deadLettersSetterUnknown) words.push("--take-over");
   const command = <code>{words.map(shellWord).join(" ")}</code>;
   function content(): VNode {
     if (deadLetterStream !== "" && may("view", deadLetterStream)) return <LetterList group={group} />;
@@ -38,7 +39,7 @@ export function DeadLetters({ group }: { readonly group: Group }): VNode {
       {group.deadLettersStopped && (
         <Notice tone="bad" title="The dead-letter route has stopped">
           The caller that set it was revoked or blocked, or has lost a permission. Failed records stay in the group, and
-          are delivered again. To resume, set the route again: {command}
+          are delivered again. If you trust the route, take it over: {command}
         </Notice>
       )}
       {group.deadLettersSetterUnknown && (

@@ -33,6 +33,9 @@ export class StreamsSeen {
   settings: VersionedSettings | undefined;
   /** The last voters of the catalogue's log. */
   voters: readonly StoredReplica[] = [];
+  /** See `StoredCatalogue`. */
+  creatorLevel: string | undefined;
+  archiveClaimId: string | undefined;
   /** The newest access policy. */
   policy: StoredPolicy | undefined;
   /** The newest defaults of prefixes. */
@@ -111,6 +114,8 @@ export class StreamsSeen {
     if (group !== metaGroup || catalogue === undefined) return;
     this.clusterId = catalogue.clusterId.slice();
     this.#archiveId = catalogue.archiveId ?? this.#archiveId;
+    this.archiveClaimId = catalogue.archiveClaimId;
+    this.creatorLevel = catalogue.creatorLevel;
     this.settings = settings;
     this.defaults = catalogue.defaults ?? new Map();
     this.#notePolicy(catalogue.policy);
@@ -156,6 +161,7 @@ export class StreamsSeen {
         return;
       case "featureUsed":
         this.features.add(change.feature);
+        this.archiveClaimId ??= change.archiveClaimId;
         return;
       case "deleted":
         this.deleted.add(change.id);

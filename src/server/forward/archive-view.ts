@@ -79,31 +79,54 @@ export function requireArchive(archive: ArchiveView | undefined, nodeId: string,
   throw rejected(action, `node "${nodeId}" has no archive`, startWithArchive);
 }
 
+/** The other nodes, as the first use of the archive sees them. */
+export interface ArchivePeers {
+  readonly ids: readonly string[];
+  ask(nodeId: string): Promise<ArchiveNode>;
+  /** Whether the answers of these nodes suffice: the cluster is finalized, and they include a majority of its voters. */
+  areEnough(nodeIds: readonly string[]): boolean;
+}
+
 /**
- * Claims the archive, and resolves once every node has found that claim at its own location. Only the leader of the
- * catalogue may call it: if each node claimed a folder of its own, all would find a claim.
+ * Claims the archive, and resolves with the claim's id once every node that answers has found it at its own location. A
+ * node that is down compares that id when it returns (`archive/live/ownership.ts`). Only the leader of the catalogue may
+ * call it: if each node claimed a folder of its own, all would find a claim.
  *
  * Any client that may create a stream gets these errors, so they quote neither the location nor the store.
- * @param askOthers Returns the status of all other nodes.
+ * @param peers Undefined on a standalone node.
  * @throws {TailraceError} `cluster_refused`, naming the nodes.
  */
 export async function prepareArchive(
   archive: ArchiveView,
-  askOthers: () => readonly Promise<ArchiveNode>[],
+  peers: ArchivePeers | undefined,
   action: string,
-): Promise<void> {
-  const askAll = async () => checked(await Promise.all([archive.status(), ...askOthers()]), obstacles, action);
+): Promise<string> {
+  let silent: readonly ArchiveNode[] = [];
+  const askAll = async () => {
+    // A silent node would cost its timeout again.
+    const others = peers?.ids.map((id) => silent.find(({ nodeId }) => nodeId === id) ?? peers.ask(id)) ?? [];
+    const all = await Promise.all([archive.status(), ...others]);
+    const answers = all.filter(({ failure }) => failure === "");
+    silent = all.filter(({ failure }) => failure !== "");
+    // A claim from before the cluster was finalized has no id that a returning node could compare.
+    const needsAll = answers.some((node) => isOwned(node) && node.claimId === "");
+    const areEnough = !needsAll && peers?.areEnough(answers.map(({ nodeId }) => nodeId));
+    return checked(areEnough ? answers : all, obstacles, action);
+  };
   const before = await askAll();
   if (!before.some(isOwned) && !(await archive.claim())) {
     const hint = `It must exist, be writable, and hold no other archive. ${seeStatus}`;
     throw rejected(action, `the archive's location can't be claimed by ${namesOf(before.slice(0, 1))}`, hint);
   }
-  checkClaimIsShared(await askAll(), action);
+  const after = await askAll();
+  checkClaimIsShared(after, action);
+  return after[0]?.claimId ?? "";
 }
 
 /** @throws {TailraceError} `cluster_refused`: some of the nodes don't find the cluster's claim at their location. */
 export function checkClaimIsShared(nodes: readonly ArchiveNode[], action: string): void {
-  const elsewhere = nodes.filter((node) => !isOwned(node));
+  const claimId = nodes.find(isOwned)?.claimId;
+  const elsewhere = nodes.filter((node) => !isOwned(node) || node.claimId !== claimId);
   if (elsewhere.length === 0) return;
   const why = `all nodes must share one archive, but the cluster's claim to it is not visible to ${namesOf(elsewhere)}`;
   throw rejected(action, why, `Give all nodes the same bucket, or a folder that they all mount. ${seeStatus}`);

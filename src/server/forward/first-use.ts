@@ -16,8 +16,7 @@ import {
   type TransientFeature,
   usedFeatures,
 } from "../../wire/features.ts";
-import type { ArchiveNode } from "../../wire/gen/tailrace/v1/archive_pb.ts";
-import { type ArchiveView, prepareArchive, requireArchive } from "./archive-view.ts";
+import { type ArchivePeers, type ArchiveView, prepareArchive, requireArchive } from "./archive-view.ts";
 import { itself } from "./peers.ts";
 import { hasReason } from "./rejections.ts";
 
@@ -35,8 +34,8 @@ interface FeatureRow {
   readonly beforeEachUse?: (use: Use) => void;
   /** Runs on the node that was called too, because an older leader may lack the check. */
   readonly beforeFirstUse?: (use: Use) => Promise<void> | undefined;
-  /** Runs on the catalogue's leader, just before it records the feature. */
-  readonly prepare?: (use: Use) => Promise<void>;
+  /** Runs on the catalogue's leader, just before it records the feature. The result is recorded with it. */
+  readonly prepare?: (use: Use) => Promise<string>;
   /** Whether the first use waits until this node's catalogue lists the feature, because the node acts on that. */
   readonly isAwaited?: true;
 }
@@ -53,7 +52,8 @@ const rows: Partial<Record<StoredFeature, FeatureRow>> = {
   [archiveFeature]: {
     beforeEachUse: ({ archive, id, action }) => requireArchive(archive, id, action),
     prepare: ({ archive, id, nodes, action }) =>
-      prepareArchive(requireArchive(archive, id, action), () => nodes.askArchives(), action),
+      prepareArchive(requireArchive(archive, id, action), nodes.archives(), action),
+    isAwaited: true,
   } satisfies FeatureRow,
   [currentLevel]: {
     // With a level and a policy, a node whose peer port is open would exit.
@@ -97,8 +97,7 @@ export class Features {
       // A policy or a token is its own record.
       if (feature === undefined) continue;
       await nodes.onLeader({ feature, action: use.action, requester }, async () => {
-        await row.prepare?.(use);
-        await streams.useFeature(feature);
+        await streams.useFeature(feature, await row.prepare?.(use));
       });
       if (row.isAwaited) await nodes.untilListed(feature);
     }
@@ -137,7 +136,7 @@ export interface GatePeers {
   checkPeerPorts(action: string): Promise<void>;
   /** A node that is down passes, so that subscriptions can be changed during its outage. */
   checkPushKey(fingerprint: string, action: string): Promise<void>;
-  askArchives(): readonly Promise<ArchiveNode>[];
+  archives(): ArchivePeers | undefined;
   /** Runs `record` if this node leads the catalogue. Otherwise the leader passes the gate itself. */
   onLeader(use: FirstUse, record: () => Promise<void>): Promise<void>;
   /** Waits briefly until this node's catalogue lists a feature that the leader has recorded. */
@@ -167,7 +166,7 @@ const noPeers: GatePeers = {
   checkSupport: pass,
   checkPeerPorts: pass,
   checkPushKey: pass,
-  askArchives: () => [],
+  archives: () => undefined,
   onLeader: (_use, record) => record(),
   untilListed: pass,
   transient: { event_digests: supported, short_lived_streams: supported },

@@ -134,8 +134,8 @@ export function proposeMessage(
   const { from } = message;
   switch (message.kind) {
     case "propose": {
-      const { clusterId, replicas } = message.proposal;
-      return { from, peerAddress, kind: { case: "propose", value: { clusterId, replicas: [...replicas] } } };
+      const { clusterId, replicas, level = "" } = message.proposal;
+      return { from, peerAddress, kind: { case: "propose", value: { clusterId, replicas: [...replicas], level } } };
     }
     case "accepted":
       return { from, peerAddress, kind: { case: "accepted", value: message.clusterId } };
@@ -161,7 +161,8 @@ export function readPropose({ from, kind }: ProposeRequest): BootstrapMessage {
           "Send a valid list",
         );
       }
-      return { kind: "propose", from, proposal: { clusterId, replicas } };
+      const level = supportedLevels.find((known) => known === kind.value.level);
+      return { kind: "propose", from, proposal: { clusterId, replicas, ...(level && { level }) } };
     }
     case "accepted":
       checkClusterId(kind.value);

@@ -7,6 +7,7 @@ import type { DescMethod, Message } from "@bufbuild/protobuf";
 import type { StreamOperation } from "../../access/operations.ts";
 import { type ErrorWords, invalidField, TailraceError } from "../../model/errors.ts";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
+import { moveFailed } from "../../push/courier.ts";
 import type { Sender } from "../../push/sender.ts";
 import type { Subscription } from "../../push/subscriptions.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
@@ -160,6 +161,10 @@ export function shownTo(
   const shown = { ...status };
   // The last error may come from the replay of an earlier dead-letter stream.
   if (lastError && isHidden(lastError.stream)) shown.lastError = { ...lastError, stream: "", offset: 0n };
+  // The cause may quote the settings of the dead-letter stream.
+  if (reason.startsWith(moveFailed) && !permissions.allows(call, "view", deadLetterStream)) {
+    shown.reason = `${moveFailed}. Ask an administrator of the cluster to check the dead-letter stream`;
+  }
   if (!isHidden(deadLetterStream)) return shown;
   if (reason.includes(`"${deadLetterStream}"`)) shown.reason = hiddenReason;
   return { ...shown, deadLetterStream: "", deadLetterStreamHidden: true };

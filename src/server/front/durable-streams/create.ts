@@ -7,7 +7,7 @@
  */
 import { fromBinary } from "@bufbuild/protobuf";
 import { anyBytesType, checkJsonValues, isJsonType, mediaTypeOf } from "../../../model/content-type.ts";
-import { TailraceError } from "../../../model/errors.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkRecords } from "../../../model/records.ts";
 import { asThrowawayId } from "../../../model/throwaway-id.ts";
 import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
@@ -45,17 +45,19 @@ export async function createStream(
     ? forkStream(api, call, creation, forkPoint)
     : api.pipeline.run(durableStreams.create, creation, call));
   const { created, contentType } = target;
-  const payload = declared || checkedPayload(api, body, contentType);
+  const mayView = api.permissions.allows(call, "view", name);
+  const payload = declared || (mayView ? checkedPayload : payloadOfHiddenType)(api, body, contentType);
   let end = created ? { nextOffset: target.firstOffset, isClosed: false } : undefined;
   if (payload.length > 0 || (close && created)) end = await appendFirst(api, call, target, { name, payload, close });
-  if (!created && api.permissions.allows(call, "view", name)) {
+  if (!created && mayView) {
     end = await api.pipeline.run(durableStreams.head, { name }, call);
   }
   if (end !== undefined && end.isClosed !== close) throw otherState(name, end.isClosed);
 
+  const shownType = mayView ? contentType || anyBytesType : settings.contentType;
   const headers = {
     ...(end && positionHeaders(end.nextOffset, end.isClosed)),
-    "content-type": contentType || anyBytesType,
+    ...(shownType && { "content-type": shownType }),
     ...(created && { location: web.location }),
   };
   return new Response(null, { status: created ? 201 : 200, headers });
@@ -67,6 +69,16 @@ function checkedPayload({ limits }: FrontContext, body: Uint8Array, contentType:
   if (payload.length > 0) checkRecords(payload, limits, "body", isJson);
   if (isJson) checkJsonValues(payload, "body");
   return payload;
+}
+
+/** The type may come from the defaults of a prefix, and the cause of a rejection would reveal it. */
+function payloadOfHiddenType(api: FrontContext, body: Uint8Array, contentType: string): Uint8Array {
+  try {
+    return checkedPayload(api, body, contentType);
+  } catch (error) {
+    if (!(error instanceof TailraceError)) throw error;
+    throw invalidField("body", "the stream doesn't accept it", "Send it with its Content-Type to learn why");
+  }
 }
 
 /** Undefined if the stream existed with other content, which a PUT leaves alone. */

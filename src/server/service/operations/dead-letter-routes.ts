@@ -8,8 +8,10 @@ import { create } from "@bufbuild/protobuf";
 import { anonymous, type Subject } from "../../../access/subject.ts";
 import { sleep } from "../../../base/sleep.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { holderOf } from "../../../model/holder.ts";
 import type { RouteSetter, StoredConsumerGroup } from "../../../wire/consumer-group.ts";
 import { type EndRoutesRequest, LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import type { SetGroupRequest } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { describeAtLeader } from "../../forward/describe.ts";
 import { itself } from "../../forward/peers.ts";
 import { forwardedUnchanged } from "../../forward/served-stream.ts";
@@ -39,6 +41,20 @@ export function setterOf({ permissions }: ApiContext, { caller }: Call): RouteSe
   if (subject.creator === undefined) return { holder: subject };
   const id = subject.name.slice(tokenPrefix.length);
   return { holder: subject.creator, token: { id, expiresMicros, isRevoked: false } };
+}
+
+/**
+ * The caller who chose the dead-letter stream stays checked, so restating it lends the route nobody's rights. Only the
+ * setter itself renews its credential that way. An access token may be in other hands than those of its creator.
+ */
+export function setterAfter(
+  { deadLetterStream, setter }: StoredConsumerGroup,
+  request: SetGroupRequest,
+  caller: RouteSetter | undefined,
+): RouteSetter | undefined {
+  if (request.takeOver || request.deadLetterStream !== deadLetterStream || setter === undefined) return caller;
+  const isSame = caller && holderOf(caller.holder) === holderOf(setter.holder) && !caller.token && !setter.token;
+  return isSame ? caller : setter;
 }
 
 /** Whether a group's route must not move records now. A route without a known setter always works. */
@@ -114,7 +130,10 @@ function ending(api: ApiContext, request: EndRoutesRequest): ConsumerRequest<unk
 
 /** The error of a failed move, for a worker. Only a worker that may append to the dead-letter stream gets the cause. */
 export function moveError(api: ApiContext, call: Call, deadLetterStream: string, error: unknown): unknown {
-  if (!(error instanceof TailraceError) || api.permissions.allows(call, "append", deadLetterStream)) return error;
+  if (!(error instanceof TailraceError)) return error;
+  const may = (operation: "append" | "view") => api.permissions.allows(call, operation, deadLetterStream);
+  const mayQuoteSettings = error.reason === "limit" || error.reason === "invalid_field";
+  if (may("append") && (may("view") || !mayQuoteSettings)) return error;
   const words = {
     what: "Cannot move a record to the group's dead-letter stream",
     why: "that stream did not accept it",

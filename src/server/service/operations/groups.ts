@@ -46,7 +46,14 @@ import {
   ownerOf,
   withNamedStream,
 } from "./consumer-requests.ts";
-import { checkDeadLetterStream, isMissing, isRouteStopped, isSetterUnknown, setterOf } from "./dead-letter-routes.ts";
+import {
+  checkDeadLetterStream,
+  isMissing,
+  isRouteStopped,
+  isSetterUnknown,
+  setterAfter,
+  setterOf,
+} from "./dead-letter-routes.ts";
 
 const { method } = ConsumerService;
 
@@ -140,10 +147,14 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   const leaseMs = request.leaseMs === undefined ? undefined : leaseMsOf(request.leaseMs);
   const isMove = request.offset !== undefined;
   const offset = optionalPosition(request.offset ?? request.startOffset, isMove ? "offset" : "start_offset");
-  const setter = deadLetterStream ? await checkRoute(api, request, deadLetterStream, call) : undefined;
+  if (request.takeOver && !deadLetterStream) {
+    throw invalidField("take_over", "the request has no dead-letter stream", "Name the stream of the route too");
+  }
+  const caller = deadLetterStream ? await checkRoute(api, request, deadLetterStream, call) : undefined;
+  const setter = (known: StoredConsumerGroup) => setterAfter(known, request, caller);
   const check = (group: StoredConsumerGroup) => {
     call.authorize();
-    if (setter?.token !== undefined && isMissing(api, setter.token)) throw tokenRevoked();
+    if (caller?.token !== undefined && isMissing(api, caller.token)) throw tokenRevoked();
     // Short leases or an earlier position would send any record along the route.
     const why = group.deadLetterStream === "" ? undefined : api.permissions.whyNot(call, "read", group.stream, routing);
     if (why !== undefined) throw why;
@@ -178,7 +189,7 @@ const routing = "route dead letters from";
 
 /**
  * Checks that the caller could copy the records itself, because the node later does so under its own identity. Resolves
- * with the setter to store.
+ * with the caller as a setter.
  */
 async function checkRoute(
   api: ApiContext,

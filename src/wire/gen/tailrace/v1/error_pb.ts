@@ -237,7 +237,8 @@ export type Limit = Message<"tailrace.v1.Limit"> & {
   name: string;
 
   /**
-   * Its value, in the unit that the name ends with.
+   * Its value, in the unit that the name ends with. If the limit is a setting of a stream that the caller may not view,
+   * this is only a size below `actual` to try next.
    *
    * @generated from field: uint64 value = 2;
    */

@@ -30,6 +30,7 @@ import {
   staleAfterMs,
   withinDeadline,
 } from "./leader-route.ts";
+import { type CopyState, nextSource, type Progress } from "./next-source.ts";
 import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
@@ -54,6 +55,8 @@ export interface ClusterStreamOptions {
   readonly views: WeakMap<LocalStream, RemoteView>;
   readonly requester: Requester;
 }
+
+type Attempt<T> = { readonly answer: T } | { readonly progress: Progress; readonly error?: unknown };
 
 /** How long a forwarded read waits for the repair of the local copy, and how often it tries again. */
 const repairMaxWaitMs = 1_000;
@@ -149,7 +152,7 @@ export class ClusterStream implements ServedStream {
 
   ready(): Promise<void> {
     const label = this.#label("read stream");
-    return this.#hereOrThere(
+    return this.#serve(
       label,
       () => this.#local.ready(),
       async () => {
@@ -201,7 +204,7 @@ export class ClusterStream implements ServedStream {
   async read(request: ServedRead): Promise<ServedReadResult> {
     const label = this.#label("read stream");
     const { startOffset, ...rest } = request;
-    return await this.#hereOrThere(
+    return await this.#serve(
       label,
       async () => {
         await this.#checkStart(startOffset);
@@ -225,7 +228,7 @@ export class ClusterStream implements ServedStream {
 
   async resolve(start: Start): Promise<number> {
     const label = this.#label("read stream");
-    return await this.#hereOrThere(
+    return await this.#serve(
       label,
       async () => {
         if (start.at === "offset") await this.#checkStart(start.offset);
@@ -300,7 +303,7 @@ export class ClusterStream implements ServedStream {
   atHolder<T>({ verb, here, there }: StreamRequest<T>): Promise<T> {
     const label = this.#label(verb);
     const forward = (node: string, callOptions: PeerCallOptions) => this.#forward(node, there, callOptions);
-    return this.#hereOrThere(
+    return this.#serve(
       label,
       () => here(this.#local),
       () => this.#view().ask(label, forward, this.#requester),
@@ -375,37 +378,72 @@ export class ClusterStream implements ServedStream {
     return true;
   }
 
-  /**
-   * Runs `here` on the local log. Runs `there` instead if this node has no usable replica, or if the log moves to
-   * another node meanwhile. A corrupt replica is used only if no other node can serve the request.
-   */
-  async #hereOrThere<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+  /** Tries the sources that `nextSource` chooses. `here` reads the local log, and `there` asks other nodes. */
+  async #serve<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const local = this.#local.log.replica;
     if (local?.isOnDemand && local.isIncomplete) await this.#wakeForRead(local);
-    const replica = this.#replica;
-    if (replica === undefined) return await this.#there(label, here, there);
     // Only the catalogue's replica can be incomplete here. It must catch up with the leader before it is read.
-    if (replica.isIncomplete) await this.confirm();
-    if (replica.isCorrupt) return await this.#avoidCorruption(label, here, there);
-    try {
-      const answer = await here();
-      if (this.#local.log.replica === replica) return answer;
-    } catch (error) {
-      if (error instanceof ArchiveDamageError) throw error;
-      if (error instanceof HistoryUnknownError) return await this.#elsewhere(error, there);
-      if (isCorruption(error) && !this.deleted) return await this.#avoidCorruption(label, here, there);
-      if (this.#local.log.replica === replica || this.deleted) throw this.#explain(label, error);
+    if (this.#replica?.isIncomplete) await this.confirm();
+    let leaderless: unknown;
+    let last: Attempt<T> = { progress: "began" };
+    while ("progress" in last) {
+      const source = nextSource(this.#copyState(), last.progress);
+      if (source === "intact copy" || source === "longer history") this.#view().advance(this.#local);
+      switch (source) {
+        case "local":
+          leaderless = undefined;
+          last = await this.#tryHere(label, here);
+          break;
+        case "leader":
+          leaderless = await this.#syncWithLeader();
+          last = { progress: "asked leader" };
+          break;
+        case "others":
+        case "intact copy":
+          last = await tryThere(there);
+          break;
+        case "longer history":
+          return await there();
+        case "local after repair":
+          return await this.#afterRepair(label, here);
+        case "local as last resort":
+          return await this.#asLastResort(label, here, last.error);
+        case "none":
+          throw leaderless ?? last.error;
+      }
     }
-    return await this.#there(label, here, there);
+    return last.answer;
   }
 
-  /** Serves a request for records that are below the base of the local copy, and that this node can't find. */
-  async #elsewhere<T>(unknown: HistoryUnknownError, there: () => Promise<T>): Promise<T> {
-    // A dormant replica catches up only once the group has a leader.
-    this.#local.log.replica?.seekLeader();
-    if (this.#requester.routing === "forwarded" || otherHolders(this.#context, this.id).length === 0) throw unknown;
-    this.#view().advance(this.#local);
-    return await there();
+  #copyState(): CopyState {
+    const isForwarded = this.#requester.routing === "forwarded";
+    const replica = this.#replica;
+    const unusable = this.#local.log.replica?.isIncomplete === false ? "lagging" : "none";
+    const usable = replica?.isCorrupt ? "corrupt" : "current";
+    return {
+      copy: replica ? usable : unusable,
+      needsLeader: !isForwarded && !this.#views.get(this.#local)?.isKnown,
+      canForward: () => !isForwarded && otherHolders(this.#context, this.id).length > 0,
+    };
+  }
+
+  async #tryHere<T>(label: RequestLabel, here: () => Promise<T>): Promise<Attempt<T>> {
+    const { log } = this.#local;
+    const { replica } = log;
+    try {
+      const answer = await here();
+      if (log.replica === replica) return { answer };
+    } catch (error) {
+      if (error instanceof ArchiveDamageError) throw error;
+      if (error instanceof HistoryUnknownError) {
+        // A dormant replica catches up only once the group has a leader.
+        log.replica?.seekLeader();
+        return { progress: "lacks history", error };
+      }
+      if (isCorruption(error) && !this.deleted) return { progress: "found corruption" };
+      if (log.replica === replica || this.deleted) throw this.#explain(label, error);
+    }
+    return { progress: "log moved" };
   }
 
   /**
@@ -418,8 +456,7 @@ export class ClusterStream implements ServedStream {
     if (!replica.isIncomplete || this.#route.elsewhere !== undefined) return;
     replica.seekLeader();
     // Only a voter can get a leader by itself, and a client's own request asks the leader next.
-    const isAsking = this.#requester.routing !== "forwarded" && !this.#views.get(this.#local)?.isKnown;
-    if (isAsking || replica.leadership.kind === "observing") return;
+    if (this.#copyState().needsLeader || replica.leadership.kind === "observing") return;
     const changes: Events = (listener) => {
       const stops = [replica.onLeadership(listener), replica.onCommit(listener)];
       return () => {
@@ -433,14 +470,10 @@ export class ClusterStream implements ServedStream {
     );
   }
 
-  /** Serves a request although the local copy is corrupt. */
-  async #avoidCorruption<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+  /** Serves a request from the corrupt local copy. */
+  async #afterRepair<T>(label: RequestLabel, here: () => Promise<T>): Promise<T> {
     const { clock } = this.#context;
     const isOnlyCopy = otherHolders(this.#context, this.id).length === 0;
-    if (!isOnlyCopy && this.#requester.routing !== "forwarded") {
-      this.#view().advance(this.#local);
-      return await this.#thereOrHere(label, here, there);
-    }
     // A forwarded request can't go to a third node, and the other copies may be corrupt, too. So give the repair time.
     const endMs = clock.monotonicMs() + (isOnlyCopy ? 0 : withinDeadline(this.#requester, repairMaxWaitMs));
     for (const { replica } = this.#local.log; ; await sleep(clock, repairPollMs)) {
@@ -453,40 +486,13 @@ export class ClusterStream implements ServedStream {
     }
   }
 
-  /**
-   * Sends the request to other nodes. If none responds, falls back to the local copy if that copy was complete at some
-   * point, even though it may lag now. The first request after startup checks with the leader, because a follower may
-   * be behind the offsets that this node served before the restart.
-   */
-  async #there<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
-    const isFirst = this.#requester.routing !== "forwarded" && !this.#view().isKnown;
-    const leaderless = isFirst ? await this.#syncWithLeader() : undefined;
-    // The log may have been moved here meanwhile.
-    if (isFirst && this.#replica !== undefined) return await this.#hereOrThere(label, here, there);
-    return await this.#thereOrHere(label, here, there, leaderless);
-  }
-
-  /** @param leaderless The error to report if no node can serve the request, and the stream has no leader. */
-  async #thereOrHere<T>(
-    label: RequestLabel,
-    here: () => Promise<T>,
-    there: () => Promise<T>,
-    leaderless?: unknown,
-  ): Promise<T> {
-    let isCorruptThere: boolean;
-    try {
-      return await there();
-    } catch (error) {
-      isCorruptThere = isCorruption(error);
-      if (!isUnavailable(error) && !isCorruptThere) throw error;
-      const { replica } = this.#local.log;
-      if (replica === undefined || replica.isIncomplete) throw leaderless ?? error;
-    }
+  /** Serves a request from a lagging or corrupt local copy, after the other nodes have failed with `errorThere`. */
+  async #asLastResort<T>(label: RequestLabel, here: () => Promise<T>, errorThere: unknown): Promise<T> {
     try {
       return await here();
     } catch (error) {
       if (error instanceof ArchiveDamageError) throw error;
-      throw isCorruption(error) && !isCorruptThere ? noIntactCopy(label, error) : this.#explain(label, error);
+      throw isCorruption(error) && !isCorruption(errorThere) ? noIntactCopy(label, error) : this.#explain(label, error);
     }
   }
 
@@ -538,6 +544,15 @@ export class ClusterStream implements ServedStream {
 
   #label(verb: string): RequestLabel {
     return { what: `Cannot ${verb} "${this.name}"`, stream: this.name };
+  }
+}
+
+async function tryThere<T>(there: () => Promise<T>): Promise<Attempt<T>> {
+  try {
+    return { answer: await there() };
+  } catch (error) {
+    if (!isUnavailable(error) && !isCorruption(error)) throw error;
+    return { progress: "others failed", error };
   }
 }
 

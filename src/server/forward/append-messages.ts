@@ -8,8 +8,36 @@ import type { AppendOptions, AppendResult } from "../../stream/types.ts";
 import { AppendRequestSchema, type AppendResponse, AppendResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { toMicros } from "../../wire/timestamp.ts";
+import type { LeaderRequest } from "./served-stream.ts";
 
 export const appendPath = "/tailrace.v1.LogService/Append";
+
+interface Append {
+  readonly stream: string;
+  readonly payload: Uint8Array;
+  /** The client's serialized AppendRequest, if it can be forwarded unchanged. */
+  readonly message?: Uint8Array | undefined;
+}
+
+/** An append at the stream's leader. @param answer Receives the serialized AppendResponse of another node. */
+export function appendAtLeader<T>(
+  append: Append,
+  options: AppendOptions,
+  answer: (response: Uint8Array) => T,
+): LeaderRequest<AppendResult | T> {
+  const { stream, payload } = append;
+  return {
+    verb: "append to stream",
+    here: (found) => found.append(payload, options),
+    there: {
+      path: appendPath,
+      message: (id) => withStreamId(append.message ?? appendMessage(stream, payload, options), id),
+      answer,
+    },
+    // Any other append would be stored twice if only its response was lost
+    repeats: options.producer !== undefined || (options.close === true && payload.length === 0),
+  };
+}
 
 /**
  * Returns a serialized AppendRequest.

@@ -19,7 +19,7 @@ import { ArchiveDamageError, HistoryUnknownError, pastEnd } from "../../stream/s
 import type { AppendOptions, AppendResult, PipelineState, Receipt, Requester, Start } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
+import { appendAtLeader, readAppendResponse } from "./append-messages.ts";
 import {
   groupOf,
   isCutOff,
@@ -319,16 +319,7 @@ export class ClusterStream implements ServedStream {
   }
 
   #append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult> {
-    return this.atLeader({
-      verb: "append to stream",
-      here: (stream) => stream.append(payload, options),
-      there: {
-        path: appendPath,
-        message: (streamId) => withStreamId(appendMessage(this.name, payload, options), streamId),
-        answer: readAppendResponse,
-      },
-      repeats: options.producer !== undefined,
-    });
+    return this.atLeader(appendAtLeader({ stream: this.name, payload }, options, readAppendResponse));
   }
 
   #newPipeline(state: PipelineState): PipelinedAppends {

@@ -1,8 +1,7 @@
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import type { AppendResult, Stream } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
-import { appendMessage, appendPath, withStreamId } from "../../forward/append-messages.ts";
-import type { LeaderRequest } from "../../forward/served-stream.ts";
+import { appendAtLeader } from "../../forward/append-messages.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { shownError } from "../shown-error.ts";
@@ -26,16 +25,7 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
   if (gate !== undefined) await gate;
   let stream = knownStream(api, command, call) ?? (await call.raceDeadline(streamForAppend(api, command, call)));
   call.fate = "unknown";
-  const appending: LeaderRequest<Appended> = {
-    verb: "append to stream",
-    here: (found) => found.append(payload, options),
-    there: {
-      path: appendPath,
-      message: (id) => withStreamId(command.message ?? appendMessage(command.stream, payload, options), id),
-      answer: (response) => response,
-    },
-    repeats: options.producer !== undefined || (options.close === true && payload.length === 0),
-  };
+  const appending = appendAtLeader(command, options, (response) => response);
   for (let isLast = streamId !== undefined; ; isLast = true) {
     const { name } = stream;
     const startMs = api.clock.monotonicMs();

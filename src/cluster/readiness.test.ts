@@ -44,6 +44,7 @@ function replica(id: number, state: Replica): Group {
     behind: undefined,
     leads: true,
     lagsSinceMs: undefined,
+    reportsLag: true,
     restartAt: undefined,
     fetchedAtMs: 0,
     fetchedDurable: end,

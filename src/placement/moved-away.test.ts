@@ -94,6 +94,7 @@ describe("its replica may leave", () => {
     behind: undefined,
     leads: true,
     lagsSinceMs: undefined,
+    reportsLag: true,
     restartAt: undefined,
     fetchedAtMs: 0,
     fetchedDurable: 3,

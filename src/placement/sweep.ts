@@ -90,6 +90,14 @@ export class Sweep {
     if (this.#firstAtMs !== undefined) this.#visit(stream);
   }
 
+  /** Called when a node can be reached again. It may have led groups that are dormant by now. */
+  regained(node: NodeId): void {
+    const due = this.#due.get(node);
+    if (due === undefined) return;
+    due.retryMs = retryMinMs;
+    if (Number.isFinite(due.atMs)) due.atMs = 0;
+  }
+
   /** Whether this node has yet to get batches of a queued stream, or its vote. Other work leaves its copy as it is. */
   lacks({ id, nodes }: SweptStream): boolean {
     if (!this.queue.has(id)) return false;

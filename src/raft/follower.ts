@@ -58,6 +58,7 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void
     behind: undefined,
     leads: false,
     lagsSinceMs: undefined,
+    reportsLag: false,
     restartAt: undefined,
     ownLogIsValid: false,
     fetchedAtMs: 0,

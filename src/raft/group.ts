@@ -38,6 +38,8 @@ export interface Upstream {
   leads: boolean;
   /** When the upstream itself was last up to date. Undefined if it is now. */
   lagsSinceMs: number | undefined;
+  /** False for an older version. */
+  reportsLag: boolean;
   /** The log is about to be replaced by the checkpoint at this index. */
   restartAt: number | undefined;
   /** After a mismatch with the upstream, this replica verified its own log and found it valid. */
@@ -259,6 +261,8 @@ export interface Group {
   readonly mayBeDormant: boolean;
   /** When the replica last had something to do. */
   activeAtMs: number;
+  /** Since when the replica has had no word from a leader, even through its upstream. Undefined while it has. */
+  leaderlessSinceMs: number | undefined;
   /** Until this time, something waits for a leader. */
   neededUntilMs: number;
 }
@@ -312,6 +316,7 @@ export function openGroup(
     commitIsCurrent: isSole,
     mayBeDormant,
     activeAtMs: 0,
+    leaderlessSinceMs: undefined,
     neededUntilMs: 0,
   };
 }

@@ -4,7 +4,7 @@
  * the replicas that fetch from it, and they count from the same time.
  * @module
  */
-import { type Group, type PendingFetch, type Upstream, upstreamOf } from "./group.ts";
+import { type Group, isOnlyVoter, type PendingFetch, type Upstream, upstreamOf } from "./group.ts";
 import { quorumContactAtMs } from "./quorum.ts";
 import { type StepContext, sendToFollower } from "./step-context.ts";
 import type { LeaderMessage, RaftSettings } from "./types.ts";
@@ -24,6 +24,16 @@ export function currentAtMs(g: Group, nowMs: number, context: StepContext): numb
   const upstream = upstreamOf(g);
   if (!upstream?.isAccepted) return never;
   return upstream.behind?.currentAtMs ?? confirmedAtMs(upstream, context);
+}
+
+/** Updates `leaderlessSinceMs`. A sole voter needs no leader, and an upstream that reports no lag is trusted. */
+export function trackLeader(g: Group, context: StepContext): void {
+  const { nowMs } = context;
+  const upstream = upstreamOf(g);
+  const isLed = upstream?.isAccepted
+    ? !upstream.reportsLag || currentAtMs(g, nowMs, context) !== never
+    : g.role.kind === "leader" || isOnlyVoter(g);
+  g.leaderlessSinceMs = isLed ? undefined : (g.leaderlessSinceMs ?? nowMs);
 }
 
 /** Returns the latest time at which `reportedCommit` is known to have been the group's commit index. */
@@ -50,6 +60,7 @@ export function updateLag(upstream: Upstream, commit: number, context: StepConte
 
 /** The upstream reported its own lag. */
 export function upstreamLags(upstream: Upstream, reportedMs: number | undefined, context: StepContext): void {
+  upstream.reportsLag = reportedMs !== undefined;
   // An older version reports none. Unless it leads, it may be cut off from the leader.
   const lagMs = reportedMs ?? (upstream.requiresLeader ? 0 : Number.POSITIVE_INFINITY);
   if (lagMs === 0) upstream.lagsSinceMs = undefined;

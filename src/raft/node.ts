@@ -10,7 +10,7 @@ import type { Effect, RaftEvent } from "./effects.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
 import { type FirstNumbers, type Group, isCampaigning, type OpenedGroup, openGroup } from "./group.ts";
 import type { Input } from "./inputs.ts";
-import { currentAtMs, lagToleranceMs, reportLag } from "./lag.ts";
+import { currentAtMs, lagToleranceMs, reportLag, trackLeader } from "./lag.ts";
 import { stepDownForDisk } from "./leader.ts";
 import { checkQuorum } from "./quorum.ts";
 import { deadlineOf, stepCall, stepInput, stepTime } from "./step.ts";
@@ -218,6 +218,7 @@ export class RaftNode implements NodeContext {
 
   /** Updates the node's bookkeeping for a group after that group has been stepped. */
   #stepped(group: Group): void {
+    trackLeader(group, this);
     this.#deadlines.set(group.group, deadlineOf(group, this.settings.electionMaxMs));
     if (group.role.kind === "leader" && group.role.reads.length > 0) this.readers.add(group.group);
     else this.readers.delete(group.group);

@@ -271,6 +271,11 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return this.driver.core.lagMs(this.group, this.driver.options.clock.monotonicMs());
   }
 
+  get leaderlessMs(): number {
+    const sinceMs = this.state?.leaderlessSinceMs;
+    return sinceMs === undefined ? 0 : this.driver.options.clock.monotonicMs() - sinceMs;
+  }
+
   /** Prepares for an append: a leader begins its term, and a replica that has a leader only on demand campaigns. */
   requestLeader(): void {
     const { state } = this;

@@ -156,6 +156,11 @@ export class Replica implements ReplicaMachine {
     return this.isDormant && this.isClosed ? 0 : this.#consensus.lagMs;
   }
 
+  /** See `Consensus.leaderlessMs`. */
+  get leaderlessMs(): number {
+    return this.#consensus.leaderlessMs ?? 0;
+  }
+
   /**
    * End of the committed batches. The base checkpoint always counts as committed, even if no commit index is known yet.
    */

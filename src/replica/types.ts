@@ -79,6 +79,8 @@ export interface Consensus {
   readonly isTermDurable: boolean;
   /** Time since this replica last had all batches that the leader reported as committed. Undefined without a leader. */
   readonly lagMs: number | undefined;
+  /** How long this replica has been awake without word from a leader. */
+  readonly leaderlessMs?: number;
   /** The commit index of the group. Undefined until a leader has reported it. */
   readonly committedEnd: number | undefined;
   /** The group was closed, and rejects all requests. */

@@ -8,7 +8,9 @@ import { Reconciler } from "../../placement/reconciler.ts";
 import { Sweep } from "../../placement/sweep.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
 import { ClusterStreams } from "../../server/forward/cluster-streams.ts";
+import { Contacts } from "../../server/forward/contacts.ts";
 import { Forward } from "../../server/peer/forward.ts";
+import { askWhetherReads } from "../../server/peer/health.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
@@ -47,10 +49,18 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     answerMaxMs: limits.forwardMaxMs,
   });
   disposal.defer("peers", () => forward.close());
+  const contacts: Contacts = new Contacts({
+    clock: systemClock,
+    // Any response will do. This question waits longer than the one for health, which a far node may miss.
+    ping: async (peer) => (await others.ask(peer, (to) => askWhetherReads(to, peer, "many_streams"))) !== undefined,
+    regained: (peer) => sweep.regained(peer),
+  });
+  disposal.defer("streams", () => contacts.stop());
   let readiness: Readiness | undefined;
   const routed = new ClusterStreams({
     local: streams,
     peers: forward,
+    contacts,
     clock: systemClock,
     limits,
     createOnAppend,

@@ -272,7 +272,7 @@ describe("a stream without a local copy", () => {
     await until(() => stream.highWatermark === 2);
     end = 8;
     await until(() => stream.highWatermark === 8);
-    assert.deepEqual(waits.slice(0, 2), [1, 3]);
+    assert.deepEqual(waits.slice(0, 2), [0, 3]);
     assert.ok(wakes >= 2);
     stop();
     end = 9;
@@ -343,7 +343,7 @@ describe("a stream whose log moves away from this node", () => {
     await log.leave();
     assert.equal(wakes, 1);
     await until(() => stream.highWatermark === 9);
-    assert.deepEqual(asked[0]?.atLeastOffset, 3);
+    assert.deepEqual(asked[0]?.atLeastOffset, 2);
     // The log is moved here again, and starts empty.
     group.commit(1, 0);
     group.isIncomplete = true;

@@ -20,6 +20,7 @@ import type { AppendOptions, AppendResult, PipelineState, Receipt, Requester, St
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendAtLeader, readAppendResponse } from "./append-messages.ts";
+import { staleAfterMs } from "./contacts.ts";
 import {
   groupOf,
   isCutOff,
@@ -27,7 +28,7 @@ import {
   otherHolders,
   type RouteContext,
   rejectionOfChange,
-  staleAfterMs,
+  silentHolders,
   withinDeadline,
 } from "./leader-route.ts";
 import { type CopyState, nextSource, type Progress } from "./next-source.ts";
@@ -70,8 +71,6 @@ export class ClusterStream implements ServedStream {
   readonly #views: WeakMap<LocalStream, RemoteView>;
   readonly #requester: Requester;
   readonly #route: LeaderRoute;
-  /** Since when each call of `isStale` has found the stream without a source of new records. */
-  #unfedSinceMs: number | undefined;
   #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
 
   constructor({ context, local, views, requester }: ClusterStreamOptions) {
@@ -122,18 +121,15 @@ export class ClusterStream implements ServedStream {
     const context = this.#context;
     const replica = this.#replica;
     const lagMs = this.closed ? 0 : replica?.lagMs;
-    if (lagMs !== undefined) {
-      this.#unfedSinceMs = undefined;
-      return lagMs >= staleAfterMs;
-    }
-    // A dormant replica needs no leader, and an older node doesn't tell an observer its lag.
-    const isUnfed = replica
-      ? !replica.isOnDemand && this.#local.log.stored.nodes.includes(context.peers.self)
-      : this.#view().isUnserved;
-    const nowMs = context.clock.monotonicMs();
-    this.#unfedSinceMs = isUnfed ? (this.#unfedSinceMs ?? nowMs) : undefined;
-    const hasLostContact = isCutOff(context) || nowMs - (this.#unfedSinceMs ?? nowMs) >= staleAfterMs;
-    return hasLostContact && otherHolders(context, this.id).length > 0;
+    if (lagMs !== undefined) return lagMs >= staleAfterMs;
+    if (otherHolders(context, this.id).length === 0) return false;
+    if (isCutOff(context)) return true;
+    if (replica === undefined) return this.#view().isStale;
+    if (!replica.isOnDemand) return replica.leaderlessMs >= staleAfterMs;
+    // A dormant replica waits for the next leader's announcement, so each node that could lead must reach it.
+    const silent = silentHolders(context, this.id);
+    // rule dormant-needs-contact: otherwise its readers would miss the records of a leader that it can't hear
+    return silent.some(context.isAlive) || 2 * silent.length >= context.holders(this.id).length;
   }
 
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;

@@ -29,7 +29,6 @@ import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import {
   groupOf,
-  isCutOff,
   LeaderRoute,
   type LeaderWork,
   type RouteContext,
@@ -205,7 +204,7 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   isStale(): boolean {
-    return isCutOff(this.#context);
+    return this.get(metaName).isStale();
   }
 
   list(

@@ -23,6 +23,7 @@ import {
 import type { Leadership } from "../../replica/types.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import type { Requester } from "../../stream/types.ts";
+import { type Contacts, staleAfterMs } from "./contacts.ts";
 import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
 import {
   afterUnknownOutcome,
@@ -45,6 +46,7 @@ export interface RouteContext {
   readonly whyNoChanges?: () => { readonly why: string; readonly todo: string } | undefined;
   /** How long this node has known no leader of the cluster. */
   readonly leaderlessMs?: () => number;
+  readonly contacts?: Contacts;
   /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
   /** Whether gossip considers another node alive. */
@@ -429,12 +431,14 @@ export function isDown(context: RouteContext, group: number, node: string): bool
   return node !== peers.self && !isAlive(node) && otherHolders(context, group).some(isAlive);
 }
 
-/** A node counts as stale after this long without contact with a leader. An election takes less. */
-export const staleAfterMs = 5_000;
-
 /** Whether this node has lost contact with its cluster, or the cluster has lost its majority. */
 export function isCutOff({ leaderlessMs }: RouteContext): boolean {
   return (leaderlessMs?.() ?? 0) >= staleAfterMs;
+}
+
+/** The other nodes that hold a group, and that this node can't reach. */
+export function silentHolders(context: RouteContext, group: number): readonly string[] {
+  return otherHolders(context, group).filter((node) => context.contacts?.isSilent(node));
 }
 
 /** The shorter of `maxMs` and the time until the client's deadline. */

@@ -82,6 +82,8 @@ export interface PeerReadResponse extends ServedReadResult {
   readonly lagMs: number | undefined;
   /** The stream is closed, and the response has reached its end. */
   readonly closed?: true;
+  /** The responding node has lost contact with the leader. */
+  readonly stale?: true;
 }
 
 /** One AppendStream call to another node. Its appends are stored in order, up to the first one that is rejected. */

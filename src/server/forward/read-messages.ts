@@ -60,7 +60,7 @@ function startPosition(start: Start): NonNullable<MessageInitShape<typeof Positi
 
 /** Decodes all fields of a serialized ReadResponse except its batches. */
 export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"> {
-  const { nextOffset, logStart, highWatermark, lagMs, digest, closed } = fromBinary(
+  const { nextOffset, logStart, highWatermark, lagMs, digest, closed, stale } = fromBinary(
     ReadResponseSchema,
     splitRecords(response).rest,
   );
@@ -71,6 +71,7 @@ export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"
     lagMs,
     ...(digest && { digest }),
     ...(closed && { closed }),
+    ...(stale && { stale }),
   };
 }
 

@@ -11,7 +11,8 @@ import { isCorruption } from "../../replica/replica-errors.ts";
 import type { StreamLog } from "../../stream/stream-log.ts";
 import type { Requester } from "../../stream/types.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { isDown, otherHolders, type RouteContext, withinDeadline } from "./leader-route.ts";
+import { staleAfterMs } from "./contacts.ts";
+import { isDown, otherHolders, type RouteContext, silentHolders, withinDeadline } from "./leader-route.ts";
 import {
   itself,
   NoResponseError,
@@ -34,6 +35,8 @@ const seenMaxWaitMs = 1_000;
 const newestMaxBytes = 64 << 10;
 /** Pause after a long poll that failed. */
 const pollRetryMs = 500;
+/** For this long, a node that was stale is asked after those that merely had no news. */
+const avoidStaleMs = 600_000;
 /** A read that takes longer than this is probably waiting for the archive. So will the stream's other reads, then. */
 const readMaxMs = 1_000;
 const stalledReadMaxMs = 5;
@@ -51,11 +54,18 @@ export class RemoteView {
   readonly #reads = new Set<{ readonly sinceMs: number }>();
   /** The node that responded last. It is asked first. */
   #node: string | undefined;
+  /** Nodes that are asked after the others, in the order of these times. */
+  readonly #avoidedUntilMs = new Map<string, number>();
+  /** The node that the running poll waits for. */
+  #polledNode: string | undefined;
   #logStart = 0;
   #highWatermark = 0;
   #lagMs: number | undefined;
   #isKnown = false;
-  #isUnserved = false;
+  /** Whether the last response came from a stale node. */
+  #isSourceStale = false;
+  /** Since when requests have found no copy that has reached `seenOffset`. */
+  #unservedSinceMs: number | undefined;
   #isDeleted = false;
   #isClosed = false;
   /** The stream's `losses` when the running loop of long polls began. Undefined if none runs. */
@@ -94,9 +104,12 @@ export class RemoteView {
     return this.#lagMs;
   }
 
-  /** Whether the last request found no copy that has reached `seenOffset`. */
-  get isUnserved(): boolean {
-    return this.#isUnserved;
+  /** Whether the view has no source that is in contact with the leader. */
+  get isStale(): boolean {
+    const nowMs = this.#context.clock.monotonicMs();
+    const source = this.#polledNode ?? this.#node;
+    const isSourceSilent = silentHolders(this.#context, this.#stream.id).some((node) => node === source);
+    return this.#isSourceStale || isSourceSilent || nowMs - (this.#unservedSinceMs ?? nowMs) >= staleAfterMs;
   }
 
   get isDeleted(): boolean {
@@ -175,6 +188,11 @@ export class RemoteView {
     const response = await this.#context.peers.call(node, readPath, readRequest(this.#stream, read), callOptions);
     const ends = readEnds(response);
     this.#node = node;
+    this.#context.contacts?.heard(node);
+    // rule stale-source-is-passed-on: otherwise this node's readers would take the other node's end for the stream's
+    this.#isSourceStale = ends.stale === true || (!ends.closed && (ends.lagMs ?? 0) >= staleAfterMs);
+    if (this.#isSourceStale) this.#avoidedUntilMs.set(node, this.#context.clock.monotonicMs() + avoidStaleMs);
+    else this.#avoidedUntilMs.delete(node);
     const isShorter = read.linearizable && (ends.highWatermark < seenOffset || (wasClosed && !ends.closed));
     // rule leader-voids-seen-end: the catalogue doesn't announce an offline repair, and may announce a recovery late
     if (isShorter || (wasClosed && ends.highWatermark > seenOffset)) this.#log.recordsLost();
@@ -198,7 +216,7 @@ export class RemoteView {
       this.#newest = undefined;
     }
     this.advance(ends);
-    this.#isUnserved = false;
+    this.#unservedSinceMs = undefined;
     this.#lagMs = ends.lagMs;
     this.#isClosed ||= ends.closed === true;
     if (isNews) for (const listener of [...this.#listeners]) listener();
@@ -226,19 +244,16 @@ export class RemoteView {
     ask: (node: string, callOptions: PeerCallOptions) => Promise<T>,
     requester: Requester,
   ): Promise<T> {
-    const { limits, isAlive, onMembers } = this.#context;
+    const { clock, limits, isAlive, onMembers } = this.#context;
     if (requester.routing === "forwarded") throw noHolder(label);
     const holders = otherHolders(this.#context, this.#stream.id);
-    const known = this.#node !== undefined && isAlive(this.#node) ? [this.#node] : [];
-    // While a stream moves, the node that it is leaving may have the only complete copy.
-    const nodes = new Set([...known.filter((node) => holders.includes(node)), ...holders, ...known]);
     let last: unknown = noHolder(label);
     const corruptions: TailraceError[] = [];
     const archiveFailures: unknown[] = [];
     const { seenOffset } = this;
     /** The ends of the copies that were too short for the request. */
     const shortEnds: number[] = [];
-    for (const node of nodes) {
+    for (const node of this.#inOrder(holders)) {
       const timeoutMs = withinDeadline(requester, limits.forwardMaxMs);
       const abort = new AbortController();
       const wasAlive = isAlive(node);
@@ -256,19 +271,34 @@ export class RemoteView {
         else if (error instanceof TailraceError) {
           last = error;
           if (error.facts.nextOffset !== undefined) shortEnds.push(error.facts.nextOffset);
-          this.#isUnserved &&= Math.max(...shortEnds) < seenOffset;
         }
       } finally {
         stop();
       }
     }
     if (archiveFailures.length > 0) throw archiveFailures.find(isCorruption) ?? archiveFailures[0];
-    this.#isUnserved = Math.max(...shortEnds) < seenOffset;
+    const isUnserved = Math.max(...shortEnds) < seenOffset;
+    if (isUnserved) this.#unservedSinceMs ??= clock.monotonicMs();
     // Either these copies lag, or the stream has lost records. The next request asks the leader.
-    if (shortEnds.length > 0 && this.#isUnserved) this.#isKnown = false;
+    if (shortEnds.length > 0 && isUnserved) this.#isKnown = false;
     const [corruption] = corruptions;
     if (corruption === undefined) throw last;
     throw corruptions.length >= holders.length ? corruption : noIntactCopy(label, corruption);
+  }
+
+  /** Yields the best of the remaining nodes. That may change while a request waits for one of them. */
+  *#inOrder(holders: readonly string[]): Generator<string, void> {
+    const { isAlive, contacts } = this.#context;
+    const known = this.#node !== undefined && isAlive(this.#node) ? [this.#node] : [];
+    // While a stream moves, the node that it is leaving may have the only complete copy.
+    const left = new Set([...known.filter((node) => holders.includes(node)), ...holders, ...known]);
+    const rank = (node: string) =>
+      isAlive(node) && !contacts?.isSilent(node) ? (this.#avoidedUntilMs.get(node) ?? 0) : Number.POSITIVE_INFINITY;
+    while (left.size > 0) {
+      const best = [...left].reduce((first, node) => (rank(node) < rank(first) ? node : first));
+      left.delete(best);
+      yield best;
+    }
   }
 
   /** Calls `listener` when there are new records, or the stream is closed or deleted. Returns a function that unsubscribes. */
@@ -285,37 +315,55 @@ export class RemoteView {
   }
 
   async #watch(): Promise<void> {
-    const { clock, limits } = this.#context;
     const { losses } = this.#log;
     this.#watchedLosses = losses;
     this.#isPolling = false;
     const label = { what: `Cannot follow stream "${this.#stream.name}"`, stream: this.#stream.name };
-    const waitMs = Math.min(limits.readMaxWaitMs, limits.forwardMaxMs / 2);
     // Whether `#highWatermark` is known to be a valid start for a read. False until the first response, and after an
     // error. While it is false, the poll asks only for the stream's bounds.
     let isReadable = false;
     while (this.#listeners.size > 0 && !this.#isDeleted && !this.isClosed) {
       const before = this.#highWatermark;
-      const end = { start: { at: "offset", offset: before }, maxBytes: newestMaxBytes, controlBatches: false } as const;
-      const next = { ...(isReadable ? end : boundsOnly), atLeastOffset: this.#isVoid ? 0 : before + 1, waitMs };
+      const wasStale = this.#isSourceStale;
+      const from = isReadable ? before : undefined;
       try {
-        const answer = await this.ask(label, (node, callOptions) => this.readAt(node, next, callOptions), itself);
-        this.#newest = isReadable ? { startOffset: before, answer } : undefined;
+        await this.ask(label, (node, callOptions) => this.#pollAt(node, from, callOptions), itself);
         isReadable = true;
-      } catch (error) {
-        // A poll that merely found no new records is repeated at once. Any other error is followed by a pause.
-        const isQuiet =
-          error instanceof TailraceError && error.reason === "not_ready" && error.facts.nextOffset !== undefined;
-        isReadable &&= isQuiet;
-        if (!isQuiet && !this.#isDeleted) await sleep(clock, pollRetryMs);
+      } catch {
+        isReadable = false;
       }
+      const isStuck = !isReadable || (wasStale && this.#isSourceStale && this.#highWatermark === before);
+      if (isStuck && !this.#isDeleted) await sleep(this.#context.clock, pollRetryMs);
       if (this.#highWatermark > before || this.#isDeleted) for (const listener of [...this.#listeners]) listener();
       if (this.#watchedLosses !== losses) return;
       this.#isPolling = isReadable;
     }
     this.#watchedLosses = undefined;
+    this.#polledNode = undefined;
     this.#isPolling = false;
     this.#newest = undefined;
+  }
+
+  /** Waits for the records from `offset` on. A node that didn't respond last must first show that it is current. */
+  async #pollAt(node: string, offset: number | undefined, callOptions: PeerCallOptions): Promise<void> {
+    const { clock, limits } = this.#context;
+    this.#polledNode = node;
+    const atLeastOffset = this.seenOffset;
+    const waitMs = Math.min(limits.readMaxWaitMs, limits.forwardMaxMs / 2);
+    if (offset === undefined || node !== this.#node) {
+      const bounds = { ...boundsOnly, atLeastOffset, waitMs: Math.min(waitMs, seenMaxWaitMs) };
+      await this.readAt(node, bounds, callOptions);
+      return;
+    }
+    const next = { start: { at: "offset", offset }, maxBytes: newestMaxBytes, controlBatches: false } as const;
+    const sinceMs = clock.monotonicMs();
+    const answer = await this.readAt(node, { ...next, atLeastOffset, waitMs }, callOptions);
+    if (answer.nextOffset > offset) this.#newest = { startOffset: offset, answer };
+    if (answer.highWatermark > offset || answer.closed || this.#isSourceStale) return;
+    // A stopping node responds early, and an older node doesn't say that it is stale.
+    const isEarly = clock.monotonicMs() - sinceMs < waitMs / 2;
+    if (isEarly || answer.lagMs === undefined) this.#avoidedUntilMs.set(node, clock.monotonicMs());
+    if (isEarly) throw new NoResponseError(`${node} did not wait for records`);
   }
 
   #checkDeleted(error: unknown): void {

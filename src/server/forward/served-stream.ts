@@ -17,10 +17,7 @@ export interface ServedStream
   extends Omit<Stream, "fence" | "change" | "trim" | "update" | "describe" | "extent" | "readLog" | "readPage"> {
   /** The end that this node has seen in other copies than its current one. Absent on a standalone node. */
   readonly seenOffset?: number;
-  /**
-   * Whether this node would not learn of new records now. A live read asks every few seconds, because only repeated
-   * calls can tell an outage of this one stream from an election. Absent on a standalone node.
-   */
+  /** Whether this node would not learn of new records now. Absent on a standalone node. */
   isStale?(): boolean;
   /** Serves a request at the stream's leader. @throws {TailraceError} */
   atLeader<T>(request: LeaderRequest<T>): Promise<T>;

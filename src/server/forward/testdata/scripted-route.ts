@@ -50,6 +50,7 @@ export interface ScriptedNodes {
 }
 
 export interface AskedRead {
+  /** The end that the read waits for. A long poll waits for one record beyond its start. */
   readonly atLeastOffset: number | undefined;
   readonly linearizable: boolean;
 }
@@ -66,9 +67,10 @@ function peersOf(nodes: ScriptedNodes): Peers {
     call: async (node, path, message, callOptions) => {
       switch (path) {
         case pathOf(LogService.method.read): {
-          const { stream, streamId, atLeastOffset, consistency } = fromBinary(ReadRequestSchema, message);
+          const { stream, streamId, atLeastOffset, consistency, start, waitMs } = fromBinary(ReadRequestSchema, message);
+          const isPoll = waitMs > 0 && start?.at.case === "offset" && start.at.value === atLeastOffset;
           const asked = {
-            atLeastOffset: atLeastOffset === undefined ? undefined : Number(atLeastOffset),
+            atLeastOffset: atLeastOffset === undefined ? undefined : Number(atLeastOffset) + Number(isPoll),
             linearizable: consistency === Consistency.LINEARIZABLE,
           };
           const { nextOffset, logStart, highWatermark, lagMs } = await expected(nodes.read)(
@@ -233,6 +235,7 @@ export class ScriptedGroup {
       logClosed: never,
       wake: never,
       lagMs: 0,
+      leaderlessMs: 0,
       storedBytes: 0,
       isCorrupt: false,
       isLoaded: true,

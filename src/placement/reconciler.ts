@@ -15,6 +15,7 @@ import type { Clock, Timer } from "../host/clock.ts";
 import { DiskError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
+import type { RaftEvent } from "../raft/effects.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
@@ -34,7 +35,7 @@ import { nodesOf } from "./nodes-of.ts";
 export interface ReconcilerOptions extends MetaLeaderOptions {
   readonly driver: RaftDriver;
   readonly streams: MetaLeaderOptions["streams"] &
-    Pick<LocalStreams, "reconcile" | "leave" | "forceSoleVoter" | "chosenVoters" | "caughtUp">;
+    Pick<LocalStreams, "reconcile" | "byId" | "leave" | "forceSoleVoter" | "chosenVoters" | "caughtUp">;
   readonly membership: MemberList;
   readonly votersWanted: number;
   /** Whether the node was started with seeds. */
@@ -61,6 +62,8 @@ const awakeMinMs = 60_000;
 const stepsMax = 64;
 /** A moved stream's log is kept for this long. If the stream comes back at once, nothing has to be fetched again. */
 const keepMovedForMs = 5_000;
+
+const diverged: RaftEvent = "stopped: asked to truncate committed batches";
 
 export class Reconciler {
   readonly #options: ReconcilerOptions;
@@ -142,7 +145,7 @@ export class Reconciler {
     }
     for (const g of [...driver.core.groups()]) {
       const stored = streams.catalogue.stream(g.group);
-      if (!stored || this.#recoverIfChosen(g, stored)) continue;
+      if (!stored || this.#recoverIfChosen(g, stored) || this.#discardIfLost(g, stored)) continue;
       this.#reconcile(g, { placement: nodesOf(stored, driver), deleting: stored.isDeleting, alive });
       if (!stored.isDeleting) this.#removeIfMoved(g, stored);
     }
@@ -220,6 +223,20 @@ export class Reconciler {
         logger.warn({ streamId: id, endIndex: log.end }, what);
       });
     }
+    return true;
+  }
+
+  /** If a replica without a vote has batches that a recovery has given up, starts it again empty and returns true. */
+  #discardIfLost({ role, log, self }: Group, { id, soleVoter, creation }: StoredStream): boolean {
+    const { streams, logger } = this.#options;
+    // rule observer-drops-lost-batches: otherwise it would stay stopped, and never copy the stream again
+    const isLost = soleVoter !== undefined && role.kind === "stopped" && role.why === diverged;
+    if (!isLost || log.voters.includes(self)) return false;
+    this.#start(id, async () => {
+      await streams.byId(id)?.log.discard();
+      const what = `The stream "${creation.name}" was recovered without this node: its copy here had records that were given up, and is copied again`;
+      logger.warn({ streamId: id, endIndex: log.end }, what);
+    });
     return true;
   }
 

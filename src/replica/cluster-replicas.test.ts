@@ -124,7 +124,7 @@ describe("ClusterReplicas", () => {
     await until(() => driver.core.group(group) !== undefined);
     await logs.forceSoleVoter(stream);
     const log = present(driver.options.folder.log(group), "it is here");
-    assert.deepEqual([decodeVoters(log.note).length, log.durableEnd.term], [1, 1]);
+    assert.deepEqual([decodeVoters(log.note).length, log.durableEnd.term], [1, 1_000_001]);
     driver.stop();
   });
 

@@ -49,6 +49,9 @@ export interface ClusterReplicasOptions {
 /** Delay between the creation of a group and the campaign of its first voter, if other nodes may drop early votes. */
 const firstElectionMs = 25;
 
+/** More elections than the lost replicas can have held without the surviving one. */
+const recoveryTermGap = 1_000_000;
+
 export class ClusterReplicas implements Replicas {
   readonly isStandalone = false;
   readonly #options: ClusterReplicasOptions;
@@ -225,10 +228,20 @@ export class ClusterReplicas implements Replicas {
     });
   }
 
-  async forceSoleVoter({ id }: StoredStream): Promise<void> {
+  async discard(stream: StoredStream): Promise<void> {
+    const why = "the stream was recovered from another copy";
+    await this.#whileClosed(stream.id, why, async () => {
+      await this.#options.folder.rebuild(groupOf(stream), why);
+    });
+  }
+
+  async forceSoleVoter({ id, soleVoter }: StoredStream): Promise<void> {
     const { driver, folder } = this.#options;
     const log = present(folder.log(id), `group ${id} is here`);
-    const term = driver.core.group(id)?.term;
+    const knownTerm = driver.core.group(id)?.term ?? log.vote.term;
+    // A copy that starts empty knows no term, so the number of the recovery counts too.
+    // rule recovery-skips-terms: an observer may have lost batches of the next term, and its fetch would stop the leader
+    const term = knownTerm + (soleVoter?.number ?? 1) * recoveryTermGap;
     const why = "this replica is becoming the only voter of the stream";
     await this.#whileClosed(id, why, () => becomeSoleVoter(log, replicaOf(this.#self(log)), term));
   }

@@ -138,6 +138,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** A bit for each of `voters` whose log has ended where this dormant one does. */
   #sameEnds = 0;
   #wokeAtMs = 0;
+  #mayHaveLostBatches = false;
   /** When this replica last transferred leadership because its disk was full. */
   #leftFullAtMs: number | undefined;
   /** Caches `voters` while the group is not open. */
@@ -274,6 +275,19 @@ export class ReplicaGroup implements StateMachine, Consensus {
   get leaderlessMs(): number {
     const sinceMs = this.state?.leaderlessSinceMs;
     return sinceMs === undefined ? 0 : this.driver.options.clock.monotonicMs() - sinceMs;
+  }
+
+  recovered(): void {
+    // rule recovery-suspends-observer: until a leader has compared its log, it may serve records that the stream has lost
+    this.#mayHaveLostBatches = !this.voters.includes(this.self);
+  }
+
+  get mayHaveLostBatches(): boolean {
+    if (!this.#mayHaveLostBatches) return false;
+    const { state } = this;
+    const isLed = state !== undefined && state.leaderlessSinceMs === undefined;
+    this.#mayHaveLostBatches = !isLed && !this.voters.includes(this.self);
+    return this.#mayHaveLostBatches;
   }
 
   /** Prepares for an append: a leader begins its term, and a replica that has a leader only on demand campaigns. */

@@ -156,6 +156,11 @@ export class Replica implements ReplicaMachine {
     return this.isDormant && this.isClosed ? 0 : this.#consensus.lagMs;
   }
 
+  /** See `Consensus.recovered`. */
+  recovered(): void {
+    this.#consensus.recovered?.();
+  }
+
   /** See `Consensus.leaderlessMs`. */
   get leaderlessMs(): number {
     return this.#consensus.leaderlessMs ?? 0;
@@ -202,9 +207,11 @@ export class Replica implements ReplicaMachine {
   }
 
   /**
-   * Whether this replica is still catching up after being opened. If so, other nodes may know a higher commit index.
+   * Whether this replica is still catching up after being opened, or after a recovery. If so, the stream may end
+   * elsewhere.
    */
   get isIncomplete(): boolean {
+    if (this.#consensus.mayHaveLostBatches) return true;
     if (this.#isComplete) return false;
     // rule only-closed-is-current-at-start: this node may have reported a later end of an open stream before it started
     if (this.isOnDemand && this.isClosed) return false;

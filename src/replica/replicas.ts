@@ -63,6 +63,8 @@ export interface Replicas {
    * @throws {NoSpaceError} The log is unchanged, and may be opened again.
    */
   leave(stream: StoredStream): Promise<void>;
+  /** Like `leave`, for a log with records that a recovery has given up. Absent on a standalone node. */
+  discard?(stream: StoredStream): Promise<void>;
   /**
    * Makes this node's replica the only voter of a stream, as recorded in the catalogue. The group is closed meanwhile.
    * Resolves when the change is durable and the log may be opened again.

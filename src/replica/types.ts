@@ -81,6 +81,10 @@ export interface Consensus {
   readonly lagMs: number | undefined;
   /** How long this replica has been awake without word from a leader. */
   readonly leaderlessMs?: number;
+  /** Called when the stream was recovered. A replica without a vote may have been left out of the comparison. */
+  recovered?(): void;
+  /** True from then on, until such a replica has followed a leader. */
+  readonly mayHaveLostBatches?: boolean;
   /** The commit index of the group. Undefined until a leader has reported it. */
   readonly committedEnd: number | undefined;
   /** The group was closed, and rejects all requests. */

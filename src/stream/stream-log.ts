@@ -299,6 +299,16 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#detached((logs) => logs.forceSoleVoter(this.stored));
   }
 
+  /**
+   * Empties the local replica, which has records that a recovery has given up.
+   * @throws {NoSpaceError} The log is unchanged, and may be opened again.
+   */
+  discard(): Promise<void> {
+    const discarding = this.#detached(async (logs) => await logs.discard?.(this.stored));
+    this.recordsLost();
+    return discarding;
+  }
+
   /** Detaches the replica, and runs `work` on its log. */
   async #detached(work: (logs: Replicas) => Promise<void>): Promise<void> {
     if (this.#replica === undefined || this.#creating !== undefined || this.isDeleted) return;
@@ -328,6 +338,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     const isRecovered = lastRecoveryOf(stored) !== lastRecoveryOf(this.#stored);
     this.#stored = stored;
     if (stored.isDeleting && !this.isDeleted) this.#phase = "deleting";
+    if (isRecovered) this.#replica?.recovered();
     // rule recovery-voids-seen-end: otherwise a node would keep reporting the end or the close of the lost copies
     if (isRecovered) this.recordsLost();
   }

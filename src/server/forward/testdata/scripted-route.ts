@@ -233,6 +233,7 @@ export class ScriptedGroup {
       isStuck: false,
       isClosed: false,
       logClosed: never,
+      recovered: () => {},
       wake: never,
       lagMs: 0,
       leaderlessMs: 0,

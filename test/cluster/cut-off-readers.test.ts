@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
+import { runCli, startCli } from "../support/cli.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -10,6 +11,7 @@ import { agreed } from "./support/judge.ts";
 
 const options = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout: 200_000 };
 const noticeMaxMs = 20_000;
+const staleNotice = /the node has lost contact with the leader/;
 const name = "cut/s";
 
 test("the readers of a cut-off node move on, or learn that they are stale", options, async () => {
@@ -63,8 +65,45 @@ test("the readers of a cut-off node move on, or learn that they are stale", opti
     await collect("newcomer", newcomer.stream(name, { codec: text }).read());
     assert.ok(seen.has("newcomer after"));
 
+    assert.match(await (await fetch(`${a.url}/v1/streams`)).text(), /"stale":true/);
+    assert.match((await runCli(a.url, ["streams", "ls"])).stderr, staleNotice);
+
     await cluster.hosts.heal(links);
     await untilSeen("confined after");
     await until(() => confined.connection.state === "online");
+  });
+});
+
+test("a node that reaches the cluster's leader tells the readers of a stream without one", options, async () => {
+  await withCluster({ nodes: 3 }, async (cluster) => {
+    const { url } = cluster.node("a");
+    await fetch(`${url}/v1/streams/${name}`, { method: "PUT", body: '{"replicationFactor":2}' });
+    await fetch(`${url}/v1/streams/${name}/records`, { method: "POST", body: "before" });
+    for (const node of cluster.nodes)
+      assert.ok((await fetch(`${node.url}/v1/streams/${name}/records?consistency=linearizable`)).ok);
+    const leader = await cluster.leaderOf(name);
+    // One of them has the other replica, and one has none.
+    const left = cluster.nodes.filter((node) => node !== leader);
+    const events = await Promise.all(left.map((node) => fetch(`${node.url}/v1/streams/${name}/records?follow=true`)));
+    const following = startCli(left.map((node) => node.url).join(), ["read", name, "--follow"]);
+    try {
+      await until(() => following.stdout().includes("before"));
+      await leader.end("SIGKILL");
+      for (const response of events) assert.match(await response.text(), /"stale":true.*event: reconnect/s);
+      for (const node of left) {
+        const { code, stdout, stderr } = await runCli(node.url, ["read", name]);
+        assert.deepEqual([code, String(stdout).trim()], [0, "before"]);
+        assert.match(stderr, staleNotice);
+        assert.match((await runCli(node.url, ["streams", "describe", name])).stderr, staleNotice);
+        const { headers } = await fetch(`${node.url}/v1/streams/${name}`, { method: "HEAD" });
+        assert.equal(headers.get("tailrace-stale"), "true");
+        assert.doesNotMatch(await (await fetch(`${node.url}/v1/streams`)).text(), /"stale"/);
+      }
+      await until(() => /may lack records\. Waiting/.test(following.stderr()));
+      leader.start();
+      await until(() => following.stderr().includes("in contact with the leader again"));
+    } finally {
+      following.kill("SIGKILL");
+    }
   });
 });

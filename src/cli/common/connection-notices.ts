@@ -1,4 +1,4 @@
-import type { RequestError } from "../../client/index.ts";
+import { type RequestError, stalenessOf } from "../../client/errors.ts";
 import { sentences } from "./failure.ts";
 import { notice } from "./notice.ts";
 
@@ -8,6 +8,13 @@ const restartMaxMs = 5_000;
 const throttledMaxMs = 5_000;
 /** Maximum number of reasons shown for one outage. */
 const reasonsMax = 10;
+
+/** For a command that doesn't wait for the node to catch up. Returns whether the response is stale. */
+export function noticeIfStale(response: object): boolean {
+  const why = stalenessOf(response);
+  if (why) notice(sentences(why.message, "Use another node with --server, or try again later"));
+  return why !== undefined;
+}
 
 /** Reports outages, reconnections and throttling on stderr, without repeating a reason. */
 export function connectionNotices(): {

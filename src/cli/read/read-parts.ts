@@ -14,7 +14,7 @@ import {
 } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
 import type { Connection } from "../common/connection.ts";
-import { connectionNotices } from "../common/connection-notices.ts";
+import { connectionNotices, noticeIfStale } from "../common/connection-notices.ts";
 
 /** The records that the command prints. */
 export interface ReadRange extends Freshness {
@@ -80,15 +80,17 @@ function abortedAt(wallMs: number): AbortSignal {
   return abort.signal;
 }
 
-/** Wraps a client to report on stderr when `readParts` waits for the node, and when it resumes. */
+/** Wraps a client to report on stderr when `readParts` waits for the node, when it resumes, and if it is stale. */
 function withNotices(client: TailraceClient): TailraceClient {
   const notices = connectionNotices();
   let state: "new" | "connected" | "lost" = "new";
+  let isStale = false;
   const read: TailraceClient["log"]["read"] = async (request, options) => {
     try {
       const response = await client.log.read(request, options);
       if (state === "lost") notices.onReconnected(Number(request.start?.at?.value));
       state = "connected";
+      if (!isStale) isStale = noticeIfStale(response);
       return response;
     } catch (error) {
       const failure = toRequestError(error, options?.signal);

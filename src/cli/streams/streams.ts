@@ -15,6 +15,7 @@ import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
+import { noticeIfStale } from "../common/connection-notices.ts";
 import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
@@ -34,8 +35,11 @@ export interface ListOptions extends ClientOptions {
 export async function listStreams({ server, prefix = "", json }: ListOptions): Promise<void> {
   let head = `${tableHead()}\n`;
   let isEmpty = true;
+  let isStale = false;
   await withCluster(server, async (client) => {
-    for await (const { streams } of pagesOf((pageToken) => client.streams.listStreams({ prefix, pageToken }))) {
+    for await (const page of pagesOf((pageToken) => client.streams.listStreams({ prefix, pageToken }))) {
+      const { streams } = page;
+      if (!isStale) isStale = noticeIfStale(page);
       const lines = streams.map((stream) => (json ? jsonLine(jsonOf(stream)) : `${tableRow(stream)}\n`)).join("");
       await standardOutput().write(json ? lines : head + lines);
       head = "";
@@ -72,6 +76,7 @@ export async function forkStream(
 
 export async function describeStream(name: string, options: ClientOptions): Promise<void> {
   const response = await withCluster(options.server, ({ streams }) => streams.getStream({ name }));
+  noticeIfStale(response);
   const stream = present(response.stream, "the response has no stream");
   await printResult(options, jsonOf(stream), description(stream));
 }

@@ -379,6 +379,7 @@ describe("a stream whose log moves away from this node", () => {
 test("a recovered stream has its new end at once", async () => {
   const { stream, log } = await shortenedStream(4);
   log.changed({ ...log.stored, soleVoter: { replica: "a/disk/0", endIndex: 3, number: 1 } });
+  assert.equal(stream.certainOffset, 0);
   assert.deepEqual([await stream.resolve({ at: "latest" }), stream.highWatermark], [4, 4]);
 });
 

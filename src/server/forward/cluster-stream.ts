@@ -105,6 +105,10 @@ export class ClusterStream implements ServedStream {
     return Math.max(this.#views.get(this.#local)?.seenOffset ?? 0, this.#local.log.lastOffsets.highWatermark);
   }
 
+  get certainOffset(): number {
+    return this.#replica ? this.#local.highWatermark : this.seenOffset;
+  }
+
   get deleted(): boolean {
     return this.#local.deleted || (this.#replica === undefined && this.#view().isDeleted);
   }

@@ -66,6 +66,7 @@ export class ClusterStreams implements Streams<ServedStream> {
    * matter which node deletes it.
    */
   readonly #views = new WeakMap<LocalStream, RemoteView>();
+  #isListable = false;
 
   constructor({ local, createOnAppend, ...options }: ClusterStreamsOptions) {
     this.#local = local;
@@ -200,7 +201,10 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   async listable(requester: Requester = itself): Promise<void> {
-    if (this.#local.get(metaName).log.replica?.isIncomplete) await this.caughtUp(requester);
+    if (this.#isListable) return;
+    // A complete log of the catalogue may not be applied yet.
+    await (this.#local.get(metaName).log.replica?.isIncomplete ? this.caughtUp(requester) : this.#local.caughtUp());
+    this.#isListable = true;
   }
 
   isStale(): boolean {

@@ -28,6 +28,20 @@ export function describe(stream: ServedStream): Promise<StreamMessage> {
   return stream.atHolder(describeRequest(stream, () => stream.seenOffset ?? 0));
 }
 
+/** Like `describe`, and says whether the describing node is stale. */
+export function describeWithStaleness(stream: ServedStream): Promise<{ described: StreamMessage; isStale: boolean }> {
+  const { verb, here, there } = describeRequest(stream, () => stream.seenOffset ?? 0);
+  const answer = (response: Uint8Array) => ({
+    described: there.answer(response),
+    isStale: fromBinary(GetStreamResponseSchema, response).stale === true,
+  });
+  return stream.atHolder({
+    verb,
+    here: async (found) => ({ described: await here(found), isStale: stream.isStale?.() === true }),
+    there: { ...there, answer },
+  });
+}
+
 export function describeAtLeader(stream: ServedStream): Promise<StreamMessage> {
   return stream.atLeader({ ...describeRequest(stream, () => 0), repeats: true, isRead: true });
 }

@@ -118,11 +118,11 @@ const streamHeaders = {
   "Tailrace-First-Offset": header("The offset of the stream's first record"),
   "Tailrace-Next-Offset": header("The offset that the next append gets"),
   "Tailrace-Closed": header("Present if the stream is closed", oneOf("true")),
+  "Tailrace-Stale": header("Present if the node has lost contact with the leader", oneOf("true")),
 };
 const readHeaders = {
   ...streamHeaders,
   "Tailrace-Next-Offset": header("The offset to read from next"),
-  "Tailrace-Stale": header("Present if the node has lost contact with the leader", oneOf("true")),
   "Tailrace-Closed": header("Present if the response reaches the end of a closed stream", oneOf("true")),
   "Tailrace-High-Watermark": header("The offset after the stream's last record"),
   "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),

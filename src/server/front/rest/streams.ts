@@ -35,8 +35,8 @@ export async function listAll(web: WebRequest, api: FrontContext, call: HttpCall
     pageSize: numberOf(query, "page_size"),
     pageToken: query.get("page_token") ?? "",
   });
-  const { streams, nextPageToken } = await api.pipeline.run(streamService.listStreams, request, call);
-  const page = { streams: streams.map((stream) => toJson(StreamSchema, stream, allFields)) };
+  const { streams, nextPageToken, stale } = await api.pipeline.run(streamService.listStreams, request, call);
+  const page = { streams: streams.map((stream) => toJson(StreamSchema, stream, allFields)), stale };
   // Omit an empty `nextPageToken`, because clients may take its mere presence as a sign that there are more pages.
   if (nextPageToken === "") return json(JSON.stringify(page), uncached);
   const next = new URLSearchParams([...query.set("page_token", nextPageToken)]);
@@ -60,8 +60,9 @@ export async function createOne(web: WebRequest, api: FrontContext, call: HttpCa
 export async function describeOne(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
   const name = streamOf(web);
   queryOf(web, []);
-  const { stream } = await api.pipeline.run(streamService.getStream, create(GetStreamRequestSchema, { name }), call);
-  return streamResponse(stream);
+  const request = create(GetStreamRequestSchema, { name });
+  const { stream, stale } = await api.pipeline.run(streamService.getStream, request, call);
+  return streamResponse(stream, 200, stale);
 }
 
 /** Changes the settings that are in the body. */
@@ -103,7 +104,7 @@ function settingsIn(body: Uint8Array): StreamSettings {
   }
 }
 
-function streamResponse(stream: Stream = create(StreamSchema), status = 200): Response {
+function streamResponse(stream: Stream = create(StreamSchema), status = 200, isStale = false): Response {
   // A settings version of 0 means that fields are hidden, because the caller lacks read permission. Omit those fields
   // instead of showing zeros.
   if (stream.settingsVersion === 0n) return json(toJsonString(StreamSchema, stream), uncached, status);
@@ -113,6 +114,7 @@ function streamResponse(stream: Stream = create(StreamSchema), status = 200): Re
     "tailrace-first-offset": String(stream.logStart),
     "tailrace-next-offset": String(stream.highWatermark),
     ...(stream.closed && { "tailrace-closed": "true" }),
+    ...(isStale && { "tailrace-stale": "true" }),
   };
   return json(toJsonString(StreamSchema, stream, allFields), headers, status);
 }

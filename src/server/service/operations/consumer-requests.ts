@@ -165,7 +165,7 @@ export async function offsetToStore(
   call: Call,
 ): Promise<number> {
   // The forwarding node has checked: the leader of `_consumers` may have no copy of this stream.
-  if (call.routing === "forwarded" || offset <= stream.highWatermark) return offset;
+  if (call.routing === "forwarded" || offset <= (stream.certainOffset ?? stream.highWatermark)) return offset;
   // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
   const asNode = openStreams(api).get(stream.name, stream.id, itself);
   const within = await call.race(limitToEnd(asNode, offset));

@@ -48,7 +48,7 @@ import {
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings, settingsMessage } from "../../../wire/settings.ts";
-import { describe, streamMessage } from "../../forward/describe.ts";
+import { describe, describeWithStaleness, streamMessage } from "../../forward/describe.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
@@ -205,8 +205,9 @@ function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamReque
 }
 
 async function getStream(api: ApiContext, request: GetStreamRequest, call: Call): Promise<GetStreamResponse> {
-  const stream = await withStream(api, { name: request.name }, call, (found) => call.race(describe(found)));
-  return create(GetStreamResponseSchema, { stream: withDetails(api, stream, call) });
+  const describing = (found: ServedStream) => call.race(describeWithStaleness(found));
+  const { described, isStale } = await withStream(api, { name: request.name }, call, describing);
+  return create(GetStreamResponseSchema, { stream: withDetails(api, described, call), stale: isStale || undefined });
 }
 
 async function listStreams(api: ApiContext, request: ListStreamsRequest, call: Call): Promise<ListStreamsResponse> {

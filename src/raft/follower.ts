@@ -267,7 +267,7 @@ export function onDiverged(g: Group, upstream: Upstream, message: Of<"diverged">
   // that the leader lacks
   const end = Math.min(message.end, ownTerm?.end ?? g.log.base.index);
   // rule keep-committed: committed batches must never be lost, and truncating nothing would repeat this fetch forever
-  if (end < g.log.commit || end >= g.log.end) {
+  if (end < Math.max(g.log.commit, g.recordedCommit) || end >= g.log.end) {
     stop(g, "stopped: asked to truncate committed batches", context);
     return;
   }
@@ -285,7 +285,7 @@ export function onRestart(g: Group, upstream: Upstream, message: Of<"restart">, 
   if (upstream.id !== message.id) return;
   emitEvent(g, context, "must restart at a checkpoint");
   // rule restart-keeps-committed: replacing the log would discard the batches committed after that checkpoint
-  if (message.base + 1 < g.log.commit) {
+  if (message.base + 1 < Math.max(g.log.commit, g.recordedCommit)) {
     stop(g, "stopped: asked to truncate committed batches", context);
     return;
   }

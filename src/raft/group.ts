@@ -217,6 +217,8 @@ export interface OpenedGroup {
   readonly hardState: HardState;
   readonly floor: LogFloor;
   readonly log: OpenedLog;
+  /** The commit index that the disk has recorded. The replica may begin with a lower one. */
+  readonly recordedCommit?: number;
   /** Whether the replica sleeps while it is idle, once the node allows dormancy. Default: false. */
   readonly mayBeDormant?: boolean;
   /** A request already waits for a leader. */
@@ -259,6 +261,8 @@ export interface Group {
    */
   commitIsCurrent: boolean;
   readonly mayBeDormant: boolean;
+  /** See `OpenedGroup`. The stored log must not be truncated below it. */
+  readonly recordedCommit: number;
   /** When the replica last had something to do. */
   activeAtMs: number;
   /** Since when the replica has had no word from a leader, even through its upstream. Undefined while it has. */
@@ -315,6 +319,7 @@ export function openGroup(
     rejectedAt: 0,
     commitIsCurrent: isSole,
     mayBeDormant,
+    recordedCommit: opened.recordedCommit ?? 0,
     activeAtMs: 0,
     leaderlessSinceMs: undefined,
     neededUntilMs: 0,

@@ -46,6 +46,7 @@ export async function loadGroup(log: GroupLog, self: ReplicaId, commit: number):
     self,
     hardState: { term: vote.term, votedFor: vote.votedFor ? votedFor(vote.votedFor, sets) : null },
     floor,
+    recordedCommit: log.knownCommit,
     log: {
       base: { index: base.index, before: beforeOf(checkpoint.payload) },
       terms,

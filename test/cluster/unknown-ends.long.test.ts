@@ -5,6 +5,7 @@ import { runCli } from "../support/cli.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
+import { agreed } from "./support/judge.ts";
 import { passed } from "./support/under-load.ts";
 
 const options = { timeout: 240_000 };
@@ -56,6 +57,31 @@ test("after a recovery, nodes without a replica forget the lost end and close", 
     await until(async () => (await runCli(a.url, recover)).code === 0);
     assert.deepEqual(await ends(), ["0", "0", "0", "0"]);
     for (const tail of tails) assert.match(await tail.text(), /event: failure.*PAST_END/s);
+  });
+});
+
+test("an observer that has missed a recovery drops its longer copy", options, async () => {
+  await withCluster({ nodes: 4, voters: 3, start: 3 }, async (cluster) => {
+    const [a, c, observer] = [cluster.node("a"), cluster.node("c"), cluster.node("d")];
+    let stream = "s";
+    do {
+      stream += "s";
+      await fetch(`${a.url}/v1/streams/${stream}`, { method: "PUT", body: '{"replicationFactor":1}' });
+      for (let i = 0; i < 3; i++) await append(a, stream);
+    } while ((await cluster.leaderOf(stream, cluster.nodes.slice(0, 3))) !== c);
+    observer.start({ role: "observer" });
+    await observer.ready();
+    await agreed([c, observer], stream);
+    observer.process.pause();
+    await c.end("SIGKILL");
+    await until(async () => (await runCli(a.url, ["cluster", "recover", "c", "--accept-loss"])).code === 0);
+    await append(a, stream);
+
+    observer.process.resume();
+    await until(async () => (await endAt(observer, stream)) === "1");
+    await observer.process.untilPrinted("was recovered without this node");
+    await append(a, stream);
+    await until(async () => (await endAt(observer, stream)) === "2");
   });
 });
 

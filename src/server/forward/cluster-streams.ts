@@ -27,13 +27,7 @@ import { settingsMessage } from "../../wire/settings.ts";
 import { ClusterForks } from "./cluster-forks.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
-import {
-  groupOf,
-  LeaderRoute,
-  type LeaderWork,
-  type RouteContext,
-  rejectionOfChange,
-} from "./leader-route.ts";
+import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
 import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peers.ts";
 import { hasReason, notKnownYet } from "./rejections.ts";
 import type { RemoteView } from "./remote-view.ts";

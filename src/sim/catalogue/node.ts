@@ -16,7 +16,7 @@ import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import type { Member } from "../../model/member.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
-import { lanSettings, type NodeId, nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
+import { lanSettings, type NodeId, nodeOf, type RaftSettings, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { ClusterReplicas } from "../../replica/cluster-replicas.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
@@ -47,6 +47,7 @@ export interface CatalogueWorld {
   readonly tally: Tally;
   readonly trace: (line: string) => void;
   readonly retentionIntervalMs: number;
+  readonly raft?: Partial<RaftSettings> | undefined;
   /** Undefined if the nodes have no archive. */
   readonly archive: (ArchiveSettings & { readonly store: SimStore }) | undefined;
   /** Fails the run. */
@@ -60,6 +61,7 @@ export type ArchiveSettings = Required<Pick<NodeArchiveOptions, "sizes" | "cache
 /** A running process. */
 export interface CatalogueProcess extends Peer {
   readonly folder: DataFolder;
+  readonly logs: ClusterReplicas;
   readonly streams: LocalStreams;
   readonly time: AgreedClock;
   readonly archive: NodeArchive | undefined;
@@ -81,6 +83,8 @@ export class CatalogueNode {
   /** That log begins with a made-up batch, as it does if it comes from a node whose `_meta` is trimmed. */
   getsPlaceholder = false;
   isPaused = false;
+  /** Must be set before the first start, which must follow the founding. */
+  isObserver = false;
   readonly #world: CatalogueWorld;
   readonly #random: SimRandom;
   readonly #disk: SimDisk;
@@ -186,7 +190,7 @@ export class CatalogueNode {
       folder,
       clock,
       hash,
-      settings: lanSettings,
+      settings: { ...lanSettings, ...this.#world.raft },
       net: network.netOf(() => peer),
       random: () => random.fraction(),
       broken,
@@ -211,11 +215,12 @@ export class CatalogueNode {
     const logs = new ClusterReplicas({
       driver,
       folder,
-      isObserver: false,
+      isObserver: this.isObserver,
       shared: sharedLimits(defaultLimits),
       place: ({ replicationFactor }) => {
-        const first = random.between(0, nodes.length - 1);
-        return [...nodes, ...nodes].slice(first, first + replicationFactor).map(({ id }) => id);
+        const voters = nodes.filter((node) => !node.isObserver);
+        const first = random.between(0, voters.length - 1);
+        return [...voters, ...voters].slice(first, first + replicationFactor).map(({ id }) => id);
       },
       endLog: (group) => Promise.race([this.#endLog(group), timeout(clock, group)]),
       keepEarlyVotes: () => true,
@@ -263,13 +268,13 @@ export class CatalogueNode {
       logger,
       membership: { members: () => nodes.map((node) => this.#member(node)), onChange: () => () => {} },
       votersWanted: nodes.length,
-      isObserver: false,
+      isObserver: this.isObserver,
       hasSeeds: true,
       settingsOf: async ({ creation }) => decodeCheckpoint(createdStateBytes(creation)).settings,
       canLead: async () => true,
       replaced: () => {},
     });
-    this.process = Object.assign(peer, { folder, streams, time, archive });
+    this.process = Object.assign(peer, { folder, logs, streams, time, archive });
   }
 
   #archive(clock: Clock, time: AgreedClock, broken: (error: unknown) => void): NodeArchive | undefined {
@@ -336,7 +341,8 @@ export class CatalogueNode {
   #member(node: CatalogueNode): Member {
     const state = this.#reaches(node) ? "alive" : "dead";
     const { id } = node;
-    return { id, state, isSelf: node === this, role: "voter", peerAddress: "", apiUrl: "", region: "", version: "" };
+    const role = node.isObserver ? "observer" : "voter";
+    return { id, state, isSelf: node === this, role, peerAddress: "", apiUrl: "", region: "", version: "" };
   }
 }
 

@@ -1,28 +1,37 @@
 /**
- * Runs the routing of `server/forward/` on the simulated nodes, so that clients can read through any of them. Requests
- * and responses are serialized as on a peer port. They are lost if a link is cut, or a process has ended.
+ * Runs the routing of `server/forward/` and the sweep on the simulated nodes, so that clients can call any of them.
+ * Requests and responses are serialized as on a peer port. They are lost if a link is cut, or a process has ended.
  * @module
  */
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { AssertionError } from "../../base/assert.ts";
+import { sleep } from "../../base/sleep.ts";
 import { defaultLimits as limits } from "../../model/limits.ts";
+import { Sweep } from "../../placement/sweep.ts";
 import { nodeOf } from "../../raft/types.ts";
+import { reportEnds } from "../../replica/log-ends.ts";
 import { ClusterStreams } from "../../server/forward/cluster-streams.ts";
+import { Contacts } from "../../server/forward/contacts.ts";
 import { describe } from "../../server/forward/describe.ts";
 import { failureHere } from "../../server/forward/leader-route.ts";
 import { NoResponseError, type PeerCallOptions, pathOf, UnreachableError } from "../../server/forward/peers.ts";
 import { nodeLags, noHolder, notLeader } from "../../server/forward/rejections.ts";
 import { Waits } from "../../server/forward/waits.ts";
-import { readQuery } from "../../server/service/operations/requests.ts";
-import { readResponse } from "../../server/service/operations/responses.ts";
+import { appendCommand, readQuery } from "../../server/service/operations/requests.ts";
+import { appendResponseBytes, readResponse } from "../../server/service/operations/responses.ts";
+import { whenStale } from "../../server/service/operations/staleness.ts";
+import { metaGroup } from "../../stream/meta-log.ts";
 import type { Requester } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { LogService, type ReadRequest, type ReadResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { count } from "../cluster/world.ts";
 import type { CatalogueProcess, CatalogueWorld } from "./node.ts";
 
 const forwarded: Requester = { address: "", routing: "forwarded" };
+export const appendForwarded = "an append was forwarded";
+const pingMaxMs = 3_000;
 const routers = new WeakMap<CatalogueProcess, Router>();
 
 export function routerOf(world: CatalogueWorld, process: CatalogueProcess): Router {
@@ -40,13 +49,18 @@ export class Router {
     const { node: self, streams: local, driver } = process;
     this.#world = world;
     this.#process = process;
+    const { clock } = driver.options;
+    const sweep = this.#startSweep();
+    const ping = async (node: string) => (await this.#reach(node)) !== undefined;
     this.streams = new ClusterStreams({
       local,
       limits,
-      clock: driver.options.clock,
+      clock,
+      contacts: new Contacts({ clock, ping, regained: (node) => sweep.regained(node) }),
       createOnAppend: false,
       holders: (group) => [...new Set([...local.nodesOf(group), ...(driver.group(group)?.voters ?? []).map(nodeOf)])],
-      isAlive: (node) => this.#processOf(node) !== undefined && !world.network.isCut(self, node),
+      // Gossip finds a way around a cut link.
+      isAlive: (node) => this.#processOf(node) !== undefined,
       onMembers: () => () => {},
       peers: {
         self,
@@ -60,25 +74,77 @@ export class Router {
     });
   }
 
-  /** The steps of the operation Read, without its limits and its wait for new records. */
+  #startSweep(): Sweep {
+    const { node: self, streams, logs, driver } = this.#process;
+    const { nodes } = this.#world;
+    const sweep = new Sweep({
+      driver,
+      isObserver: nodes.some(({ id, isObserver }) => id === self && isObserver),
+      streams: {
+        isCurrent: () => logs.isCatalogueCurrent,
+        voters: () => driver.group(metaGroup)?.voters.map(nodeOf) ?? [],
+        all: () => streams.stored(),
+        entry: (id) => streams.catalogue.stream(id),
+        isDeleted: (id) => streams.isDeleted(id),
+      },
+      peers: () => nodes.filter(({ id, process }) => id !== self && process !== undefined),
+      askEnds: async (node, request) => {
+        const peer = await this.#reach(node);
+        if (peer === undefined) throw new UnreachableError(`${node} did not respond`);
+        return reportEnds(peer.driver, request);
+      },
+      wake: (group) => this.streams.wake(group, logs.replica(group)),
+    });
+    streams.onChange((events) => {
+      for (const { kind, stream } of events) if (kind !== "deleted") sweep.changed(stream);
+    });
+    return sweep;
+  }
+
+  /** Resolves with the process of another node after a round trip, or with undefined after a timeout. */
+  async #reach(node: string): Promise<CatalogueProcess | undefined> {
+    const { network } = this.#world;
+    const { node: self, driver } = this.#process;
+    const isCut = network.isCut(self, node) || network.isCut(node, self);
+    await sleep(driver.options.clock, isCut ? pingMaxMs : network.plan.delayMaxMs);
+    return isCut ? undefined : this.#processOf(node);
+  }
+
+  /** The steps of the operation Read, without its limits. */
   async read(request: ReadRequest, requester: Requester): Promise<ReadResponse> {
     const query = readQuery(request, limits, "stored");
     const { atLeastOffset, endOffset, maxBytes } = query;
     const stream = await this.streams.find(query.stream, query.streamId, requester);
+    const { clock } = this.#process.driver.options;
+    const waits = new Waits(clock);
     if (query.isLinearizable) await stream.confirm();
     if (atLeastOffset !== undefined) {
       await stream.ready();
       const isReached = () => stream.closed || stream.highWatermark >= atLeastOffset;
-      const waits = new Waits(this.#process.driver.options.clock);
       if (!(await waits.until(isReached, (listener) => stream.watch(listener), query.waitMs)))
         throw nodeLags(stream.name, atLeastOffset, { logStart: stream.logStart, nextOffset: stream.highWatermark });
     }
     const startOffset = await stream.resolve(query.start);
+    const isReadable = () => stream.closed || stream.highWatermark !== startOffset || endOffset !== undefined;
+    const stop = whenStale(clock, stream, () => waits.end());
+    await waits.until(isReadable, (listener) => stream.watch(listener), query.waitMs).finally(stop);
+    const isStale = !query.isLinearizable && stream.isStale();
     const { batches, nextOffset } = await stream.read({ startOffset, endOffset, maxBytes, controlBatches: false });
     const { id: streamId, logStart, highWatermark, lagMs, settings: keeping } = stream;
     const isAtClose = stream.closed && nextOffset >= highWatermark;
     return readResponse(
-      { batches, streamId, nextOffset, logStart, highWatermark, lagMs, isAtClose, keeping, isImmutable: false },
+      {
+        batches,
+        streamId,
+        nextOffset,
+        logStart,
+        highWatermark,
+        lagMs,
+        isStale,
+        isAtClose,
+        keeping,
+        isImmutable: false,
+      },
       "payload",
       "protobuf",
     );
@@ -114,6 +180,13 @@ export class Router {
       case pathOf(LogService.method.read): {
         const { input, output } = LogService.method.read;
         return toBinary(output, await this.read(fromBinary(input, message), forwarded));
+      }
+      case pathOf(LogService.method.append): {
+        const request = fromBinary(LogService.method.append.input, message);
+        const { stream: name, streamId, payload, options } = appendCommand(request, new Uint8Array(0));
+        const result = await (await this.streams.find(name, streamId, forwarded)).append(payload, options);
+        count(this.#world, appendForwarded);
+        return appendResponseBytes(result);
       }
       case pathOf(StreamService.method.getStream): {
         const { input, output } = StreamService.method.getStream;

@@ -22,13 +22,42 @@ export const routing: Mutants = {
       rule: "recovery-voids-seen-end",
       instead: "",
       fails: "src/server/forward/cluster-stream.test.ts > a recovered stream",
-      runs: { seeds: 60, says: /true end|a close that the stream lacks/ },
     },
     {
       broken: "a node keeps the end that it has seen, although the leader confirms an earlier one",
       rule: "leader-voids-seen-end",
       instead: "",
       fails: "src/server/forward/cluster-stream.test.ts > a stream that was shortened offline",
+    },
+    {
+      broken: "a dormant replica counts as current although it can't hear the next leader",
+      rule: "dormant-needs-contact",
+      instead: "return false;",
+      runs: { seeds: 30, says: /not told that it is stale/ },
+    },
+    {
+      broken: "a node without a replica ignores that its source is stale",
+      rule: "stale-source-is-passed-on",
+      instead: "",
+      runs: { seeds: 30, says: /not told that it is stale/ },
+    },
+    {
+      broken: "a recovery begins a term that the lost replicas have used",
+      rule: "recovery-skips-terms",
+      instead: "const term = knownTerm;",
+      runs: { seeds: 30, says: /true end|no append succeeds|doesn't copy/ },
+    },
+    {
+      broken: "an observer serves its longer copy after a recovery",
+      rule: "recovery-suspends-observer",
+      instead: "",
+      runs: { seeds: 30, says: /true end|a close that the stream lacks/ },
+    },
+    {
+      broken: "an observer keeps its longer copy after a recovery",
+      rule: "observer-drops-lost-batches",
+      instead: "const isLost = false;",
+      runs: { seeds: 30, says: /doesn't copy/ },
     },
   ],
 };

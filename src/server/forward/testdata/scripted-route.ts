@@ -67,7 +67,10 @@ function peersOf(nodes: ScriptedNodes): Peers {
     call: async (node, path, message, callOptions) => {
       switch (path) {
         case pathOf(LogService.method.read): {
-          const { stream, streamId, atLeastOffset, consistency, start, waitMs } = fromBinary(ReadRequestSchema, message);
+          const { stream, streamId, atLeastOffset, consistency, start, waitMs } = fromBinary(
+            ReadRequestSchema,
+            message,
+          );
           const isPoll = waitMs > 0 && start?.at.case === "offset" && start.at.value === atLeastOffset;
           const asked = {
             atLeastOffset: atLeastOffset === undefined ? undefined : Number(atLeastOffset) + Number(isPoll),

@@ -2,7 +2,9 @@
  * Implements `Exchange`, one request and its response, for a connection to our own HTTP/2 server.
  * @module
  */
+
 import { joinBytes } from "../base/bytes.ts";
+import { addChunk } from "../base/chunks.ts";
 import type { Clock } from "../host/clock.ts";
 import {
   type BodyReader,
@@ -114,7 +116,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   }
 
   onData(bytes: Uint8Array): void {
-    this.#unread.push(bytes);
+    addChunk(this.#unread, bytes);
     this.#deliver();
   }
 

@@ -2,7 +2,9 @@
  * Serves one HTTP/2 connection from a client.
  * @module
  */
+
 import type * as net from "node:net";
+import type { ConnectionBuffers } from "./connection-buffers.ts";
 import type { Exchange, ExchangeOptions } from "./exchange.ts";
 import type { ConnectionError } from "./http2/errors.ts";
 import type { RequestHead } from "./http2/message-head.ts";
@@ -19,9 +21,13 @@ const silentPingsMax = 3;
 const overheadPerTurnMax = 32;
 /** Delay before pinging a client that has half-closed the connection. */
 const endedCheckMs = 1_000;
+/** The most output of a blocked connection: one block of frames in the socket, and one that waits for it. */
+const blockedBytes = 640 << 10;
 
 export interface Http2ServerSocketOptions extends ExchangeOptions {
   readonly limits: Partial<Http2Options>;
+  readonly waitingHeads: ConnectionBuffers;
+  readonly blockedOutput: ConnectionBuffers;
   /** Serves each request. */
   readonly listener: (exchange: Exchange) => void;
   /** Reports a violation of the protocol. */
@@ -44,15 +50,23 @@ export class Http2ServerSocket implements ServerEvents {
 
   /** @param socket Nothing else may read from it or write to it. */
   constructor(socket: net.Socket, options: Http2ServerSocketOptions) {
+    const { waitingHeads, blockedOutput } = options;
     this.#options = options;
     this.#connection = new ServerConnection(this, options.limits);
     this.#socket = new Http2Socket(socket, this.#connection, {
       coalescedMax,
       silentPingsMax,
       overheadPerTurnMax,
-      onReceived: () => this.#serve(),
+      onReceived: () => {
+        waitingHeads.count(socket, socket.destroyed ? 0 : this.#connection.partialHeadersBytes);
+        this.#serve();
+      },
+      onBlocked: (isBlocked) => blockedOutput.count(socket, isBlocked && !socket.destroyed ? blockedBytes : 0),
       onInputEnd: () => this.#onInputEnd(),
       onSilence: () => this.#abort(`no response to ${silentPingsMax} pings (silentPingsMax)`),
+    });
+    socket.on("close", () => {
+      for (const buffers of [waitingHeads, blockedOutput]) buffers.count(socket, 0);
     });
     socket.allowHalfOpen = true;
     this.#exchangeOptions = {

@@ -27,6 +27,8 @@ export interface Http2SocketOptions {
   readonly overheadPerTurnMax?: number;
   /** Called after received data was processed. */
   readonly onReceived: () => void;
+  /** Called when the socket stops accepting output, and when it accepts output again. */
+  readonly onBlocked?: (isBlocked: boolean) => void;
   /** Called when the other side has half-closed the connection, and all its data was processed. */
   readonly onInputEnd?: () => void;
   /**
@@ -69,6 +71,7 @@ export class Http2Socket {
       // output.
       this.#silentPings = 0;
       this.#isWritable = true;
+      options.onBlocked?.(false);
       this.#flush();
     });
     socket.on("close", () => connection.disconnected());
@@ -136,6 +139,7 @@ export class Http2Socket {
       const parts = this.#connection.take();
       if (parts.length === 0) break;
       for (const part of parts) this.#isWritable = this.#socket.write(part, (error) => error || recycle(part));
+      if (!this.#isWritable) this.#options.onBlocked?.(true);
     }
     this.#isBusy = false;
     if (this.#isOver && this.#isWritable) this.#socket.end();

@@ -111,6 +111,7 @@ export class NodeExchange extends Exchange {
     this.#reader = reader;
     if (this.#heldBytes > 0) this.taken(this.#heldBytes);
     if (!isFirst) return;
+    this.#resumeSocket();
     if (this.#socket !== undefined && this.isReceived && !this.#incoming.destroyed && !reader.isPaced) {
       // A short body has arrived with its head. The stream's events would deliver it several ticks later.
       while (this.#incoming.readableLength > 0) this.#reader.data(plainBytes(this.#incoming.read()));
@@ -142,6 +143,15 @@ export class NodeExchange extends Exchange {
    */
   #pause(): void {
     this.#incoming.pause();
+    this.#pauseSocket();
+  }
+
+  /** Stops a body that has no reader yet: its caller is being checked, or its call wants no body. */
+  pauseUntilRead(): void {
+    if (this.#reader === undefined && !this.isClosed) this.#pauseSocket();
+  }
+
+  #pauseSocket(): void {
     if (this.isHttp2 || this.isReceived || !("Bun" in globalThis)) return;
     this.#isSocketPaused = true;
     this.#incoming.socket.pause();

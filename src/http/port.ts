@@ -11,7 +11,9 @@ import { sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
+import { stalledAfterMs } from "../model/client-share.ts";
 import { type Authorities, authoritiesOf } from "./authorities.ts";
+import { ConnectionBuffers } from "./connection-buffers.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
 import { canBeUnread, unreadWithoutUpgrade } from "./http1-upgrade.ts";
 import { headersTooLarge } from "./http2/errors.ts";
@@ -27,7 +29,7 @@ import { type AcceptedTls, isHandshake, type OnTlsFailure, TlsFront, type TlsFro
 export interface PortSettings {
   /** Maximum number of connections. Further connections are closed at once. */
   readonly connectionsMax: number;
-  /** Maximum number of open calls on one HTTP/2 connection. */
+  /** Maximum number of open calls on one connection. An HTTP/1.1 connection that pipelines more is closed. */
   readonly callsPerConnectionMax: number;
   /** Maximum size of the headers of one request. */
   readonly headersMaxBytes: number;
@@ -126,6 +128,13 @@ const excessMaxMs = 5_000;
  */
 const closeMaxMs = 2_500;
 
+/** The memory of a pipelined HTTP/1.1 request, whose response the runtime queues. */
+const pipelinedBytes = 4 << 10;
+/** For the incomplete HTTP/2 headers and the pipelined requests of all connections. */
+const waitingHeadsLimits = { maxBytes: 16 << 20, patienceMs: 0 };
+/** For the HTTP/2 frames that sockets don't accept. */
+const blockedOutputLimits = { maxBytes: 64 << 20, patienceMs: stalledAfterMs };
+
 const unlimited: ClientConnection = { isExcess: false, closed() {} };
 
 /** Error codes for a lost connection. They don't mean that the client sent invalid data. */
@@ -167,6 +176,8 @@ export class Port {
   readonly #tls: TlsFront | undefined;
   readonly #connections = new Set<Connection>();
   readonly #bySocket = new WeakMap<net.Socket, Connection>();
+  readonly #waitingHeads: ConnectionBuffers;
+  readonly #blockedOutput: ConnectionBuffers;
   #excess = 0;
   #sweep: Timer | undefined;
   #reminder: Timer | undefined;
@@ -178,6 +189,8 @@ export class Port {
     this.#settings = settings;
     this.#clock = clock;
     this.#pingedMs = clock.monotonicMs();
+    this.#waitingHeads = new ConnectionBuffers(clock, waitingHeadsLimits);
+    this.#blockedOutput = new ConnectionBuffers(clock, blockedOutputLimits);
     this.#http1 = this.#createHttp1();
     this.#tls = tls && new TlsFront(tls, (secured) => this.#startSecured(secured), onTlsFailure);
     tls?.files.onChange(() => this.#closeUntrusted(authoritiesOf(tls.files.keys)));
@@ -393,6 +406,7 @@ export class Port {
       connection.isClosing = connection.calls > 0;
       if (!connection.isClosing) socket.end();
     };
+    socket.on("close", () => this.#waitingHeads.count(socket, 0));
     this.#http1.emit("connection", socket);
   }
 
@@ -404,6 +418,8 @@ export class Port {
       ...(connection.isExcess ? { listener: (exchange) => this.#serveExcess(exchange, connection) } : {}),
       certificate: connection.certificate,
       proxiedAddress: connection.proxiedAddress,
+      waitingHeads: this.#waitingHeads,
+      blockedOutput: this.#blockedOutput,
       limits: {
         concurrentStreamsMax: callsPerConnectionMax,
         headersMaxBytes,
@@ -471,9 +487,16 @@ export class Port {
     const { socket } = incoming;
     const connection = this.#bySocket.get(socket);
     if (connection !== undefined) {
-      connection.calls++;
+      if (++connection.calls > 1) {
+        this.#countPipelined(socket, connection);
+        if (connection.calls > this.#settings.callsPerConnectionMax) socket.destroy();
+        if (socket.destroyed) {
+          stopParser(socket);
+          return;
+        }
+      }
       outgoing.once("close", () => {
-        connection.calls--;
+        if (--connection.calls > 0) this.#countPipelined(socket, connection);
         connection.bytesRead = socket.bytesRead;
         connection.idleSinceMs = this.#clock.monotonicMs();
         if (connection.isClosing) connection.close();
@@ -497,7 +520,12 @@ export class Port {
     queueMicrotask(() => {
       if (connection?.isExcess) this.#serveExcess(exchange, connection);
       else this.#options.listener(exchange);
+      exchange.pauseUntilRead();
     });
+  }
+
+  #countPipelined(socket: net.Socket, { calls }: Connection): void {
+    this.#waitingHeads.count(socket, socket.destroyed ? 0 : (calls - 1) * pipelinedBytes);
   }
 
   /**
@@ -543,6 +571,11 @@ function readMore(socket: net.Socket, head: Buffer, next: (longer: Buffer) => vo
     if (bytes !== null) next(head.length === 0 ? bytes : Buffer.concat([head, bytes]));
     else if (!socket.readableEnded) readMore(socket, head, next);
   });
+}
+
+/** The parser would go on to the end of its input, which may be 10,000 requests. `node:http` has no API to stop it. */
+function stopParser(socket: net.Socket): void {
+  if ("parser" in socket && socket.parser instanceof Object) Object.assign(socket.parser, { onIncoming: () => -1 });
 }
 
 function remoteOf(socket: net.Socket, { proxiedAddress }: Connection): string {

@@ -8,7 +8,7 @@ import { fromMicros } from "./timestamp.ts";
 
 /**
  * How a batch carries its records:
- * - `records`: as decoded messages, which JSON needs.
+ * - `records`: as decoded messages, which JSON needs. JSON has no unknown fields, so they are skipped.
  * - `recordBytes`: in the same protobuf field as `records`, but as the stored bytes, without decoding them.
  * - `payload`, `stored`: as in the API's `Form` values of the same names.
  */
@@ -29,7 +29,9 @@ export function toBatchMessage(batch: StoredBatch, skip: number, take: number, f
   });
   switch (form) {
     case "records":
-      message.records = fromBinary(RecordsSchema, sliceRecords(payload, skip, take)).records;
+      message.records = fromBinary(RecordsSchema, sliceRecords(payload, skip, take), {
+        readUnknownFields: false,
+      }).records;
       return message;
     case "recordBytes":
       if (take > 0) message.$unknown = [recordsField(sliceRecords(payload, skip, take))];

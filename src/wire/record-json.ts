@@ -42,6 +42,8 @@ export interface RecordRun {
 /** JSON allows these characters in strings, but they are escaped because Python treats them as line breaks. */
 const otherLineBreaks = /[\u0085\u2028\u2029]/g;
 
+const knownFields = { readUnknownFields: false };
+
 /** The style of REST and push, which follows protobuf's JSON. */
 export function restStyle(values: ValueForm): JsonStyle {
   const formatTime = (time: Timestamp) => String(toJson(TimestampSchema, time));
@@ -73,7 +75,7 @@ export function jsonMembersOfRecord(
   const value = onlyValue(payload, start, end);
   const rest =
     value === undefined
-      ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end)), appendTime, style)
+      ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end), knownFields), appendTime, style)
       : `"time":"${appendTime}",${member("value", value, style.values)}`;
   const quote = style.quotesOffset ? '"' : "";
   return `"offset":${quote}${offset}${quote},${rest.replace(style.escapes, escaped)}`;

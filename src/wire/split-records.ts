@@ -4,10 +4,11 @@
  * 1 holds the batches, so they can be extracted in the same way.
  * @module
  */
-import { joinBytes } from "../base/bytes.ts";
 import { varint32, varintEnd } from "../base/varint.ts";
 import { invalidField } from "../model/errors.ts";
 import { recordsTag } from "../model/records.ts";
+
+const noBytes: Uint8Array = new Uint8Array(0);
 
 export interface SplitRequest {
   /** All occurrences of field 1, with tags and lengths: a serialized Records, not validated. May be empty. */
@@ -23,18 +24,35 @@ export interface SplitRequest {
  */
 export function splitRecords(request: Uint8Array): SplitRequest {
   const end = request.length;
-  const records: Uint8Array[] = [];
-  const rest: Uint8Array[] = [];
+  let records = noBytes;
+  let rest = noBytes;
   let at = 0;
   while (at < end) {
     const start = at;
-    while (at < end && request[at] === recordsTag) at = skipField(request, at, end);
-    if (at > start) records.push(request.subarray(start, at));
-    const restStart = at;
-    while (at < end && request[at] !== recordsTag) at = skipField(request, at, end);
-    if (at > restStart) rest.push(request.subarray(restStart, at));
+    const isRecords = request[at] === recordsTag;
+    if ((isRecords ? records : rest).length > 0) return gathered(request);
+    while (at < end && (request[at] === recordsTag) === isRecords) at = skipField(request, at, end);
+    if (isRecords) records = request.subarray(start, at);
+    else rest = request.subarray(start, at);
   }
-  return { records: join(records), rest: join(rest) };
+  return { records, rest };
+}
+
+/** Copies without a view for each field, because there may be millions. */
+function gathered(request: Uint8Array): SplitRequest {
+  const end = request.length;
+  const sorted = new Uint8Array(end);
+  let filled = 0;
+  const gather = (isRecords: boolean) => {
+    const start = filled;
+    for (let at = 0; at < end; ) {
+      const next = skipField(request, at, end);
+      if ((request[at] === recordsTag) !== isRecords) at = next;
+      while (at < next) sorted[filled++] = request[at++] ?? 0;
+    }
+    return sorted.subarray(start, filled);
+  };
+  return { records: gather(true), rest: gather(false) };
 }
 
 /** Where the field whose tag is at `at` ends. */
@@ -47,7 +65,8 @@ function skipField(bytes: Uint8Array, at: number, end: number): number {
   return next;
 }
 
-function skipValue(bytes: Uint8Array, at: number, end: number, wireType: number): number {
+/** Where the value at `at` ends, which may be beyond `end`. -1 if it is malformed. */
+export function skipValue(bytes: Uint8Array, at: number, end: number, wireType: number): number {
   switch (wireType) {
     case 0:
       return varintEnd(bytes, at, end);
@@ -68,9 +87,4 @@ function skipValue(bytes: Uint8Array, at: number, end: number, wireType: number)
 /** The error for a request whose bytes are not the expected message. */
 export function malformedRequest(why: string): Error {
   return invalidField("request", why, "Send the message that the method takes, as serialized by a protobuf library");
-}
-
-function join(parts: Uint8Array[]): Uint8Array {
-  const [only] = parts;
-  return only !== undefined && parts.length === 1 ? only : joinBytes(parts);
 }

@@ -122,7 +122,7 @@ async function serve(exchange: Exchange): Promise<void> {
   } else {
     const call = new Call("0", path, exchange);
     exchange.whenClosed((isComplete) => (isComplete ? call.finish() : call.end("canceled")));
-    await serveByConnect(api, call, requestKindOf(exchange), handler);
+    await serveByConnect(api, call, requestKindOf(exchange), { handler, check() {} });
     call.body?.close();
   }
   exchange.handlerEnded();

@@ -59,6 +59,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
 
   readonly #frames = new FrameReader(frameMinMaxBytes);
   readonly #headers: HeaderReader;
+  /** Counts the calls of `receive`. */
+  #inputNumber = 0;
   #hasSettings = false;
   /** The connection's remaining receive window. */
   #receiveWindow: number;
@@ -106,6 +108,11 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     return this.streams.size;
   }
 
+  /** The memory of headers that have arrived in part. */
+  get partialHeadersBytes(): number {
+    return this.#headers.heldBytes;
+  }
+
   /** Whether replies to received frames were queued since the last `take`. */
   get hasReplies(): boolean {
     return this.replyCount > 0;
@@ -126,6 +133,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
       this.fail(new ConnectionError(ErrorCode.enhanceYourCalm, message));
       return;
     }
+    this.#inputNumber++;
     this.#frames.push(bytes);
     this.receiveBacklog(overheadMax);
   }
@@ -291,8 +299,17 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
       stream.missingBytes -= dataBytes;
       if (stream.missingBytes < 0) throw new StreamError(streamId, ErrorCode.protocolError);
     }
-    if (dataBytes > 0) stream.events?.onData(frame.bytes.subarray(frame.start, frame.end));
+    if (dataBytes > 0) stream.events?.onData(this.#dataOf(stream, frame));
     if ((frame.flags & Flag.endStream) !== 0 && !stream.isClosed) this.onEnd(stream, noFields);
+  }
+
+  /** A view retains the whole input, so a request gets copies until it has had a quarter of a large input. */
+  #dataOf(stream: Stream<Events>, { bytes, start, end }: FrameReader): Uint8Array {
+    if (this.peer === "server" || bytes.length <= frameMinMaxBytes) return bytes.subarray(start, end);
+    if (stream.inputNumber !== this.#inputNumber) stream.inputBytes = 0;
+    stream.inputNumber = this.#inputNumber;
+    stream.inputBytes += end - start;
+    return 4 * stream.inputBytes < bytes.length ? bytes.slice(start, end) : bytes.subarray(start, end);
   }
 
   /** The other side has ended a stream. */

@@ -108,6 +108,7 @@ export class FrameReader {
 
   /** Releases the input: a connection may be idle for a long time. */
   #needMore(): false {
+    this.bytes = noBytes;
     this.#input = noBytes;
     this.#at = 0;
     return false;

@@ -31,6 +31,11 @@ export class HeaderReader {
     this.#decoder = new HeaderDecoder({ headersMaxBytes, tableMaxBytes: tableDefaultBytes });
   }
 
+  /** The memory of an incomplete header block. */
+  get heldBytes(): number {
+    return this.#block.length;
+  }
+
   /** No other frame may come between the parts of a header block. */
   checkOrder({ type, streamId }: FrameReader): void {
     const isContinuation = type === FrameType.continuation;
@@ -82,7 +87,9 @@ export class HeaderReader {
       throw new ConnectionError(ErrorCode.enhanceYourCalm, message);
     }
     if (this.#blockBytes > this.#block.length) {
-      const larger = new Uint8Array(Math.max(this.#blockBytes, 2 * this.#block.length));
+      const larger = new Uint8Array(
+        Math.max(this.#blockBytes, 2 * Math.min(this.#block.length, this.#headersMaxBytes)),
+      );
       larger.set(this.#block);
       this.#block = larger;
     }

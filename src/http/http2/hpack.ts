@@ -12,6 +12,8 @@ import { compressionError } from "./errors.ts";
 import { HeaderField, HeaderTable, staticFields } from "./header-table.ts";
 import { decodedMaxBytes, decodeHuffman } from "./huffman.ts";
 
+const noBytes: Uint8Array = new Uint8Array(0);
+
 /** The size of a header table until a setting changes it. */
 export const tableDefaultBytes = 4096;
 
@@ -40,7 +42,7 @@ export class HeaderDecoder {
    * a literal in every request, although it rarely changes.
    */
   readonly #literals: (Literal | undefined)[] = staticFields.map(() => undefined);
-  #from: Uint8Array = new Uint8Array(0);
+  #from = noBytes;
   #at = 0;
   #end = 0;
 
@@ -77,6 +79,8 @@ export class HeaderDecoder {
       fieldsBytes += field.bytes;
       if (fieldsBytes <= headersMaxBytes) fields.push(field);
     }
+    // The input may be large, and the connection idle for a long time.
+    this.#from = noBytes;
     return fieldsBytes <= headersMaxBytes ? fields : undefined;
   }
 

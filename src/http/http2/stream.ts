@@ -48,6 +48,9 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   unreadBytes = 0;
   /** The unread bytes that still count toward the connection's window. */
   unclaimedBytes = 0;
+  /** The number of the last input that had data for this stream, and the size of that data. */
+  inputNumber = 0;
+  inputBytes = 0;
   /** Bytes that are still missing according to `content-length`. */
   missingBytes: number | undefined;
 

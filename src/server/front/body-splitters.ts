@@ -4,12 +4,14 @@
  * @module
  */
 
+import { present } from "../../base/assert.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import * as json from "../../base/json-field.ts";
 import { jsonMisshape, type Misshape, misshapeTexts } from "../../base/line-shape.ts";
 import { wideEncoding } from "../../base/text-file.ts";
 import { ValueSplitter } from "../../base/value-splitter.ts";
 import { invalidField, limitExceeded, type TailraceError } from "../../model/errors.ts";
+import { limitsAtMost } from "../../model/limits.ts";
 import type { RecordFields } from "../../model/record-fields.ts";
 import { RecordsWriter } from "../../model/records-writer.ts";
 
@@ -30,12 +32,16 @@ export interface BodyFormat {
   readonly fields: RecordFields | undefined;
 }
 
+/** No stream accepts this much, so the rest needn't be written: an empty line can become a record of 50 bytes. */
+const payloadMaxBytes = 2 * present(limitsAtMost.batchMaxBytes, "batches have an upper bound");
+
 /** All records of a body as one payload. The stream checks the size limits later. */
 export function wholePayload(body: Uint8Array, format: BodyFormat): Uint8Array {
   const writer = new RecordsWriter(body.length + 16);
-  const splitter = splitterFor(format, Number.POSITIVE_INFINITY, (bytes, start, end) =>
-    writer.add(bytes, start, end, format.fields?.encode(bytes.subarray(start, end))),
-  );
+  const splitter = splitterFor(format, Number.POSITIVE_INFINITY, (bytes, start, end) => {
+    if (writer.byteLength > payloadMaxBytes) return;
+    writer.add(bytes, start, end, format.fields?.encode(bytes.subarray(start, end)));
+  });
   splitter.add(body);
   splitter.finish();
   return writer.take();

@@ -7,6 +7,7 @@ import { type ErrorDetail, ErrorDetailSchema, Reason, ReasonSchema } from "../..
 import { acceptedEncodings, isUnsupportedEncoding } from "../protocol/compression.ts";
 import { detailOf, reasonOf, withDetail } from "../protocol/errors.ts";
 import { bodyTimeoutName } from "../protocol/message-body.ts";
+import { requestMaxFieldsName } from "../protocol/request-fields.ts";
 import { noStore } from "./caching.ts";
 
 /** Maps a request field that is named in an error to its query parameter. */
@@ -89,6 +90,7 @@ const requestLimits: Readonly<Partial<Record<keyof Limits, number>>> = {
 const statusByLimit = new Map([
   ...Object.entries(requestLimits).map(([limit, status]) => [limitName(limit as keyof Limits), status] as const),
   [bodyTimeoutName, 408],
+  [requestMaxFieldsName, 413],
 ]);
 
 /**

@@ -12,6 +12,7 @@ import * as zlib from "node:zlib";
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { Compression } from "@connectrpc/connect/protocol";
 import { joinBytes, plainBytes } from "../../base/bytes.ts";
+import { addChunk } from "../../base/chunks.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import { type ErrorDetail, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -44,6 +45,8 @@ interface Streaming {
   readonly create: (head: Uint8Array) => Decoder;
   /** The decoder's window: an upper bound for the output that it keeps in memory. */
   readonly windowBytes: number;
+  /** How much a decoder may have decoded beyond a full chunk of output. Default: nothing. */
+  readonly aheadBytes?: ((head: Uint8Array) => number) | undefined;
   /** Ends the decoder's input, and reports whether the compressed stream was complete. */
   readonly isComplete: (decoder: ChunkDecoder) => Promise<boolean>;
 }
@@ -56,7 +59,8 @@ interface Output {
   add(chunk: Uint8Array): void;
 }
 
-const options: zlib.ZlibOptions = { chunkSize: 64 << 10 };
+const chunkBytes = 64 << 10;
+const options: zlib.ZlibOptions = { chunkSize: chunkBytes };
 const zlibWindowBytes = 32 << 10;
 
 /**
@@ -82,7 +86,7 @@ const encodings: Encoding[] = [
   {
     name: "br",
     isRepeatable: false,
-    ...decodedBy(() => zlib.createBrotliDecompress(options), 16 << 20),
+    ...decodedBy(() => zlib.createBrotliDecompress(options), 16 << 20, brotliWindowBytes),
     compress: (bytes, done) => zlib.brotliCompress(bytes, fastestBrotli, done),
   },
 ];
@@ -154,7 +158,11 @@ const beyondEnd = Uint8Array.of(0);
  * Decompresses with one of the runtime's zlib streams. On Deno, the `br` decoder reports no error if its input is
  * truncated. So each decoder gets one extra byte. If it consumes that byte, the input was truncated.
  */
-function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encoding, "decompress" | "streaming"> {
+function decodedBy(
+  create: Streaming["create"],
+  windowBytes: number,
+  aheadBytes?: Streaming["aheadBytes"],
+): Pick<Encoding, "decompress" | "streaming"> {
   const isComplete = async (decoder: ChunkDecoder) => {
     for await (const _ of decoder.end(beyondEnd)) return false;
     return decoder.unusedBytes === beyondEnd.length;
@@ -179,7 +187,12 @@ function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encod
       decoder.write(compressed);
       decoder.end(beyondEnd);
     });
-  return { decompress, streaming: { create, windowBytes, isComplete } };
+  return { decompress, streaming: { create, windowBytes, aheadBytes, isComplete } };
+}
+
+/** Brotli fills its window before it gives any output. The first bits bound the window (RFC 7932, section 9.1). */
+function brotliWindowBytes([first = 0]: Uint8Array): number {
+  return 2 ** ((first & 1) === 0 ? 16 : 17 + ((first >> 1) & 7));
 }
 
 /** Accepts `deflate` with or without the zlib header. The standard requires that header, but some clients omit it. */
@@ -306,20 +319,28 @@ const headBytes = 2;
 async function* streamed(
   chunks: AsyncIterable<Uint8Array>,
   { name, isRepeatable }: Encoding,
-  { create, windowBytes, isComplete }: Streaming,
+  { create, windowBytes, aheadBytes, isComplete }: Streaming,
   memory: HeldBody,
 ): AsyncGenerator<Uint8Array, void> {
   let decoder: ChunkDecoder | undefined;
   let compressed: Uint8Array = new Uint8Array(0);
+  let ahead: number | undefined;
   let heldBytes = 0;
   try {
     for await (const chunk of chunks) {
       compressed = compressed.length === 0 ? chunk : joinBytes([compressed, chunk]);
       try {
         while (compressed.length >= (decoder === undefined ? headBytes : 1)) {
+          ahead ??= aheadBytes?.(compressed) ?? 0;
           decoder ??= new ChunkDecoder(create(compressed));
-          for await (const output of decoder.write(compressed)) {
-            const grownBytes = Math.min(output.length, windowBytes - heldBytes);
+          const outputs = decoder.write(compressed);
+          for (;;) {
+            // Decoders take turns while they can fill a window that doesn't count yet.
+            const next = () => outputs.next();
+            const { done, value: output } = await (heldBytes < ahead ? memory.decoding(next) : next());
+            if (done) break;
+            const unseenBytes = output.length < chunkBytes ? 0 : ahead - heldBytes;
+            const grownBytes = Math.min(Math.max(output.length, unseenBytes), windowBytes - heldBytes);
             memory.reserve(grownBytes);
             heldBytes += grownBytes;
             yield output;
@@ -354,7 +375,7 @@ async function* buffered(
       if (heldBytes + chunk.length > maxBytes) throw tooLarge(maxBytes);
       memory.reserve(chunk.length);
       heldBytes += chunk.length;
-      compressed.push(chunk);
+      addChunk(compressed, chunk);
     }
     const whole = await decompressOnce(joinBytes(compressed), encoding, maxBytes, memory);
     heldBytes += whole.length;
@@ -367,8 +388,11 @@ async function* buffered(
 /** For the connect-es handlers, which compress and decompress each message separately. */
 export const compressions: readonly Compression[] = compressionsWithin(undefined);
 
-/** @param memory The memory of one call. It holds the last message that was decompressed. */
-export function compressionsWithin(memory: HeldBody | undefined): Compression[] {
+/**
+ * @param memory The memory of one call. It holds the last message that was decompressed.
+ * @param check Throws a `ConnectError` if a decompressed message must not be decoded.
+ */
+export function compressionsWithin(memory: HeldBody | undefined, check?: (message: Uint8Array) => void): Compression[] {
   let lastBytes = 0;
   return encodings.map(({ name, compress }) => ({
     name,
@@ -381,8 +405,10 @@ export function compressionsWithin(memory: HeldBody | undefined): Compression[] 
         memory?.release(lastBytes);
         const message = await decompress(bytes, [name], { maxBytes, memory });
         lastBytes = message.length;
+        check?.(message);
         return new Uint8Array(message);
       } catch (error) {
+        if (error instanceof ConnectError) throw error;
         if (error instanceof TailraceError && error.facts.retryAfterMs !== undefined) throw rejectionOf(error);
         // This error has no `ErrorDetail` yet. `completeErrors` adds it to the response.
         const isTooLarge = error instanceof TailraceError && error.reason === "limit";

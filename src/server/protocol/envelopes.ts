@@ -3,7 +3,10 @@
  * as in gRPC and in Connect streams.
  * @module
  */
+import { addChunk } from "../../base/chunks.ts";
 import { joined, messageLength, prefixBytes } from "./message-body.ts";
+
+const takenMaxBytes = 4 << 10;
 
 export class Envelopes {
   readonly #maxBytes: number;
@@ -32,7 +35,7 @@ export class Envelopes {
   }
 
   add(chunk: Uint8Array): void {
-    this.#chunks.push(chunk);
+    addChunk(this.#chunks, chunk);
     this.#bytes += chunk.length;
   }
 
@@ -44,7 +47,9 @@ export class Envelopes {
     const end = prefixBytes + messageLength(here, this.#maxBytes, this.#endFlag);
     const isWhole = here.length >= end;
     const rest = isWhole ? here.subarray(end) : here;
-    this.#chunks = rest.length === 0 ? [] : [rest];
+    // A view would retain the messages that were taken, whose memory no longer counts.
+    this.#chunks =
+      rest.length === 0 ? [] : [rest.byteOffset > rest.length + takenMaxBytes ? new Uint8Array(rest) : rest];
     this.#bytes = rest.length;
     this.#neededBytes = isWhole ? prefixBytes : end;
     return isWhole ? here.subarray(prefixBytes, end) : undefined;

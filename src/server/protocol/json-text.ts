@@ -6,6 +6,7 @@
  * - A misspelt field or enum value would be dropped, so a change would be made without its condition.
  * @module
  */
+
 import {
   type DescEnum,
   type DescField,
@@ -21,6 +22,7 @@ import { nearestName } from "../../base/nearest-name.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import { rejectionOf } from "./errors.ts";
+import { checkFields } from "./request-fields.ts";
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 const decimal = /^-?(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i;
@@ -39,7 +41,7 @@ export function jsonTextDecoder({ input, idempotency, methodKind }: DescMethod):
   return {
     decode(bytes) {
       try {
-        return checkedJsonText(input, bytes, isRead ? "ignore" : "reject");
+        return checkedText(input, bytes, isRead ? "ignore" : "reject");
       } catch (error) {
         throw error instanceof TailraceError ? rejectionOf(error) : error;
       }
@@ -50,13 +52,14 @@ export function jsonTextDecoder({ input, idempotency, methodKind }: DescMethod):
 /**
  * Returns the text of a message in JSON, after checking each name and value. Syntax errors are left to the parser,
  * unless the message has a field with `debug_redact`: the parser's errors quote the text.
- * @throws {TailraceError} `invalid_field`
+ * @throws {TailraceError} `invalid_field`, `limit`
  */
-export function checkedJsonText(
-  schema: DescMessage,
-  bytes: Uint8Array | undefined,
-  unknownNames: "ignore" | "reject",
-): string {
+export function checkedJsonText(schema: DescMessage, bytes: Uint8Array, unknownNames: "ignore" | "reject"): string {
+  checkFields(schema, bytes, { isJson: true });
+  return checkedText(schema, bytes, unknownNames);
+}
+
+function checkedText(schema: DescMessage, bytes: Uint8Array | undefined, unknownNames: "ignore" | "reject"): string {
   const json = textOf(bytes);
   const rejects = unknownNames === "reject";
   if (schema.fields.some(({ proto }) => proto.options?.debugRedact)) checkWithoutQuotes(schema, json, rejects);

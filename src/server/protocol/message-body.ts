@@ -6,6 +6,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { readUint32 } from "../../base/big-endian.ts";
 import { joinBytes } from "../../base/bytes.ts";
+import { addChunk } from "../../base/chunks.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { limitExceeded, type TailraceError } from "../../model/errors.ts";
@@ -99,7 +100,7 @@ export class EnvelopedBody implements MessageBody {
   }
 
   add(chunk: Uint8Array): void {
-    this.#chunks.push(chunk);
+    addChunk(this.#chunks, chunk);
     this.#bytes += chunk.length;
     if (this.#length < 0 && this.#bytes >= prefixBytes) this.#readPrefix();
     if (this.#length >= 0 && this.#bytes > prefixBytes + this.#length) {
@@ -155,7 +156,7 @@ export class PlainBody implements MessageBody {
   }
 
   add(chunk: Uint8Array): void {
-    this.#chunks.push(chunk);
+    addChunk(this.#chunks, chunk);
     this.#bytes += chunk.length;
     if (this.#bytes > this.#maxBytes) throw tooLarge(this.#maxBytes);
   }

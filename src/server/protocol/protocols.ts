@@ -23,9 +23,19 @@ export function requestKindOf({
 }: Pick<Exchange, "method" | "contentType" | "url">): RequestKind {
   // A Connect GET request states its encoding in the query.
   if (method === "GET")
-    return { protocol: "connect", isJson: !/[?&]encoding=proto(&|$)/.test(url), isEnveloped: false };
+    return { protocol: "connect", isJson: queryIn(url).get("encoding") !== "proto", isEnveloped: false };
   for (const [prefix, protocol] of enveloped) {
     if (type.startsWith(prefix)) return { protocol, isJson: type.includes("+json"), isEnveloped: true };
   }
   return { protocol: "connect", isJson: !type.startsWith("application/proto"), isEnveloped: false };
+}
+
+/** The query of a Connect GET request, as the connect-es handlers read it. */
+export function queryIn(url: string): URLSearchParams {
+  return new URLSearchParams(
+    /\?[^#]*/
+      .exec(url)?.[0]
+      .replace(/[\t\r\n]/g, "")
+      .trimEnd(),
+  );
 }

@@ -1,3 +1,4 @@
+import { addChunk } from "../../base/chunks.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { StreamedMemory } from "./body-memory.ts";
@@ -117,7 +118,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   #queue(chunk: Uint8Array): void {
     const unread = this.#memory?.unread;
     unread?.reserve(chunk.length);
-    this.#chunks.push(chunk);
+    addChunk(this.#chunks, chunk);
     // Without spare memory, the chunk counts against its connection's flow-control window, which slows only that client.
     if (unread?.hasSpare !== false) this.#exchange.claimed(chunk.length);
   }

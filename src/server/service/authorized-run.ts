@@ -124,12 +124,14 @@ function checkingFirst<T>(
   check: (first: T) => Promise<void>,
 ): AsyncIterable<() => T> {
   const iterator = requests[Symbol.asyncIterator]();
+  // A function that is created in `first` would retain the first request.
+  const later = () => iterator.next();
   const first = async (): Promise<IteratorResult<() => T>> => {
     const result = await iterator.next();
     if (result.done === true) return result;
     const request = result.value();
     await check(request);
-    next = () => iterator.next();
+    next = later;
     return { done: false, value: () => request };
   };
   let next = first;

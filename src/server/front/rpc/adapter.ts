@@ -5,7 +5,9 @@
  */
 
 import { type ConnectError, createContextKey, createContextValues } from "@connectrpc/connect";
-import type { UniversalHandler } from "@connectrpc/connect/protocol";
+import { compressedFlag, type UniversalHandler } from "@connectrpc/connect/protocol";
+import { readUint32 } from "../../../base/big-endian.ts";
+import { addChunk } from "../../../base/chunks.ts";
 import type { Exchange } from "../../../http/exchange.ts";
 import { requestHeadersOf } from "../../../http/exchange.ts";
 import {
@@ -19,7 +21,7 @@ import {
 import { detailOf } from "../../protocol/errors.ts";
 import { unbuffered } from "../../protocol/framing.ts";
 import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "../../protocol/grpc-web-text.ts";
-import { PlainBody } from "../../protocol/message-body.ts";
+import { joined, PlainBody, prefixBytes } from "../../protocol/message-body.ts";
 import type { RequestKind } from "../../protocol/protocols.ts";
 import { RequestBody } from "../../protocol/request-body.ts";
 import { parseTimeout, timeoutFormats } from "../../protocol/timeouts.ts";
@@ -34,6 +36,12 @@ export type AdapterContext = Pick<FrontContext, "bodyMemory" | "bodyTimeoutMs" |
 /** Context key of the call that a request belongs to. */
 export const callKey = createContextKey<HttpCall | undefined>(undefined, { description: "the call" });
 
+export interface CallHandler {
+  readonly handler: UniversalHandler;
+  /** Throws if an uncompressed message must not be decoded. */
+  readonly check: (message: Uint8Array) => void;
+}
+
 type Chunks = AsyncIterable<Uint8Array>;
 
 /**
@@ -46,7 +54,7 @@ export async function serveByConnect(
   api: AdapterContext,
   call: HttpCall,
   kind: RequestKind,
-  handler: UniversalHandler,
+  { handler, check }: CallHandler,
   isHalfDuplex = false,
 ): Promise<Outcome> {
   const { channel: exchange } = call;
@@ -72,9 +80,14 @@ export async function serveByConnect(
     }
     // A proxy stops sending the request once the response begins, so the request is received first.
     if (isHalfDuplex) request = wholeRequest(api, call, request);
-    // A unary Connect call may have any HTTP content encoding. The connect-es handler gets the decoded body.
-    if (!kind.isEnveloped && header.has(encodingHeader)) {
+    // The connect-es handler gets only whole messages. It would keep each chunk, and allocate a declared length at once.
+    if (kind.isEnveloped) request = wholeEnvelopes(request, api.limits.requestMaxBytes, check);
+    else if (exchange.method !== "GET") {
+      // A unary Connect call may have any HTTP content encoding. The connect-es handler gets the decoded body.
       request = wholeRequest(api, call, request, header.get(encodingHeader), header.get("content-length"));
+      request = checked(request, check);
+    }
+    if (!kind.isEnveloped) {
       header.delete(encodingHeader);
       header.delete("content-length");
     }
@@ -85,7 +98,7 @@ export async function serveByConnect(
       method: exchange.method,
       url: `http://localhost${exchange.url}`,
       header,
-      body: request === body ? body : explained(request, explain),
+      body: explained(request, explain),
       signal: abort.signal,
       contextValues: createContextValues().set(callKey, call),
     });
@@ -138,6 +151,42 @@ async function* wholeRequest(
   for await (const chunk of body) whole.add(chunk);
   const bytes = whole.finish();
   yield bytes.length === 0 ? bytes : await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) });
+}
+
+async function* checked(messages: Chunks, check: CallHandler["check"]): Chunks {
+  for await (const message of messages) {
+    check(message);
+    yield message;
+  }
+}
+
+/** Yields each message with its prefix. One that is too large or truncated is left to the handler to reject. */
+async function* wholeEnvelopes(body: Chunks, maxBytes: number, check: CallHandler["check"]): Chunks {
+  const chunks: Uint8Array[] = [];
+  let missingBytes = prefixBytes;
+  let hasPrefix = false;
+  const take = () => {
+    const envelope = joined(chunks.splice(0));
+    if (((envelope[0] ?? 0) & compressedFlag) === 0) check(envelope.subarray(prefixBytes));
+    return envelope;
+  };
+  for await (const chunk of body) {
+    for (let at = 0; at < chunk.length; ) {
+      const part = chunk.subarray(at, at + missingBytes);
+      addChunk(chunks, part);
+      at += part.length;
+      missingBytes -= part.length;
+      if (missingBytes === 0 && !hasPrefix) {
+        hasPrefix = true;
+        missingBytes = readUint32(joined(chunks), 1);
+        if (missingBytes > maxBytes) return yield joined(chunks);
+      }
+      if (missingBytes > 0) continue;
+      [missingBytes, hasPrefix] = [prefixBytes, false];
+      yield take();
+    }
+  }
+  if (chunks.length > 0) yield joined(chunks);
 }
 
 /** Converts the errors of a body. The connect-es handlers would report anything but a ConnectError as INTERNAL. */

@@ -19,6 +19,8 @@ import { type Record, RecordsSchema } from "../../../wire/gen/tailrace/v1/record
 import { appendMethod, appendStreamMethod, undecodedRecords } from "../../../wire/undecoded-records.ts";
 import { compressions, compressionsWithin } from "../../protocol/compression.ts";
 import { jsonTextDecoder } from "../../protocol/json-text.ts";
+import { queryIn } from "../../protocol/protocols.ts";
+import { checkFields } from "../../protocol/request-fields.ts";
 import type { Call } from "../../service/call/call.ts";
 import { decodingCost } from "../../service/decoding-cost.ts";
 import type { RpcOperation } from "../../service/operation.ts";
@@ -29,11 +31,14 @@ import type { Encoding } from "../../service/operations/responses.ts";
 import { appendResponse, readResponse } from "../../service/operations/responses.ts";
 import { cacheControl } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import { callKey } from "./adapter.ts";
+import { type CallHandler, callKey } from "./adapter.ts";
 import { tailSender } from "./tail-sender.ts";
 
 /** Returns the handler for a call. */
-export type ConnectHandlers = (call: HttpCall, encoding: Encoding) => UniversalHandler;
+export type ConnectHandlers = (call: HttpCall, encoding: Encoding) => CallHandler;
+
+/** An idle call that holds counted memory may be ended, which is not worth it for a message of this size. */
+const uncountedMaxBytes = 16 << 10;
 
 interface Conversion {
   /** The method as connect-es should decode it. */
@@ -51,15 +56,37 @@ export function connectHandlers(api: FrontContext, operation: RpcOperation, read
   const forJson = handlerOf(api, json ?? plain, readMaxBytes);
   const shared = { json: forJson, protobuf: protobuf === undefined ? forJson : handlerOf(api, protobuf, readMaxBytes) };
   return (call, encoding) => {
-    if (!hasCompressedMessages(call)) return shared[encoding];
+    const { input, methodKind } = shared[encoding].method;
+    const isAppend = operation === logService.append || operation === logService.appendStream;
+    const isKept = !isAppend && operation !== logService.tail && methodKind !== "bidi_streaming";
+    const memory = api.bodyMemory.of(call);
+    const rules = {
+      isJson: encoding === "json",
+      limits: isAppend ? api.limits : undefined,
+      memory: isKept ? memory : undefined,
+    };
+    let lastBytes = 0;
+    const check = (message: Uint8Array) => {
+      try {
+        checkFields(input, message, rules);
+        if (methodKind !== "bidi_streaming") return;
+        // connect-es retains a message until the next one arrives.
+        memory.release(lastBytes);
+        lastBytes = message.length > uncountedMaxBytes ? message.length : 0;
+        if (lastBytes > 0) memory.reserve(lastBytes);
+      } catch (error) {
+        throw api.mapError(error, call.context);
+      }
+    };
+    if (!hasCompressedMessages(call)) return { handler: shared[encoding], check };
     // connect-es doesn't tell a decompressor its call, whose memory the output must count in.
-    const counted = compressionsWithin(api.bodyMemory.of(call));
-    return handlerOf(api, { json, protobuf }[encoding] ?? plain, readMaxBytes, counted);
+    const counted = compressionsWithin(memory, check);
+    return { handler: handlerOf(api, { json, protobuf }[encoding] ?? plain, readMaxBytes, counted), check };
   };
 }
 
 function hasCompressedMessages({ channel }: HttpCall): boolean {
-  const inQuery = channel.method === "GET" ? new URLSearchParams(channel.url.replace(/^[^?]*/, "")) : undefined;
+  const inQuery = channel.method === "GET" ? queryIn(channel.url) : undefined;
   const names = [
     channel.header("grpc-encoding"),
     channel.header("connect-content-encoding"),
@@ -112,7 +139,9 @@ function recordConversion(api: FrontContext, operation: RpcOperation, encoding: 
   const commandOf = (request: Message): AppendCommand => {
     const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
     assert(isAppend, "the request is an append");
-    return appendCommand(request, isJson ? encoded(request.records) : undecodedRecords(request));
+    const command = appendCommand(request, isJson ? encoded(request.records) : undecodedRecords(request));
+    dropFields(request);
+    return command;
   };
   // Validation is deferred, so that a streaming call answers the earlier requests before it fails on an invalid one.
   async function* commandsOf(requests: AsyncIterable<Message>) {
@@ -142,6 +171,7 @@ function recordConversion(api: FrontContext, operation: RpcOperation, encoding: 
         // biome-ignore lint/correctness/useYield: the responses bypass connect-es, which only ends the call
         async *run(request: TailRequest, call, context) {
           const query = tailQuery(request, limits);
+          dropFields(request);
           const send = tailSender(call.channel, context.responseHeader, query.form, encoding);
           await pipeline.run(logService.tail, { ...query, send }, call);
         },
@@ -170,6 +200,11 @@ async function readOnce(
     );
   }
   return readResponse(result, query.form, encoding);
+}
+
+/** connect-es keeps a request until its call ends, and the decoded fields may be far larger than the counted bytes. */
+function dropFields(request: Message): void {
+  for (const name of Object.keys(request)) Reflect.set(request, name, undefined);
 }
 
 function encoded(records: Record[]): Uint8Array {

@@ -16,7 +16,9 @@ import {
   TailRequestSchema,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { malformedRequest, splitRecords } from "../../../wire/split-records.ts";
+import type { HeldBody } from "../../protocol/body-memory.ts";
 import { envelopedChunks, type Serialized } from "../../protocol/framing.ts";
+import { checkFields } from "../../protocol/request-fields.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../service/operations/requests.ts";
@@ -51,7 +53,7 @@ export function hotHandlers({ pipeline, limits }: FrontContext): ReadonlyMap<End
   const read: HotHandler = {
     kind: "unary",
     async serve(request, call) {
-      const message = parse(ReadRequestSchema, request);
+      const message = parse(ReadRequestSchema, request, call.body);
       const query = { ...readQuery(message, limits, "stored"), message };
       const result = await pipeline.run(logService.read, query, call);
       const { channel: exchange } = call;
@@ -105,13 +107,18 @@ function shortAscii(bytes: Uint8Array): string | undefined {
   return decoder.decode(bytes);
 }
 
-async function* commandsOf(requests: AsyncIterable<Uint8Array>): AsyncGenerator<() => AppendCommand> {
-  for await (const request of requests) {
-    yield () => {
-      const { records, rest } = splitRecords(request);
+/** A generator would retain its last request for as long as the call is idle. */
+function commandsOf(requests: AsyncIterable<Uint8Array>): AsyncIterable<() => AppendCommand> {
+  const iterator = requests[Symbol.asyncIterator]();
+  const deferred = (result: IteratorResult<Uint8Array>): IteratorResult<() => AppendCommand> => {
+    if (result.done === true) return result;
+    const value = () => {
+      const { records, rest } = splitRecords(result.value);
       return appendCommand(parse(AppendStreamRequestSchema, rest), records);
     };
-  }
+    return { done: false, value };
+  };
+  return { [Symbol.asyncIterator]: () => ({ next: () => iterator.next().then(deferred) }) };
 }
 
 /**
@@ -122,7 +129,8 @@ function recycleBatches(slices: readonly BatchSlice[]): void {
   for (const { batch } of slices) recycle(batch.payload);
 }
 
-function parse<Schema extends DescMessage>(schema: Schema, bytes: Uint8Array): MessageShape<Schema> {
+function parse<Schema extends DescMessage>(schema: Schema, bytes: Uint8Array, memory?: HeldBody): MessageShape<Schema> {
+  checkFields(schema, bytes, { memory });
   try {
     return fromBinary(schema, bytes);
   } catch (error) {

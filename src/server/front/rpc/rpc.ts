@@ -12,7 +12,7 @@ import { pathOf } from "../../forward/peers.ts";
 import { withDetail } from "../../protocol/errors.ts";
 import { sendError } from "../../protocol/framing.ts";
 import { isWebText } from "../../protocol/grpc-web-text.ts";
-import { type RpcProtocol, requestKindOf } from "../../protocol/protocols.ts";
+import { queryIn, type RpcProtocol, requestKindOf } from "../../protocol/protocols.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import type { RpcOperation } from "../../service/operation.ts";
 import { clientOperations, peerOperations } from "../../service/operations/all.ts";
@@ -108,16 +108,20 @@ export function createRpcFront(api: FrontContext): RpcFront {
 }
 
 /** Serves a call that has no hot path. */
-function serveOther(call: HttpCall, { operation, handlers, context, isStandard }: Rpc): Promise<Outcome> {
+async function serveOther(call: HttpCall, { operation, handlers, context, isStandard }: Rpc): Promise<Outcome> {
   const { channel: exchange } = call;
   const kind = requestKindOf(exchange);
   const streamsRequests = operation.method.methodKind === "bidi_streaming";
   // Reflection also serves clients that can't stream: they send all their requests first.
   const canStream = kind.protocol === "grpc" || (exchange.isHttp2 && !isWebText(exchange.contentType));
   const isHalfDuplex = streamsRequests && isStandard && !canStream;
-  if (streamsRequests && !exchange.isHttp2 && kind.isEnveloped && !isHalfDuplex)
-    return Promise.reject(needsHttp2(call));
-  return serveByConnect(context, call, kind, handlers(call, kind.isJson ? "json" : "protobuf"), isHalfDuplex);
+  if (streamsRequests && !exchange.isHttp2 && kind.isEnveloped && !isHalfDuplex) throw needsHttp2(call);
+  const handler = handlers(call, kind.isJson ? "json" : "protobuf");
+  if (exchange.method === "GET") {
+    const query = queryIn(exchange.url);
+    handler.check(Buffer.from(query.get("message") ?? "", query.get("base64") === "1" ? "base64" : "utf8"));
+  }
+  return await serveByConnect(context, call, kind, handler, isHalfDuplex);
 }
 
 function addIdHeaders(api: FrontContext, call: HttpCall): void {

@@ -27,6 +27,8 @@ const retryAfterMs = 1_000;
 
 /** The memory of an open call, besides its headers. */
 const callBytes = 8 << 10;
+/** The memory of each further stream of a tail. */
+const followedStreamBytes = 2 << 10;
 /** The last eighth of the memory for calls is left to clients that hold no more than this. */
 const modestMaxBytes = 32 * callBytes;
 
@@ -149,13 +151,17 @@ export class ClientLimits {
    * Counts a tail (a call that follows streams) until the returned function is called.
    * @throws {TailraceError} `limit`.
    */
-  tailing({ channel }: Call): () => void {
+  tailing({ channel }: Call, streams = 1): () => void {
     const client = channel.client;
     if (client === undefined) return () => {};
     if (this.#isReached("clientTailsMax", client.tails)) throw this.#error("clientTailsMax", retryAfterMs);
+    const bytes = (streams - 1) * followedStreamBytes;
+    if (bytes > 0 && !this.#hasMemory(client, bytes)) throw this.#noMemory();
     client.tails++;
+    this.#hold(client, bytes);
     return () => {
       client.tails--;
+      this.#hold(client, -bytes);
     };
   }
 
@@ -170,21 +176,26 @@ export class ClientLimits {
     const waitMs = client.requests.take(1, this.#clock.monotonicMs());
     if (waitMs > 0) return this.#error("clientRequestsMaxPerS", waitMs);
     const bytes = callBytes + channel.headBytes;
-    if (!this.#hasMemory(client, bytes)) {
-      const limit = { name: "open_calls_max_bytes", value: this.#callsMaxBytes };
-      const hint = "Wait until other calls have ended, or give the node more memory";
-      return limitExceeded("Cannot serve the client", limit, hint, { retryAfterMs });
-    }
+    if (!this.#hasMemory(client, bytes)) return this.#noMemory();
     client.calls++;
-    client.callBytes += bytes;
-    this.#callsBytes += bytes;
+    this.#hold(client, bytes);
     channel.client = client;
     channel.whenClosed(() => {
       client.calls--;
-      client.callBytes -= bytes;
-      this.#callsBytes -= bytes;
+      this.#hold(client, -bytes);
     });
     return undefined;
+  }
+
+  #hold(client: ClientUsage, bytes: number): void {
+    client.callBytes += bytes;
+    this.#callsBytes += bytes;
+  }
+
+  #noMemory(): TailraceError {
+    const limit = { name: "open_calls_max_bytes", value: this.#callsMaxBytes };
+    const hint = "Wait until other calls have ended, or give the node more memory";
+    return limitExceeded("Cannot serve the client", limit, hint, { retryAfterMs });
   }
 
   #hasMemory(client: ClientUsage, bytes: number): boolean {

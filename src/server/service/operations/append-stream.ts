@@ -163,20 +163,23 @@ class Intake {
     try {
       while (!this.#isStopped) {
         const inFlightMax = this.#call.body?.hasSpare === false ? 1 : this.#api.limits.appendStreamMaxInFlight;
-        if (this.#unanswered >= inFlightMax) {
-          await this.#emptied.sleep();
-          continue;
-        }
-        const request = await this.#requests.next();
-        for (let turn = 0; turn < rejectionTurns && !this.#isStopped; turn++) await undefined;
-        if (request.done === true || this.#isStopped) break;
-        await this.#take(request.value());
+        if (this.#unanswered >= inFlightMax) await this.#emptied.sleep();
+        else if (!(await this.#takeNext())) break;
       }
     } catch (error) {
       this.failure = { error };
     }
     this.#hasEnded = true;
     this.#filled.wake();
+  }
+
+  /** False if there is none. In the loop of `run`, a variable would retain the last request while the call is idle. */
+  async #takeNext(): Promise<boolean> {
+    const request = await this.#requests.next();
+    for (let turn = 0; turn < rejectionTurns && !this.#isStopped; turn++) await undefined;
+    if (request.done === true || this.#isStopped) return false;
+    await this.#take(request.value());
+    return true;
   }
 
   async #take(command: AppendCommand): Promise<void> {

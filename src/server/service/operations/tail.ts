@@ -189,7 +189,7 @@ class Tail {
     const { api, query, call } = this;
     call.onEnd(this.wake);
     this.#stopDrain = api.drain.onDrain(this.#leave);
-    this.#stopCounting = api.clients.tailing(call);
+    this.#stopCounting = api.clients.tailing(call, query.streams.length);
     for (const [number, request] of query.streams.entries())
       this.#open.push((await find(this, number, request)) ?? new MissingStream(this, number, request));
     for (const stream of this.#open) await this.send(stream.heartbeat());

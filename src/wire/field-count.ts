@@ -1,0 +1,67 @@
+/**
+ * Counts the fields of a serialized message without decoding it. Each element of a list counts as a field.
+ * @module
+ */
+import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
+import { WireType } from "@bufbuild/protobuf/wire";
+import { backslash, comma, openBrace, openBracket, quote } from "../base/json-field.ts";
+import { varint32, varintEnd } from "../base/varint.ts";
+import { skipValue } from "./split-records.ts";
+
+/** Counts what can precede a value, so an empty object or list counts as if it had one. Stops above `max`. */
+export function jsonFieldCount(bytes: Uint8Array, max: number): number {
+  let count = 0;
+  for (let at = 0; at < bytes.length && count <= max; at++) {
+    const byte = bytes[at];
+    if (byte === comma || byte === openBrace || byte === openBracket) count++;
+    else if (byte === quote) {
+      for (at++; at < bytes.length && bytes[at] !== quote; at++) if (bytes[at] === backslash) at++;
+    }
+  }
+  return count;
+}
+
+/**
+ * Stops above `max`. Undefined if the message is malformed, or a known field has another wire type: protobuf-es would
+ * read that as its declared type, and find other fields than this scan.
+ * @param schema Must contain neither itself nor a map.
+ */
+export function binaryFieldCount(schema: DescMessage, bytes: Uint8Array, max: number): number | undefined {
+  const end = bytes.length;
+  let count = 0;
+  for (let at = 0; at < end && count <= max; count++) {
+    const tagEnd = varintEnd(bytes, at, end);
+    const tag = tagEnd < 0 ? -1 : varint32(bytes, at, tagEnd);
+    at = tag < 0 ? -1 : skipValue(bytes, tagEnd, end, tag & 7);
+    if (at < 0 || at > end) return undefined;
+    const field = schema.fields.find(({ number }) => number === tag >>> 3);
+    if (field === undefined) continue;
+    if ((tag & 7) !== wireTypeOf(field)) {
+      if (field.fieldKind !== "list" || (tag & 7) !== WireType.LengthDelimited) return undefined;
+      // The last varint of a packed list must end within it.
+      if (wireTypeOf(field) !== WireType.Varint || (bytes[at - 1] ?? 0) >= 0x80) return undefined;
+      for (let part = tagEnd; part < at; part++) if ((bytes[part] ?? 0) < 0x80) count++;
+    } else if (field.message !== undefined) {
+      const inner = binaryFieldCount(field.message, bytes.subarray(varintEnd(bytes, tagEnd, end), at), max - count);
+      if (inner === undefined) return undefined;
+      count += inner;
+    }
+  }
+  return count;
+}
+
+const wireTypes: Partial<Record<ScalarType, WireType>> = {
+  [ScalarType.STRING]: WireType.LengthDelimited,
+  [ScalarType.BYTES]: WireType.LengthDelimited,
+  [ScalarType.DOUBLE]: WireType.Bit64,
+  [ScalarType.FIXED64]: WireType.Bit64,
+  [ScalarType.SFIXED64]: WireType.Bit64,
+  [ScalarType.FLOAT]: WireType.Bit32,
+  [ScalarType.FIXED32]: WireType.Bit32,
+  [ScalarType.SFIXED32]: WireType.Bit32,
+};
+
+function wireTypeOf({ message, scalar }: DescField): WireType {
+  if (message !== undefined) return WireType.LengthDelimited;
+  return (scalar && wireTypes[scalar]) ?? WireType.Varint;
+}

@@ -19,3 +19,12 @@ test("admits a limited number of callers at once, and the others in order of arr
   await slots.acquire();
   await slots.acquire();
 });
+
+test("parties take turns", async () => {
+  const slots = new Semaphore(0);
+  const got: string[] = [];
+  const all = [..."aaab"].map((party) => slots.acquire(party).then(() => got.push(party)));
+  for (const _waiter of all) slots.release();
+  await Promise.all(all);
+  assert.equal(got.join(""), "abaa");
+});

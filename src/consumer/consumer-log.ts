@@ -5,6 +5,7 @@
  * @module
  */
 
+import { hash } from "node:crypto";
 import type { Clock } from "../host/clock.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
@@ -190,6 +191,11 @@ export function checkConsumerName(kind: ConsumerKind, name: string): void {
   if (name.length > 0 && name.length <= nameMaxLength && /^[a-zA-Z0-9._/-]+$/.test(name)) return;
   const why = name === "" ? `the ${kind}'s name is empty` : `it is not a valid ${kind} name`;
   throw invalidField(kind, why, `Use 1 to ${nameMaxLength} characters from a-z A-Z 0-9 . _ / -`);
+}
+
+/** The stored form of a client's name. See `Owned`. */
+export function clientIdOf(name: string): bigint {
+  return hash("sha256", name, "buffer").readBigUInt64LE();
 }
 
 export function keyOf(kind: ConsumerKind, { streamId, name }: ConsumerName): string {

@@ -39,11 +39,15 @@ export interface Window {
   readonly records: StoredRecords;
 }
 
-/** Reads from `startOffset`, or from the log start if that is higher. */
+/**
+ * Reads from `startOffset`, or from the log start if that is higher.
+ * @param fits Gets the size of the window with each further record. If it returns false, the window ends before that.
+ */
 export async function readWindow(
   stream: ConsumedStream,
   known: KnownStart,
   request: Omit<ReadRequest, "controlBatches">,
+  fits: (bytes: number, isFirst: boolean) => boolean = () => true,
 ): Promise<Window> {
   const records: StoredRecords = new Map();
   for (;;) {
@@ -58,7 +62,7 @@ export async function readWindow(
     }
     const slices = await readUnlessTrimmed(stream, known, { ...request, startOffset });
     if (slices === undefined) continue;
-    for (const slice of slices) addRecords(records, slice);
+    for (const slice of fitting(slices, fits)) addRecords(records, detached(slice));
     for (const { payload, start, end } of records.values()) {
       keys.push(hashOf(recordKey(payload, start, end)));
       bytes.push(end - start + recordFieldsMaxBytes);
@@ -129,6 +133,24 @@ async function readUnlessTrimmed(
     if (!isTrimmed || error.facts.logStart === undefined) throw error;
     known.logStart = Math.max(known.logStart, error.facts.logStart);
     return undefined;
+  }
+}
+
+function* fitting(
+  slices: readonly BatchSlice[],
+  fits: (bytes: number, isFirst: boolean) => boolean,
+): Generator<BatchSlice> {
+  let bytes = 0;
+  let hasRoom = true;
+  for (const slice of slices) {
+    let take = 0;
+    eachRecord(sliceRecords(slice.batch.payload, slice.skip, slice.take), (start, end) => {
+      const isFirst = bytes === 0;
+      bytes += end - start + recordFieldsMaxBytes;
+      hasRoom &&= fits(bytes, isFirst);
+      if (hasRoom) take++;
+    });
+    if (take > 0) yield { ...slice, take };
   }
 }
 

@@ -172,7 +172,7 @@ export class ConsumerGroups {
       if (isUndone()) return "undone";
       const found = this.#find(values, name);
       if (found === undefined && request.mustExist) return "missing";
-      const known = found ?? this.#create(values, name, facts.logStart);
+      const known = this.#withOwner(found ?? this.#create(values, name, facts.logStart), name);
       const leaseMs = request.leaseMs ?? known.group.leaseMs;
       const keepsDead = request.isRouteStopped?.(known.group) ?? false;
       const maySkip = this.#features.has("key_backlogs");
@@ -398,6 +398,12 @@ export class ConsumerGroups {
       isDelayedMaxReached: false,
     };
     return { group, isStored: false };
+  }
+
+  /** The group of a subscription follows the owner of the subscription. Another group stays with its creator. */
+  #withOwner(known: LoadedConsumerGroup, { owner }: Owned): LoadedConsumerGroup {
+    if (this.#kind === "group" || known.group.owner === owner) return known;
+    return { group: { ...known.group, owner }, isStored: false };
   }
 
   #store(values: KeyedValues, name: ConsumerName, known: LoadedConsumerGroup, group: StoredConsumerGroup): void {

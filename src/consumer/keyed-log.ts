@@ -34,9 +34,9 @@ const visitsMax = 20_000;
 const visitBytes = 8;
 /** Number of keys that the sweep for obsolete keys checks for each stored record. */
 const sweepKeysPerRecord = 4;
-const retryAfterMs = 1_000;
+export const retryAfterMs = 1_000;
 /** Maximum number of waiting transactions. */
-const waitingMax = { name: "consumer_requests_max", value: 10_000 };
+export const waitingMax = { name: "consumer_requests_max", value: 10_000 };
 const readMaxBytes = 1 << 20;
 
 /** A transaction's view of the values. */

@@ -14,6 +14,7 @@ import { Deadlines } from "../base/deadlines.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
+import { shareOf } from "../stream/client-share.ts";
 import { decodePagesOwner, type StoredConsumerGroup } from "../wire/consumer-group.ts";
 import {
   type DelayedRecord,
@@ -42,7 +43,7 @@ const countMaxAgeMs = 10_000;
 const fullCountMaxAgeMs = 1_000;
 
 export interface PageStoreOptions {
-  readonly limits: Pick<Limits, "batchMaxBytes" | "batchMaxRecords">;
+  readonly limits: Pick<Limits, "batchMaxBytes" | "batchMaxRecords" | "clientShareMaxPercent">;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly isDeleted: (streamId: number) => boolean;
   readonly delayedMax: number;
@@ -52,6 +53,8 @@ export interface PageStoreOptions {
 export class PageStore {
   readonly #options: PageStoreOptions;
   readonly #heaps = new RecentValues<Heaps>(cachedGroupsMax);
+  /** The part of `#count` that each client has. */
+  readonly #owned = new Map<bigint, number>();
   #count = 0;
   #countedAtMs = Number.NEGATIVE_INFINITY;
 
@@ -60,7 +63,7 @@ export class PageStore {
   }
 
   /** The pages of a group, for one transaction. */
-  open(values: KeyedValues, groupKey: string, { pages, delayed }: StoredConsumerGroup): Pages {
+  open(values: KeyedValues, groupKey: string, { pages, delayed, owner }: StoredConsumerGroup): Pages {
     const id = pages?.id ?? randomId();
     const cached = this.#heaps.get(groupKey);
     const isCurrent = pages !== undefined && cached?.version === pages.version;
@@ -72,9 +75,9 @@ export class PageStore {
       heaps,
       count: delayed,
       limits: this.#options.limits,
-      room: () => this.#room(values),
+      room: () => this.#room(values, owner),
       stored: (added) => {
-        this.#count += added;
+        this.#add(owner, added);
         this.#heaps.set(groupKey, heaps);
       },
     });
@@ -85,18 +88,33 @@ export class PageStore {
     return opened;
   }
 
-  #room(values: KeyedValues): number {
-    const { clock, isDeleted, delayedMax } = this.#options;
-    const maxAgeMs = this.#count >= delayedMax ? fullCountMaxAgeMs : countMaxAgeMs;
+  #room(values: KeyedValues, owner: bigint | undefined): number {
+    const { clock, isDeleted } = this.#options;
+    const maxAgeMs = this.#countedRoom(owner) <= 0 ? fullCountMaxAgeMs : countMaxAgeMs;
     if (clock.monotonicMs() - this.#countedAtMs >= maxAgeMs) {
       this.#count = 0;
+      this.#owned.clear();
       for (const groupKey of new Set(Array.from(values.keys("page"), groupKeyOf))) {
         const value = isDeleted(idOf(groupKey)) ? undefined : values.get(groupKey);
-        if (value !== undefined) this.#count += decodePagesOwner(value).delayed;
+        const group = value && decodePagesOwner(value);
+        if (group !== undefined) this.#add(group.owner, group.delayed);
       }
       this.#countedAtMs = clock.monotonicMs();
     }
-    return delayedMax - this.#count;
+    return this.#countedRoom(owner);
+  }
+
+  /** A client has a share of the room that the others leave, so not even several clients can use it all up. */
+  #countedRoom(owner: bigint | undefined): number {
+    const free = this.#options.delayedMax - this.#count;
+    if (owner === undefined) return free;
+    const owned = this.#owned.get(owner) ?? 0;
+    return shareOf(free + owned, this.#options.limits) - owned;
+  }
+
+  #add(owner: bigint | undefined, count: number): void {
+    this.#count += count;
+    if (owner !== undefined) this.#owned.set(owner, (this.#owned.get(owner) ?? 0) + count);
   }
 }
 
@@ -144,7 +162,7 @@ interface PagesOptions {
   readonly heaps: Heaps;
   readonly count: number;
   readonly limits: PageStoreOptions["limits"];
-  /** How many more records the cluster may set aside. */
+  /** How many more records the group may set aside. */
   readonly room: () => number;
   /** Gets the net number of records that the transaction has added. */
   readonly stored: (added: number) => void;

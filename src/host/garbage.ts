@@ -45,6 +45,23 @@ export function collectAfterBytes(minBytes: number): (bytes: number) => void {
   };
 }
 
+/**
+ * Like `collectAfterBytes`, for work that can't tell how much garbage it leaves: it measures the growth of the process.
+ * Call the returned function after each piece of such work.
+ */
+export function collectAfterGrowth(minBytes: number): () => void {
+  let lowestBytes = Number.POSITIVE_INFINITY;
+  let growthMaxBytes = minBytes;
+  return () => {
+    if (typeof Bun === "undefined") return;
+    const bytes = residentBytes();
+    lowestBytes = Math.min(lowestBytes, bytes);
+    if (bytes - lowestBytes < growthMaxBytes) return;
+    growthMaxBytes = Math.max(minBytes, Bun.gc(true) / 2);
+    lowestBytes = residentBytes();
+  };
+}
+
 function residentBytes(): number {
   try {
     return process.memoryUsage.rss();

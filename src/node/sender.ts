@@ -2,6 +2,7 @@
  * Connects push to the node's streams and cluster.
  * @module
  */
+import { collectAfterGrowth } from "../host/garbage.ts";
 import { randomFraction } from "../host/random.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Push } from "../push/push.ts";
@@ -11,6 +12,9 @@ import type { NodeContext } from "./context.ts";
 import type { GuardedStreams } from "./policy.ts";
 import type { Storage } from "./storage.ts";
 import { watchEndsOf } from "./stream-ends.ts";
+
+/** Reads, searches by time and encodings leave several times their size as garbage. */
+const garbageMaxBytes = 72 << 20;
 
 export function startPush(
   push: Push,
@@ -30,6 +34,7 @@ export function startPush(
     finalEndOf: (id) => streams.finalEndOf(id),
     useFeature: (feature, action) => view.features.use([feature], action),
     checkKey: async (fingerprint, action) => await view.features.nodes.checkPushKey(fingerprint, action),
+    collect: collectAfterGrowth(garbageMaxBytes),
     random: randomFraction,
     failed(error) {
       if (error instanceof TailraceError || isLeadershipError(error)) return;

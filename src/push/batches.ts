@@ -12,6 +12,8 @@ export interface BatchRules {
   readonly batchMaxRecords: number;
   /** Limit on all requests together. A larger first record is sent alone. */
   readonly maxBytes: number;
+  /** Reserves the memory for a lease of this size. Returns false if there is none. */
+  readonly reserve: (bytes: number, requests: number, isFirst: boolean) => boolean;
   /** If true, the lease is one run of consecutive records, and waits for all earlier leases and delays. */
   readonly isInOrder: boolean;
   /** The delivery after which a record is dead. It is never shared. Infinity without a dead-letter stream. */
@@ -36,12 +38,15 @@ export class Batches implements Selection {
   }
 
   fits(record: OpenRecord): boolean {
-    const { requests, maxBytes, isInOrder, startOffset } = this.#rules;
-    const hasRequest = this.#joinsLast(record) || this.offsets.length < (isInOrder ? Math.min(requests, 1) : requests);
-    const hasRoom = hasRequest && (this.offsets.length === 0 || this.#bytes + record.bytes <= maxBytes);
-    if (!isInOrder) return hasRoom && record.offset >= startOffset;
-    this.#isClosed ||= !hasRoom;
-    return !this.#isClosed;
+    const { requests, maxBytes, isInOrder, startOffset, reserve } = this.#rules;
+    if (this.#isClosed || (!isInOrder && record.offset < startOffset)) return false;
+    const isFirst = this.offsets.length === 0;
+    const bytes = this.#bytes + record.bytes;
+    const batches = this.offsets.length + Number(!this.#joinsLast(record));
+    const hasRequest = batches <= (isInOrder ? Math.min(requests, 1) : requests);
+    const hasRoom = hasRequest && (isFirst || bytes <= maxBytes) && reserve(bytes, batches, isFirst);
+    this.#isClosed = isInOrder && !hasRoom;
+    return hasRoom;
   }
 
   add(record: OpenRecord): void {

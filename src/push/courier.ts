@@ -6,6 +6,7 @@
 import { create } from "@bufbuild/protobuf";
 import { errorMessageOf } from "../base/thrown.ts";
 import { appendDead } from "../consumer/dead-letters.ts";
+import { bytesOf } from "../consumer/group-reads.ts";
 import { type PushFailure, PushFailureSchema } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { fromPosition } from "../wire/position.ts";
 import { fromMicros } from "../wire/timestamp.ts";
@@ -14,10 +15,29 @@ import type { Delivery, GroupWorker } from "./group-worker.ts";
 import { pushRequest } from "./request.ts";
 import { backoffMs, type Outage, outageAfter, requestLimitAfter, type Verdict, verdictOf } from "./retries.ts";
 import type { Subscription } from "./subscriptions.ts";
-import type { Obstacle, Outbound, PostOutcome, SenderContext } from "./types.ts";
+import type { Obstacle, Outbound, Post, PostOutcome, SenderContext } from "./types.ts";
 
 /** A request ends this long before its lease, so that it can't overlap with the next delivery of its records. */
 const leaseGuardMs = 1_000;
+
+/** A dead record is in memory as it was read, and as it is appended. */
+const deadCopies = 2;
+
+/** A delivery that has begun. It keeps none of its round's buffers. */
+export interface Started {
+  /** The memory of its body or its records. */
+  readonly bytes: number;
+  readonly ended: Promise<void>;
+  /** Ends a request without counting a delivery. */
+  readonly cancel?: () => void;
+}
+
+/** A delivery without the content of its records. */
+interface Sent {
+  readonly leaseId: number;
+  readonly records: readonly { readonly offset: number; readonly deliveries: number }[];
+  readonly isProbe: boolean;
+}
 
 /** Totals since this node began to send. */
 export interface Counters {
@@ -65,14 +85,14 @@ export class Courier {
   }
 
   /** Sends one request, and gives its outcome to the worker. */
-  async send(route: Route, worker: GroupWorker, delivery: Delivery, isProbe: boolean): Promise<void> {
-    const { clock, random, nowMicros } = this.#context;
+  send(route: Route, worker: GroupWorker, delivery: Delivery, isProbe: boolean): Started {
+    const { clock, nowMicros } = this.#context;
     const { subscription, endpoint, outbound } = route;
-    const { records, leaseEndMs } = delivery;
+    const { records, leaseId, leaseEndMs } = delivery;
     const deadlineMs = Math.min(clock.monotonicMs() + subscription.timeoutMs, leaseEndMs - leaseGuardMs);
     if (deadlineMs <= clock.monotonicMs()) {
       worker.settle(delivery, { kind: "undone" });
-      return;
+      return { bytes: 0, ended: Promise.resolve() };
     }
     const isRotating = nowMicros() < subscription.previousSecretUntilMicros;
     const secrets = isRotating ? [endpoint.secret, endpoint.previousSecret] : [endpoint.secret];
@@ -82,11 +102,25 @@ export class Courier {
     for (const { name, value } of endpoint.headers) {
       if (!Object.hasOwn(headers, name.toLowerCase())) headers[name.toLowerCase()] = value;
     }
+    const sent = { leaseId, records: records.map(({ offset, deliveries }) => ({ offset, deliveries })), isProbe };
+    const cancelling = new AbortController();
+    const post = { url: endpoint.url, headers, body, deadlineMs, signal: cancelling.signal };
+    return { bytes: body.length, ended: this.#post(outbound, post, worker, sent), cancel: () => cancelling.abort() };
+  }
+
+  async #post(outbound: Outbound, post: Post, worker: GroupWorker, delivery: Sent): Promise<void> {
+    const { clock, random, nowMicros } = this.#context;
+    const { records, isProbe } = delivery;
     const resets = this.#resets;
-    const slowAtMs = (clock.monotonicMs() + deadlineMs) / 2;
+    const slowAtMs = (clock.monotonicMs() + post.deadlineMs) / 2;
     this.#posts++;
-    const outcome = await outbound.post({ url: endpoint.url, headers, body, deadlineMs });
+    const outcome = await outbound.post(post);
     const ended = { outcome, isSlow: clock.monotonicMs() > slowAtMs, inFlight: this.#posts-- };
+    if (post.signal?.aborted && outcome.kind !== "response") {
+      this.#failed(worker, delivery, "the endpoint was slow, and other subscriptions needed the request's memory", 0);
+      worker.settle(delivery, { kind: "undone" });
+      return;
+    }
 
     const verdict = verdictOf(outcome);
     this.counters.requests[verdict]++;
@@ -109,7 +143,16 @@ export class Courier {
   }
 
   /** A record that can't be moved stays leased, and is moved after that lease. It may then be stored twice. */
-  async move({ name, deadLetterStream }: Subscription, worker: GroupWorker, delivery: Delivery): Promise<void> {
+  move(subscription: Subscription, worker: GroupWorker, delivery: Delivery): Started {
+    const records = delivery.records.map(({ offset, deliveries, stored }) => {
+      const payload = new Uint8Array(bytesOf(stored));
+      return { offset, deliveries, stored: { ...stored, payload, start: 0, end: payload.length } };
+    });
+    const bytes = deadCopies * records.reduce((sum, { stored }) => sum + stored.end, 0);
+    return { bytes, ended: this.#move(subscription, worker, { ...delivery, records }) };
+  }
+
+  async #move({ name, deadLetterStream }: Subscription, worker: GroupWorker, delivery: Delivery): Promise<void> {
     try {
       const to = await this.#context.streams.find(deadLetterStream);
       for (const record of delivery.records) {
@@ -133,7 +176,7 @@ export class Courier {
     return retryAtMs > this.#context.clock.monotonicMs() ? retryAtMs : undefined;
   }
 
-  #failed({ name }: GroupWorker, { records }: Delivery, message: string, status: number): void {
+  #failed({ name }: GroupWorker, { records }: Sent, message: string, status: number): void {
     const time = fromMicros(this.#context.nowMicros());
     const offset = fromPosition(records[0]?.offset ?? 0);
     this.lastError = create(PushFailureSchema, { time, message, status, stream: name.stream, offset });

@@ -8,9 +8,11 @@ import { groupOpenMax } from "../consumer/backlogs.ts";
 import type { ConsumerName } from "../consumer/consumer-log.ts";
 import type { Timer } from "../host/clock.ts";
 import { TailraceError } from "../model/errors.ts";
+import { holderOf } from "../model/holder.ts";
 import { Courier, type Route } from "./courier.ts";
 import { openEndpoint } from "./endpoint.ts";
 import type { Allowance, Delivery, GroupWorker } from "./group-worker.ts";
+import type { Account, Claim } from "./memory.ts";
 import { denialOf } from "./owners.ts";
 import { Schedule } from "./schedule.ts";
 import { type Pool, Share } from "./share.ts";
@@ -19,19 +21,17 @@ import type { SenderContext } from "./types.ts";
 
 /** Limit on the open records of a subscription. Each of its streams could otherwise open `groupOpenMax`. */
 export const subscriptionOpenMax = 10_000;
-/** One round takes this fraction of the free open records and bytes, which leaves some for the other streams. */
+/** One round takes this fraction of the free open records, which leaves some for the other streams. */
 const roundFraction = 1 / 8;
-/** Bounds for the bytes of one round. */
-const roundMinBytes = 64 << 10;
-const roundMaxBytes = 4 << 20;
-
-/** The resources that the subscriptions of a sender share. */
-export interface Pools {
-  readonly requests: Pool;
-  /** Stored bytes of the records that are being read or sent. */
-  readonly bytes: Pool;
-  readonly rounds: Pool;
-}
+/** Limit on the stored bytes of one round, and on the part of the memory that they take. */
+const roundMaxBytes = 2 << 20;
+const roundMemoryFraction = 1 / 4;
+/** A round begins with memory for this many stored bytes. */
+const roundMinBytes = 2 << 10;
+/** A round holds its window, its leased records, and their JSON, in which a zero takes six bytes. */
+const memoryPerByte = 8;
+/** The memory of a request besides its body: the head, the connection and its write buffer. */
+const requestBytes = 80 << 10;
 
 /** A group from before a replay. It stays stored until its successor is, because it says where that must begin. */
 export interface Superseded {
@@ -46,8 +46,7 @@ export class Dispatcher {
   /** The unacknowledged records of deleted streams that the stored subscription does not count yet. */
   unstoredDeleted = 0;
   readonly #context: SenderContext;
-  readonly #requests: Share;
-  readonly #bytes: Share;
+  readonly #account: Account = { owner: "", bytes: 0, hasGivenWay: false, wake: () => this.dispatch() };
   readonly #rounds: Share;
   readonly #workers = new Map<number, GroupWorker>();
   readonly #schedule = new Schedule<GroupWorker>();
@@ -57,15 +56,15 @@ export class Dispatcher {
   #timer: { readonly atMs: number; readonly timer: Timer } | undefined;
   /** The open records of all groups, and those that running rounds may open. */
   #open = 0;
+  /** The requests in flight, and those that running rounds may start. */
+  #requests = 0;
   #inFlight = 0;
   #isProbing = false;
 
-  constructor(context: SenderContext, pools: Pools, subscription: Subscription) {
+  constructor(context: SenderContext, rounds: Pool, subscription: Subscription) {
     this.#context = context;
     this.courier = new Courier(context);
-    this.#requests = new Share(pools.requests);
-    this.#bytes = new Share(pools.bytes);
-    this.#rounds = new Share(pools.rounds);
+    this.#rounds = new Share(rounds);
     this.#subscription = subscription;
     this.use(subscription);
   }
@@ -97,6 +96,7 @@ export class Dispatcher {
     const { access } = this.#context;
     const endpoint = access && openEndpoint(access.keys, subscription);
     this.#subscription = subscription;
+    this.#account.owner = holderOf(subscription.owner);
     this.#route = access && endpoint && { subscription, endpoint, outbound: access.outbound };
   }
 
@@ -137,11 +137,13 @@ export class Dispatcher {
 
   stop(): void {
     for (const worker of this.#workers.values()) this.remove(worker);
+    this.#context.memory.stopWaiting(this.#account);
     this.#timer?.timer.cancel();
   }
 
   /** Starts the rounds that are possible now. */
   dispatch(): void {
+    const { memory } = this.#context;
     const schedule = this.#schedule;
     const nowMs = this.#context.clock.monotonicMs();
     for (let id = schedule.takeDue(nowMs); id !== undefined; id = schedule.takeDue(nowMs)) {
@@ -149,11 +151,14 @@ export class Dispatcher {
       if (worker !== undefined) this.#update(worker);
     }
     while (this.#rounds.room > 0) {
-      const mayLease = this.#freeRequests > 0 && this.#bytes.room > 0;
-      const leasing = mayLease ? schedule.takeLeasing(this.#open < subscriptionOpenMax) : undefined;
-      const worker = leasing ?? schedule.takeStoring();
+      const next = this.#freeRequests > 0 ? schedule.nextLeasing(this.#open < subscriptionOpenMax) : undefined;
+      const claim = next && memory.claim(this.#account, memoryOf(Math.max(next.lackedBytes, roundMinBytes), 1));
+      const worker = claim === undefined ? schedule.takeStoring() : next;
+      // A stream keeps its place in line during a round without a lease.
+      if (next === undefined && (schedule.waiting === 0 || this.#freeRequests === 0)) memory.stopWaiting(this.#account);
       if (worker === undefined) break;
-      void this.#round(worker, leasing !== undefined);
+      if (claim !== undefined) schedule.remove(worker);
+      void this.#round(worker, claim);
     }
     const probeAtMs = this.courier.outage?.probeAtMs ?? nowMs;
     this.#wakeAt(probeAtMs > nowMs ? Math.min(schedule.nextMs, probeAtMs) : schedule.nextMs, nowMs);
@@ -164,7 +169,7 @@ export class Dispatcher {
     if (!this.#maySend) return 0;
     const { outage, requestLimit } = this.courier;
     const concurrency = Math.min(this.#subscription.concurrency, Math.floor(requestLimit));
-    const free = Math.max(Math.min(concurrency - this.#requests.used, this.#requests.room), 0);
+    const free = Math.max(concurrency - this.#requests, 0);
     if (outage === undefined) return free;
     return this.#isProbing || this.#context.clock.monotonicMs() < outage.probeAtMs ? 0 : Math.min(free, 1);
   }
@@ -175,21 +180,22 @@ export class Dispatcher {
     return !isPaused && this.#route !== undefined && this.#context.maySend();
   }
 
-  /** Never rejects. */
-  async #round(worker: GroupWorker, isLeasing: boolean): Promise<void> {
+  /** Never rejects. @param claim Undefined for a round without a lease. */
+  async #round(worker: GroupWorker, claim: Claim | undefined): Promise<void> {
+    const { memory } = this.#context;
+    const isLeasing = claim !== undefined;
     const subscription = this.#subscription;
     const isProbe = isLeasing && this.courier.outage !== undefined;
     /** The streams that are waiting divide the free requests. */
     const partOf = (free: number) =>
       isProbe || subscription.ordersStream ? 1 : Math.ceil(free / (this.#schedule.waiting + 1));
     const wantedRecords = isLeasing ? partOf(this.#freeRequests) * subscription.batch : 0;
-    const maxBytes = Math.min(Math.max(Math.floor(this.#bytes.room * roundFraction), roundMinBytes), roundMaxBytes);
+    const maxBytes = Math.min(Math.floor((memory.claimsMaxBytes * roundMemoryFraction) / memoryPerByte), roundMaxBytes);
     // A round holds one request while it reads, and takes the others only for its lease.
-    const held = { requests: Number(isLeasing), bytes: isLeasing ? maxBytes : 0, open: worker.progress?.open ?? 0 };
+    const held = { requests: Number(isLeasing), open: worker.progress?.open ?? 0 };
     const hold = (sign: 1 | -1) => {
       this.#rounds.take(sign);
-      this.#requests.take(sign * held.requests);
-      this.#bytes.take(sign * held.bytes);
+      this.#requests += sign * held.requests;
       if (isProbe) this.#isProbing = sign > 0;
     };
     const allow = (newRecords: number): Allowance => {
@@ -198,7 +204,7 @@ export class Dispatcher {
       const openMax = Math.min(open + room, groupOpenMax);
       const opened = Math.min(openMax - open, newRecords + delayed + skipped);
       const more = isLeasing ? partOf(1 + this.#freeRequests) - 1 : 0;
-      this.#requests.take(more);
+      this.#requests += more;
       held.requests += more;
       this.#open += opened;
       held.open += opened;
@@ -212,6 +218,7 @@ export class Dispatcher {
     hold(1);
     const superseded = this.superseded.get(worker.streamId);
     const pendingOffset = superseded?.pendingOffset;
+    let reservedBytes = 0;
     const deliveries = await worker.round({
       subscription,
       wantedRecords,
@@ -219,6 +226,12 @@ export class Dispatcher {
       isProbe,
       pendingOffset,
       allow,
+      reserve: (bytes, requests) => {
+        const storedBytes = Math.max(reservedBytes, bytes);
+        const hasRoom = isLeasing && memory.grow(claim, memoryOf(storedBytes, requests));
+        if (hasRoom) reservedBytes = storedBytes;
+        return hasRoom;
+      },
       authorize,
       wake: () => this.#wake(worker),
     });
@@ -231,14 +244,15 @@ export class Dispatcher {
         this.superseded.delete(worker.streamId);
         groups.delete(log, superseded.name).catch(failed);
       }
-      for (const delivery of deliveries) void this.#deliver(worker, delivery, isProbe);
+      if (isLeasing) for (const delivery of deliveries) this.#deliver(worker, delivery, isProbe, claim);
       this.#update(worker);
     }
+    if (isLeasing) memory.release(claim);
     this.dispatch();
   }
 
-  /** Never rejects. */
-  async #deliver(worker: GroupWorker, delivery: Delivery, isProbe: boolean): Promise<void> {
+  /** Starts a delivery with a part of its round's memory. */
+  #deliver(worker: GroupWorker, delivery: Delivery, isProbe: boolean, claim: Claim): void {
     const { courier } = this;
     const route = this.#route;
     // Anything may have changed while the lease was committed.
@@ -248,19 +262,38 @@ export class Dispatcher {
       if (!delivery.isDead) worker.settle(delivery, { kind: "undone" });
       return;
     }
-    const bytes = delivery.records.reduce((sum, { stored }) => sum + stored.end - stored.start, 0);
+    const { memory, failed } = this.#context;
+    const { isDead } = delivery;
+    try {
+      const { bytes, ended, cancel } = isDead
+        ? courier.move(route.subscription, worker, delivery)
+        : courier.send(route, worker, delivery, isProbe);
+      const own = memory.split(claim, isDead ? bytes : bytes + requestBytes, cancel);
+      void this.#finish(worker, ended, own, { isDead, isProbe });
+    } catch (error) {
+      failed(error);
+    }
+  }
+
+  /** Never rejects. */
+  async #finish(
+    worker: GroupWorker,
+    ended: Promise<void>,
+    claim: Claim,
+    { isDead, isProbe }: { readonly isDead: boolean; readonly isProbe: boolean },
+  ): Promise<void> {
+    const { counters } = this.courier;
+    const { delivered } = counters;
     const hold = (sign: 1 | -1) => {
-      this.#requests.take(delivery.isDead ? 0 : sign);
-      this.#bytes.take(sign * bytes);
+      this.#requests += isDead ? 0 : sign;
       this.#inFlight += sign;
       if (isProbe) this.#isProbing = sign > 0;
     };
     hold(1);
-    const work = delivery.isDead
-      ? courier.move(route.subscription, worker, delivery)
-      : courier.send(route, worker, delivery, isProbe);
-    await work.catch(this.#context.failed);
+    await ended.catch(this.#context.failed);
     hold(-1);
+    if (counters.delivered > delivered) this.#account.hasGivenWay = false;
+    this.#context.memory.release(claim);
     this.#wake(worker);
   }
 
@@ -288,4 +321,8 @@ export class Dispatcher {
     });
     this.#timer = { atMs, timer };
   }
+}
+
+function memoryOf(storedBytes: number, requests: number): number {
+  return storedBytes * memoryPerByte + requests * requestBytes;
 }

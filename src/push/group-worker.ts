@@ -13,8 +13,9 @@ import { groupOpenMax, hasFailed, rescanOffset, skippedOf } from "../consumer/ba
 import { leasedPatienceMs, readLeased, readWindow, type StoredRecord, type Window } from "../consumer/group-reads.ts";
 import type { ConsumerGroupName, Granted } from "../consumer/groups.ts";
 import { TailraceError } from "../model/errors.ts";
+import { holderOf } from "../model/holder.ts";
 import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
-import { Batches, busyUntilMs } from "./batches.ts";
+import { Batches, type BatchRules, busyUntilMs } from "./batches.ts";
 import type { Scheduled } from "./schedule.ts";
 import type { Subscription } from "./subscriptions.ts";
 import type { Obstacle, PushedStream, SenderContext } from "./types.ts";
@@ -65,6 +66,8 @@ export interface Round {
   readonly pendingOffset: number | undefined;
   /** Called once the records are read, so that a slow stream holds up no other. */
   readonly allow: (newRecords: number) => Allowance;
+  /** Raises the memory of the round, for records of this stored size. Returns false if there is no room. */
+  readonly reserve: (bytes: number, requests: number) => boolean;
   /** Precedes the read. @throws {TailraceError} The owner may not have the records delivered. */
   readonly authorize: () => Promise<void>;
   /** Called when a read that has outlasted the round ends. */
@@ -118,6 +121,8 @@ export class GroupWorker implements Scheduled {
   /** When the next failed record is sent again. */
   retryAtMs = never;
   isInRound = false;
+  /** The size of a record for which the last lease had no memory. The next one waits until it has that much. */
+  lackedBytes = 0;
   readonly #context: SenderContext;
   /** The records below this offset are to be delivered. */
   #endOffset = 0;
@@ -274,6 +279,7 @@ export class GroupWorker implements Scheduled {
    */
   async #round(round: Round): Promise<readonly Delivery[]> {
     const isLeasing = round.wantedRecords > 0;
+    if (isLeasing) this.lackedBytes = 0;
     const before = { endOffset: this.#endOffset, windowOffset: this.progress?.windowOffset };
     let stream: PushedStream;
     let window: Window;
@@ -293,6 +299,8 @@ export class GroupWorker implements Scheduled {
     this.#isStale = false;
     this.#learnLease(granted, round.subscription);
 
+    // A round that lacks memory says nothing about the stream.
+    if (isLeasing && offsets.length === 0 && this.lackedBytes > 0) return [];
     const hasWrapped = round.isProbe && this.#probeOffset > 0 && offsets.length === 0;
     if (isLeasing) this.#probeOffset = round.isProbe ? (offsets[0]?.[0] ?? -1) + 1 : 0;
     const hasNews = this.#endOffset > before.endOffset || this.progress?.windowOffset !== before.windowOffset;
@@ -323,6 +331,12 @@ export class GroupWorker implements Scheduled {
     throw new LateReadError();
   }
 
+  #reserve({ reserve }: Round, bytes: number, requests: number, isFirst: boolean): boolean {
+    const hasRoom = reserve(bytes, requests);
+    if (!hasRoom && isFirst) this.lackedBytes = Math.max(this.lackedBytes, bytes);
+    return hasRoom;
+  }
+
   #fail(error: unknown): void {
     this.#arrived = none;
     this.#context.failed(error);
@@ -347,7 +361,7 @@ export class GroupWorker implements Scheduled {
   /** Finds the stream, and brings the group's settings up to date. */
   async #open(round: Round): Promise<PushedStream> {
     const { subscription, wantedRecords, pendingOffset } = round;
-    const { streams, groups, log } = this.#context;
+    const { streams, groups, log, memory } = this.#context;
     const stream = await streams.find(this.name.stream, this.name.streamId);
     // Another node may have reported the end before this one has it.
     const needsEnd = this.progress === undefined || wantedRecords > 0;
@@ -358,8 +372,11 @@ export class GroupWorker implements Scheduled {
     }
     let startOffset = this.progress?.nextOffset;
     if (startOffset === undefined) {
-      const from = stream.resolve(this.isReplay ? { at: "earliest" } : { at: "time", micros });
-      this.#fromOffset = await this.#unlessLate(round, "start", stream.readPatienceMs(stream.logStart), from);
+      const patienceMs = stream.readPatienceMs(stream.logStart);
+      const from = memory.inSlot(holderOf(subscription.owner), patienceMs, () =>
+        stream.resolve(this.isReplay ? { at: "earliest" } : { at: "time", micros }),
+      );
+      this.#fromOffset = await this.#unlessLate(round, "start", patienceMs, from);
       const searchOffset =
         pendingOffset === undefined ? never : Math.max(pendingOffset, await stream.resolve({ at: "earliest" }));
       startOffset = Math.min(this.#fromOffset, searchOffset);
@@ -378,7 +395,10 @@ export class GroupWorker implements Scheduled {
     const maxRecords = isSearch ? groupOpenMax : Math.min(wantedRecords + windowSpareRecords, groupOpenMax);
     this.logStart = Math.max(this.logStart, stream.logStart);
     const endOffset = wantedRecords === 0 ? 0 : this.#endOffset;
-    const reading = readWindow(stream, this, { startOffset, endOffset, maxRecords, maxBytes });
+    const reader = this.#context.memory.reader(holderOf(subscription.owner), stream);
+    const fits = (bytes: number, isFirst: boolean) =>
+      (isFirst || bytes <= maxBytes) && this.#reserve(round, bytes, 1, isFirst);
+    const reading = readWindow(reader, this, { startOffset, endOffset, maxRecords, maxBytes }, fits);
     const patienceMs = stream.readPatienceMs(Math.max(startOffset, this.logStart));
     const window = await this.#unlessLate(round, "window", patienceMs, reading);
     const { facts, records } = window;
@@ -396,12 +416,14 @@ export class GroupWorker implements Scheduled {
   }
 
   async #lease(
-    { subscription, maxBytes, isProbe }: Round,
+    round: Round,
     { facts }: Window,
     { requests, openMax }: Allowance,
   ): Promise<{ readonly granted: Granted; readonly offsets: readonly (readonly number[])[] }> {
-    const { groups, log, useFeature } = this.#context;
-    const rules = {
+    const { subscription, maxBytes, isProbe } = round;
+    const { groups, log, owners, useFeature } = this.#context;
+    const rules: BatchRules = {
+      reserve: (bytes, batches, isFirst) => this.#reserve(round, bytes, batches, isFirst),
       requests,
       maxBytes,
       batchMaxRecords: isProbe ? 1 : subscription.batch,
@@ -410,7 +432,8 @@ export class GroupWorker implements Scheduled {
       startOffset: isProbe ? this.#probeOffset : 0,
     };
     let offsets: readonly (readonly number[])[] = [];
-    const granted = await groups.lease(log, this.name, facts, {
+    const name = { ...this.name, owner: owners.clientOf(subscription.owner) };
+    const granted = await groups.lease(log, name, facts, {
       maxRecords: groupOpenMax,
       maxBytes: Number.POSITIVE_INFINITY,
       openMax,
@@ -473,10 +496,13 @@ export class GroupWorker implements Scheduled {
       const offsets = leased.map(({ offset }) => offset);
       // The lease of a dead record can't be undone, so the next round would not get it.
       const patienceMs = dead.size > 0 ? undefined : leasedPatienceMs(stream, offsets, records);
-      const lacked = await this.#unlessLate(round, "leased", patienceMs, readLeased(stream, this, offsets, records));
+      const reader = this.#context.memory.reader(holderOf(round.subscription.owner), stream);
+      const lacked = await this.#unlessLate(round, "leased", patienceMs, readLeased(reader, this, offsets, records));
       if (lacked !== undefined) throw this.#notReady("this node lags");
     } catch (error) {
       undo(leased);
+      // A late read would keep them beyond the round.
+      records.clear();
       throw error;
     }
     // The next lease drops the records that were trimmed.

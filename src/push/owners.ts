@@ -8,6 +8,8 @@ export interface Owners {
   readonly changes: number;
   /** Resolves if this node's access policy is recent enough to decide with. @throws {TailraceError} `not_ready` */
   confirm(): Promise<void>;
+  /** The client whose share the owner's groups count against. Undefined if callers can't authenticate. */
+  clientOf(owner: TokenCreator): bigint | undefined;
   /** Undefined if the owner may. @param stream A name or a pattern. */
   whyNot(owner: TokenCreator, operation: "read" | "append", stream: string): ErrorWords | undefined;
 }

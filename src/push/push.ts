@@ -13,6 +13,7 @@ import { consumersName } from "../stream/consumer-settings.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import type { Stream } from "../stream/types.ts";
+import { type MemoryOptions, PushMemory } from "./memory.ts";
 import type { Owners } from "./owners.ts";
 import { Sender, type SubscriptionReport } from "./sender.ts";
 import { blockedNotices } from "./status.ts";
@@ -25,13 +26,16 @@ const tickMs = 500;
 const drainPollMs = 20;
 
 /** The dependencies that exist before the node has opened its streams. */
-export type PushOptions = Pick<SenderContext, "groups" | "owners" | "clock" | "nowMicros"> & {
-  readonly consumers: ConsumerLog;
-};
+export type PushOptions = Pick<SenderContext, "groups" | "owners" | "clock" | "nowMicros"> &
+  Omit<MemoryOptions, "collect"> & {
+    readonly consumers: ConsumerLog;
+  };
 
 /** The other dependencies. */
-export type PushHost = Omit<SenderContext, keyof PushOptions | "log" | "maySend"> & {
+export type PushHost = Omit<SenderContext, keyof PushOptions | "log" | "maySend" | "memory"> & {
   readonly local: Pick<LocalStreams, "list" | "features">;
+  /** See `MemoryOptions`. */
+  readonly collect: () => void;
 };
 
 interface Term {
@@ -43,6 +47,7 @@ interface Term {
 export class Push {
   readonly #options: PushOptions;
   readonly #subscriptions: Subscriptions;
+  readonly #memory: PushMemory;
   #host: PushHost | undefined;
   #term: Term | undefined;
   #timer: Timer | undefined;
@@ -54,6 +59,7 @@ export class Push {
   constructor(options: PushOptions) {
     this.#options = options;
     this.#subscriptions = new Subscriptions(options.consumers);
+    this.#memory = new PushMemory({ ...options, collect: () => this.#host?.collect() });
   }
 
   /** Undefined if push is off. */
@@ -159,7 +165,7 @@ export class Push {
     this.#leave();
     if (host === undefined || number === undefined) return undefined;
     const maySend = () => this.#isSending && log.log.replica?.leadingTerm === number;
-    const sender = new Sender({ ...this.#options, ...host, log, maySend }, this.#subscriptions);
+    const sender = new Sender({ ...this.#options, ...host, log, maySend, memory: this.#memory }, this.#subscriptions);
     const term = { number, sender, started: sender.start() };
     this.#term = term;
     term.started.catch((error: unknown) => {

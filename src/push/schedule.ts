@@ -58,15 +58,12 @@ export class Schedule<T extends Scheduled> {
     return this.#deadlines.takeDue(nowMs);
   }
 
-  /** Removes the stream whose turn it is to lease. @param hasRoom Whether the subscription may open more records. */
-  takeLeasing(hasRoom: boolean): T | undefined {
+  /** The stream whose turn it is to lease. @param hasRoom Whether the subscription may open more records. */
+  nextLeasing(hasRoom: boolean): T | undefined {
     for (const queue of hasRoom ? [this.#crowded, this.#leasing] : [this.#leasing]) {
       for (const stream of queue) {
         if (stream.isInRound) continue;
-        if (hasRoom || stream.hasOpenRecords) {
-          this.remove(stream);
-          return stream;
-        }
+        if (hasRoom || stream.hasOpenRecords) return stream;
         this.#leasing.delete(stream);
         this.#crowded.add(stream);
       }

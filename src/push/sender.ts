@@ -9,15 +9,14 @@ import type { CatalogueEvent } from "../stream/catalogue.ts";
 import type { Subscription as SubscriptionMessage } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { resealed } from "./changes.ts";
 import type { Counters } from "./courier.ts";
-import { Dispatcher, type Pools } from "./dispatcher.ts";
+import { Dispatcher } from "./dispatcher.ts";
 import { GroupWorker, pendingOffsetOf } from "./group-worker.ts";
+import type { Pool } from "./share.ts";
 import { pausedByEndpoint, statusOf } from "./status.ts";
 import type { ChangeOptions, Subscription, SubscriptionChange, Subscriptions } from "./subscriptions.ts";
 import type { SenderContext, StreamEnd } from "./types.ts";
 
-/** Limits on all subscriptions together. Beyond them, each subscription may still have one request in flight. */
-const requestsMax = 512;
-const bytesMax = 64 << 20;
+/** Limit on all subscriptions together. Beyond it, each subscription may still have one round. */
 const roundsMax = 512;
 /** Minimum time between two writes of the last errors, and between two attempts to change the push key. */
 const saveEveryMs = 5_000;
@@ -39,11 +38,7 @@ interface Orphan {
 export class Sender {
   readonly #context: SenderContext;
   readonly #subscriptions: Subscriptions;
-  readonly #pools: Pools = {
-    requests: { limit: requestsMax, used: 0 },
-    bytes: { limit: bytesMax, used: 0 },
-    rounds: { limit: roundsMax, used: 0 },
-  };
+  readonly #rounds: Pool = { limit: roundsMax, used: 0 };
   /** By the name of the subscription. */
   readonly #dispatchers = new Map<string, Dispatcher>();
   readonly #orphans = new Set<Orphan>();
@@ -140,12 +135,13 @@ export class Sender {
 
   /** Does the work that no event announces. Call it about once a second. */
   tick(): void {
-    const { owners, clock } = this.#context;
+    const { owners, clock, memory } = this.#context;
+    memory.displaceStalled();
     const hasNewRights = owners.changes !== this.#ownerChanges;
     this.#ownerChanges = owners.changes;
     for (const dispatcher of this.#dispatchers.values()) {
       if (hasNewRights) dispatcher.retryRounds();
-      // Other subscriptions may have freed some of the pools.
+      // Other subscriptions may have ended their rounds.
       dispatcher.dispatch();
     }
     const isUrgent = [...this.#dispatchers.values()].some(isNewlyGone);
@@ -202,7 +198,7 @@ export class Sender {
   }
 
   #add(subscription: Subscription): Dispatcher {
-    const dispatcher = new Dispatcher(this.#context, this.#pools, subscription);
+    const dispatcher = new Dispatcher(this.#context, this.#rounds, subscription);
     this.#dispatchers.set(subscription.name, dispatcher);
     return dispatcher;
   }

@@ -22,7 +22,7 @@ export const pausedByEndpoint = "The endpoint answered 410 Gone. Resume the subs
 const pausedByRestore =
   "It comes from another cluster, by a restore or a repair. That cluster may still call the same endpoint. Resume it to send from this one";
 const delayedMaxReached =
-  "A stream is stopped before a delayed record, because the cluster has reached delayed_max. It continues when delayed records are due";
+  "A stream is stopped before a delayed record, because the cluster has reached delayed_max, or the owner its share of it. It continues when delayed records are due";
 /** Limit on the subscriptions that a notice names. */
 const namedMax = 3;
 

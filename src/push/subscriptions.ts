@@ -15,6 +15,8 @@ import { decodeSubscription, encodeSubscription, type StoredSubscription } from 
 const subscriptionsMax = { name: "subscriptions_max", value: 1_000 };
 /** Each subscription that covers a stream stores a group for it. */
 const ofStreamMax = { name: "subscriptions_of_stream_max", value: 32 };
+/** Clients within their share may exceed that limit up to this count, so that no client can lock the others out. */
+const ofStreamSharedMax = 2 * ofStreamMax.value;
 /** Subscriptions belong to no stream. */
 const streamId = 0;
 const keyPrefix = keyOf("subscription", { streamId, name: "" });
@@ -95,7 +97,11 @@ function checkRoom(added: Subscription, others: readonly Subscription[], limits:
   // Two patterns overlap only if one covers the other. So the count is highest at one of the patterns themselves.
   for (const within of [added.streams, ...counts.keys()].filter((pattern) => coversStream(added.streams, pattern))) {
     const count = patterns.covering(within).reduce((sum, pattern) => sum + (counts.get(pattern) ?? 0), 0);
-    if (count >= ofStreamMax.value) throw limitExceeded(what, ofStreamMax, `${hint}, or choose fewer streams`);
+    if (count < ofStreamMax.value) continue;
+    const own = owned.filter(({ streams }) => coversStream(streams, within)).length;
+    const isInShare = limits !== undefined && own < shareOf(ofStreamMax.value, limits);
+    if (!isInShare || count >= ofStreamSharedMax)
+      throw limitExceeded(what, ofStreamMax, `${hint}, or choose fewer streams`);
   }
 }
 

@@ -8,6 +8,7 @@ import type { Clock } from "../host/clock.ts";
 import type { StreamEnd } from "../stream/stream-ends.ts";
 import type { Stream, Streams } from "../stream/types.ts";
 import type { UseFeature } from "../wire/features.ts";
+import type { PushMemory } from "./memory.ts";
 import type { Owners } from "./owners.ts";
 
 /** HTTP requests to the endpoints of users. Every connection goes to an address that the guard has checked. */
@@ -29,6 +30,8 @@ export interface Post {
   readonly body: Uint8Array;
   /** On the monotonic clock. No byte is written after this time, even if the process was paused. */
   readonly deadlineMs: number;
+  /** Ends the request at once. */
+  readonly signal?: AbortSignal;
 }
 
 /** `why` continues a sentence, such as "the connection was refused". It has no part of the URL but its origin. */
@@ -82,6 +85,8 @@ export interface SenderContext {
   /** See `LocalStreams.finalEndOf`. */
   readonly finalEndOf: (streamId: number) => number;
   readonly owners: Owners;
+  /** Shared with earlier senders, whose requests may still be in flight. */
+  readonly memory: PushMemory;
   /** Undefined if the node has no push key. */
   readonly access: { readonly keys: PushKeys; readonly outbound: Outbound } | undefined;
   readonly useFeature: UseFeature;

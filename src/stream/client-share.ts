@@ -2,7 +2,7 @@
  * A client's share of the cluster's cursors, groups and access tokens, so that one client can't use them all up.
  * @module
  */
-import { TailraceError } from "../model/errors.ts";
+import { type ErrorFacts, TailraceError } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";
 
 type Share = Pick<Limits, "clientShareMaxPercent">;
@@ -18,8 +18,13 @@ export function shareUsed(
   of: { readonly name: string; readonly value: number },
   share: Share,
   hint: string,
+  facts: ErrorFacts = {},
 ): TailraceError {
   const limit = { name: limitName("clientShareMaxPercent"), value: share.clientShareMaxPercent };
   const why = `one client may use ${shareOf(of.value, share)} of ${of.name} (${limit.name} is ${limit.value})`;
-  return new TailraceError("limit", { what, why, todo: `${hint}, or raise --client-share-max-percent` }, { limit });
+  return new TailraceError(
+    "limit",
+    { what, why, todo: `${hint}, or raise --client-share-max-percent` },
+    { ...facts, limit },
+  );
 }

@@ -191,9 +191,11 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
 }
 
 /** Reads only the fields of a stored group that decide about its pages. */
-export function decodePagesOwner(value: Uint8Array): { readonly pagesId: number; readonly delayed: number } {
-  const { pagesId, delayed } = fromBinary(PagesOwnerSchema, value, { readUnknownFields: false });
-  return { pagesId: Number(pagesId), delayed: Number(delayed) };
+export function decodePagesOwner(
+  value: Uint8Array,
+): Pick<StoredConsumerGroup, "delayed" | "owner"> & { readonly pagesId: number } {
+  const { pagesId, delayed, owner } = fromBinary(PagesOwnerSchema, value, { readUnknownFields: false });
+  return { pagesId: Number(pagesId), delayed: Number(delayed), owner: owner === 0n ? undefined : owner };
 }
 
 function fromSetter({ holder, tokenId: id, tokenExpiresUs, tokenRevoked: isRevoked }: SetterMessage): RouteSetter {

@@ -195,7 +195,7 @@ export class ObjectCache {
 
   #start(key: string, streamId: number, object: ArchiveObject): Download {
     const run = async () => {
-      await this.#slots.acquire();
+      await this.#slots.acquire(streamId);
       try {
         // During an outage, the readers of a queued download give up before it has its turn.
         return download.waiters === 0 ? undefined : await this.#download(key, streamId, object);

@@ -13,7 +13,7 @@ import type { Post } from "../types.ts";
 import { discardMaxMs, idleMaxMs } from "./connection.ts";
 import type { DestinationOptions } from "./destinations.ts";
 import { connectMaxMs } from "./dial.ts";
-import { checkMaxMs, GuardedOutbound } from "./outbound.ts";
+import { checkMaxMs, checksMax, GuardedOutbound } from "./outbound.ts";
 import { sparePerOriginMax } from "./pool.ts";
 
 const timeoutMs = 20_000;
@@ -265,4 +265,19 @@ test("check() passes a name that can't be resolved now", async () => {
   await client({ resolve: () => Promise.reject(new Error("no such name")) }).outbound.check("https://hook.test");
   const { outbound, clock } = client({ resolve: () => new Promise(() => {}) });
   await Promise.all([outbound.check("https://hook.test"), clock.pass(checkMaxMs)]);
+});
+
+test("a cancelled request ends at once, and closes its connection", async () => {
+  const cancelling = new AbortController();
+  const { url, allClosed } = await serve(() => cancelling.abort());
+  assert.equal((await client().post(url, { signal: cancelling.signal })).kind, "unanswered");
+  await allClosed();
+});
+
+test("checks of slow names start a limited number of lookups", async () => {
+  let lookups = 0;
+  const { outbound, clock } = client({ resolve: () => new Promise(() => lookups++) });
+  const checks = Array.from({ length: 2 * checksMax }, (_, at) => outbound.check(`https://hook${at}.test/`));
+  await Promise.all([...checks, clock.pass(checkMaxMs)]);
+  assert.equal(lookups, checksMax);
 });

@@ -2,6 +2,7 @@
  * The HTTP client of the sender. It has no code for redirects or proxies, and never lets the runtime look up a name.
  * @module
  */
+import { readIpAddress } from "../../base/ip-address.ts";
 import { retryAfterWaitMs } from "../../base/retry-after.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
@@ -10,12 +11,14 @@ import { invalidField } from "../../model/errors.ts";
 import type { Outbound, Post, PostOutcome } from "../types.ts";
 import { Connection, type Request, type Result } from "./connection.ts";
 import { type DestinationOptions, Destinations } from "./destinations.ts";
-import { dial } from "./dial.ts";
+import { type Dialled, dial } from "./dial.ts";
 import { RejectedError, readEndpoint, requestHead } from "./endpoint.ts";
 import { Pool } from "./pool.ts";
 
 /** A name that takes longer to resolve passes `check`. */
 export const checkMaxMs = 3_000;
+/** Limit on the lookups of `check`, because each takes sockets. Further names pass, and are checked before each use. */
+export const checksMax = 64;
 /** Limit on each of the two pauses of a repeated request. Longer than a round trip to another continent. */
 const listenMaxMs = 500;
 
@@ -35,6 +38,7 @@ export class GuardedOutbound implements Outbound {
   readonly #destinations: Destinations;
   readonly #pool = new Pool();
   readonly #calls = new Set<RunningPost>();
+  #checks = 0;
   #isClosed = false;
 
   constructor(options: DestinationOptions) {
@@ -44,7 +48,11 @@ export class GuardedOutbound implements Outbound {
 
   async check(url: string): Promise<void> {
     try {
-      await waitAtMost(this.#clock, this.#destinations.addressesOf(readEndpoint(url)), checkMaxMs);
+      const endpoint = readEndpoint(url);
+      if (this.#checks >= checksMax && readIpAddress(endpoint.host) === undefined) return;
+      this.#checks++;
+      const lookup = this.#destinations.addressesOf(endpoint).finally(() => this.#checks--);
+      await waitAtMost(this.#clock, lookup, checkMaxMs);
     } catch (error) {
       if (error instanceof RejectedError) throw invalidField("url", error.message, error.todo);
     }
@@ -67,6 +75,7 @@ export class GuardedOutbound implements Outbound {
         },
       };
       this.#calls.add(call);
+      post.signal?.addEventListener("abort", () => this.#calls.has(call) && abort(call, "the request was cancelled"));
       this.#run(post, call).catch((error: unknown) => abort(call, errorMessageOf(error)));
     });
   }
@@ -75,6 +84,12 @@ export class GuardedOutbound implements Outbound {
     this.#isClosed = true;
     for (const call of this.#calls) abort(call, stopping);
     this.#pool.close();
+  }
+
+  /** A closure in `#run` would keep the body of the first request for as long as the connection lives. */
+  #pooled(origin: string, dialled: Dialled): Connection {
+    const connection: Connection = new Connection(dialled, this.#clock, () => this.#pool.remove(origin, connection));
+    return connection;
   }
 
   async #run({ url, headers, body, deadlineMs }: Post, call: RunningPost): Promise<void> {
@@ -100,8 +115,7 @@ export class GuardedOutbound implements Outbound {
       call.step = "before a connection was made";
       call.cancelStep = () => dialling.abort();
       const dialled = await dial(endpoint, addresses, this.#clock, dialling.signal);
-      const connection: Connection = new Connection(dialled, this.#clock, () => this.#pool.remove(origin, connection));
-      return connection;
+      return this.#pooled(origin, dialled);
     };
     const reused = this.#pool.take(origin, addresses);
     let result = reused && (await sendOn(reused));

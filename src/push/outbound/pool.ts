@@ -4,7 +4,7 @@
  */
 import type { Connection } from "./connection.ts";
 
-/** The number of requests that can be in flight. */
+/** About the number of requests that can be in flight. */
 const spareMax = 512;
 /** The highest concurrency of a subscription. It leaves room for other origins. */
 export const sparePerOriginMax = 256;
@@ -21,14 +21,16 @@ export class Pool {
     return connection;
   }
 
-  /** Closes the connection if the pool is full. */
+  /** A full pool closes a connection of the origin that has the most. */
   add(origin: string, connection: Connection): void {
     const spare = this.#byOrigin.get(origin) ?? [];
-    if (this.#size >= spareMax || spare.length >= sparePerOriginMax) connection.close();
+    if (spare.length >= sparePerOriginMax) connection.close();
     if (connection.isClosed) return;
     spare.push(connection);
     this.#byOrigin.set(origin, spare);
-    this.#size++;
+    if (++this.#size <= spareMax) return;
+    const [oldest] = [...this.#byOrigin.values()].reduce((most, each) => (each.length > most.length ? each : most));
+    oldest?.close();
   }
 
   remove(origin: string, connection: Connection): void {

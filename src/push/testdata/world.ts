@@ -7,7 +7,7 @@ import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../../test/support/memory-folder.ts";
 import { streamsOf } from "../../../test/support/streams.ts";
 import { present } from "../../base/assert.ts";
-import { ConsumerLog } from "../../consumer/consumer-log.ts";
+import { ConsumerLog, clientIdOf } from "../../consumer/consumer-log.ts";
 import { ConsumerGroups } from "../../consumer/groups.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
@@ -17,6 +17,7 @@ import type { LocalStreams } from "../../stream/local-streams.ts";
 import { SubscriptionStateSchema } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { type SubscriptionSettings, withSettings } from "../changes.ts";
+import { PushMemory } from "../memory.ts";
 import { Sender } from "../sender.ts";
 import { type Subscription, Subscriptions } from "../subscriptions.ts";
 import type { Post, PostOutcome, PushKeys, SenderContext, StreamEnd } from "../types.ts";
@@ -58,6 +59,7 @@ export class World {
   readonly denied: string[] = [];
   readonly owners = {
     changes: 0,
+    clientOf: ({ name }: { readonly name: string }) => clientIdOf(name),
     confirm: async () => {},
     whyNot: (_owner: unknown, operation: string, stream: string) =>
       this.denied.some((pattern) => coversStream(pattern, stream))
@@ -101,6 +103,7 @@ export class World {
       log,
       clock,
       owners,
+      memory: new PushMemory({ clock }),
       maySend: () => true,
       clusterId: "one",
       nodeId: "n1",
@@ -223,7 +226,12 @@ export class World {
     this.requests.push(request);
     this.mostInFlight = Math.max(this.mostInFlight, ++this.inFlight);
     const reply = await this.reply(request);
-    if (reply === "hang") await new Promise<void>((end) => this.clock.after(post.deadlineMs - request.atMs, end));
+    if (reply === "hang") {
+      await new Promise<void>((end) => {
+        this.clock.after(post.deadlineMs - request.atMs, end);
+        post.signal?.addEventListener("abort", () => end());
+      });
+    }
     this.inFlight--;
     if (reply === "hang") return { kind: "unanswered", why: "the endpoint didn't respond in time" };
     if (typeof reply !== "number") return reply;

@@ -13,6 +13,7 @@ import { ConsumerLog, type ConsumerLogOptions } from "../../consumer/consumer-lo
 import { Cursors } from "../../consumer/cursors.ts";
 import { ConsumerGroups } from "../../consumer/groups.ts";
 import { Receivers } from "../../consumer/receivers.ts";
+import { RequestShares } from "../../consumer/request-shares.ts";
 import type { NewEnds } from "../../consumer/rewind.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
@@ -191,6 +192,8 @@ export function createApi(options: ApiOptions): Api {
     owners: new PushOwners(permissions, openCalls, callers),
     clock,
     nowMicros: agreedMicros,
+    batchMaxBytes: limits.batchMaxBytes,
+    memoryMaxBytes: budgets.pushMaxBytes,
   });
   const audit = new CallAudit(options.audit, callers);
   const api: ApiContext = {
@@ -208,6 +211,7 @@ export function createApi(options: ApiOptions): Api {
     openCalls,
     cursors: new Cursors(consumers, clock),
     groups: new ConsumerGroups(consumers, clock),
+    requestShares: new RequestShares(limits),
     receivers: new Receivers(),
     push,
     feeds: new Feeds(clock),

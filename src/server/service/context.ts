@@ -1,6 +1,7 @@
 import type { Cursors } from "../../consumer/cursors.ts";
 import type { ConsumerGroups } from "../../consumer/groups.ts";
 import type { Receivers } from "../../consumer/receivers.ts";
+import type { RequestShares } from "../../consumer/request-shares.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import { TailraceError } from "../../model/errors.ts";
@@ -63,6 +64,7 @@ export interface ApiContext {
   readonly groups: ConsumerGroups;
   /** The workers of consumer groups that are waiting for records. */
   readonly receivers: Receivers;
+  readonly requestShares: RequestShares;
   readonly push: Push;
   readonly feeds: Feeds;
   readonly history: History;

@@ -5,7 +5,9 @@
  */
 import type { Caller } from "../../../access/caller.ts";
 import { anonymous } from "../../../access/subject.ts";
+import { clientIdOf } from "../../../consumer/consumer-log.ts";
 import { type ErrorWords, TailraceError } from "../../../model/errors.ts";
+import { holderOf } from "../../../model/holder.ts";
 import type { Owners } from "../../../push/owners.ts";
 import type { TokenCreator } from "../../../wire/catalogue.ts";
 import type { Callers } from "./callers.ts";
@@ -37,6 +39,11 @@ export class PushOwners implements Owners {
       why: "the sending node can't confirm that its access policy is current",
       todo: "Check the voters with: tailrace cluster status",
     });
+  }
+
+  clientOf(owner: TokenCreator): bigint | undefined {
+    const { certificates, tokens } = this.#permissions.checkedCredentials;
+    return certificates || tokens ? clientIdOf(holderOf(owner)) : undefined;
   }
 
   whyNot(owner: TokenCreator, operation: "read" | "append", stream: string): ErrorWords | undefined {

@@ -4,7 +4,6 @@
  * @module
  */
 
-import { createHash } from "node:crypto";
 import {
   create,
   type DescMessage,
@@ -16,6 +15,7 @@ import {
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import type { Caller } from "../../../access/caller.ts";
 import type { PageRequest } from "../../../consumer/consumer-log.ts";
+import { clientIdOf } from "../../../consumer/consumer-log.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
 import { consumersName } from "../../../stream/consumer-settings.ts";
@@ -56,12 +56,7 @@ export function withNamedStream<T>(
 export function ownerOf({ permissions }: ApiContext, { caller, subject }: Call): bigint | undefined {
   const { certificates, tokens } = permissions.checkedCredentials;
   if (caller === undefined || (subject === undefined && !certificates && !tokens)) return undefined;
-  const known =
-    owners.get(caller) ??
-    createHash("sha256")
-      .update(subject ?? caller.subject.name)
-      .digest()
-      .readBigUInt64LE();
+  const known = owners.get(caller) ?? clientIdOf(subject ?? caller.subject.name);
   owners.set(caller, known);
   return known;
 }
@@ -96,7 +91,7 @@ export function consumerRequest<I extends DescMessage, O extends DescMessage>(
 
 /** Serves a request on the leader of `_consumers`, and creates that stream if it doesn't exist. */
 export async function atConsumersLeader<T>(api: ApiContext, call: Call, request: ConsumerRequest<T>): Promise<T> {
-  return await servedBy(await call.race(openStreams(api).cursors(call)), call, request);
+  return await servedBy(api, await call.race(openStreams(api).cursors(call)), call, request);
 }
 
 /**
@@ -115,7 +110,7 @@ export async function atConsumersLeaderIfExists<T>(
     if (error instanceof TailraceError && error.reason === "stream_not_found") return undefined;
     throw error;
   }
-  return await servedBy(log, call, request);
+  return await servedBy(api, log, call, request);
 }
 
 /** Serves a request on the leader of `_consumers`, under this node's own identity. */
@@ -125,8 +120,9 @@ export async function atConsumersLeaderAsNode(api: ApiContext, request: Consumer
     .atLeader({ verb, ...request, repeats: true });
 }
 
-function servedBy<T>(log: ServedStream, call: Call, request: ConsumerRequest<T>): Promise<T> {
-  return call.race(log.atLeader({ verb, ...request, repeats: true, isRead: true }));
+function servedBy<T>(api: ApiContext, log: ServedStream, call: Call, request: ConsumerRequest<T>): Promise<T> {
+  const here = (local: Stream) => api.requestShares.run(ownerOf(api, call), () => request.here(local));
+  return call.race(log.atLeader({ verb, ...request, here, repeats: true, isRead: true }));
 }
 
 /**

@@ -52,6 +52,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     resolve: (start) => stream.resolve(start),
     confirm: async () => {},
     readPatienceMs: () => undefined,
+    localBytesFrom: () => undefined,
     use: () => stream.use(),
     hold: () => stream.hold(),
     watch: (listener) => stream.watch(listener),

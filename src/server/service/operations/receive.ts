@@ -44,9 +44,10 @@ import { type ApiContext, openStreams } from "../context.ts";
 import { asUse } from "./as-use.ts";
 import { atConsumersLeader, withNamedStream } from "./consumer-requests.ts";
 import { moveError } from "./dead-letter-routes.ts";
+import { countEncoded } from "./encoding-memory.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
 import { leasing } from "./lease-records.ts";
-import { readReserved } from "./read-memory.ts";
+import { readBoundBytes, readReserved } from "./read-memory.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
 import { responseMaxBytes } from "./response-size.ts";
 import { streamStale, whenStale } from "./staleness.ts";
@@ -236,12 +237,12 @@ class Receiver {
 
   /** Resolves with undefined if nothing can be leased now, but the group has not finished. Workers are served in order of arrival. */
   async #lease(): Promise<ReceiveRecordsResponse | undefined> {
-    const { api, call, query, receivers } = this.#options;
+    const { api, call, stream, query, receivers } = this.#options;
     await receivers.turns.acquire();
     let response: ReceiveRecordsResponse | undefined;
     try {
       if (call.ended !== undefined) return undefined;
-      await api.responseMemory.take(call, query.maxBytes);
+      await api.responseMemory.take(call, Math.max(query.maxBytes, readBoundBytes(api, stream, stream.logStart, 0)));
       response = await this.#leaseNow();
       return response;
     } finally {
@@ -253,7 +254,7 @@ class Receiver {
   }
 
   async #leaseNow(): Promise<ReceiveRecordsResponse | undefined> {
-    const { api, stream, receivers, query } = this.#options;
+    const { api, call, stream, receivers, query } = this.#options;
     const giveUpMs = Math.max(query.endMs, api.clock.monotonicMs() + contentionRetryMs);
     let isSkipping = false;
     /** The records of a lease that was undone, because they came too late. */
@@ -261,6 +262,10 @@ class Receiver {
     for (;;) {
       if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
       const { facts, records } = await this.#window(isSkipping);
+      // A window may have a whole batch, however few bytes the worker has asked for.
+      const windowBytes = facts.bytes.reduce((sum, bytes) => sum + bytes, 0);
+      api.responseMemory.correct(call, Math.max(windowBytes, query.maxBytes));
+      countEncoded(api, windowBytes);
       const granted = await this.#grant(facts);
       // Without collections, a long search scatters the pages of delayed records over a heap full of garbage.
       if (isSkipping) api.allocated?.(records.size * searchGarbageBytes);

@@ -969,7 +969,7 @@ export type Group = Message<"tailrace.v1.Group"> & {
 
   /**
    * The group has stopped before a record that is not due, because the cluster has set aside 5,000,000 records
-   * (`delayed_max`). It resumes when there is room, or when that record is due.
+   * (`delayed_max`), or its creator its share of them. It resumes when there is room, or when that record is due.
    *
    * @generated from field: bool delayed_max_reached = 17;
    */

@@ -25,7 +25,7 @@ export interface StreamsWanted {
 }
 
 const mebibyte = 1 << 20;
-/** The runtime, the journal's buffers, and the default number of streams. */
+/** The runtime, the buffers of the journal and of the ports, and the default number of streams. */
 const runtimeBytes = 192 * mebibyte;
 /** The memory besides `fixedBytes` at which the budgets have their full sizes. */
 const ampleBytes = 1_664 * mebibyte;

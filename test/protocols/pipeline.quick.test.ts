@@ -69,7 +69,8 @@ test("a denied call is counted and audited alike on every front", async (t) => {
     "LogService/Append connect unauthenticated",
     "rest/append rest unauthenticated",
   ]);
-  const byRpc = "anonymous LogService/Append append a unauthenticated";
+  // An RPC names its stream in the body, which is not read.
+  const byRpc = "anonymous LogService/Append append  unauthenticated";
   assert.deepEqual(audited, [byRpc, byRpc, byRpc, "anonymous rest/append append a unauthenticated"]);
 });
 

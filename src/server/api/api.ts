@@ -236,7 +236,7 @@ export function createApi(options: ApiOptions): Api {
     cors: createCors(origins),
     bodyTimeoutMs: settings.bodyTimeoutMs,
     bodyMemory: new BodyMemory(settings.requestBodiesMaxBytes, clock, options.received),
-    unsent: new UnsentResponses(budgets.unsentMaxBytes),
+    unsent: new UnsentResponses(budgets.unsentMaxBytes, options.allocated),
   };
   const { version, proxies } = options;
   const onlyFrom = options.tls === undefined ? proxies : undefined;

@@ -30,6 +30,7 @@ export interface BodyOwner {
   readonly isWatching: boolean;
   /** Set by `BodyMemory.of`. The code that ends the call closes it. */
   body: HeldBody | undefined;
+  readonly ended: Error | undefined;
   end(why: Error): void;
 }
 
@@ -127,6 +128,7 @@ export class HeldBody {
     const turns = [this.client.decoders, this.#budget.decoders];
     for (const turn of turns) await turn.acquire();
     try {
+      if (this.call.ended !== undefined) throw this.call.ended;
       return await decode();
     } finally {
       for (const turn of turns) turn.release();

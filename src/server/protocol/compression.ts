@@ -14,7 +14,7 @@ import type { Compression } from "@connectrpc/connect/protocol";
 import { joinBytes, plainBytes } from "../../base/bytes.ts";
 import { addChunk } from "../../base/chunks.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
-import { invalidField, TailraceError } from "../../model/errors.ts";
+import { CallEndedError, invalidField, TailraceError } from "../../model/errors.ts";
 import { type ErrorDetail, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import type { HeldBody } from "./body-memory.ts";
 import { ChunkDecoder, type Decoder } from "./chunk-decoder.ts";
@@ -283,8 +283,8 @@ async function decompressOnce(
   }
 }
 
-function corrupt(name: string, error: unknown): TailraceError {
-  if (error instanceof TailraceError) return error;
+function corrupt(name: string, error: unknown): Error {
+  if (error instanceof TailraceError || error instanceof CallEndedError) return error;
   const hint = "Send the complete compressed body, or omit the Content-Encoding header";
   const why = errorMessageOf(error);
   return invalidField("body", `it is not valid ${name}: ${why}`, hint);
@@ -409,6 +409,8 @@ export function compressionsWithin(memory: HeldBody | undefined, check?: (messag
         return new Uint8Array(message);
       } catch (error) {
         if (error instanceof ConnectError) throw error;
+        if (error instanceof CallEndedError)
+          throw new ConnectError(error.message, error.kind === "deadline" ? Code.DeadlineExceeded : Code.Canceled);
         if (error instanceof TailraceError && error.facts.retryAfterMs !== undefined) throw rejectionOf(error);
         // This error has no `ErrorDetail` yet. `completeErrors` adds it to the response.
         const isTooLarge = error instanceof TailraceError && error.reason === "limit";

@@ -79,6 +79,11 @@ export class ResponseMemory {
     lane.hold(call, bytes);
   }
 
+  /** Like `correct`, but the reservation stays in the lane that has admitted it. */
+  resize(call: Call, bytes: number): void {
+    this.#reservations.get(call.channel)?.lane.hold(call, bytes);
+  }
+
   /** Releases `bytes` of the reservation, after the client has received that much of the response. */
   taken(channel: Channel, bytes: number): void {
     const held = this.#reservations.get(channel);

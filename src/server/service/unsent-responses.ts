@@ -21,8 +21,11 @@ export class UnsentResponses {
   readonly #clients = new Map<string, Client>();
   readonly #owners = new WeakMap<Channel, Client>();
   #bytes = 0;
+  readonly #allocated: ((bytes: number) => void) | undefined;
 
-  constructor(maxBytes: number) {
+  /** @param allocated Called with the size of responses that have become garbage. */
+  constructor(maxBytes: number, allocated?: (bytes: number) => void) {
+    this.#allocated = allocated;
     this.#maxBytes = maxBytes;
   }
 
@@ -45,10 +48,11 @@ export class UnsentResponses {
         const hasOlder = other !== client || client.responses.size > 1;
         if (hasOlder && other.bytes > (largest?.bytes ?? 0)) largest = other;
       }
-      const [oldest] = largest?.responses.keys() ?? [];
+      const [[oldest, oldestBytes = 0] = []] = largest?.responses ?? [];
       if (oldest === undefined) return;
       this.#remove(oldest);
       oldest.breakOff();
+      this.#allocated?.(oldestBytes);
     }
   }
 

@@ -200,8 +200,9 @@ export class ClientLimits {
 
   #hasMemory(client: ClientUsage, bytes: number): boolean {
     const heldBytes = client.callBytes + bytes;
-    const freeBytes = this.#callsMaxBytes - this.#callsBytes - bytes;
-    return heldBytes <= modestMaxBytes ? freeBytes >= 0 : isWithinShare(heldBytes, freeBytes - this.#callsMaxBytes / 8);
+    const usedBytes = this.#callsBytes + bytes;
+    if (heldBytes <= modestMaxBytes) return usedBytes <= this.#callsMaxBytes;
+    return isWithinShare(heldBytes, (7 / 8) * this.#callsMaxBytes - usedBytes);
   }
 
   /** Failed logins, and requests from blocked callers, are limited by `FailedLogins`. */

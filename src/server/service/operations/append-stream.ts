@@ -25,6 +25,7 @@ import { passGate, streamForAppend } from "./stream-for-append.ts";
  * request waits that long, so that it is not appended after such a rejection.
  */
 const rejectionTurns = 16;
+const sharedBufferMaxBytes = 1 << 20;
 
 interface InFlight {
   readonly outcome: Promise<AppendResult>;
@@ -185,7 +186,10 @@ class Intake {
   async #take(command: AppendCommand): Promise<void> {
     this.#api.clients.appending(this.#call, command.payload.length, 1);
     const { body } = this.#call;
-    body?.reserve(command.payload.length);
+    // The payload is a view, which retains its whole request. Smaller buffers may be a socket's, with many requests.
+    const { length, buffer } = command.payload;
+    const heldBytes = buffer.byteLength > sharedBufferMaxBytes ? buffer.byteLength : length;
+    body?.reserve(heldBytes);
     const gate = passGate(this.#api, command, this.#call);
     if (gate !== undefined) await gate;
     const stream = await this.#streamOf(command);
@@ -201,7 +205,7 @@ class Intake {
     const release = holdForAppend(stream);
     body?.keepUntil(outcome);
     const ended = () => {
-      body?.release(command.payload.length);
+      body?.release(heldBytes);
       release();
       this.#api.appendTimes.ended(stream.name, startMs);
     };

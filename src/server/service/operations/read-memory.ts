@@ -44,12 +44,21 @@ export async function readWithinMemory<T>(api: ApiContext, call: Call, sized: Si
   return result;
 }
 
-/** Upper bound for the batches of a read from `offset`. A first batch is read whole, whatever `maxBytes` says. */
-export function readBoundBytes({ limits }: ApiContext, stream: ServedStream, offset: number, maxBytes: number): number {
+/**
+ * Upper bound for the batches of a read from `offset`. A first batch is read whole, whatever `maxBytes` says.
+ * @param copies Of each byte in the response. Counting them keeps down the number of results that find no room.
+ */
+export function readBoundBytes(
+  { limits }: ApiContext,
+  stream: ServedStream,
+  offset: number,
+  maxBytes: number,
+  copies = 1,
+): number {
   const storedBytes = stream.localBytesFrom(offset);
   // The node that has the batches bounds the reads that it serves.
   if (storedBytes === undefined || offset >= stream.highWatermark) return smallMaxBytes;
-  return Math.min(storedBytes, Math.max(maxBytes, limits.batchMaxBytes));
+  return Math.max(copies * Math.min(storedBytes, maxBytes), Math.min(storedBytes, limits.batchMaxBytes));
 }
 
 /** Gives up the call's reservation while the archive is slow, because reads of local records may need that memory. */

@@ -73,7 +73,7 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
   const copies = sending === "encoded" ? memoryPerByte : 1;
   const maxBytes = Math.min(query.maxBytes, fits);
-  const boundBytes = shared ? copies * shared.bytes : readBoundBytes(api, stream, startOffset, maxBytes);
+  const boundBytes = shared ? copies * shared.bytes : readBoundBytes(api, stream, startOffset, maxBytes, copies);
   const bytesOf = (read: ReadOutput) => Math.max(sizeOf(read), retainedBytes(read)) + (copies - 1) * sizeOf(read);
   const readNow = () => call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
   const controls = { startIndex: query.startIndex, controlBatches: query.form === "stored" };

@@ -9,8 +9,8 @@ import { present } from "../../../base/assert.ts";
 import { ConsumerLog } from "../../../consumer/consumer-log.ts";
 import { type ConsumerGroupChange, ConsumerGroups } from "../../../consumer/groups.ts";
 import { Receivers } from "../../../consumer/receivers.ts";
+import { RequestShares } from "../../../consumer/request-shares.ts";
 import { systemClock } from "../../../host/clock.ts";
-import type { Exchange } from "../../../http/exchange.ts";
 import { defaultLimits } from "../../../model/limits.ts";
 import type { Stream } from "../../../stream/types.ts";
 import { LeaseRecordsRequestSchema } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -42,7 +42,8 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   await stream.append(payloadOf(...values));
   const dead = await streams.getForAppend("dead");
   const { name, id, logStart, highWatermark } = stream;
-  const here: Here & Pick<Stream, "name" | "id" | "deleted" | "readPatienceMs" | "use" | "hold" | "watch"> = {
+  const here: Here &
+    Pick<Stream, "name" | "id" | "deleted" | "readPatienceMs" | "localBytesFrom" | "use" | "hold" | "watch"> = {
     name,
     id,
     logStart,
@@ -75,6 +76,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     permissions: new Permissions(),
     groups,
     receivers: new Receivers(),
+    requestShares: new RequestShares(defaultLimits),
     limits: defaultLimits,
     clock: systemClock,
     metrics: { read: () => {} },
@@ -260,6 +262,7 @@ test("records are leased again at once if their worker leaves before it has them
     drain: { isDraining: false },
     permissions: new Permissions(),
     groups: new ConsumerGroups(log, systemClock),
+    requestShares: new RequestShares(defaultLimits),
   } as unknown as ApiContext;
   const named = { stream: "a", streamId: BigInt(id), group: "g", maxRecords: 1, maxBytes: 100, leaseMs: 60_000 };
   const request = create(LeaseRecordsRequestSchema, { ...named, keys: [0n], bytes: [10] });
@@ -276,16 +279,7 @@ test("records are leased again at once if their worker leaves before it has them
 test("a worker that always loses records to others gets a response in time", async () => {
   const streams = await streamsOf(new MemoryFolder());
   await (await streams.getForAppend("a")).append(payloadOf("a", "b", "c", "d"));
-  let heldBytes = 0;
-  const responseMemory = {
-    take: (_exchange: Exchange, bytes: number) => {
-      assert.equal(heldBytes, 0, "a call must not wait for memory that it holds");
-      heldBytes = bytes;
-    },
-    correct: (_exchange: Exchange, bytes: number) => {
-      heldBytes = bytes;
-    },
-  };
+  const responseMemory = new ResponseMemory(defaultLimits.answersMaxBytes, systemClock);
   let nextOffset = 0;
   const others = {
     lease: async () => {
@@ -301,17 +295,17 @@ test("a worker that always loses records to others gets a response in time", asy
     permissions: new Permissions(),
     groups: others,
     receivers: new Receivers(),
+    requestShares: new RequestShares(defaultLimits),
     limits: defaultLimits,
     clock: systemClock,
     responseMemory,
   } as unknown as ApiContext;
   const request = create(ReceiveRecordsRequestSchema, { stream: "a", group: "g" });
-  const exchange = { isForwarded: false } as Exchange;
-  assert.deepEqual((await receiveRecords(api, request, new Call("1", "r", exchange))).records, []);
-  assert.equal(heldBytes, 0);
+  assert.deepEqual((await receiveRecords(api, request, new Call("1", "r", bareExchange()))).records, []);
+  assert.equal(responseMemory.bytes, 0);
   others.lease = () => Promise.reject(new Error("no leader"));
-  await assert.rejects(receiveRecords(api, request, new Call("2", "r", exchange)), /no leader/);
-  assert.equal(heldBytes, 0);
+  await assert.rejects(receiveRecords(api, request, new Call("2", "r", bareExchange())), /no leader/);
+  assert.equal(responseMemory.bytes, 0);
 });
 
 test("a waiting worker doesn't poll for a delayed record", async () => {

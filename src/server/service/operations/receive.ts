@@ -41,13 +41,14 @@ import { nodeLags } from "../../forward/rejections.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
+import { smallMaxBytes } from "../response-memory.ts";
 import { asUse } from "./as-use.ts";
 import { atConsumersLeader, withNamedStream } from "./consumer-requests.ts";
 import { moveError } from "./dead-letter-routes.ts";
 import { countEncoded } from "./encoding-memory.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
 import { leasing } from "./lease-records.ts";
-import { readBoundBytes, readReserved } from "./read-memory.ts";
+import { readBoundBytes, readReserved, readWithinMemory } from "./read-memory.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
 import { responseMaxBytes } from "./response-size.ts";
 import { streamStale, whenStale } from "./staleness.ts";
@@ -137,6 +138,8 @@ class Receiver {
   readonly #options: ReceiverOptions;
   #idle: Idle = { open: 0, retryMs: undefined };
   #groupId = 0n;
+  /** Whether the reservation covers `max_bytes`. A small window reserves less, so as not to wait behind bulk reads. */
+  #hasFullReservation = false;
   /** The stream, read within the call's reservation. */
   readonly #consumed: ConsumedStream;
 
@@ -148,12 +151,15 @@ class Receiver {
         return stream.highWatermark;
       },
       confirm: () => stream.confirm(),
-      read: (request) =>
-        readReserved(api, call, {
+      read: async (request) => {
+        if (!this.#hasFullReservation) await api.responseMemory.takeForRead(call, query.maxBytes);
+        this.#hasFullReservation = true;
+        return await readReserved(api, call, {
           read: () => call.race(stream.read(request)),
           reservedBytes: query.maxBytes,
           patienceMs: stream.readPatienceMs(request.startOffset),
-        }),
+        });
+      },
     };
   }
 
@@ -237,35 +243,28 @@ class Receiver {
 
   /** Resolves with undefined if nothing can be leased now, but the group has not finished. Workers are served in order of arrival. */
   async #lease(): Promise<ReceiveRecordsResponse | undefined> {
-    const { api, call, stream, query, receivers } = this.#options;
+    const { api, call, receivers } = this.#options;
     await receivers.turns.acquire();
     let response: ReceiveRecordsResponse | undefined;
     try {
       if (call.ended !== undefined) return undefined;
-      await api.responseMemory.take(call, Math.max(query.maxBytes, readBoundBytes(api, stream, stream.logStart, 0)));
       response = await this.#leaseNow();
       return response;
     } finally {
-      // Release the reserved memory. Otherwise this call's next reservation would wait for memory that the call itself
-      // holds.
       if (response === undefined) api.responseMemory.correct(call, 0);
       receivers.turns.release();
     }
   }
 
   async #leaseNow(): Promise<ReceiveRecordsResponse | undefined> {
-    const { api, call, stream, receivers, query } = this.#options;
+    const { api, stream, receivers, query } = this.#options;
     const giveUpMs = Math.max(query.endMs, api.clock.monotonicMs() + contentionRetryMs);
     let isSkipping = false;
     /** The records of a lease that was undone, because they came too late. */
     let late: StoredRecords | undefined;
     for (;;) {
       if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
-      const { facts, records } = await this.#window(isSkipping);
-      // A window may have a whole batch, however few bytes the worker has asked for.
-      const windowBytes = facts.bytes.reduce((sum, bytes) => sum + bytes, 0);
-      api.responseMemory.correct(call, Math.max(windowBytes, query.maxBytes));
-      countEncoded(api, windowBytes);
+      const { facts, records } = await this.#window(isSkipping, late !== undefined);
       const granted = await this.#grant(facts);
       // Without collections, a long search scatters the pages of delayed records over a heap full of garbage.
       if (isSkipping) api.allocated?.(records.size * searchGarbageBytes);
@@ -311,18 +310,29 @@ class Receiver {
   /**
    * Reads the records that the group needs next, as far as this node knows.
    * @param isSkipping The group has passed over the whole previous window.
+   * @param holdsRecords The call has other records in memory.
    */
-  async #window(isSkipping: boolean): Promise<Window> {
-    const { call, stream, receivers, query } = this.#options;
+  async #window(isSkipping: boolean, holdsRecords: boolean): Promise<Window> {
+    const { api, call, stream, receivers, query } = this.#options;
     const next = receivers.windowOffset;
     // Each window costs a write, so a search through many records uses large ones.
     const isSearch = isSkipping || receivers.rescanOffset !== undefined;
     const maxRecords = isSearch ? groupOpenMax : Math.max(query.maxRecords, windowMinRecords);
     const earliest = next === undefined ? await call.race(stream.resolve({ at: "earliest" })) : stream.logStart;
     receivers.logStart = Math.max(receivers.logStart, earliest);
-    return await call.race(
-      readWindow(this.#consumed, receivers, { startOffset: next ?? 0, maxRecords, maxBytes: query.maxBytes }),
-    );
+    const { maxBytes } = query;
+    const startOffset = Math.max(next ?? 0, receivers.logStart);
+    return await readWithinMemory(api, call, {
+      read: () => call.race(readWindow(stream, receivers, { startOffset, maxRecords, maxBytes })),
+      patienceMs: stream.readPatienceMs(startOffset),
+      boundBytes: readBoundBytes(api, stream, startOffset, maxBytes),
+      bytesOf: ({ facts }) => {
+        const windowBytes = facts.bytes.reduce((sum, bytes) => sum + bytes, 0);
+        countEncoded(api, windowBytes);
+        this.#hasFullReservation = holdsRecords || windowBytes > smallMaxBytes;
+        return this.#hasFullReservation ? Math.max(windowBytes, maxBytes) : windowBytes;
+      },
+    });
   }
 
   #grant({ logStart, startOffset, keys, bytes, dues = [] }: RecordFacts): Promise<LeaseRecordsResponse> {
@@ -400,7 +410,7 @@ class Receiver {
       if (failed?.status === "rejected" && received.length === 0)
         throw moveError(api, call, granted.deadLetterStream, failed.reason);
     }
-    if (received.length > 0) api.responseMemory.correct(call, sumBytes);
+    if (received.length > 0) api.responseMemory.resize(call, sumBytes);
     api.metrics.read(call, received.length, sumBytes);
     return received;
   }

@@ -30,14 +30,16 @@ export async function runTestFiles(files, { isLong }) {
       results.push(result);
     }
   };
-  const heavy = files.filter(isHeavy);
-  const light = files.filter((file) => !isHeavy(file));
+  const solo = files.filter((file) => hasTag(file, "solo"));
+  const heavy = files.filter((file) => isHeavy(file) && !solo.includes(file));
+  const light = files.filter((file) => !isHeavy(file) && !solo.includes(file));
   const heavyLane = () => runNext(heavy).then(() => runNext(light));
   // The long suite has only two lanes, so both may run heavy files.
   const lanes = isLong
     ? [heavyLane(), runNext(light).then(heavyLane)]
     : [heavyLane(), runNext(light), heavyLane(), runNext(light)];
   await Promise.all(lanes);
+  await runNext(solo);
 
   for (const first of results.filter((result) => result.failed > 0 && !isDeterministic(result.name))) {
     console.log(`${first.name} failed: running it again by itself`);

@@ -6,6 +6,7 @@
 import { constants, X509Certificate } from "node:crypto";
 import type * as net from "node:net";
 import * as tls from "node:tls";
+import { Semaphore } from "../base/semaphore.ts";
 import type { TlsFiles } from "../host/tls-files.ts";
 import { type Authorities, authoritiesOf } from "./authorities.ts";
 import { namesIn } from "./certificate-names.ts";
@@ -54,6 +55,11 @@ export type TlsFailure =
 export type OnTlsFailure = (reason: TlsFailure, remote: string, detail: string) => void;
 
 const handshakeMaxMs = 10_000;
+/**
+ * Bun reads five handshake messages in each turn of the event loop. More handshakes would wait in its queue, where they
+ * time out on a busy node, and where one client's burst delays all others.
+ */
+const handshakesPerTurn = 2;
 /** The first byte of a TLS handshake. No version of HTTP begins with it. */
 const handshakeByte = 0x16;
 
@@ -66,6 +72,7 @@ export class TlsFront {
   readonly isRequired: boolean;
   readonly #files: TlsFrontOptions["files"];
   readonly #server: tls.Server;
+  readonly #turns = new Semaphore(handshakesPerTurn);
   /** Accepted TCP sockets, by the client's address and port. */
   readonly #accepted = new Map<string, Pick<AcceptedTls, "accepted" | "ownCertificate">>();
   /** Client addresses by accepted socket: after a failed handshake, the runtimes may no longer report them. */
@@ -114,14 +121,18 @@ export class TlsFront {
 
   /**
    * Performs the handshake. The client's first bytes must still be unread.
-   * @param remote The client's address, for reports of failures.
+   * @param remote The client's address. Addresses take turns.
    */
   accept(socket: net.Socket, remote: string): void {
     const address = addressOf(socket);
     this.#accepted.set(address, { accepted: socket, ownCertificate: this.#files.keys.cert });
     this.#remotes.set(socket, remote);
     socket.once("close", () => this.#accepted.delete(address));
-    this.#server.emit("connection", socket);
+    void this.#turns.acquire(remote).then(() => {
+      if (socket.destroyed) return this.#turns.release();
+      setImmediate(() => this.#turns.release());
+      this.#server.emit("connection", socket);
+    });
   }
 }
 

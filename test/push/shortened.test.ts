@@ -5,6 +5,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { lead, votesIn } from "../cluster/support/servers.ts";
+import { runOk } from "../support/backups.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -18,32 +19,83 @@ const timeout = 120_000;
 const args = pushArgs(temporaryFolder());
 const values = ["kept", "the corrupt record", "lost"] as const;
 
+/** Large batches push the earlier ones from the journal to a segment. */
+async function flush(url: string): Promise<void> {
+  await using client = connect(url);
+  await client.services.push.pauseSubscription({ name: "billing" });
+  for (let count = 0; count < 5; count++) {
+    await client.services.log.append({ stream, records: [{ value: new Uint8Array(1_000_000) }] });
+  }
+}
+
+/** Overwrites the first `text` in the stream's segment. */
+function corrupt(data: string, text: string): void {
+  for (const name of fs.readdirSync(data, { recursive: true, encoding: "utf8" })) {
+    const file = path.join(data, name);
+    if (name.includes("journal") || !fs.statSync(file).isFile()) continue;
+    const bytes = fs.readFileSync(file);
+    const at = bytes.indexOf(text);
+    if (bytes.includes(values[1])) fs.writeFileSync(file, bytes.fill(0, at, at + 4));
+  }
+}
+
 for (const flags of [["--accept-loss"], ["--alone", "--accept-loss"]]) {
   test(`repair ${flags.join(" ")} moves consumers back`, { timeout }, async () => {
     await using receiver = await startPushReceiver();
     await using cluster = await startCluster({ nodes: 1, standalone: true, args });
     const node = cluster.node("a");
     await consume(node.url, receiver, values);
-    // Large batches push the earlier ones from the journal to a segment.
-    await using client = connect(node.url);
-    await client.services.push.pauseSubscription({ name: "billing" });
-    for (let count = 0; count < 5; count++) {
-      await client.services.log.append({ stream, records: [{ value: new Uint8Array(1_000_000) }] });
-    }
+    await flush(node.url);
     await node.end("SIGTERM");
-    for (const name of fs.readdirSync(node.data, { recursive: true, encoding: "utf8" })) {
-      const file = path.join(node.data, name);
-      if (name.includes("journal") || !fs.statSync(file).isFile()) continue;
-      const bytes = fs.readFileSync(file);
-      const at = bytes.indexOf(values[1]);
-      if (at >= 0) fs.writeFileSync(file, bytes.fill(0, at, at + 4));
-    }
+    corrupt(node.data, values[1]);
     const { code, stdout, stderr } = await runCli(node.url, ["repair", node.data, ...flags]);
     assert.equal(code, 0, stderr);
     node.start();
     await node.ready();
     await assertNoneSkipped(node.url, receiver, 1n);
     assert.match(stdout.toString(), /: 3 positions moved back/);
+  });
+}
+
+for (const [what, text, end] of [
+  ["a record", values[1], 1n],
+  ["the first checkpoint", stream, 0n],
+] as const) {
+  test(`after repair --alone, a stream that loses ${what} accepts appends`, { timeout }, async () => {
+    await using receiver = await startPushReceiver();
+    await using cluster = await startCluster({ nodes: 1, standalone: true, args });
+    const node = cluster.node("a");
+    await consume(node.url, receiver, values);
+    await node.end("SIGTERM");
+    await runOk("", ["repair", node.data, "--alone"]);
+    corrupt(node.data, text);
+    await runOk("", ["repair", node.data, "--accept-loss"]);
+    node.start();
+    await node.ready();
+    await assertNoneSkipped(node.url, receiver, end);
+  });
+
+  test(`the repair of a member that has lost ${what} moves no consumer`, { timeout }, async () => {
+    await using receiver = await startPushReceiver();
+    await using cluster = await startCluster({ nodes: 3, args });
+    const node = cluster.node("a");
+    await consume(node.url, receiver, values);
+    await lead(node, stream);
+    await flush(node.url);
+    await node.end("SIGTERM");
+    corrupt(node.data, text);
+    const printed = await runOk("", ["repair", node.data, "--accept-loss"]);
+    node.start();
+    await node.ready();
+    await using client = connect(node.url);
+    const { consumers, push } = client.services;
+    const found = {
+      cursor: (await consumers.getCursor({ stream, cursor: "billing" })).cursor?.offset,
+      group: (await consumers.receiveRecords({ stream, group: "billing", maxRecords: 1 })).records[0]?.offset,
+    };
+    assert.deepEqual(found, { cursor: 3n, group: 3n });
+    await until(async () => (await push.getSubscription({ name: "billing" })).subscription?.lag === 5n);
+    assert.doesNotMatch(printed, /moved back|move those|will be (reused|empty)/);
   });
 }
 

@@ -285,8 +285,8 @@ export function planLines(plan: RepairPlan): string[] {
       : "were trimmed, or are lost";
     lines.push(`${describeStream(checked, group)}: ${offsets} ${outcome}`);
   }
-  for (const log of logs.filter(isChanged)) lines.push(logLine(checked, log));
-  for (const group of [...emptied, ...bare])
+  for (const log of logs.filter(isChanged)) lines.push(logLine(plan, log));
+  for (const group of [...emptied, ...bare].filter((id) => !isRefilled(plan, id)))
     lines.push(`${describeStream(checked, group)}: will be empty when the node starts`);
   return checked.names.features.has(archiveFeature) ? [...lines, ...archiveLines(plan)] : lines;
 }
@@ -335,7 +335,13 @@ export function renameLines({ misplaced }: RepairPlan): string[] {
   ]);
 }
 
-function logLine(checked: CheckedFolder, { log, end, lost, validLostBatches, isOrphan }: LogPlan): string {
+/** Whether a log has other voters after the repair. They refill it, so its stream doesn't get shorter. */
+export function isRefilled({ checked, isAlone }: RepairPlan, group: number): boolean {
+  const note = checked.journal?.groups.get(group)?.state.note;
+  return !isAlone && note !== undefined && votersIn(note).length > 1;
+}
+
+function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan }: LogPlan): string {
   const parts: string[] = [];
   if (isOrphan) parts.push("the catalogue doesn't list this stream, so its whole log is moved to quarantine");
   else if (end === undefined) parts.push("nothing is kept");
@@ -344,9 +350,11 @@ function logLine(checked: CheckedFolder, { log, end, lost, validLostBatches, isO
   else parts.push(`lost: ${describeLoss(lost)}`);
   if (validLostBatches > 0)
     parts.push(`moved to quarantine: ${counted(validLostBatches, "intact batch", "intact batches")}`);
-  if (end !== undefined && lost !== undefined)
+  if (lost !== undefined && !isOrphan && isRefilled(plan, log.known.group))
+    parts.push("the node copies the lost batches from the other replicas, and consumers keep their positions");
+  else if (end !== undefined && lost !== undefined)
     parts.push(`offsets from ${end.offset} on will be reused for new records`);
-  return `${describeStream(checked, log.known.group)}: ${parts.join("; ")}`;
+  return `${describeStream(plan.checked, log.known.group)}: ${parts.join("; ")}`;
 }
 
 /** The voters of the catalogue's log. */

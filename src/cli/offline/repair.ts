@@ -26,13 +26,17 @@ import { systemRandom } from "../../host/random.ts";
 import { type CheckedFolder, checkFolder } from "../../log/check/folder-check.ts";
 import { changingFolder, noDataFolder, readingFolder } from "../../log/check/open-folder.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
-import { takeOver, VotersSeen } from "../../log/check/voters.ts";
+import { isOnlyVoter, repeatSoleVoter, takeOver, VotersSeen } from "../../log/check/voters.ts";
 import { openToRepair, type RepairableFolder } from "../../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../../log/disk/files.ts";
 import { type FolderId, makeId } from "../../log/format/folder-id.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../../log/recovery/new-journal.ts";
+import { BatchKind } from "../../model/batch.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
+import { newGroup } from "../../replica/cluster-replicas.ts";
+import { becomeSoleVoter } from "../../replica/sole-voter.ts";
+import { encodeMetaChange } from "../../wire/catalogue.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { printResult, standardOutput } from "../common/output.ts";
 import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
@@ -53,7 +57,7 @@ import {
   renameLines,
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
-import { consumersIdOf, rewindConsumers } from "./rewind-consumers.ts";
+import { consumersIdOf, isOwn, rewindConsumers } from "./rewind-consumers.ts";
 import { withDiskHints } from "./verify.ts";
 
 export interface RepairOptions extends RepairRequest {
@@ -284,19 +288,43 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, pri
   const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
   try {
     const consumersId = consumersIdOf(plan);
-    const ofConsumers = plan.logs.filter(({ log }) => log.known.group === consumersId);
-    if (!plan.isNewDisk) await truncateLogs(opened, ofConsumers);
+    const first = plan.logs.filter(({ log }) => [metaGroup, consumersId].includes(log.known.group));
+    const own = plan.logs.filter((one) => isChanged(one) && isOwn(opened, plan, one.log.known.group));
+    if (!plan.isNewDisk) await truncateLogs(opened, first);
+    await recordShortening(opened, plan);
     for (const line of await rewindConsumers(opened, plan)) await print([line]);
     if (!plan.isNewDisk) {
-      const others = plan.logs.filter((log) => !ofConsumers.includes(log));
+      const others = plan.logs.filter((log) => !first.includes(log));
       await truncateLogs(opened, others);
       const checkpoint = checkpointOf(plan, opened.diskId);
       if (checkpoint) await opened.log(metaGroup)?.install(checkpoint);
+      for (const { log } of own) await keepVote(opened, plan, log.known.group);
     }
     return await takeOver(opened, plan.formerDisks, plan.isAlone);
   } finally {
     await opened.close();
   }
+}
+
+/** Raises the catalogue's `shortenedIndex`, by a recovery decision that changes no stream. A rebuilt catalogue has it. */
+async function recordShortening(folder: RepairableFolder, plan: RepairPlan): Promise<void> {
+  if (plan.catalogue || !plan.checked.names.archiveId || losesNothing(plan) || !isOwn(folder, plan, metaGroup)) return;
+  const placement = { id: metaGroup, nodes: [], soleVoter: { replica: "", endIndex: 0, number: 0 } };
+  const payload = encodeMetaChange({ kind: "placed", placements: [placement] });
+  await folder.log(metaGroup)?.append({ kind: BatchKind.records, recordCount: 1, payload, freesSpace: true });
+}
+
+/** The lost batches of a log may include the one that made this folder its only voter. */
+async function keepVote(folder: RepairableFolder, plan: RepairPlan, group: number): Promise<void> {
+  const kept = folder.log(group);
+  if (kept !== undefined) return await repeatSoleVoter(kept);
+  const stream = plan.checked.names.catalogue.get(group);
+  if (stream === undefined || plan.catalogue || !isOwn(folder, plan, metaGroup)) return;
+  // The node would create the log with the voters of the stream's creation.
+  const creation = newGroup({ group, creation: stream.creation, appendTimeMicros: stream.createdMicros });
+  if (isOnlyVoter(creation.note, [folder.diskId])) return;
+  const { log, made } = folder.create(creation);
+  await Promise.all([made, becomeSoleVoter(log, { diskId: folder.diskId, generation: 0 })]);
 }
 
 /** Truncates or removes each changed log according to its plan. The dropped data must be in quarantine already. */

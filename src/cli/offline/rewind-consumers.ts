@@ -11,7 +11,7 @@ import { isOnlyVoter } from "../../log/check/voters.ts";
 import type { DataFolder } from "../../log/state/types.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
 import { concurrently } from "../common/concurrently.ts";
-import type { RepairPlan } from "./repair-plan.ts";
+import { isRefilled, type RepairPlan } from "./repair-plan.ts";
 import { describeStream } from "./report.ts";
 
 const readMaxBytes = 1 << 20;
@@ -48,7 +48,7 @@ function streamIdsOf({ checked, logs }: RepairPlan): number[] {
 }
 
 /** Whether no other node has a say in a stream after the repair. The catalogue decides for a stream without a log. */
-function isOwn(folder: DataFolder, { isAlone, formerDisks }: RepairPlan, id: number): boolean {
+export function isOwn(folder: DataFolder, { isAlone, formerDisks }: RepairPlan, id: number): boolean {
   const log = folder.log(id) ?? folder.log(metaGroup);
   return isAlone || (log !== undefined && isOnlyVoter(log.note, [folder.diskId, ...formerDisks]));
 }
@@ -61,9 +61,10 @@ function endsOf(folder: DataFolder, plan: RepairPlan): NewEnds {
 }
 
 /** Only a majority of its voters can change `_consumers`. */
-function warnings({ checked, logs }: RepairPlan, consumersId: number): string[] {
+function warnings(plan: RepairPlan, consumersId: number): string[] {
+  const { checked, logs } = plan;
   return logs.flatMap(({ log: { known }, lost, end }) =>
-    lost === undefined || known.group === metaGroup || known.group === consumersId
+    lost === undefined || known.group === metaGroup || known.group === consumersId || isRefilled(plan, known.group)
       ? []
       : `${describeStream(checked, known.group)}: other nodes store its consumers. Unless another replica has the lost records, ` +
         `move those beyond offset ${end?.offset ?? 0} back once this node runs, or they skip new records: see "tailrace cursors set", ` +

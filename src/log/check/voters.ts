@@ -4,6 +4,7 @@
  * @module
  */
 
+import { present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { becomeSoleVoter } from "../../replica/sole-voter.ts";
@@ -14,10 +15,11 @@ import {
   encodeVoters,
   type StoredReplica,
 } from "../../wire/checkpoint.ts";
-import type { DataFolder } from "../state/types.ts";
+import type { DataFolder, GroupLog } from "../state/types.ts";
 
 /** Number of logs that are changed concurrently, so that one journal sync covers many of them. */
 const atOnce = 500;
+const readMaxBytes = 1 << 20;
 
 /** Decodes a log's note, the field in which the journal stores the log's voters. Empty if the note can't be decoded. */
 export function votersIn(note: Uint8Array): StoredReplica[] {
@@ -66,6 +68,20 @@ export async function takeOver(folder: DataFolder, former: readonly Uint8Array[]
   };
   await Promise.all(Array.from({ length: atOnce }, work));
   return logs.length;
+}
+
+/** Appends the only voter of a truncated log's note again, unless the remaining batches name it. */
+export async function repeatSoleVoter(log: GroupLog): Promise<void> {
+  const voter = present(votersIn(log.note)[0], "the log has one voter");
+  const seen = new VotersSeen();
+  const belowIndex = log.durableEnd.index;
+  // Each segment begins with a checkpoint, which names the voters.
+  for (let index = log.segmentSizes().at(-1)?.firstIndex ?? log.base.index; index < belowIndex; ) {
+    const batches = await log.read({ from: { index }, belowIndex, maxBytes: readMaxBytes });
+    for (const batch of batches) seen.visit(batch);
+    index = present(batches.at(-1), "durable batches can be read").index + 1;
+  }
+  if (!isOnlyVoter(seen.noteOf(log.group), [voter.diskId])) await becomeSoleVoter(log, voter);
 }
 
 /**

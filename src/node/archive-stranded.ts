@@ -6,8 +6,10 @@ import { create } from "@bufbuild/protobuf";
 import type { Survey } from "../archive/live/survey.ts";
 import type { Store } from "../archive/store.ts";
 import { archivedPieceOf, chainsOf, readStranded, strandedKeysMax } from "../archive/stranded.ts";
+import { counted } from "../base/units.ts";
 import { BatchKind } from "../model/batch.ts";
 import { invalidField } from "../model/errors.ts";
+import type { Notice } from "../model/notice.ts";
 import {
   type ListStrandedObjectsResponse,
   ListStrandedObjectsResponseSchema,
@@ -71,4 +73,12 @@ export async function strandedRecords(store: Store, key: string): Promise<ReadSt
         appendTime: fromMicros(appendTimeMicros),
       })),
   });
+}
+
+/** For `cluster status`. */
+export function strandedNotices(count: number): Notice[] {
+  if (count === 0) return [];
+  const what = `the archive has ${counted(count, "stranded object")}, with records that streams may have lost`;
+  const todo = 'Run "tailrace archive salvage", and then "tailrace archive adopt --accept-loss"';
+  return [{ kind: "archive_stranded", severity: "warning", what, todo }];
 }

@@ -46,7 +46,7 @@ import {
 import { fromPosition } from "../wire/position.ts";
 import { fromMicros } from "../wire/timestamp.ts";
 import { clusterLogs } from "./archive-logs.ts";
-import { strandedPage, strandedRecords } from "./archive-stranded.ts";
+import { strandedNotices, strandedPage, strandedRecords } from "./archive-stranded.ts";
 import type { ArchiveOptions, NodeOptions } from "./options.ts";
 import type { DisposalStack } from "./shutdown.ts";
 import { StartError } from "./start-checks.ts";
@@ -181,7 +181,12 @@ export class ServedArchive implements ArchiveView {
       const what = "nothing is uploaded to the archive, so the disk may fill up";
       return [{ kind: "archive_unusable", severity: "warning", what, todo: obstacle.replace(/\.$/, "") }];
     }
-    return this.#problems.map(({ activity }) => ({ kind: `archive_${activity}_fails`, ...failures[activity], todo }));
+    const notices = this.#problems.map(({ activity }) => ({
+      kind: `archive_${activity}_fails`,
+      ...failures[activity],
+      todo,
+    }));
+    return [...notices, ...strandedNotices(this.live.strandedCount)];
   }
 
   async status(): Promise<ArchiveNode> {

@@ -31,7 +31,6 @@ export function startPush(
     nodeId: context.status.nodeId,
     access: context.push,
     watchEnds: watchEndsOf(context, guarded, storage),
-    finalEndOf: (id) => streams.finalEndOf(id),
     useFeature: (feature, action) => view.features.use([feature], action),
     checkKey: async (fingerprint, action) => await view.features.nodes.checkPushKey(fingerprint, action),
     collect: collectAfterGrowth(garbageMaxBytes),

@@ -39,12 +39,19 @@ export interface Superseded {
   readonly pendingOffset: number;
 }
 
+/** The groups that a subscription has in a deleted stream. */
+export interface Orphan {
+  readonly groups: readonly ConsumerName[];
+  /** @param finalEnd Undefined if the deletion is not read yet, is trimmed, or is that of an older node. */
+  readonly missed: (finalEnd?: number) => number;
+}
+
 export class Dispatcher {
   readonly courier: Courier;
   /** By stream id. */
   readonly superseded = new Map<number, Superseded>();
-  /** The unacknowledged records of deleted streams that the stored subscription does not count yet. */
-  unstoredDeleted = 0;
+  /** The deleted streams that the stored subscription does not count yet, by id. */
+  readonly orphans = new Map<number, Orphan>();
   readonly #context: SenderContext;
   readonly #account: Account = { owner: "", bytes: 0, hasGivenWay: false, wake: () => this.dispatch() };
   readonly #rounds: Share;

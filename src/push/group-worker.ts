@@ -201,11 +201,17 @@ export class GroupWorker implements Scheduled {
   /**
    * All records that the subscription has missed in the stream, which was deleted.
    * @param firstOffset Where the group would have begun, if that is known.
+   * @param finalEnd The end that the deletion has recorded.
    */
-  missed(firstOffset = never): number {
+  missed({
+    firstOffset = never,
+    finalEnd = 0,
+  }: {
+    firstOffset: number | undefined;
+    finalEnd: number | undefined;
+  }): number {
     const { endOffset: storedEnd = 0, delayed = 0, deleted = 0 } = this.progress ?? {};
-    const finalEnd = this.isReplay ? 0 : this.#context.finalEndOf(this.streamId);
-    const endOffset = Math.max(this.#endOffset, storedEnd, finalEnd);
+    const endOffset = Math.max(this.#endOffset, storedEnd, this.isReplay ? 0 : finalEnd);
     if (this.progress === undefined) return Math.max(endOffset - firstOffset, 0);
     return this.#unacknowledged(this.#fromOffset, endOffset) + delayed + deleted;
   }
@@ -370,7 +376,7 @@ export class GroupWorker implements Scheduled {
     if (this.#settings?.deadLetterStream === deadLetterStream && this.#settings.deliveriesMax === deliveriesMax) {
       return stream;
     }
-    let startOffset = this.progress?.nextOffset;
+    let startOffset = this.progress?.nextOffset ?? this.#createdOffset(round);
     if (startOffset === undefined) {
       const patienceMs = stream.readPatienceMs(stream.logStart);
       const from = memory.inSlot(holderOf(subscription.owner), patienceMs, () =>
@@ -385,6 +391,14 @@ export class GroupWorker implements Scheduled {
     const change = { startOffset, deadLetterStream, deliveriesMax };
     this.#learn(await groups.set(log, this.name, change, async () => startOffset));
     return stream;
+  }
+
+  /** The first offset of a stream that is newer than the subscription. A group that begins there counts earlier trims. */
+  #createdOffset({ subscription: { id, fromMicros }, pendingOffset }: Round): number | undefined {
+    const entry = this.#context.local.catalogue.stream(this.streamId);
+    if (entry === undefined || entry.fork !== undefined || this.isReplay || pendingOffset !== undefined)
+      return undefined;
+    return entry.createdMicros >= Math.max(id, fromMicros) ? entry.creation.startOffset : undefined;
   }
 
   async #window(stream: PushedStream, round: Round): Promise<Window> {

@@ -214,12 +214,32 @@ describe("a subscription", () => {
       world.sender.stop();
       await world.streams.delete("orders/a");
       for (const sender of ["next", "later"]) {
-        // These senders had no replica.
-        await world.takeOver({ finalEndOf: () => 0 });
+        // As if an older node had deleted the stream.
+        await world.takeOver({ local: { catalogue: world.streams.catalogue, deletions: async () => [] } });
         assert.deepEqual([world.status("s").deleted, await world.groups()], [3n, []], sender);
       }
     });
   }
+
+  test("counts once the records that come and go while no node sends", async () => {
+    const world = await World.start();
+    await world.streams.useFeature("push");
+    await world.append("orders/earlier", "not missed");
+    await world.streams.delete("orders/earlier");
+    await world.set("s");
+    for (const name of ["orders/done", "orders/begun"]) await world.append(name, "sent");
+    await world.pass(1_000);
+    world.sender.stop();
+    world.folder.nowMicros = world.clock.nowMicros();
+    const unseen = Array.from({ length: 120 }, (_, at) => `orders/${at}`);
+    for (const name of ["orders/begun", "orders/trimmed", "other", ...unseen]) await world.append(name, "1", "2");
+    for (const name of ["orders/begun", "other", ...unseen, "orders/done"]) await world.streams.delete(name);
+    await world.streams.get("orders/trimmed").trim(1);
+    for (const sender of ["next", "later"]) {
+      await world.takeOver();
+      assert.deepEqual([world.status("s").deleted, (await world.groups()).length], [243n, 1], sender);
+    }
+  });
 
   test("replays from a time with new ids, and leaves no group behind", async () => {
     const world = await World.start();

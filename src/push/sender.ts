@@ -6,9 +6,11 @@
 import type { ConsumerName } from "../consumer/consumer-log.ts";
 import { PatternSet } from "../model/stream-pattern.ts";
 import type { CatalogueEvent } from "../stream/catalogue.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import type { Subscription as SubscriptionMessage } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { resealed } from "./changes.ts";
 import type { Counters } from "./courier.ts";
+import { DeletedStreams } from "./deleted-streams.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { GroupWorker, pendingOffsetOf } from "./group-worker.ts";
 import type { Pool } from "./share.ts";
@@ -28,31 +30,28 @@ export interface SubscriptionReport {
   readonly counters: Readonly<Counters>;
 }
 
-/** The group of a deleted stream. */
-interface Orphan {
-  readonly dispatcher: Dispatcher;
-  readonly name: ConsumerName;
-  readonly missed: number;
-}
-
 export class Sender {
   readonly #context: SenderContext;
   readonly #subscriptions: Subscriptions;
   readonly #rounds: Pool = { limit: roundsMax, used: 0 };
   /** By the name of the subscription. */
   readonly #dispatchers = new Map<string, Dispatcher>();
-  readonly #orphans = new Set<Orphan>();
+  readonly #deletedStreams: DeletedStreams;
   #stopEnds = () => {};
   #stopCatalogue = () => {};
   #ownerChanges: number;
   #saveAtMs = 0;
   #isSaving = false;
+  #isStarted = false;
   #isStopped = false;
 
   constructor(context: SenderContext, subscriptions: Subscriptions) {
     this.#context = context;
     this.#subscriptions = subscriptions;
     this.#ownerChanges = context.owners.changes;
+    this.#deletedStreams = new DeletedStreams(context, async (name, change, options) => {
+      if (!this.#isStopped) await this.change(name, change, options);
+    });
   }
 
   /** Loads the subscriptions and their groups, and begins to send. */
@@ -67,21 +66,21 @@ export class Sender {
     for (const group of items) {
       const { streamId, stream, name } = group;
       const dispatcher = byId.get(Number.parseInt(name, 10));
-      const isDeleted = streams.isDeleted(streamId);
-      if (dispatcher === undefined || !isUsed(group, dispatcher.subscription)) {
-        unused.push(...retire(isDeleted ? undefined : dispatcher, { streamId, name }, pendingOffsetOf(group)));
-        continue;
-      }
-      const worker = new GroupWorker(this.#context, { streamId, stream, name }, name.endsWith(replaySuffix), group);
-      // An older sender stores no end, and leaves the groups that it has counted behind.
-      const isCounted = group.endOffset === undefined && this.#context.finalEndOf(streamId) === 0;
-      if (isDeleted) this.#addOrphan({ dispatcher, name: worker.name, missed: isCounted ? 0 : worker.missed() });
-      else dispatcher.add(worker);
+      if (dispatcher === undefined || !isUsed(group, dispatcher.subscription))
+        unused.push(...retire(dispatcher, { streamId, name }, pendingOffsetOf(group)));
+      else
+        dispatcher.add(new GroupWorker(this.#context, { streamId, stream, name }, name.endsWith(replaySuffix), group));
+    }
+    for (const dispatcher of byId.values()) {
+      for (const id of [...dispatcher.workers.keys(), ...dispatcher.superseded.keys()])
+        if (streams.isDeleted(id)) orphanGroups(dispatcher, id);
     }
     void this.#deleteGroups(unused);
     this.#stopCatalogue = streams.onChange((events) => this.#onCatalogue(events));
     for (const dispatcher of byId.values()) this.#replayDeadLetters(dispatcher);
     this.#watchEnds();
+    this.#isStarted = true;
+    this.#saveAtMs = 0;
     this.tick();
   }
 
@@ -108,7 +107,13 @@ export class Sender {
     change: SubscriptionChange,
     options: ChangeOptions & { readonly retries?: boolean } = {},
   ): Promise<void> {
-    const changed = await this.#subscriptions.change(this.#context.log, name, change, options);
+    const { log, local } = this.#context;
+    // A new subscription has missed nothing in the streams that are deleted already.
+    const withIndex: SubscriptionChange = (stored) => {
+      const next = change(stored);
+      return next && stored === undefined ? { ...next, countedIndex: local.catalogue.end } : next;
+    };
+    const changed = await this.#subscriptions.change(log, name, withIndex, options);
     if (this.#isStopped) return;
     const known = this.#dispatchers.get(name);
     const before = known?.subscription;
@@ -117,6 +122,7 @@ export class Sender {
       for (const worker of unused) known.remove(worker);
       const names = unused.flatMap(({ name, progress }) => retire(changed && known, name, progress?.pendingOffset));
       if (changed === undefined) for (const { name } of known.superseded.values()) names.push(name);
+      if (changed === undefined) for (const { groups } of known.orphans.values()) names.push(...groups);
       void this.#deleteGroups(names);
     }
     if (changed === undefined) {
@@ -167,7 +173,7 @@ export class Sender {
     this.#saveAtMs = this.#context.clock.monotonicMs() + saveEveryMs;
     const dispatchers = [...this.#dispatchers.values()];
     await Promise.all(dispatchers.map((dispatcher) => this.#saveFacts(dispatcher).catch(this.#context.failed)));
-    await this.#deleteOrphans();
+    if (this.#isStarted) await this.#deletedStreams.count([...this.#dispatchers.values()]).catch(this.#context.failed);
     await this.#reseal(dispatchers).catch(this.#context.failed);
     this.#isSaving = false;
   }
@@ -251,52 +257,38 @@ export class Sender {
   #onCatalogue(events: readonly CatalogueEvent[]): void {
     for (const { kind, stream } of events) {
       if (kind !== "deleted") continue;
-      for (const dispatcher of this.#dispatchers.values()) {
-        const superseded = dispatcher.superseded.get(stream.id);
-        if (superseded !== undefined) this.#addOrphan({ dispatcher, name: superseded.name, missed: 0 });
-        dispatcher.superseded.delete(stream.id);
-        const worker = dispatcher.workers.get(stream.id);
-        if (worker === undefined) continue;
-        const isAllWanted = stream.createdMicros >= dispatcher.subscription.fromMicros;
-        const missed = worker.missed(isAllWanted ? stream.creation.startOffset : undefined);
-        this.#addOrphan({ dispatcher, name: worker.name, missed });
-        dispatcher.remove(worker);
-      }
+      for (const dispatcher of this.#dispatchers.values()) orphanGroups(dispatcher, stream.id, stream);
     }
-  }
-
-  #addOrphan(orphan: Orphan): void {
-    this.#orphans.add(orphan);
-    orphan.dispatcher.unstoredDeleted += orphan.missed;
-  }
-
-  /** One commit deletes a group and counts its missed records, so they count once, whichever senders fail. Never rejects. */
-  async #deleteOrphans(): Promise<void> {
-    const deleteOne = async (orphan: Orphan) => {
-      const { dispatcher, missed } = orphan;
-      const { name, id } = dispatcher.subscription;
-      const count: SubscriptionChange = (known) =>
-        known?.id === id && missed > 0 ? { ...known, deleted: known.deleted + missed } : known;
-      await this.change(name, count, { deletes: orphan.name });
-      dispatcher.unstoredDeleted -= missed;
-      this.#orphans.delete(orphan);
-    };
-    await this.#deleteEach([...this.#orphans], deleteOne);
   }
 
   /** Never rejects. The next sender deletes the groups that remain. */
   async #deleteGroups(names: readonly ConsumerName[]): Promise<void> {
-    const { groups, log } = this.#context;
-    await this.#deleteEach(names, (name) => groups.delete(log, name));
-  }
-
-  async #deleteEach<T>(groups: readonly T[], deleteOne: (group: T) => Promise<unknown>): Promise<void> {
-    for (let at = 0; at < groups.length && !this.#isStopped; at += deletionsMax) {
-      await Promise.all(
-        groups.slice(at, at + deletionsMax).map((group) => deleteOne(group).catch(this.#context.failed)),
-      );
+    const { groups, log, failed } = this.#context;
+    for (let at = 0; at < names.length && !this.#isStopped; at += deletionsMax) {
+      await Promise.all(names.slice(at, at + deletionsMax).map((name) => groups.delete(log, name).catch(failed)));
     }
   }
+}
+
+/**
+ * Stops the work on a deleted stream, and keeps its groups for `DeletedStreams`.
+ * @param entry Undefined if the deletion has preceded this sender.
+ */
+function orphanGroups(dispatcher: Dispatcher, streamId: number, entry?: StoredStream): void {
+  const [worker, superseded] = [dispatcher.workers.get(streamId), dispatcher.superseded.get(streamId)];
+  const groups = [worker, superseded].flatMap((group) => group?.name ?? []);
+  if (groups.length === 0) return;
+  const isAllWanted = entry !== undefined && entry.createdMicros >= dispatcher.subscription.fromMicros;
+  const firstOffset = superseded?.pendingOffset ?? (isAllWanted ? entry.creation.startOffset : undefined);
+  const missed = (finalEnd?: number) => {
+    if (worker === undefined) return Math.max((finalEnd ?? 0) - (firstOffset ?? 0), 0);
+    // An older sender stores no end, and leaves the groups that it has counted behind.
+    const isCounted = entry === undefined && finalEnd === undefined && worker.progress?.endOffset === undefined;
+    return isCounted ? 0 : worker.missed({ firstOffset, finalEnd });
+  };
+  dispatcher.orphans.set(streamId, { groups, missed });
+  dispatcher.superseded.delete(streamId);
+  if (worker !== undefined) dispatcher.remove(worker);
 }
 
 /** Ends the name of a subscription's group on its dead-letter stream. That group outlasts replays from a time. */

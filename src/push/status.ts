@@ -54,7 +54,7 @@ export function statusOf(dispatcher: Dispatcher, context: SenderContext): Subscr
     delayed: fromPosition(totals.delayed),
     retrying: totals.retrying,
     inFlight: dispatcher.inFlight,
-    deleted: fromPosition(subscription.deleted + dispatcher.unstoredDeleted + totals.deleted),
+    deleted: fromPosition(subscription.deleted + totals.deleted),
     lastError: courier.lastError ?? subscription.lastError,
     nextAttempt: Number.isFinite(waitMs) ? fromMicros(nowMicros + Math.round(waitMs) * 1000) : undefined,
     lastSuccess: courier.lastSuccessMicros === undefined ? undefined : fromMicros(courier.lastSuccessMicros),
@@ -81,7 +81,7 @@ interface Totals {
   failure: Obstacle | undefined;
 }
 
-function totalsOf({ workers }: Dispatcher): Totals {
+function totalsOf({ workers, orphans }: Dispatcher): Totals {
   const retryAtMs = Number.POSITIVE_INFINITY;
   const totals: Totals = { lag: 0, delayed: 0, retrying: 0, deleted: 0, retryAtMs, failure: undefined };
   for (const worker of workers.values()) {
@@ -93,6 +93,7 @@ function totalsOf({ workers }: Dispatcher): Totals {
     totals.retryAtMs = Math.min(totals.retryAtMs, worker.retryAtMs);
     totals.failure ??= worker.failure ?? (progress?.isDelayedMaxReached ? { reason: delayedMaxReached } : undefined);
   }
+  for (const orphan of orphans.values()) totals.deleted += orphan.missed();
   return totals;
 }
 

@@ -34,8 +34,8 @@ export interface ChangeOptions {
   readonly share?: Limits | undefined;
   /** Whether errors may name the subscriptions of this pattern. By default they name none. */
   readonly isShown?: (streams: string) => boolean;
-  /** A group to delete in the same commit. */
-  readonly deletes?: ConsumerName;
+  /** Groups to delete in the same commit. */
+  readonly deletes?: readonly ConsumerName[];
 }
 
 /** @throws {NotLeaderError} This node doesn't lead `_consumers`, which each method takes as `log`. */
@@ -60,7 +60,7 @@ export class Subscriptions {
     return this.#log.transact(log, (values) => {
       const known = find(values, name);
       const changed = change(known);
-      if (options.deletes !== undefined) values.set(keyOf("push", options.deletes), undefined);
+      for (const group of options.deletes ?? []) values.set(keyOf("push", group), undefined);
       if (changed === known) return known;
       if (changed !== undefined && changed.deadLetterStream !== known?.deadLetterStream) {
         const others = this.#all(values).filter((other) => other.name !== name);

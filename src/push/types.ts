@@ -2,9 +2,11 @@
  * The sender's view of the world: the network, the push keys, and the ends of streams.
  * @module
  */
+
 import type { ConsumedStream } from "../consumer/group-reads.ts";
 import type { ConsumerGroups } from "../consumer/groups.ts";
 import type { Clock } from "../host/clock.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
 import type { StreamEnd } from "../stream/stream-ends.ts";
 import type { Stream, Streams } from "../stream/types.ts";
 import type { UseFeature } from "../wire/features.ts";
@@ -82,8 +84,7 @@ export interface SenderContext {
   /** All streams of the cluster, used under the node's own identity. */
   readonly streams: Pick<Streams<PushedStream>, "find" | "isDeleted" | "onChange">;
   readonly watchEnds: WatchEnds;
-  /** See `LocalStreams.finalEndOf`. */
-  readonly finalEndOf: (streamId: number) => number;
+  readonly local: Pick<LocalStreams, "catalogue" | "deletions">;
   readonly owners: Owners;
   /** Shared with earlier senders, whose requests may still be in flight. */
   readonly memory: PushMemory;

@@ -33,7 +33,7 @@ export interface ClusterReplicasOptions {
   /** Chooses nodes for a new stream among the voters of `_meta`. The first one is the preferred leader. */
   readonly place: (settings: VersionedSettings, pending: readonly NewStream[]) => readonly NodeId[];
   /** Closes a log to appends, whichever node leads it. @param replica The local replica, if any. */
-  readonly endLog: (group: number, replica: Replica | undefined) => Promise<void>;
+  readonly endLog: (group: number, replica: Replica | undefined) => Promise<number>;
   /** Default: this node. */
   readonly nextLeader?: NextLeader;
   /** Whether all nodes keep a vote request that arrives before they have created its group. */
@@ -204,7 +204,7 @@ export class ClusterReplicas implements Replicas {
     );
   }
 
-  close(group: number): Promise<void> {
+  close(group: number): Promise<number> {
     return this.#options.endLog(group, this.#replicas.get(group));
   }
 

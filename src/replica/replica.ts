@@ -260,14 +260,15 @@ export class Replica implements ReplicaMachine {
     return new Promise((resolve, reject) => this.#wait({ term, proposal, resolve, reject }));
   }
 
-  /** Closes the stream's log. Once this resolves, nothing more can be appended, whichever node leads. */
-  async end(): Promise<void> {
+  /** Closes the stream's log, and resolves with its end offset. Nothing more can be appended, whichever node leads. */
+  async end(): Promise<number> {
     try {
       await this.append({ kind: BatchKind.closed, payload: new Uint8Array(0), recordCount: 0, freesSpace: true });
     } catch (error) {
       if (!(error instanceof ClosedError)) throw error;
       await this.whenCommitted(error.end - 1);
     }
+    return this.commit.offset;
   }
 
   /**

@@ -53,8 +53,8 @@ export interface Replicas {
    * resolves when the creation is durable. If `made` rejects, the group doesn't exist and may be created again.
    */
   create(log: NewLog, machine: GroupMachine): { replica: Replica; made: Promise<void> };
-  /** Closes a log to appends, whichever node leads it. Idempotent. */
-  close(group: number): Promise<void>;
+  /** Closes a log to appends, whichever node leads it. Idempotent. Resolves with its end offset, or 0 if unknown. */
+  close(group: number): Promise<number>;
   /** Removes a group permanently. Resolves when the removal is durable. */
   remove(group: number): Promise<void>;
   /**

@@ -77,7 +77,9 @@ export class StandaloneReplicas implements Replicas {
   }
 
   /** No other node can append, so the deletion in the catalogue is enough. */
-  async close(): Promise<void> {}
+  async close(group: number): Promise<number> {
+    return this.#folder.log(group)?.durableEnd.offset ?? 0;
+  }
 
   remove(group: number): Promise<void> {
     return this.#folder.remove(group);

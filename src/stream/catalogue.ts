@@ -55,6 +55,7 @@ export type CatalogueView = Readonly<
     | "features"
     | "archiveId"
     | "archiveClaimId"
+    | "shortenedIndex"
     | "loads"
     | "stream"
     | "streams"
@@ -82,6 +83,8 @@ export class Catalogue {
   /** Undefined until the cluster first uses its archive. */
   archiveId: Uint8Array | undefined;
   archiveClaimId: string | undefined;
+  /** See `StoredCatalogue`. 0 for none. */
+  shortenedIndex: number;
   /** What the placements give to each node. A node without replicas has no entry. */
   readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
   /** The ids of the streams whose deletion has started. */
@@ -115,6 +118,7 @@ export class Catalogue {
     this.defaults = defaults;
     this.archiveId = stored.archiveId;
     this.archiveClaimId = stored.archiveClaimId;
+    this.shortenedIndex = stored.shortenedIndex ?? 0;
     this.#creatorLevel = stored.creatorLevel;
     for (const stream of streams.toSorted((a, b) => a.id - b.id)) this.#add(stream);
   }
@@ -161,6 +165,11 @@ export class Catalogue {
     return last;
   }
 
+  /** Whether an uncommitted change deletes the stream. */
+  hasUncommittedDeletion(id: number): boolean {
+    return this.#uncommitted.some(({ change }) => change?.kind === "deleted" && change.id === id);
+  }
+
   /** Adds a change that is not committed yet. */
   add(change: ReadChange): void {
     this.#uncommitted.push(change);
@@ -199,6 +208,7 @@ export class Catalogue {
       defaults,
       archiveId,
       ...(this.archiveClaimId && { archiveClaimId: this.archiveClaimId }),
+      ...(this.shortenedIndex > 0 && { shortenedIndex: this.shortenedIndex }),
       ...(this.#creatorLevel && { creatorLevel: this.#creatorLevel }),
     };
     if (this.#uncommitted.length === 0) return committed;
@@ -294,6 +304,7 @@ export class Catalogue {
       }
       case "placed":
         this.placementsVersion += 1;
+        if (this.archiveId && change.placements.some(({ soleVoter }) => soleVoter)) this.shortenedIndex = index;
         return change.placements.flatMap(({ id, nodes, soleVoter }) => {
           // `soleVoter` is a recovery decision that makes one replica the stream's only voter. Of two concurrent
           // decisions, the first wins: two replicas must not both become the only voter.

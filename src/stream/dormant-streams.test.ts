@@ -29,7 +29,7 @@ async function restarted(t: TestContext, { hasGate }: { hasGate: boolean }) {
   const host = { clock: systemClock, hash: systemHash, random: () => 0.5, net: new SilentNet() };
   const identity = { node: "1", disk: hexOf(folder.diskId), incarnation: 1 };
   const driver = new RaftDriver({ ...identity, ...host, folder, settings: lanSettings });
-  const unused = { place: () => [], endLog: async () => {}, rebuilt() {}, repairFailed() {}, left() {} };
+  const unused = { place: () => [], endLog: async () => 0, rebuilt() {}, repairFailed() {}, left() {} };
   const logs = new ClusterReplicas({
     driver,
     folder,

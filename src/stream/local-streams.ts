@@ -10,7 +10,6 @@
  */
 
 import { present } from "../base/assert.ts";
-import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
 import { limitExceeded } from "../model/errors.ts";
 import { draftLifetime } from "../model/fork.ts";
@@ -35,7 +34,7 @@ import { Expiry } from "./expiry.ts";
 import { LocalForks } from "./local-forks.ts";
 import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream, type StreamArchive } from "./local-stream.ts";
-import { type FirstStart, type MetaListener, MetaLog, metaGroup } from "./meta-log.ts";
+import { type Deletion, type FirstStart, type MetaListener, MetaLog, metaGroup } from "./meta-log.ts";
 import { checkRoomFor, withDefaults } from "./prefix-defaults.ts";
 import { RecentBatches } from "./producers.ts";
 import type { Renew } from "./renewals.ts";
@@ -116,8 +115,6 @@ export async function openStreams(options: StreamsOptions): Promise<LocalStreams
 const readRetryMs = 100;
 /** The usual size of a compact entry without its name. An estimate for creations that are not in the catalogue yet. */
 const usualEntryBytes = 16;
-/** Limit on the deleted streams whose ends are remembered. */
-const finalEndsMax = 10_000;
 const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
 
 interface Creation {
@@ -144,7 +141,6 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly #logs: LocalLogs;
   /** Running removals of logs, by stream id. */
   readonly #removals = new Map<number, Promise<void>>();
-  readonly #finalEnds = new RecentValues<number>(finalEndsMax);
   readonly #changeListeners = new Set<CatalogueListener>();
   /** The access tokens of the cluster. `onChange` reports changes. */
   readonly tokens: TokenChanges;
@@ -287,11 +283,16 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   /**
-   * Completes the deletion of a stream that no node can lead any more.
+   * Completes the deletion of a stream whose log is closed, or that no node can lead any more.
+   * @param closedEnd The end offset according to the log's leader. 0 to take that of the local copy.
    * @throws {NotLeaderError} This node doesn't lead the catalogue.
    */
-  async endDeletion(id: number): Promise<void> {
-    await this.#meta.append({ kind: "deleted", id });
+  async endDeletion(id: number, closedEnd = 0): Promise<void> {
+    const log = this.byId(id)?.log;
+    // A new leader may repeat a deletion. Subscriptions must count it once.
+    const isCounted = this.features.includes("push") && !this.#meta.catalogue.hasUncommittedDeletion(id);
+    const extent = isCounted && log && !log.isDraft && extentOf(log, closedEnd);
+    await this.#meta.append({ kind: "deleted", id, ...(extent && { extent }) });
   }
 
   byId(group: number): LocalStream | undefined {
@@ -518,9 +519,9 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return id !== metaGroup && id < catalogue.end && catalogue.stream(id) === undefined;
   }
 
-  /** Where this node's copy of a recently deleted stream ended. 0 if that is not known. */
-  finalEndOf(id: number): number {
-    return this.#finalEnds.get(String(id)) ?? 0;
+  /** See `MetaLog.deletions`. */
+  deletions(startIndex: number): Promise<Deletion[]> {
+    return this.#meta.deletions(startIndex);
   }
 
   /** Returns a system stream, and creates it if it doesn't exist. */
@@ -665,13 +666,14 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       // deletion in the catalogue is enough.
       // rule close-in-every-cluster: a stream without a placement has a leader, too
       const mustClose = !logs.isStandalone || stream.log.stored.nodes.length > 0;
+      let closedEnd = 0;
       if (mustClose) {
         // Append this only once: a deletion is retried for as long as some of the stream's nodes are down.
         if (!stream.log.stored.isDeleting) await this.#meta.append({ kind: "deleting", id });
         // rule open-stream-needs-its-leader: nodes with an old catalogue would acknowledge appends to it
-        if (!stream.closed) await logs.close(id);
+        if (!stream.closed) closedEnd = await logs.close(id);
       } else stream.log.markDeleting(true);
-      await this.#meta.append({ kind: "deleted", id });
+      await this.endDeletion(id, closedEnd);
     } catch (error) {
       if (!stream.log.stored.isDeleting) stream.log.markDeleting(false);
       throw explainNoSpace(error, `Cannot delete stream "${name}"`, { stream: name });
@@ -700,8 +702,6 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
         this.#byName.delete(name);
-        // After a start, the deletion may arrive before the replica has learned its commit index.
-        this.#finalEnds.set(String(stored.id), stream.log.replica?.durableOffset ?? 0);
         if (!stream.log.isDraft) this.#names.delete(name);
         // The stream is deleted even if its log can't be removed now.
         const removal = succeeds(stream.log.end())
@@ -730,6 +730,12 @@ function metaStream(meta: MetaLog, context: StreamContext): LocalStream {
   const log = new StreamLog(stored, meta.state, context);
   log.attach(meta.replica);
   return new LocalStream(log);
+}
+
+function extentOf({ name, stored, replica }: StreamLog, closedEnd: number) {
+  // After a start, the replica may not have learned its commit index.
+  const endOffset = closedEnd || (replica?.durableOffset ?? 0);
+  return { name, createdMicros: stored.createdMicros, startOffset: stored.creation.startOffset, endOffset };
 }
 
 function checkNoDraft(stream: LocalStream | undefined): void {

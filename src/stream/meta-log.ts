@@ -12,7 +12,13 @@ import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { emptyState, type GroupMachine, type GroupState } from "../replica/types.ts";
-import { decodeMetaChange, encodeMetaChange, type MetaChange, noneChosen } from "../wire/catalogue.ts";
+import {
+  type DeletedExtent,
+  decodeMetaChange,
+  encodeMetaChange,
+  type MetaChange,
+  noneChosen,
+} from "../wire/catalogue.ts";
 import type { CheckpointState } from "../wire/checkpoint.ts";
 import { factsIn } from "../wire/control-kinds.ts";
 import { Catalogue, type CatalogueEvent, differences, unreadable } from "./catalogue.ts";
@@ -22,6 +28,7 @@ export { metaGroup, metaName };
 
 /** The size at which a segment of `_meta` rolls is a multiple of this. */
 const segmentStepBytes = 4 << 20;
+const readMaxBytes = 256 << 10;
 const catalogueCopiesPerSegment = 3;
 /** These changes may use the disk's reserve: deletions free space, and access must always be revocable. */
 const acceptedWhenFull: readonly MetaChange["kind"][] = [
@@ -40,6 +47,12 @@ export interface FirstStart {
   readonly nowMicros: () => number;
   /** See `StoredCatalogue`. */
   readonly creatorLevel?: string;
+}
+
+/** The deletion of a stream, at this index of `_meta`. */
+export interface Deletion extends DeletedExtent {
+  readonly index: number;
+  readonly streamId: number;
 }
 
 /** Receives the changes of the catalogue. */
@@ -131,6 +144,28 @@ export class MetaLog {
         this.#load();
       });
     }
+  }
+
+  /**
+   * Reads the deletions with an extent, from `startIndex` to the catalogue's end at the time of the call. Skips the
+   * trimmed part of the log.
+   */
+  async deletions(startIndex: number): Promise<Deletion[]> {
+    const { replica } = this;
+    const belowIndex = this.catalogue.end;
+    // Around a leader change, a stream can be deleted twice.
+    const found = new Map<number, Deletion>();
+    for (let next = startIndex; Math.max(next, replica.base.index) < belowIndex; ) {
+      const from = { index: Math.max(next, replica.base.index) };
+      const batches = await replica.read({ from, belowIndex, maxBytes: readMaxBytes });
+      for (const { kind, index, payload } of batches) {
+        const change = kind === BatchKind.records ? decodeMetaChange(payload) : undefined;
+        if (change?.kind === "deleted" && change.extent && !found.has(change.id))
+          found.set(change.id, { ...change.extent, index, streamId: change.id });
+      }
+      next = present(batches.at(-1), "committed batches can be read").index + 1;
+    }
+    return [...found.values()];
   }
 
   /** Loads the catalogue if it is not loaded, as happens after the log was replaced by a checkpoint. */

@@ -72,6 +72,8 @@ export interface StoredCatalogue {
   readonly archiveId?: Uint8Array | undefined;
   /** The claim that the first use has chosen (`archive/owner.ts`). */
   readonly archiveClaimId?: string | undefined;
+  /** The index of the last recovery or repair that may have left a log older than its archive. */
+  readonly shortenedIndex?: number;
 }
 
 /** Access tokens by id. Immutable: a change creates a new map. */
@@ -135,7 +137,7 @@ export type MetaChange =
   /** Empty settings remove the prefix. */
   | { readonly kind: "defaultsSet"; readonly prefix: string; readonly settings: Partial<StreamSettings> }
   | { readonly kind: "deleting"; readonly id: number }
-  | { readonly kind: "deleted"; readonly id: number }
+  | { readonly kind: "deleted"; readonly id: number; readonly extent?: DeletedExtent }
   | { readonly kind: "placed"; readonly placements: readonly Placement[] }
   | ({ readonly kind: "chosen" } & ChosenVoters)
   | { readonly kind: "featureUsed"; readonly feature: GatedFeature; readonly archiveClaimId?: string }
@@ -143,6 +145,14 @@ export type MetaChange =
   | { readonly kind: "policySet"; readonly policy: StoredPolicy }
   | { readonly kind: "tokenCreated"; readonly token: StoredToken }
   | { readonly kind: "tokenRevoked"; readonly id: string };
+
+/** The records that a deleted stream has had. */
+export interface DeletedExtent {
+  readonly name: string;
+  readonly createdMicros: number;
+  readonly startOffset: number;
+  readonly endOffset: number;
+}
 
 /** A stream whose deadline has passed. It expires only if `renewedMicros` is still the time of its last renewal. */
 export interface ExpiredStream {
@@ -201,8 +211,16 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
       return { kind: "defaultsSet", prefix: change.value.prefix, settings: givenSettings(change.value.settings) };
     case "streamDeleting":
       return { kind: "deleting", id: toPosition(change.value.id, "stream_deleting.id") };
-    case "streamDeleted":
-      return { kind: "deleted", id: toPosition(change.value.id, "stream_deleted.id") };
+    case "streamDeleted": {
+      const { id, name, createdUs, startOffset, endOffset } = change.value;
+      const extent = {
+        name,
+        createdMicros: toPosition(createdUs, "stream_deleted.created_us"),
+        startOffset: toPosition(startOffset, "stream_deleted.start_offset"),
+        endOffset: toPosition(endOffset, "stream_deleted.end_offset"),
+      };
+      return { kind: "deleted", id: toPosition(id, "stream_deleted.id"), ...(name && { extent }) };
+    }
     case "streamsPlaced": {
       const placements = change.value.placements.map(({ id, nodeIds: nodes, soleVoter }) => {
         return { id: toPosition(id, "placements.id"), nodes, ...fromSoleVoter(soleVoter) };
@@ -251,8 +269,17 @@ function changeMessage(change: MetaChange): NonNullable<MessageInitShape<typeof 
       return { case: "defaultsSet", value: { prefix: change.prefix, settings: settingsMessage(change.settings) } };
     case "deleting":
       return { case: "streamDeleting", value: { id: fromPosition(change.id) } };
-    case "deleted":
-      return { case: "streamDeleted", value: { id: fromPosition(change.id) } };
+    case "deleted": {
+      const { name = "", createdMicros = 0, startOffset = 0, endOffset = 0 } = change.extent ?? {};
+      const value = {
+        id: fromPosition(change.id),
+        name,
+        createdUs: fromPosition(createdMicros),
+        startOffset: fromPosition(startOffset),
+        endOffset: fromPosition(endOffset),
+      };
+      return { case: "streamDeleted", value };
+    }
     case "placed": {
       const placements = change.placements.map(({ id, nodes, soleVoter }) => {
         return { id: fromPosition(id), nodeIds: [...nodes], soleVoter: soleVoter && toSoleVoter(soleVoter) };
@@ -283,6 +310,7 @@ export function encodeCatalogue({
   defaults = new Map(),
   archiveId,
   archiveClaimId = "",
+  shortenedIndex = 0,
   creatorLevel = "",
 }: StoredCatalogue): Catalogue {
   const isUsed = (feature: GatedFeature) => features.includes(feature);
@@ -294,6 +322,7 @@ export function encodeCatalogue({
     clusterId,
     ...(archiveId && { archiveId }),
     archiveClaimId,
+    shortenedIndex: fromPosition(shortenedIndex),
     needs,
     creatorLevel,
     policy: policy && toPolicy(policy),
@@ -332,6 +361,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(defaults.size === 0 ? {} : { defaults }),
     ...(catalogue.archiveId.length === 0 ? {} : { archiveId: new Uint8Array(catalogue.archiveId) }),
     ...(catalogue.archiveClaimId === "" ? {} : { archiveClaimId: catalogue.archiveClaimId }),
+    ...(catalogue.shortenedIndex > 0n && { shortenedIndex: toPosition(catalogue.shortenedIndex, "shortened_index") }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
     streams: compactStreams ? decodeCompactStreams(compactStreams) : streams.map(fromEntry),
   };

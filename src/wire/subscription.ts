@@ -35,6 +35,8 @@ export interface StoredSubscription {
   readonly replayed: { readonly streamId: number; readonly endOffset: number } | undefined;
   /** The unacknowledged records of streams that were deleted. */
   readonly deleted: number;
+  /** `deleted` covers the deletions below this index of `_meta`. Undefined if an older node has dropped it. */
+  readonly countedIndex?: number;
   readonly lastError: PushFailure | undefined;
 }
 
@@ -50,6 +52,7 @@ export function encodeSubscription(subscription: StoredSubscription): Uint8Array
     replayedStreamId: fromPosition(replayed?.streamId ?? 0),
     replayedEndOffset: fromPosition(replayed?.endOffset ?? 0),
     deleted: fromPosition(deleted),
+    countedIndex: fromPosition(subscription.countedIndex ?? 0),
   });
   return toBinary(SubscriptionSchema, message);
 }
@@ -78,6 +81,7 @@ export function decodeSubscription(value: Uint8Array): StoredSubscription {
     pauseReason: message.pauseReason,
     replayed: streamId === 0 ? undefined : { streamId, endOffset },
     deleted: toPosition(message.deleted, "deleted"),
+    ...(message.countedIndex > 0n && { countedIndex: toPosition(message.countedIndex, "counted_index") }),
     lastError: message.lastError,
   };
 }

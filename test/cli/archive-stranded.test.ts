@@ -69,8 +69,16 @@ test(
     }
     await fillArchived(node.client, "s", 16);
     await sweeps(archive);
+    const status = async () => (await run(node.url, ["cluster", "status"])).stdout;
+    assert.match(await status(), /the archive has 5 stranded objects/);
+    await runOk(node.url, ["archive", "salvage", "s"]);
+    for (const command of ["check", "salvage"]) {
+      const { stderr } = await run(node.url, ["archive", command]);
+      assert.match(stderr, /"s".*; salvaged into salvaged\/s\/10-\w+\n.*"newer".*; not salvaged/);
+    }
     for (const _ of [1, 2]) assert.deepEqual(await salvaged(node), ["s 10-20", "newer 0-8"]);
     await runOk(node.url, ["archive", "adopt", "--accept-loss"]);
+    assert.doesNotMatch(await status(), /stranded/);
     await until(() => !stranded.some((file) => fs.existsSync(file)));
     await runOk(node.url, ["archive", "check"]);
   },
@@ -106,7 +114,9 @@ test(
     assert.match(stderr, /offsets 1 to 19/);
     assert.ok(stdout.includes(`Start every node with --archive ${archive}\n`), stdout);
     flipBit(piecesIn(archive)[1] ?? "");
-    assert.deepEqual(await salvaged(await startWithArchive(archive, data), 1), ["s 1-5", "s 6-20", "newer 0-8"]);
+    const node = await startWithArchive(archive, data);
+    assert.deepEqual(await salvaged(node, 1), ["s 1-5", "s 6-20", "newer 0-8"]);
+    assert.match((await run(node.url, ["archive", "check"])).stderr, /"s".*; only 18 records salvaged into /);
   },
 );
 
@@ -119,6 +129,26 @@ test("a restored stream that is deleted before the adoption leaves its later rec
   await sweeps(archive);
   assert.deepEqual(await salvaged(node), ["s 0-20", "newer 0-8"]);
 });
+
+for (const action of ["deleted", "trimmed"]) {
+  test(`a repaired stream that is ${action} before any survey leaves its lost records`, options, async () => {
+    const [archive, data] = [copyOf(original), copyOf(snapshot)];
+    flipBit(filesIn(data).find((file) => file.endsWith(".log") && fs.statSync(file).size > 1e6) ?? "");
+    await runOk("", ["repair", data, "--accept-loss"]);
+    const unmounted = await startWithArchive(newPath(), data);
+    const { streams, log } = unmounted.client.services;
+    if (action === "deleted") await streams.deleteStream({ name: "s" });
+    else {
+      for (let count = 0; count < 40; count++)
+        await log.append({ stream: "s", records: [{ value: new Uint8Array(100_000) }] });
+      await streams.trimStream({ name: "s", logStart: 45n });
+    }
+    await unmounted.end("SIGTERM");
+    const node = await startWithArchive(archive, data);
+    await sweeps(archive);
+    assert.deepEqual(await salvaged(node), ["s 0-20", "newer 0-8"]);
+  });
+}
 
 test("check and salvage give no all-clear for an archive that the restore wasn't told of", options, async () => {
   const data = newPath();

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
+import { lead } from "../cluster/support/servers.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -39,6 +40,27 @@ test("records that are trimmed during a pause, or expire while the node is down,
   node.start();
   await node.ready();
   await until(async () => /paused +0 +4 /.test((await runCli(node.url, ["push", "ls"])).stdout.toString()));
+});
+
+test("the next sender counts the records of deleted streams, whichever node had them", { timeout }, async () => {
+  await using receiver = await startPushReceiver();
+  await using cluster = await startCluster({ nodes: 3, args: options.args });
+  const { url } = cluster.node("a");
+  await using client = connect(url);
+  const { push, log, streams } = client.services;
+  await push.setSubscription({ name, streams: `${stream}*`, url: receiver.url });
+  await push.pauseSubscription({ name });
+  await lead(cluster.node("c"), "_consumers");
+  const names = [1, 2, 3].map((number) => `${stream}/${number}`);
+  for (const name of names) await streams.createStream({ name, settings: { replicationFactor: 1n } });
+  await Promise.all(
+    names.map(async (name) => {
+      for (const _ of [1, 2]) await log.append({ stream: name, records: [{}] });
+      await streams.deleteStream({ name });
+    }),
+  );
+  await cluster.node("c").end("SIGKILL");
+  await until(async () => /paused +0 +6 /.test((await runCli(url, ["push", "ls"])).stdout.toString()));
 });
 
 test("a closed dead-letter stream is rejected, and one that is closed later loses nothing", { timeout }, async () => {

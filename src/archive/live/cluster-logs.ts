@@ -53,11 +53,8 @@ export async function compareWithLog(
 /**
  * Returns a function that tells whether a stream that the catalogue lacks was lost, rather than deleted. A stream's id
  * is the index of its creation in the catalogue's log, and a rebuilt log begins with the streams that survived.
- * @param isInherited The objects are those of another cluster, which may have written more to any stream. So even a
- *   stream that this cluster has deleted counts as lost.
  */
-export function lostStreams(streams: LocalStreams, isInherited: boolean): (id: number) => Promise<boolean> {
-  if (isInherited) return async () => true;
+export function lostStreams(streams: LocalStreams): (id: number) => Promise<boolean> {
   const meta = streams.get(metaName);
   const baseIndex = present(meta.log.replica, "every node has the catalogue").base.index;
   const batchAt = async (index: number) =>

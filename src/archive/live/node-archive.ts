@@ -91,15 +91,11 @@ export class NodeArchive implements StreamArchive {
     const catalogue = streams.get(metaName).log;
     const isSweeper = () =>
       logs.isServing() && streams.catalogue.archiveId !== undefined && catalogue.replica?.leadership.kind === "here";
-    const recoveries = () => {
-      let count = 0;
-      for (const { soleVoter } of streams.stored()) count += soleVoter?.number ?? 0;
-      return count;
-    };
+    const shortenedIndex = () => streams.catalogue.shortenedIndex;
     this.#survey = new Survey(this.#context, streams, logs);
     this.#sweep = new Sweep(
       this.#context,
-      { isSweeper, recoveries, survey: this.#survey },
+      { isSweeper, shortenedIndex, survey: this.#survey },
       this.#options.sweepIntervalMs,
     );
   }
@@ -124,6 +120,10 @@ export class NodeArchive implements StreamArchive {
   /** Known only to a node that has been the sweeper. */
   get lastSweepMicros(): number | undefined {
     return this.#sweep?.lastAtMicros;
+  }
+
+  get strandedCount(): number {
+    return this.#sweep?.strandedCount ?? 0;
   }
 
   /** Verifies the next few objects of a stream. Begin with index 0. @throws {ArchiveError} */

@@ -11,6 +11,7 @@ import type { LocalStream } from "../../stream/local-stream.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { ArchiveError } from "../archive-error.ts";
 import { HeldRanges } from "../holds.ts";
+import { readNote, writeNote } from "../notes.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
 import {
   archivedPieceOf,
@@ -53,13 +54,21 @@ interface Findings {
 /** The facts that all streams of one survey share. */
 interface Pass {
   readonly isOwner: boolean;
-  readonly isInherited: boolean;
+  /**
+   * Whether the stream's log may have been shortened since the last complete survey. Its trims and its deletion then
+   * prove nothing about the pieces. A recovery during this survey counts too.
+   */
+  readonly isInDoubt: (streamId: number) => boolean;
   /** Of the last sweep, by whichever cluster. */
   readonly bounds: ReadonlyMap<number, number>;
   readonly isLost: (streamId: number) => Promise<boolean>;
 }
 
+const countKey = `${archiveFolder}stranded`;
+
 export class Survey {
+  /** The number of stranded pieces, as this node has last counted or read it. */
+  strandedCount = 0;
   readonly #context: ArchiveContext;
   readonly #streams: LocalStreams;
   readonly #logs: ClusterLogs;
@@ -75,16 +84,21 @@ export class Survey {
     const { store, ownership } = this.#context;
     const standing = await ownership.checkReadable();
     const [note, folders] = [await readSweepNote(store), await this.#folders()];
-    if (folders.length === 0) return;
+    if (folders.length === 0 && this.strandedCount === 0) return;
     // After the listing, so that the catalogue has each stream that has uploaded one of these objects.
     await this.#logs.caughtUp().catch((error: unknown) => {
       throw isBug(error) ? error : new ArchiveError(`${errorMessageOf(error)}. See "tailrace cluster status".`);
     });
     const isInherited = ownership.isInherited(note);
-    const isLost = lostStreams(this.#streams, isInherited);
-    const pass = { isOwner: standing === "owned", isInherited, bounds: new Map(note?.bounds), isLost };
+    const isInDoubt = (streamId: number) => {
+      const { shortenedIndex } = this.#streams.catalogue;
+      return isInherited || shortenedIndex > Math.max(streamId, note?.shortenedIndex ?? 0);
+    };
+    const isLost = lostStreams(this.#streams);
+    const pass = { isOwner: standing === "owned", isInDoubt, bounds: new Map(note?.bounds), isLost };
+    let [count, isComplete] = [0, firstId === 0];
     for (const folder of folders.filter(({ streamId }) => streamId >= firstId)) {
-      yield await this.#survey(folder, pass).catch((error: unknown) => {
+      const surveyed = await this.#survey(folder, pass).catch((error: unknown) => {
         if (isBug(error) || error instanceof ArchiveError) throw error;
         const name = this.#streams.byId(folder.streamId)?.name ?? "";
         const message = `Cannot compare ${archiveFolder}${folder.streamId}/ with its stream. ${errorMessageOf(error)}. Try again once it has a leader.`;
@@ -96,7 +110,30 @@ export class Survey {
           failure: { name, message },
         };
       });
+      count += surveyed.stranded.length;
+      isComplete &&= surveyed.failure === undefined;
+      yield surveyed;
     }
+    if (!pass.isOwner) return;
+    await this.readCount();
+    if (isComplete || count > this.strandedCount) await this.#writeCount(count);
+  }
+
+  /** Learns of the surveys and discards of other nodes. @throws {ArchiveError} */
+  async readCount(): Promise<void> {
+    const note = await readNote<{ count: number }>(
+      this.#context.store,
+      countKey,
+      "Remove it: the next survey writes it again",
+    );
+    this.strandedCount = note?.count ?? 0;
+  }
+
+  async #writeCount(count: number): Promise<void> {
+    const { store } = this.#context;
+    if (count === this.strandedCount) return;
+    await (count === 0 ? store.remove(countKey) : writeNote(store, countKey, { count }));
+    this.strandedCount = count;
   }
 
   /** Lets the sweep delete all pieces that are stranded now. @throws {ArchiveError} */
@@ -108,6 +145,7 @@ export class Survey {
       const keys = stranded.map(({ key }) => key);
       await writeStrandedNotes(store, streamId, { keys, discardedBy: ownership.self.clusterId });
     }
+    await this.#writeCount(0);
   }
 
   describe(chain: readonly KeyedPiece[]): Promise<StrandedRun> {
@@ -164,10 +202,15 @@ export class Survey {
     return { streamId, keptIndex, stranded, discarded: pieces.filter(({ key }) => accepted.has(key)) };
   }
 
-  async #withoutLog(streamId: number, noted: ReadonlySet<string>, { bounds, isLost }: Pass): Promise<Findings> {
+  async #withoutLog(
+    streamId: number,
+    noted: ReadonlySet<string>,
+    { bounds, isInDoubt, isLost }: Pass,
+  ): Promise<Findings> {
     const isMissing = this.#streams.catalogue.stream(streamId) === undefined;
     const keptIndex = this.#streams.isDeleted(streamId) ? wholeStream : undefined;
-    const isAll = isMissing && bounds.get(streamId) !== wholeStream && (await isLost(streamId));
+    const isAll =
+      bounds.get(streamId) !== wholeStream && (isInDoubt(streamId) || (isMissing && (await isLost(streamId))));
     const pieces = isAll || noted.size > 0 ? await this.#pieces(streamId, ({ key }) => isAll || noted.has(key)) : [];
     return { keptIndex, pieces };
   }
@@ -175,8 +218,10 @@ export class Survey {
   async #withLog(stream: LocalStream, folder: Folder, noted: ReadonlySet<string>, pass: Pass): Promise<Findings> {
     const known = await this.#logs.partOf(stream);
     // Most folders have exactly the listed pieces. Their streams need no leader.
-    if (noted.size === 0 && known?.bytes === folder.bytes && known.startIndex < folder.firstEndIndex)
-      return { keptIndex: known.startIndex, pieces: [] };
+    const isListed = known?.bytes === folder.bytes && known.startIndex < folder.firstEndIndex;
+    // A replica may still have the list from before a recovery.
+    const mayBeOutdated = stream.log.stored.soleVoter !== undefined && pass.isInDoubt(stream.id);
+    if (noted.size === 0 && isListed && !mayBeOutdated) return { keptIndex: known.startIndex, pieces: [] };
     const { part, list } = await this.#logs.historyOf(stream);
     const keptIndex = list ? keptStartOf(list).index : part?.startIndex;
     const [listStart, listEnd] = [keptIndex ?? 0, list ? endOf(list).index : (keptIndex ?? 0)];
@@ -201,7 +246,7 @@ export class Survey {
       if (relation === "other") diverged.add(linkOf(endIndex, piece.endDigest));
       if (relation === "same" && endIndex > listStart) continue;
       const mayBeLost =
-        (hasGap && endIndex > listEnd) || (pass.isInherited && endIndex > (pass.bounds.get(stream.id) ?? 0));
+        (hasGap && endIndex > listEnd) || (pass.isInDoubt(stream.id) && endIndex > (pass.bounds.get(stream.id) ?? 0));
       if (noted.has(key) || relation === "other" || (relation === "unknown" && mayBeLost)) pieces.push(piece);
     }
     return { keptIndex, pieces };

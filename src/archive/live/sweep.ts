@@ -20,9 +20,9 @@ import type { Survey, SurveyedStream } from "./survey.ts";
 export interface SweptCluster {
   /** Whether this node leads the catalogue of a cluster that uses its archive. */
   readonly isSweeper: () => boolean;
-  /** Changes whenever a recovery may have shortened a log. */
-  readonly recoveries: () => number;
-  readonly survey: Pick<Survey, "streams">;
+  /** Rises whenever a recovery or a repair may have shortened a log. */
+  readonly shortenedIndex: () => number;
+  readonly survey: Pick<Survey, "streams" | "strandedCount" | "readCount">;
 }
 
 /** The result of a survey. */
@@ -48,13 +48,18 @@ export class Sweep {
   #timer: Timer | undefined;
   #isStopped = false;
   /** The surveys since the last recovery, or since this node's start, which may have followed a repair. */
-  #surveys = { recoveries: -1, triesLeft: 0 };
+  #surveys = { shortenedIndex: -1, triesLeft: 0 };
 
   constructor(context: ArchiveContext, cluster: SweptCluster, intervalMs: number) {
     this.#context = context;
     this.#cluster = cluster;
     this.#intervalMs = intervalMs;
     this.#schedule();
+  }
+
+  /** 0 unless this node is the sweeper, so that one node reports the stranded pieces. */
+  get strandedCount(): number {
+    return this.#cluster.isSweeper() ? this.#cluster.survey.strandedCount : 0;
   }
 
   stop(): void {
@@ -81,8 +86,9 @@ export class Sweep {
   async #sweepIfDue(): Promise<void> {
     const { store, ownership, time } = this.#context;
     if (!this.#cluster.isSweeper()) return;
-    const recoveries = this.#cluster.recoveries();
-    if (recoveries !== this.#surveys.recoveries) this.#surveys = { recoveries, triesLeft: surveyTriesMax };
+    if (this.#cluster.survey.strandedCount > 0) await this.#cluster.survey.readCount();
+    const shortenedIndex = this.#cluster.shortenedIndex();
+    if (shortenedIndex !== this.#surveys.shortenedIndex) this.#surveys = { shortenedIndex, triesLeft: surveyTriesMax };
     const isIdle = () => !this.#isDue() && this.#surveys.triesLeft <= 0;
     if (isIdle()) return;
     await ownership.check();
@@ -96,12 +102,17 @@ export class Sweep {
     this.#surveys.triesLeft = verdicts.failure === undefined ? 0 : this.#surveys.triesLeft - 1;
     // Once this cluster has written its note, a survey takes doubtful objects for its own.
     if (verdicts.failure !== undefined && ownership.isInherited(stored)) throw new ArchiveError(verdicts.failure);
-    if (!this.#isDue()) return;
+    const surveyedIndex = verdicts.failure === undefined ? shortenedIndex || undefined : stored?.shortenedIndex;
+    if (!this.#isDue()) {
+      if (noted === undefined || noted.shortenedIndex === surveyedIndex) return;
+      await ownership.check();
+      return await writeSweepNote(store, { ...noted, shortenedIndex: surveyedIndex });
+    }
     const bounds = await this.#sweep(noted, verdicts);
     const atMicros = time.now()?.latestMicros;
     if (bounds === undefined || atMicros === undefined) return;
     await ownership.check();
-    await writeSweepNote(store, { clusterId, atMicros, bounds });
+    await writeSweepNote(store, { clusterId, atMicros, bounds, shortenedIndex: surveyedIndex });
     this.lastAtMicros = atMicros;
   }
 

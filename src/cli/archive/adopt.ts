@@ -12,13 +12,14 @@ import { withArchive } from "./call.ts";
 import { reportStranded } from "./stranded.ts";
 
 interface AdoptOptions extends ClientOptions {
+  readonly prefix: string;
   readonly force?: boolean;
   readonly acceptLoss?: boolean;
 }
 
 export function adoptArchive(options: AdoptOptions): Promise<void> {
   const { server, force = false, acceptLoss = false } = options;
-  return withArchive(server, async (archive) => {
+  return withArchive(server, async (archive, client) => {
     const { location, adopted, previousClusterId } = await archive.adoptArchive({ force });
     if (adopted) {
       const previous = previousClusterId === "" ? "any other cluster that uses it" : `cluster ${previousClusterId}`;
@@ -28,7 +29,7 @@ export function adoptArchive(options: AdoptOptions): Promise<void> {
           'older than the cluster: run "tailrace archive check" before you delete the original.',
       );
     }
-    const { runs: stranded, outcome } = await reportStranded(archive);
+    const { runs: stranded, outcome } = await reportStranded(client, options.prefix);
     const line = `${adopted ? "adopted" : "this cluster already owns"} the archive at ${onOneLine(location)}`;
     await printResult(
       options,

@@ -2,7 +2,7 @@
  * `tailrace archive check`.
  * @module
  */
-import { type StrandedRun, strandedHint } from "../../archive/stranded.ts";
+import { strandedHint } from "../../archive/stranded.ts";
 import { counted, formatBytes } from "../../base/units.ts";
 import { isDeletion, toRequestError } from "../../client/errors.ts";
 import { backoffMs, pause } from "../../client/retry.ts";
@@ -17,7 +17,7 @@ import { printResult } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { withArchive } from "./call.ts";
-import { reportStranded } from "./stranded.ts";
+import { type ReportedRun, reportStranded } from "./stranded.ts";
 
 type Client = CommandClient["archive"];
 
@@ -43,9 +43,12 @@ const triesMax = 6;
 const slowNoticeMs = 10_000;
 
 /** Resolves with the exit code. */
-export function checkArchive(names: readonly string[], options: ClientOptions): Promise<number> {
+export function checkArchive(
+  names: readonly string[],
+  options: ClientOptions & { readonly prefix: string },
+): Promise<number> {
   exitOnSignals();
-  return withArchive(options.server, async (client) => {
+  return withArchive(options.server, async (client, services) => {
     const targets = await targetsOf(client, names);
     const total = { objects: 0, bytes: 0, faults: 0, incomplete: 0 };
     for (const target of targets) {
@@ -56,7 +59,7 @@ export function checkArchive(names: readonly string[], options: ClientOptions): 
       total.faults += checked.faults.length;
       total.incomplete += Number(checked.error !== undefined);
     }
-    const { runs, outcome } = await reportStranded(client, names);
+    const { runs, outcome } = await reportStranded(services, options.prefix, names);
     if (runs.length > 0) notice(`${strandedHint}.`);
     for (const run of options.json ? runs : []) await printResult(options, strandedFacts(run), "");
     const faults = total.faults + runs.length;
@@ -126,8 +129,21 @@ async function retried<T>(call: () => Promise<T>): Promise<T> {
   }
 }
 
-function strandedFacts({ name, keys, bytes, startOffset, endOffset }: StrandedRun): Checked {
-  return { name, objects: keys.length, bytes, faults: [{ key: keys[0], startOffset, endOffset, why: "stranded" }] };
+function strandedFacts({
+  name,
+  keys,
+  bytes,
+  startOffset,
+  endOffset,
+  salvaged,
+}: ReportedRun): Checked & Pick<ReportedRun, "salvaged"> {
+  return {
+    name,
+    objects: keys.length,
+    bytes,
+    faults: [{ key: keys[0], startOffset, endOffset, why: "stranded" }],
+    salvaged,
+  };
 }
 
 function faultOf({ key, startOffset, endOffset, why }: ArchiveFault): Checked["faults"][number] {

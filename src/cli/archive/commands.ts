@@ -2,6 +2,8 @@ import type { Command } from "commander";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import type { Ended } from "../common/options.ts";
 
+const salvagedPrefix = "salvaged/";
+
 export function addArchive(program: Command, ended: Ended): void {
   const archive = subcommand(program, "archive", {
     summary: "show, verify and adopt the bucket that holds old segments",
@@ -36,6 +38,7 @@ export function addArchive(program: Command, ended: Ended): void {
     examples: ["tailrace archive check", "tailrace archive check orders payments --json"],
   })
     .argument("[streams...]", "names of the streams (default: all)")
+    .option("--prefix <prefix>", "where to look for salvaged records", salvagedPrefix)
     .option("--json", "print one JSON object for each stream")
     .action(async (names, options) => ended(await (await import("./check.ts")).checkArchive(names, options)));
 
@@ -51,6 +54,7 @@ export function addArchive(program: Command, ended: Ended): void {
       same --archive.`,
     examples: ["tailrace archive adopt"],
   })
+    .option("--prefix <prefix>", "where to look for salvaged records", salvagedPrefix)
     .option("--force", "also adopt a location whose owner object is lost")
     .option("--accept-loss", "let the sweep delete the stranded objects; also if the cluster is the owner already")
     .option("--json", "print JSON")
@@ -65,7 +69,7 @@ export function addArchive(program: Command, ended: Ended): void {
     examples: ["tailrace archive salvage", "tailrace archive salvage orders --prefix rescued/"],
   })
     .argument("[streams...]", "names that the streams had (default: all)")
-    .option("--prefix <prefix>", "beginning of the new streams' names", "salvaged/")
+    .option("--prefix <prefix>", "beginning of the new streams' names", salvagedPrefix)
     .option("--json", "print one JSON object for each new stream")
     .action(async (names, options) => ended(await (await import("./salvage.ts")).salvageArchive(names, options)));
 }

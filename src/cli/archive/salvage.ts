@@ -7,7 +7,6 @@ import type { StrandedRun } from "../../archive/stranded.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { counted } from "../../base/units.ts";
 import { toRequestError } from "../../client/errors.ts";
-import { streamNameMaxBytes } from "../../model/stream-name.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import type { CommandClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
@@ -16,7 +15,7 @@ import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { withArchive } from "./call.ts";
-import { reportStranded } from "./stranded.ts";
+import { copyNameOf, reportStranded } from "./stranded.ts";
 
 interface SalvageOptions extends ClientOptions {
   readonly prefix: string;
@@ -24,14 +23,12 @@ interface SalvageOptions extends ClientOptions {
 
 /** Small batches are joined up to these limits, because each append waits for a sync. */
 const joinedMax = { bytes: 256 << 10, records: 1_000 };
-/** Of the first object's digest, to tell apart the histories of a stream. */
-const digestDigits = 8;
 
 /** Resolves with the exit code. */
 export function salvageArchive(names: readonly string[], options: SalvageOptions): Promise<number> {
   exitOnSignals();
-  return withArchive(options.server, async (archive, client) => {
-    const { runs, outcome } = await reportStranded(archive, names);
+  return withArchive(options.server, async (_, client) => {
+    const { runs, outcome } = await reportStranded(client, options.prefix, names);
     let isComplete = outcome === "complete";
     for (const run of runs) isComplete = (await salvageRun(client, run, options)) && isComplete;
     if (!isComplete)
@@ -72,9 +69,7 @@ async function salvageRun(client: CommandClient, run: StrandedRun, options: Salv
       const startOffset = Number(batch.startOffset);
       if (copy?.endOffset !== startOffset) {
         await finish();
-        const suffix = `/${startOffset}-${key.slice(-digestDigits)}`;
-        const isUsable = run.name !== "" && (options.prefix + run.name + suffix).length <= streamNameMaxBytes;
-        const name = options.prefix + (isUsable ? run.name : run.streamId) + suffix;
+        const name = copyNameOf(options.prefix, run, key, startOffset);
         copy = new Copy(client, name, { startOffset, stored: await recordsIn(client, name, run) });
       }
       await copy.add(batch);

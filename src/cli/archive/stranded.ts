@@ -1,33 +1,45 @@
 import { type StrandedRun, strandedLine } from "../../archive/stranded.ts";
+import { counted } from "../../base/units.ts";
 import { toRequestError } from "../../client/errors.ts";
+import { streamNameMaxBytes } from "../../model/stream-name.ts";
 import { type CommandClient, pagesOf } from "../common/connection.ts";
 import { isUnknownServer, requestMessage } from "../common/failure.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 
+/** Of the first object's digest, to tell apart the histories of a stream. */
+const digestDigits = 8;
+
+export interface ReportedRun extends StrandedRun {
+  /** The copies that exist now. Undefined if they can't be listed. */
+  readonly salvaged: { readonly records: number; readonly streams: string[] } | undefined;
+}
+
 export interface Stranded {
-  readonly runs: StrandedRun[];
+  readonly runs: ReportedRun[];
   /** `unsupported`: the node is too old to know. */
   readonly outcome: "complete" | "incomplete" | "unsupported";
 }
 
 /**
  * Lists the stranded objects, and names them and any failure on standard error.
+ * @param prefix Of the streams with salvaged records.
  * @param names Only of the streams that had these names. Empty for all.
  */
 export async function reportStranded(
-  client: CommandClient["archive"],
+  client: CommandClient,
+  prefix: string,
   names: readonly string[] = [],
 ): Promise<Stranded> {
-  const runs: StrandedRun[] = [];
+  const runs: ReportedRun[] = [];
   const failures: string[] = [];
   const isChosen = (name: string) => names.length === 0 || names.includes(name);
   try {
-    for await (const page of pagesOf((pageToken) => client.listStrandedObjects({ pageToken }))) {
+    for await (const page of pagesOf((pageToken) => client.archive.listStrandedObjects({ pageToken }))) {
       for (const { name, message } of page.failures) if (name === "" || isChosen(name)) failures.push(message);
       for (const { streamId, name, contentType, startOffset, endOffset, keys, bytes } of page.runs) {
         if (!isChosen(name)) continue;
-        runs.push({
+        const run = {
           streamId: Number(streamId),
           name,
           contentType,
@@ -35,7 +47,8 @@ export async function reportStranded(
           endOffset: Number(endOffset),
           keys,
           bytes: Number(bytes),
-        });
+        };
+        runs.push({ ...run, salvaged: await copiesOf(client, prefix, run) });
       }
     }
   } catch (thrown) {
@@ -49,6 +62,49 @@ export async function reportStranded(
     if (error.kind !== "refused" || !(error.isPassing || error.reason === "CLUSTER_REFUSED")) throw error;
     failures.push(requestMessage(error));
   }
-  for (const line of [...runs.map(strandedLine), ...failures]) notice(onOneLine(line));
+  for (const line of [...runs.map((run) => `${strandedLine(run)}; ${salvageText(run, prefix)}`), ...failures])
+    notice(onOneLine(line));
   return { runs, outcome: failures.length === 0 ? "complete" : "incomplete" };
+}
+
+/** The name of the stream for a run's records from `startOffset` on, which is in the object `key`. */
+export function copyNameOf(prefix: string, run: StrandedRun, key: string, startOffset: number): string {
+  const suffix = `/${startOffset}-${key.slice(-digestDigits)}`;
+  const isUsable = run.name !== "" && (prefix + run.name + suffix).length <= streamNameMaxBytes;
+  return prefix + (isUsable ? run.name : run.streamId) + suffix;
+}
+
+/** Asks the streams themselves, so that a copy that is incomplete, trimmed or deleted doesn't pass for a whole one. */
+async function copiesOf(client: CommandClient, prefix: string, run: StrandedRun): Promise<ReportedRun["salvaged"]> {
+  const folders = [run.startOffset, run.endOffset].map((offset) =>
+    copyNameOf(prefix, run, run.keys[0] ?? "", offset).replace(/[^/]*$/, ""),
+  );
+  const copies: { name: string; start: number; end: number }[] = [];
+  try {
+    for (const folder of new Set(folders)) {
+      for await (const page of pagesOf((pageToken) => client.streams.listStreams({ prefix: folder, pageToken }))) {
+        for (const { name, logStart, highWatermark } of page.streams) {
+          const first = Number.parseInt(name.slice(folder.length), 10);
+          if (run.keys.some((key) => copyNameOf(prefix, run, key, first) === name))
+            copies.push({ name, start: first + Number(logStart), end: first + Number(highWatermark) });
+        }
+      }
+    }
+  } catch (error) {
+    if (toRequestError(error).kind !== "refused") throw error;
+    return undefined;
+  }
+  let [records, countedEnd] = [0, run.startOffset];
+  for (const { start, end } of copies.sort((a, b) => a.start - b.start)) {
+    records += Math.max(Math.min(end, run.endOffset) - Math.max(start, countedEnd), 0);
+    countedEnd = Math.max(countedEnd, end);
+  }
+  return { records, streams: copies.map(({ name }) => name) };
+}
+
+function salvageText({ salvaged, startOffset, endOffset }: ReportedRun, prefix: string): string {
+  if (salvaged === undefined) return `can't list the copies under ${prefix}`;
+  if (salvaged.records === 0) return `not salvaged under ${prefix}`;
+  const part = salvaged.records < endOffset - startOffset ? `only ${counted(salvaged.records, "record")} ` : "";
+  return `${part}salvaged into ${salvaged.streams.join(", ")}`;
 }

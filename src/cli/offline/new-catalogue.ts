@@ -48,6 +48,7 @@ export function catalogueCheckpoint(
       policy: plan.policy,
       defaults: plan.defaults,
       archiveClaimId: plan.archiveClaimId,
+      ...(plan.features.includes(archiveFeature) && { shortenedIndex: index }),
       ...(plan.creatorLevel && { creatorLevel: plan.creatorLevel }),
       // The policy may come from elsewhere than the list of features.
       features: plan.policy && grantsView(plan.policy.text) ? [...plan.features, "view"] : plan.features,

@@ -122,7 +122,7 @@ export class World {
         queueMicrotask(() => this.#watches.has(watch) && [...this.#ends.values()].map(watch));
         return () => this.#watches.delete(watch);
       },
-      finalEndOf: (id) => streams.finalEndOf(id),
+      local: streams,
       access: { keys, outbound },
       useFeature: async () => {},
       checkKey: async () => {},

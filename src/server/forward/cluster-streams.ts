@@ -241,13 +241,15 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   /** Closes a log permanently, on whichever node leads it. @param replica The local replica, if any. */
-  async endLog(group: number, replica: Replica | undefined): Promise<void> {
-    const { clusterId } = this.#context.peers;
+  async endLog(group: number, replica: Replica | undefined): Promise<number> {
+    const { peers } = this.#context;
     const gone = () => streamNotFound(`with id ${group}`);
-    await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<unknown>({
+    const request = { clusterId: peers.clusterId, group: fromPosition(group) };
+    return await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<number>({
       label: { what: `Cannot close the log of the stream with id ${group}`, stream: "" },
       here: () => replica?.end() ?? Promise.reject(new NotLeaderError(group, null)),
-      there: this.#rpc(PeerService.method.close, { clusterId, group: fromPosition(group) }),
+      there: async (node, options) =>
+        toPosition((await callPeer(peers, node, PeerService.method.close, request, options)).endOffset, "end_offset"),
       repeats: true,
     });
   }

@@ -28,7 +28,7 @@ export interface PeerServiceOptions {
   /** Reports an invalid message from a peer. */
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
   /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
-  readonly endLog: (group: number) => Promise<void>;
+  readonly endLog: (group: number) => Promise<number>;
   /** Whether an operator declared a replica's disk lost. Messages from such a replica are rejected. */
   readonly isLost: (replica: ReplicaId) => boolean;
   /** Undefined if tracing is off. */
@@ -84,8 +84,7 @@ export class PeerSessions {
       },
       close: async ({ clusterId, group }) => {
         this.#checkCluster(clusterId, "");
-        await asLeader(() => this.#options.endLog(toPosition(group, "group")));
-        return {};
+        return { endOffset: fromPosition(await asLeader(() => this.#options.endLog(toPosition(group, "group")))) };
       },
     };
   }

@@ -326,12 +326,12 @@ export class CatalogueNode {
   }
 
   /** Closes a log at its leader, if this node can reach one. */
-  async #endLog(group: number): Promise<void> {
+  async #endLog(group: number): Promise<number> {
     const reached = this.#world.nodes.filter((node) => this.#reaches(node) && !node.isPaused);
     for (const node of reached) node.process?.driver.group(group)?.requestLeader();
     const replica = reached.find((node) => node.leads(group))?.process?.streams.byId(group)?.log.replica;
     if (replica === undefined) throw new NotLeaderError(group, null);
-    await replica.end();
+    return await replica.end();
   }
 
   #reaches({ id, process }: CatalogueNode): boolean {

@@ -7,7 +7,14 @@ import { gzipSync } from "node:zlib";
 import { parsePolicy } from "../../src/access/policy.ts";
 import { ampleBudgets } from "../../src/model/memory-budgets.ts";
 import { rawRequest } from "../protocols/support/raw-call.ts";
-import { ask, type Credential, Credentials, issuer, type SecuredNode, startSecuredNode } from "../protocols/support/secured-node.ts";
+import {
+  ask,
+  type Credential,
+  Credentials,
+  issuer,
+  type SecuredNode,
+  startSecuredNode,
+} from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { appendsTo, type FrontRequest } from "./support/fronts.ts";
 
@@ -39,10 +46,20 @@ test("an append without a credential is rejected before its body, on every front
 
 test("a caller without the permission is rejected before the body, wherever the path names the stream", async () => {
   const viewer = await known.token("viewer");
-  const routes = ["POST /v1/stream/s", "PUT /v1/stream/s", "POST /v1/streams/s/records", "PUT /v1/streams/s", "PATCH /v1/streams/s"];
+  const routes = [
+    "POST /v1/stream/s",
+    "PUT /v1/stream/s",
+    "POST /v1/streams/s/records",
+    "PUT /v1/streams/s",
+    "PATCH /v1/streams/s",
+  ];
   for (const route of routes) {
     const [method = "", path = ""] = route.split(" ");
-    assert.equal(await statusOf({ path, headers: { ":method": method, "content-type": "text/plain" } }, viewer), 403, route);
+    assert.equal(
+      await statusOf({ path, headers: { ":method": method, "content-type": "text/plain" } }, viewer),
+      403,
+      route,
+    );
   }
 });
 
@@ -52,7 +69,10 @@ test("open calls count with their headers, and a client that has too many leaves
   const headers = { ...greedy.headers, ":path": "/v1/streams/s/records?follow=true", padding: "x".repeat(50_000) };
   const statuses = [];
   for (let count = 0; count < 13; count++) {
-    const [head] = await once(session.request(headers).on("error", () => {}), "response");
+    const [head] = await once(
+      session.request(headers).on("error", () => {}),
+      "response",
+    );
     statuses.push(head[":status"]);
   }
   const other = await ask(node.url, { method: "GET", path: "/v1/streams/s/records" }, await known.token("other"));

@@ -85,11 +85,12 @@ export function withSettings(
   const isOwn = holderOf(caller) === holderOf(base.owner);
   // The caller who chose the URL stays checked: an editor may not even know it. That includes an editor with the
   // owner's name, because a stolen credential of that name may have chosen the URL.
-  const isOwnerSet = given.takesOver || isNewUrl || (isOwn && given.url !== undefined);
+  const isNewTarget = isNewUrl && (before === undefined || targetOf(url) !== targetOf(before.url));
+  const isOwnerSet = given.takesOver || isNewTarget || (isOwn && given.url !== undefined);
   const hasNewDeadLetters = deadLetterStream !== "" && deadLetterStream !== base.deadLetterStream;
-  // A header can choose the account at a service that many customers share.
+  // A header or a query can choose the account at a service that many customers share.
   const redirects =
-    before === undefined || hasNewDeadLetters || !isSame(bytesOf(endpoint.headers), bytesOf(keptHeaders));
+    before === undefined || isNewUrl || hasNewDeadLetters || !isSame(bytesOf(endpoint.headers), bytesOf(keptHeaders));
   return {
     subscription: {
       ...base,
@@ -153,6 +154,12 @@ function blankSubscription(given: SubscriptionSettings, { clusterId, nowMicros }
     deleted: 0,
     lastError: undefined,
   };
+}
+
+/** An editor that only replaces a token in the query has not chosen the recipient. */
+function targetOf(url: string): string {
+  const { origin, pathname } = new URL(url);
+  return origin + pathname.replace(/\/$/, "");
 }
 
 function bytesOf(headers: Endpoint["headers"]): Uint8Array {

@@ -213,7 +213,9 @@ describe("the owner of a subscription", () => {
     await setPolicy({ rules });
     const edit = async (fields: object) => (await rpc("SetSubscription", { name, ...fields }, admin)).subscription;
     const headers = { headers: [{ name: "x-key", value: "1" }] };
-    const sameUrls = [{ url: receiver.url }, { url: receiver.url.toUpperCase() }];
+    const sameUrls = [receiver.url, receiver.url.toUpperCase(), `${receiver.url}#a`, `${receiver.url}?key=2`].map(
+      (url) => ({ url }),
+    );
     for (const fields of [{ timeoutMs: 5000 }, {}, { headers }, { deadLetterStream }, ...sameUrls]) {
       assert.equal((await edit(fields)).owner, "cert:ana", JSON.stringify(fields));
     }
@@ -242,7 +244,8 @@ describe("the owner of a subscription", () => {
     const account = (value: string) => ({ headers: { headers: [{ name: "x-account", value }] } });
     await set(ana, account("ana"));
     assert.equal((await set(bob, account("ana"))).subscription.owner, "cert:ana");
-    for (const fields of [account("bob"), { deadLetterStream }]) assert.equal((await set(bob, fields)).status, 403);
+    for (const fields of [account("bob"), { deadLetterStream }, { url: `${receiver.url}?account=bob` }])
+      assert.equal((await set(bob, fields)).status, 403);
     assert.equal((await set(bob, { ...account("bob"), takeOver: true })).subscription.owner, "cert:bob");
   });
 

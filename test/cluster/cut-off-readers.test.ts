@@ -39,6 +39,7 @@ test("the readers of a cut-off node move on, or learn that they are stale", opti
     await untilSeen("confined before", "reader before", "follower before", "worker before");
     const [rest, durable] = [`${a.url}/v1/streams/${name}/records`, `${a.url}/v1/stream/${name}`];
     const events = await fetch(`${rest}?follow=true`);
+    const severalEvents = await fetch(`${a.url}/v1/events?stream=${name}&stream=cut/new`);
     const durableEvents = await fetch(`${durable}?offset=-1&live=sse`);
     const { headers } = await fetch(`${durable}?offset=-1&live=long-poll`);
     const position = `offset=${headers.get("stream-next-offset")}&cursor=${headers.get("stream-cursor")}`;
@@ -52,7 +53,8 @@ test("the readers of a cut-off node move on, or learn that they are stale", opti
     await append(name, "after");
     await append("cut/new", "new");
     assert.deepEqual([(await poll).headers.get("tailrace-stale"), (await durablePoll).status], ["true", 503]);
-    assert.match(await events.text(), /"stale":true.*event: reconnect/s);
+    for (const response of [events, severalEvents])
+      assert.match(await response.text(), /"stale":true.*event: reconnect/s);
     await durableEvents.text();
     await untilSeen("reader after", "follower after", "follower new", "worker after");
     await until(() => confined.connection.state === "offline");

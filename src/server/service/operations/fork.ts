@@ -212,7 +212,7 @@ async function withMemory(
 ): Promise<Uint8Array> {
   const reservedBytes = api.limits.batchMaxBytes;
   await api.responseMemory.take(call, reservedBytes);
-  return await readReserved(api, call, { read, reservedBytes, patienceMs });
+  return await readReserved(api, call, { read, reservedBytes, patienceMs: () => patienceMs });
 }
 
 /** The next records of the source, as the payload of one batch. */

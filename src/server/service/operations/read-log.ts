@@ -79,7 +79,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
     if (endIndex > 0) await api.responseMemory.take(call, responseMaxBytes);
     const verb = "read the log of stream";
     const read = () => call.race(stream.atLeader({ verb, here, there, withoutLeader, repeats: true, isRead: true }));
-    const patienceMs = endIndex > 0 ? stream.readPatienceMs(stream.logStart) : undefined;
+    const patienceMs = () => (endIndex > 0 ? stream.readPatienceMs(stream.logStart) : undefined);
     const response = await readReserved(api, call, { read, reservedBytes: responseMaxBytes, patienceMs });
     call.authorize();
     return response;

@@ -13,8 +13,8 @@ export interface ReservedRead<T> {
   readonly read: () => Promise<T>;
   /** The call's reservation. */
   readonly reservedBytes: number;
-  /** See `Stream.readPatienceMs`. */
-  readonly patienceMs: number | undefined;
+  /** See `Stream.readPatienceMs`. It may change during the wait for memory. */
+  readonly patienceMs: () => number | undefined;
 }
 
 /** A read whose result may have any size. */
@@ -72,8 +72,9 @@ async function patiently<T>(
   { read, patienceMs }: Omit<ReservedRead<T>, "reservedBytes">,
   reserveAgain?: () => Promise<void> | undefined,
 ): Promise<T> {
+  const maxMs = patienceMs();
   let reading: Promise<T> | undefined = read();
-  if (patienceMs === undefined || (await settlesWithin(clock, reading, patienceMs))) return await reading;
+  if (maxMs === undefined || (await settlesWithin(clock, reading, maxMs))) return await reading;
   responseMemory.correct(call, 0);
   await reading;
   const reserved = reserveAgain?.();

@@ -77,7 +77,7 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const bytesOf = (read: ReadOutput) => Math.max(sizeOf(read), retainedBytes(read)) + (copies - 1) * sizeOf(read);
   const readNow = () => call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
   const controls = { startIndex: query.startIndex, controlBatches: query.form === "stored" };
-  const patienceMs = shared ? undefined : stream.readPatienceMs(startOffset, controls);
+  const patienceMs = () => (shared ? undefined : stream.readPatienceMs(startOffset, controls));
   const answer = await asUse(stream, readWithinMemory(api, call, { read: readNow, boundBytes, bytesOf, patienceMs }));
   const bytes = sizeOf(answer);
   if (sending === "encoded" && shared === undefined) countEncoded(api, bytes);

@@ -157,7 +157,7 @@ class Receiver {
         return await readReserved(api, call, {
           read: () => call.race(stream.read(request)),
           reservedBytes: query.maxBytes,
-          patienceMs: stream.readPatienceMs(request.startOffset),
+          patienceMs: () => stream.readPatienceMs(request.startOffset),
         });
       },
     };
@@ -324,7 +324,7 @@ class Receiver {
     const startOffset = Math.max(next ?? 0, receivers.logStart);
     return await readWithinMemory(api, call, {
       read: () => call.race(readWindow(stream, receivers, { startOffset, maxRecords, maxBytes })),
-      patienceMs: stream.readPatienceMs(startOffset),
+      patienceMs: () => stream.readPatienceMs(startOffset),
       boundBytes: readBoundBytes(api, stream, startOffset, maxBytes),
       bytesOf: ({ facts }) => {
         const windowBytes = facts.bytes.reduce((sum, bytes) => sum + bytes, 0);

@@ -40,7 +40,7 @@ export interface TailCommand extends TailQuery {
    */
   readonly onSent?: ((slices: readonly BatchSlice[]) => void) | undefined;
   /**
-   * Ends a tail of one stream when it turns stale, after its last record. That takes a reader that reconnects by itself
+   * Ends a tail when all its streams turn stale, after their last records. That takes a reader that reconnects by itself
    * back to its load balancer. A tail that begins stale stays open: its reader has found no better node.
    */
   readonly endsIfStale?: true;
@@ -135,6 +135,8 @@ class Tail {
   isIdle = false;
   /** Number of streams that keep the result of a late read. */
   lateReads = 0;
+  /** Whether a heartbeat was not stale. */
+  wasFresh = false;
   readonly #outcome: Outcome;
   #open: Followed[] = [];
   #stopDrain: (() => void) | undefined;
@@ -202,7 +204,7 @@ class Tail {
 
   /** Waits for `first`, then gives the streams turns until the tail is idle or has ended. Never rejects. */
   async #run(first: Promise<void> | undefined): Promise<void> {
-    const { api, call } = this;
+    const { api, query, call } = this;
     this.isIdle = false;
     try {
       await first;
@@ -214,6 +216,8 @@ class Tail {
         if (this.#open.some((stream) => stream.successor !== stream))
           this.#open = this.#open.flatMap((stream) => stream.successor ?? []);
       } while (this.#isDue && this.#open.length > 0);
+      const isStuck = this.#open.length > 0 && this.#open.every((stream) => stream.isStuck);
+      if (isStuck && this.wasFresh && query.endsIfStale) throw streamStale(query.streams[0]?.stream ?? "");
     } catch (error) {
       this.#close();
       return this.#outcome.reject(error);
@@ -263,6 +267,8 @@ class FollowedStream implements FeedReader {
   readonly stream: ServedStream;
   /** When the last frame was sent: the next heartbeat is due an interval later. */
   lastFrameMs = 0;
+  /** The last frame was a stale heartbeat, after all local records. */
+  isStuck = false;
   readonly #tail: Tail;
   readonly #number: number;
   readonly #request: TailedStream;
@@ -279,8 +285,6 @@ class FollowedStream implements FeedReader {
   #lastIndex: number | undefined;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
-  /** Whether a heartbeat was not stale. */
-  #wasFresh = false;
   /** Whether the last read found nothing, not even control batches. */
   #isDrained = false;
   /** Shared batches to send next. No reservation covers them yet, so they are dropped at the next heartbeat. */
@@ -355,7 +359,8 @@ class FollowedStream implements FeedReader {
     this.#offer = undefined;
     this.#wasCaughtUp ||= caughtUp;
     const stale = this.stream.isStale?.() || undefined;
-    this.#wasFresh ||= !stale;
+    this.#tail.wasFresh ||= !stale;
+    this.isStuck = stale === true && caughtUp;
     const heartbeat = {
       streamId: id,
       nextOffset: this.#nextOffset,
@@ -388,8 +393,6 @@ class FollowedStream implements FeedReader {
     const sentBytes = this.#mayRead() ? await this.#sendBatches() : 0;
     const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closed);
     if (last !== undefined) await tail.send(last);
-    const isStuck = last?.kind === "heartbeat" && last.heartbeat.stale && last.heartbeat.caughtUp;
-    if (isStuck && this.#wasFresh && tail.query.endsIfStale && !tail.hasSeveralStreams) throw streamStale(stream.name);
   }
 
   #frameAfter(sentBytes: number, wasClosed: boolean): TailFrame | undefined {
@@ -477,6 +480,7 @@ class FollowedStream implements FeedReader {
       this.#lastTerm = batch.term;
       this.#lastIndex = batch.index;
     }
+    this.isStuck = false;
     const nextOffset = this.#nextOffset;
     const caughtUp = nextOffset >= this.stream.highWatermark;
     const isAtClose = caughtUp && this.stream.closed;
@@ -572,6 +576,7 @@ function payloadBytes(slices: readonly BatchSlice[]): number {
 /** A requested stream that doesn't exist: either it was deleted, or the tail waits for its creation. */
 class MissingStream {
   lastFrameMs = 0;
+  isStuck = false;
   successor: Followed | undefined = this;
   readonly #stopWatching: () => void;
   readonly #tail: Tail;
@@ -592,6 +597,8 @@ class MissingStream {
     this.lastFrameMs = this.#tail.api.clock.monotonicMs();
     const state = this.#tail.api.state();
     const stale = (state.kind === "serving" && state.streams.isStale?.()) || undefined;
+    this.#tail.wasFresh ||= !stale;
+    this.isStuck = stale === true;
     return { kind: "absent", stream: this.#number, stale };
   }
 

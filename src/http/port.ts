@@ -92,6 +92,7 @@ interface Connection {
   /** Called after the idle timeout to close the connection. Called again if it is still open after another timeout. */
   closeIdle(): void;
   destroy(): void;
+  http1?: net.Socket;
   http2?: Http2ServerSocket;
 }
 
@@ -130,8 +131,10 @@ const closeMaxMs = 2_500;
 
 /** The memory of a pipelined HTTP/1.1 request, whose response the runtime queues. */
 const pipelinedBytes = 4 << 10;
-/** For the incomplete HTTP/2 headers and the pipelined requests of all connections. */
+/** For the incomplete headers and the pipelined requests of all connections. */
 const waitingHeadsLimits = { maxBytes: 16 << 20, patienceMs: 0 };
+/** The runtime's parser doesn't report incomplete HTTP/1.1 headers, so the port polls for them. */
+const headsCheckMs = 200;
 /** For the HTTP/2 frames that sockets don't accept. */
 const blockedOutputLimits = { maxBytes: 64 << 20, patienceMs: stalledAfterMs };
 
@@ -181,6 +184,7 @@ export class Port {
   #excess = 0;
   #sweep: Timer | undefined;
   #reminder: Timer | undefined;
+  #headsCheck: Timer | undefined;
   #pingedMs: number;
 
   constructor(options: PortOptions) {
@@ -230,6 +234,7 @@ export class Port {
   async close(graceMs = closeMaxMs, readMaxMs = closeMaxMs): Promise<void> {
     this.#sweep?.cancel();
     this.#reminder?.cancel();
+    this.#headsCheck?.cancel();
     if (this.#connections.size > 0) await sleep(this.#clock, flushMs);
     const closed = Promise.all(
       this.#servers.map((server) => new Promise<void>((resolve) => server.close(() => resolve()))),
@@ -407,7 +412,23 @@ export class Port {
       if (!connection.isClosing) socket.end();
     };
     socket.on("close", () => this.#waitingHeads.count(socket, 0));
+    connection.http1 = socket;
+    this.#watchHeads();
     this.#http1.emit("connection", socket);
+  }
+
+  /** Counts incomplete headers, for as long as there are enough connections to exceed their limit. */
+  #watchHeads(): void {
+    const { headersMaxBytes } = this.#settings;
+    if (this.#connections.size * headersMaxBytes <= waitingHeadsLimits.maxBytes) return;
+    this.#headsCheck ??= this.#clock.after(headsCheckMs, () => {
+      this.#headsCheck = undefined;
+      for (const { http1, calls, bytesRead } of this.#connections) {
+        if (http1?.writable && calls === 0)
+          this.#waitingHeads.count(http1, Math.min(http1.bytesRead - bytesRead, headersMaxBytes));
+      }
+      this.#watchHeads();
+    });
   }
 
   #startHttp2(socket: net.Socket, connection: Connection): void {
@@ -487,8 +508,9 @@ export class Port {
     const { socket } = incoming;
     const connection = this.#bySocket.get(socket);
     if (connection !== undefined) {
-      if (++connection.calls > 1) {
-        this.#countPipelined(socket, connection);
+      connection.calls++;
+      this.#countPipelined(socket, connection);
+      if (connection.calls > 1) {
         if (connection.calls > this.#settings.callsPerConnectionMax) socket.destroy();
         if (socket.destroyed) {
           stopParser(socket);

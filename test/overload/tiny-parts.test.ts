@@ -104,6 +104,11 @@ test("connections are closed if too many requests or headers wait", options, asy
   );
   const sockets = Array.from({ length: 200 }, () => send(partial));
   await until(() => sockets.filter(({ destroyed }) => destroyed).length >= 50);
+  const idle = send("GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n");
+  await once(idle, "data");
+  const unfinished = Array.from({ length: 400 }, () => send(follow, `x: ${"x".repeat(60_000)}`));
+  await until(() => unfinished.filter(({ destroyed }) => destroyed).length >= 100);
+  assert.equal(idle.destroyed, false);
 });
 
 /** A node with the JSON stream `s`. */

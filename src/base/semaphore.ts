@@ -1,8 +1,9 @@
+import { FairQueue } from "./fair-queue.ts";
+
 /** A counting semaphore. Parties take turns, and the waiters of one party are served in order of arrival. */
 export class Semaphore {
   #free: number;
-  /** The first party has the next turn. */
-  readonly #waiting = new Map<string | number, (() => void)[]>();
+  readonly #waiting = new FairQueue<() => void>();
 
   constructor(slots: number) {
     this.#free = slots;
@@ -14,20 +15,12 @@ export class Semaphore {
       this.#free -= 1;
       return;
     }
-    const waiters = this.#waiting.get(party) ?? [];
-    this.#waiting.set(party, waiters);
-    await new Promise<void>((resolve) => waiters.push(resolve));
+    await new Promise<void>((resolve) => this.#waiting.push(party, resolve));
   }
 
   release(): void {
-    const [next] = this.#waiting;
-    if (next === undefined) {
-      this.#free += 1;
-      return;
-    }
-    const [party, waiters] = next;
-    waiters.shift()?.();
-    this.#waiting.delete(party);
-    if (waiters.length > 0) this.#waiting.set(party, waiters);
+    const next = this.#waiting.shift();
+    if (next) next();
+    else this.#free += 1;
   }
 }

@@ -33,3 +33,14 @@ test("small batches share a turn", async () => {
   const after = await begunAfterEachTurn(turns, 1000, 100);
   assert.ok(after.length > freeTurns && after.length < 10 * freeTurns, `${after.length} turns for 1000 batches`);
 });
+
+test("a client doesn't wait for the whole queue of another one", async () => {
+  const turns = new EventLoopTurns();
+  let order = "";
+  const begin = async (client: string) => {
+    await turns.take(turnMaxBytes, client);
+    order += client;
+  };
+  await Promise.all([..."aaaaab"].map(begin));
+  assert.equal(order, "aabaaa");
+});

@@ -1,3 +1,5 @@
+import { FairQueue } from "../base/fair-queue.ts";
+
 /** Maximum total size of the batches that are encoded in one turn of the event loop. */
 export const turnMaxBytes = 256 << 10;
 /**
@@ -24,25 +26,25 @@ export class EventLoopTurns {
   readonly #small = new TurnQueue();
   readonly #large = new TurnQueue();
 
-  /** Resolves when a batch of `bytes` may be encoded. Returns undefined if it may be encoded at once. */
-  take(bytes: number): Promise<void> | undefined {
-    return (bytes <= smallMaxBytes ? this.#small : this.#large).take(bytes);
+  /** Resolves when a batch of `bytes` may be encoded, or returns undefined if that is now. Waiting clients alternate. */
+  take(bytes: number, client = ""): Promise<void> | undefined {
+    return (bytes <= smallMaxBytes ? this.#small : this.#large).take(bytes, client);
   }
 }
 
 class TurnQueue {
   #leftBytes = turnMaxBytes;
   #isScheduled = false;
-  #waiting: Waiting[] = [];
+  readonly #waiting = new FairQueue<Waiting>();
 
-  take(bytes: number): Promise<void> | undefined {
+  take(bytes: number, client: string): Promise<void> | undefined {
     if (!this.#isScheduled) this.#schedule();
     if (this.#leftBytes > 0) {
       this.#leftBytes -= bytes + batchBytes;
       return undefined;
     }
     return new Promise((begin) => {
-      this.#waiting.push({ bytes, begin });
+      this.#waiting.push(client, { bytes, begin });
     });
   }
 
@@ -59,15 +61,12 @@ class TurnQueue {
   #nextTurn(): void {
     this.#isScheduled = false;
     this.#leftBytes = turnMaxBytes;
-    let begun = 0;
-    for (const { bytes, begin } of this.#waiting) {
-      if (this.#leftBytes <= 0) break;
-      this.#leftBytes -= bytes + batchBytes;
-      begun++;
-      begin();
+    while (this.#leftBytes > 0) {
+      const next = this.#waiting.shift();
+      if (next === undefined) break;
+      this.#leftBytes -= next.bytes + batchBytes;
+      next.begin();
     }
-    if (begun === 0) return;
-    this.#waiting = this.#waiting.slice(begun);
-    this.#schedule();
+    if (this.#leftBytes < turnMaxBytes) this.#schedule();
   }
 }

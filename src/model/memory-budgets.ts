@@ -54,9 +54,10 @@ function budgetsWithin(bytes: number): MemoryBudgets {
 
 /** The memory that a node needs when all its budgets are full. */
 export function neededMemoryBytes(budgets: MemoryBudgets, streams: StreamsWanted): number {
-  // A body is copied once on its way into the queue, and half as much again may be unread. Responses have three lanes.
+  // A body is copied once on its way into the queue, and half as much again may be unread.
   const requestsBytes = 2.5 * budgets.appendQueueMaxBytes;
-  const responsesBytes = 3 * budgets.answersMaxBytes + budgets.unsentMaxBytes;
+  // Three lanes, each with an express lane.
+  const responsesBytes = 3.375 * budgets.answersMaxBytes + budgets.unsentMaxBytes;
   const cachesBytes = budgets.archiveCacheBytes + budgets.indexMemoryBytes;
   const callsBytes = Math.min(budgets.callsMaxBytes, ampleBytes / 5);
   return Math.ceil(

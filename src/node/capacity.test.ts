@@ -61,7 +61,7 @@ test("the default budgets fit into any memory from 512 MiB on, and a lack is rep
     lackOfMemory(memoryBudgets(bytes, wanted(streams)), wanted(streams), bytes);
   for (let mebibytes = 512; mebibytes <= 8_192; mebibytes += 16)
     assert.equal(lack(10_000, mebibytes * 2 ** 20), undefined);
-  assert.match(lack(10_000, 256 << 20)?.why ?? "", /needs about 419\.4 MB of memory .* has 268\.4 MB/);
+  assert.match(lack(10_000, 256 << 20)?.why ?? "", /needs about 425\.7 MB of memory .* has 268\.4 MB/);
   assert.match(lack(100_000, 1e9)?.todo ?? "", /lower --streams-max/);
   assert.equal(lack(100_000, 2e9), undefined);
 });

@@ -79,6 +79,19 @@ test("an idle AppendStream call doesn't retain its last request", options, async
   assertGrewLessThan(300);
 });
 
+test("reads that wait for memory don't all begin when their client disconnects", options, async (context) => {
+  const { url, post, assertGrewLessThan } = await start(context);
+  const path = "/v1/streams/large/records";
+  const records = Array(4).fill({ value: Buffer.alloc(1e6).toString("base64") });
+  await post(`${log}/Append`, "json", bytesOf(JSON.stringify({ stream: "large", records })));
+  const session = http2.connect(url, { settings: { initialWindowSize: 0 } }).on("error", () => {});
+  const calls = Array.from({ length: 500 }, () => session.request({ ":path": path }).on("error", () => {}));
+  await new Promise((resolve) => calls[2]?.once("response", resolve));
+  session.destroy();
+  assert.ok((await (await fetch(url + path)).arrayBuffer()).byteLength > 1e6);
+  assertGrewLessThan(800);
+});
+
 test("a body that nobody reads stays with its sender", options, async (context) => {
   const { send, post } = await start(context);
   const socket = send(follow, `content-length: ${64 << 20}\r\n\r\n`);

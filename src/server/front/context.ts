@@ -2,10 +2,11 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { BodyMemory } from "../protocol/body-memory.ts";
 import { decompress, encodingsIn } from "../protocol/compression.ts";
 import type { ErrorMapper } from "../protocol/errors.ts";
-import { type MessageBody, PlainBody, wholeBody } from "../protocol/message-body.ts";
+import { PlainBody, wholeBody } from "../protocol/message-body.ts";
 import type { Call } from "../service/call/call.ts";
 import type { CallReports } from "../service/call-reports.ts";
 import type { ApiContext } from "../service/context.ts";
+import { takeTurn } from "../service/operations/encoding-memory.ts";
 import type { Pipeline } from "../service/pipeline.ts";
 import type { UnsentResponses } from "../service/unsent-responses.ts";
 import type { Cors } from "./cors.ts";
@@ -26,19 +27,23 @@ export interface FrontContext extends ApiContext {
 /** A call that arrived by HTTP. */
 export type HttpCall = Call<Exchange>;
 
-/** Resolves with the message of a unary request. The caller is checked again, because the body may have been slow. */
-export async function receiveMessage(api: FrontContext, call: HttpCall, body: MessageBody): Promise<Uint8Array> {
-  const message = await wholeBody(api, call, body);
-  call.authorize();
-  return message;
-}
+/** A larger body may have so many records that it must not be decoded ahead of other clients' calls. */
+const decodedAtOnceMaxBytes = 64 << 10;
 
 /** The decompressed body. `request_max_bytes` limits its size before and after decompression. */
-export function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Uint8Array> {
+export async function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Uint8Array> {
   const { requestMaxBytes: maxBytes } = api.limits;
   const encodings = encodingsIn(web.header("content-encoding"));
   const body = new PlainBody(maxBytes, web.header("content-length"));
-  const received = receiveMessage(api, call, body);
-  if (encodings.length === 0) return received;
-  return received.then((bytes) => decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) }));
+  let bytes = await wholeBody(api, call, body);
+  if (encodings.length > 0) bytes = await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) });
+  const turn = decodingTurn(api, call, bytes);
+  if (turn !== undefined) await turn;
+  // The body may have been slow.
+  call.authorize();
+  return bytes;
+}
+
+export function decodingTurn(api: FrontContext, call: Call, { length }: Uint8Array): Promise<void> | undefined {
+  return length > decodedAtOnceMaxBytes ? takeTurn(api, call, length) : undefined;
 }

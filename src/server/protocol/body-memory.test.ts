@@ -42,9 +42,15 @@ test("a client that holds more gives way until both have about the same", () => 
 test("among equal clients, only stalled bodies give way", async () => {
   const { clock, upload } = newMemory();
   const slow = upload(users);
-  assert.deepEqual([slow.length, upload(["late"]).length, countOpen(slow)], [15, 0, 15]);
+  assert.deepEqual([slow.length, upload(["late"]).length, countOpen(slow)], [14, 0, 14]);
   await clock.pass(2_000);
-  assert.deepEqual([upload(["late"]).length, countOpen(slow)], [1, 14]);
+  assert.deepEqual([upload(["late"]).length, countOpen(slow)], [1, 13]);
+});
+
+test("the large bodies of many clients leave room for smaller ones", () => {
+  const { upload } = newMemory();
+  upload(users);
+  assert.equal(upload(users.toReversed(), mebibyte).length, 7);
 });
 
 test("a greedy client doesn't displace another one's paused body", async () => {

@@ -13,6 +13,8 @@ import { limitExceeded, type TailraceError } from "../../model/errors.ts";
 const retryAfterMs = 1000;
 /** Bodies up to this size may exceed their client's share, so that its large ones don't stop them. */
 const smallMaxBytes = 64 << 10;
+/** Larger bodies leave the last eighth of the budget to the others, however many clients send them. */
+const ordinaryMaxBytes = 2 << 20;
 /** A body that grows by less than this within `stalledAfterMs` is stalled. */
 const progressBytes = 64 << 10;
 /** The spare memory of a client, and the flow-control window of one connection, must fit into its share. */
@@ -25,7 +27,7 @@ const decodersMax = { node: 4, client: 2 };
 /** A call that has a body. */
 export interface BodyOwner {
   readonly clientName: string;
-  readonly channel: { readonly isReceived: boolean };
+  readonly channel: { readonly isReceived: boolean; header(name: string): string | undefined };
   /** Whether the call only waits for something to send, so that it can be ended without an effect. */
   readonly isWatching: boolean;
   /** Set by `BodyMemory.of`. The code that ends the call closes it. */
@@ -222,6 +224,10 @@ class Budget {
   #fits(body: HeldBody, bytes: number): boolean {
     const freeBytes = this.freeBytes - bytes;
     if (this.bytes === body.bytes) return freeBytes >= 0;
+    if (freeBytes < this.maxBytes / 8) {
+      const declaredBytes = Number(body.call.channel.header("content-length")) || 0;
+      if (Math.max(declaredBytes, body.bytes + bytes) > ordinaryMaxBytes) return false;
+    }
     const heldBytes = body.client.bytes + bytes;
     return isWithinShare(body.bytes + bytes <= smallMaxBytes ? heldBytes / 2 : heldBytes, freeBytes);
   }

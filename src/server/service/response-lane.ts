@@ -38,6 +38,13 @@ export class ResponseLane {
     return this.#bytes;
   }
 
+  /** The size of the read that has the next turn. 0 if none waits. */
+  get nextBytes(): number {
+    if (this.#waiting.size === 0) return 0;
+    const [[first] = []] = this.#waiting.values();
+    return first?.bytes ?? 0;
+  }
+
   heldBy(call: Call): number {
     return this.#held.get(call) ?? 0;
   }

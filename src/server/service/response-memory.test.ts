@@ -61,10 +61,28 @@ test("a read waits behind another client's larger read until that one is cancell
   const { read, held } = newMemory(10);
   read("a", 8);
   const larger = read("larger", 4);
-  read("smaller");
+  read("smaller", 2);
   assert.deepEqual(await held("larger", "smaller"), [0, 0]);
   larger.close();
-  assert.deepEqual(await held("larger", "smaller"), [0, 1]);
+  assert.deepEqual(await held("larger", "smaller"), [0, 2]);
+});
+
+test("a read passes a queue of much larger ones", async () => {
+  const { read, held } = newMemory(48);
+  for (let user = 0; user < 300; user++) read(`user ${user}`, 16);
+  for (const client of ["a", "b"]) read(client, 4);
+  assert.deepEqual(await held("a", "b"), [4, 0]);
+});
+
+test("a running read counts although its client is gone", async () => {
+  const { memory } = newMemory(16);
+  const call = stalledCall();
+  await memory.take(call, mebibyte);
+  const reading = memory.pin(call, Promise.resolve());
+  call.channel.destroy();
+  assert.equal(memory.bytes, mebibyte);
+  await reading;
+  assert.equal(memory.bytes, 0);
 });
 
 test("a single response may be larger than the limit", async () => {
@@ -79,7 +97,7 @@ test("a single response may be larger than the limit", async () => {
 test("while large responses fill their memory, a read keeps a small result, and drops a large one", () => {
   const { memory, read } = newMemory(16);
   for (let user = 0; user < 12; user++) read(`user ${user}`, 4);
-  const kept = [1, mebibyte].map((bytes) => {
+  const kept = [1, 2 * mebibyte].map((bytes) => {
     const call = stalledCall("user 0");
     assert.equal(memory.takeForRead(call, 4 * mebibyte), undefined);
     return memory.keep(call, bytes);

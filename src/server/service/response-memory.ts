@@ -1,10 +1,12 @@
 /**
  * Limits the memory of the records that clients haven't received yet. A read reserves its bytes before it starts, and
- * releases them when its response is sent or its client is gone.
+ * releases them when its response is sent, or when its client is gone and its work has stopped.
  *
  * Only a read can tell how large its result is. So it begins in a lane that no large response can block, and a large
  * result then moves to a second lane. If that one is full, the result is dropped, and read again after the wait.
  * Forwarded reads have a third lane: otherwise two nodes could wait for each other.
+ *
+ * Each lane has a narrow express lane, in which a read passes a queue of much larger ones.
  * @module
  */
 import type { Clock } from "../../host/clock.ts";
@@ -20,31 +22,45 @@ const readWaitMaxMs = 75_000;
 /** A response that takes no more memory than this stays in the first lane. */
 export const smallMaxBytes = 256 << 10;
 
+/** A read takes the express lane if the next one in the queue is this many times as large. */
+const expressRatio = 3;
+
+interface Lanes {
+  readonly main: ResponseLane;
+  readonly express: ResponseLane;
+}
+
 interface Reservation {
   readonly call: Call;
   lane: ResponseLane;
+  /** Running work, for which the reservation outlasts its client. */
+  pins: number;
 }
 
 export class ResponseMemory {
   readonly #maxBytes: number;
   readonly #clock: Clock;
-  readonly #first: ResponseLane;
-  readonly #large: ResponseLane;
-  readonly #forwarded: ResponseLane;
+  readonly #first: Lanes;
+  readonly #large: Lanes;
+  readonly #forwarded: Lanes;
   readonly #reservations = new WeakMap<Channel, Reservation>();
 
   /** @param maxBytes The size of each lane. */
   constructor(maxBytes: number, clock: Clock) {
     this.#maxBytes = maxBytes;
     this.#clock = clock;
-    this.#first = new ResponseLane(maxBytes, clock);
-    this.#large = new ResponseLane(maxBytes, clock);
-    this.#forwarded = new ResponseLane(maxBytes, clock);
+    const lanes = () => ({ main: new ResponseLane(maxBytes, clock), express: new ResponseLane(maxBytes / 8, clock) });
+    this.#first = lanes();
+    this.#large = lanes();
+    this.#forwarded = lanes();
   }
 
   /** Bytes that are reserved now. */
   get bytes(): number {
-    return this.#first.bytes + this.#large.bytes + this.#forwarded.bytes;
+    return [this.#first, this.#large, this.#forwarded].reduce(
+      (sum, { main, express }) => sum + main.bytes + express.bytes,
+      0,
+    );
   }
 
   /**
@@ -52,12 +68,12 @@ export class ResponseMemory {
    * @throws {TailraceError} `limit`: no memory became free in time.
    */
   take(call: Call, bytes: number): Promise<void> | undefined {
-    return this.#take(call, bytes, this.#laneOf(call, bytes));
+    return this.#take(call, bytes, this.#lanesOf(call, bytes));
   }
 
   /** Like `take`, for a read of at most `bytes`. Its result needs `keep`. */
   takeForRead(call: Call, bytes: number): Promise<void> | undefined {
-    return this.#take(call, bytes, this.#laneOf(call, 0));
+    return this.#take(call, bytes, this.#lanesOf(call, 0));
   }
 
   /** Changes the reservation to the size of a read's result. If false, the call has none, and must drop the result. */
@@ -90,7 +106,24 @@ export class ResponseMemory {
     held?.lane.hold(held.call, Math.max(0, held.lane.heldBy(held.call) - bytes));
   }
 
-  #laneOf({ routing }: Call, bytes: number): ResponseLane {
+  /** Keeps the reservation until `work` has settled: a disconnect stops neither a disk read nor a wait in a queue. */
+  pin<T>(call: Call, work: Promise<T>): Promise<T> {
+    const held = this.#reservations.get(call.channel);
+    if (held === undefined) return work;
+    held.pins++;
+    const unpin = () => {
+      if (--held.pins === 0 && call.channel.isClosed) held.lane.hold(call, 0);
+    };
+    work.then(unpin, unpin);
+    return work;
+  }
+
+  #laneOf(call: Call, bytes: number, { main, express } = this.#lanesOf(call, bytes)): ResponseLane {
+    if (main.heldBy(call) > 0) return main;
+    return express.heldBy(call) > 0 || expressRatio * bytes < main.nextBytes ? express : main;
+  }
+
+  #lanesOf({ routing }: Call, bytes: number): Lanes {
     if (routing === "forwarded") return this.#forwarded;
     return bytes <= smallMaxBytes ? this.#first : this.#large;
   }
@@ -99,20 +132,21 @@ export class ResponseMemory {
     const { channel } = call;
     const known = this.#reservations.get(channel);
     if (known === undefined) {
-      const reservation = { call, lane };
+      const reservation = { call, lane, pins: 0 };
       this.#reservations.set(channel, reservation);
       channel.unsent = undefined;
-      channel.whenClosed(() => reservation.lane.hold(call, 0));
+      channel.whenClosed(() => reservation.pins === 0 && reservation.lane.hold(call, 0));
     } else if (known.lane !== lane) {
       known.lane.hold(call, 0);
       known.lane = lane;
     }
   }
 
-  #take(call: Call, bytes: number, lane: ResponseLane): Promise<void> | undefined {
+  #take(call: Call, bytes: number, lanes: Lanes): Promise<void> | undefined {
     if (call.ended !== undefined) throw call.ended;
+    this.resize(call, 0);
+    const lane = this.#laneOf(call, bytes, lanes);
     this.#moveTo(call, lane);
-    lane.hold(call, 0);
     if (lane.tryHold(call, bytes)) return undefined;
     return new Promise((resolve, reject) => {
       const leave = () => {

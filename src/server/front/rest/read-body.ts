@@ -45,7 +45,7 @@ export interface Representation {
 }
 
 interface BodyOptions {
-  readonly turns: EventLoopTurns;
+  readonly turns: Pick<EventLoopTurns, "take">;
   readonly headers: HeaderFields;
   /** Whether the client accepts compressed responses. */
   readonly acceptsGzip: boolean;
@@ -207,7 +207,7 @@ async function valuesOf(slices: AsyncIterable<BatchSlice>): Promise<Uint8Array[]
   return values;
 }
 
-async function* inTurns({ batches }: ReadOutput, turns: EventLoopTurns): AsyncGenerator<BatchSlice> {
+async function* inTurns({ batches }: ReadOutput, turns: BodyOptions["turns"]): AsyncGenerator<BatchSlice> {
   for (const slice of batches) {
     const turn = turns.take(decodingCost([slice]));
     if (turn !== undefined) await turn;

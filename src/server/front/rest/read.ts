@@ -6,6 +6,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { ReadRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { takeTurn } from "../../service/operations/encoding-memory.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { jsonMaxRecords, readQuery } from "../../service/operations/requests.ts";
@@ -64,7 +65,8 @@ export async function readRecords(web: WebRequest, api: FrontContext, call: Http
     if (matchesTag(web.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
   }
   const acceptsGzip = acceptedIn(web.header("accept-encoding")).includes("gzip");
-  const response = await recordsResponse(answer, representation, { turns: api.turns, headers, acceptsGzip });
+  const turns = { take: (bytes: number) => takeTurn(api, call, bytes) };
+  const response = await recordsResponse(answer, representation, { turns, headers, acceptsGzip });
   // Only the body is left, and each part of it is released when it is sent.
   const length = response instanceof Response ? response.headers.get("content-length") : null;
   if (length !== null) api.responseMemory.correct(call, Number(length));

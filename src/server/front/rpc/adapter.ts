@@ -40,6 +40,8 @@ export interface CallHandler {
   readonly handler: UniversalHandler;
   /** Throws if an uncompressed message must not be decoded. */
   readonly check: (message: Uint8Array) => void;
+  /** Resolves when the message of a unary Connect call may be decoded. */
+  readonly turn?: (message: Uint8Array) => Promise<void> | undefined;
 }
 
 type Chunks = AsyncIterable<Uint8Array>;
@@ -54,7 +56,7 @@ export async function serveByConnect(
   api: AdapterContext,
   call: HttpCall,
   kind: RequestKind,
-  { handler, check }: CallHandler,
+  { handler, check, turn }: CallHandler,
   isHalfDuplex = false,
 ): Promise<Outcome> {
   const { channel: exchange } = call;
@@ -85,7 +87,7 @@ export async function serveByConnect(
     else if (exchange.method !== "GET") {
       // A unary Connect call may have any HTTP content encoding. The connect-es handler gets the decoded body.
       request = wholeRequest(api, call, request, header.get(encodingHeader), header.get("content-length"));
-      request = checked(request, check);
+      request = checked(request, check, turn);
     }
     if (!kind.isEnveloped) {
       header.delete(encodingHeader);
@@ -153,8 +155,9 @@ async function* wholeRequest(
   yield bytes.length === 0 ? bytes : await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) });
 }
 
-async function* checked(messages: Chunks, check: CallHandler["check"]): Chunks {
+async function* checked(messages: Chunks, check: CallHandler["check"], turn: CallHandler["turn"]): Chunks {
   for await (const message of messages) {
+    await turn?.(message);
     check(message);
     yield message;
   }

@@ -24,13 +24,14 @@ import { checkFields } from "../../protocol/request-fields.ts";
 import type { Call } from "../../service/call/call.ts";
 import { decodingCost } from "../../service/decoding-cost.ts";
 import type { RpcOperation } from "../../service/operation.ts";
+import { takeTurn } from "../../service/operations/encoding-memory.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { AppendCommand } from "../../service/operations/requests.ts";
 import { appendCommand, jsonMaxRecords, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import type { Encoding } from "../../service/operations/responses.ts";
 import { appendResponse, readResponse } from "../../service/operations/responses.ts";
 import { cacheControl } from "../caching.ts";
-import type { FrontContext, HttpCall } from "../context.ts";
+import { decodingTurn, type FrontContext, type HttpCall } from "../context.ts";
 import { type CallHandler, callKey } from "./adapter.ts";
 import { tailSender } from "./tail-sender.ts";
 
@@ -78,10 +79,11 @@ export function connectHandlers(api: FrontContext, operation: RpcOperation, read
         throw api.mapError(error, call.context);
       }
     };
-    if (!hasCompressedMessages(call)) return { handler: shared[encoding], check };
+    const turn = (message: Uint8Array) => decodingTurn(api, call, message)?.then(() => call.authorize());
+    if (!hasCompressedMessages(call)) return { handler: shared[encoding], check, turn };
     // connect-es doesn't tell a decompressor its call, whose memory the output must count in.
     const counted = compressionsWithin(memory, check);
-    return { handler: handlerOf(api, { json, protobuf }[encoding] ?? plain, readMaxBytes, counted), check };
+    return { handler: handlerOf(api, { json, protobuf }[encoding] ?? plain, readMaxBytes, counted), check, turn };
   };
 }
 
@@ -192,7 +194,7 @@ async function readOnce(
   const isLimited = encoding === "json" && query.form === "records";
   const maxRecords = isLimited ? Math.min(query.maxRecords ?? jsonMaxRecords, jsonMaxRecords) : query.maxRecords;
   const result = await api.pipeline.run(logService.read, { ...query, maxRecords }, call);
-  if (encoding === "json") await api.turns.take(decodingCost(result.batches));
+  if (encoding === "json") await takeTurn(api, call, decodingCost(result.batches));
   if (context.requestMethod === "GET") {
     context.responseHeader.set(
       "cache-control",

@@ -52,7 +52,7 @@ export async function serveHot(
     case "unary": {
       const body =
         protocol === "grpc" ? new EnvelopedBody(maxBytes) : new PlainBody(maxBytes, exchange.header("content-length"));
-      // This is `receiveMessage`, without the cost of its promise.
+      // The caller is checked again, because the body may have been slow.
       const request = await wholeBody(api, call, body);
       call.authorize();
       sendMessage(exchange, protocol, await handler.serve(request, call));

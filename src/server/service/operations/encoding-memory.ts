@@ -1,7 +1,8 @@
 /**
- * The memory that records take if they are encoded for a response, as JSON for example, and not sent as stored.
+ * The memory and the time that records take if they are encoded for a response, as JSON for example, and not sent as stored.
  * @module
  */
+import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 
 /** A batch that is being sent is in memory several times: as stored, as a message, and encoded. */
@@ -13,4 +14,14 @@ const countedMinBytes = 64 << 10;
 /** Counts batches that will be encoded. Their copies can't be recycled, so the garbage collector must keep up. */
 export function countEncoded(api: ApiContext, batchBytes: number): void {
   if (batchBytes >= countedMinBytes) api.allocated?.(memoryPerByte * batchBytes);
+}
+
+/** Waits until the call may encode or decode `bytes`: see `EventLoopTurns`. Rejects if the call has ended meanwhile. */
+export function takeTurn(api: ApiContext, call: Call, bytes: number): Promise<void> | undefined {
+  const turn = api.turns.take(bytes, call.clientName);
+  if (turn === undefined) return undefined;
+  call.body?.keepUntil(turn);
+  return api.responseMemory.pin(call, turn).then(() => {
+    if (call.ended !== undefined) throw call.ended;
+  });
 }

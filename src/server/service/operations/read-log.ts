@@ -78,7 +78,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
     if (endIndex > 0) await api.responseMemory.take(call, responseMaxBytes);
     const verb = "read the log of stream";
-    const read = () => call.race(stream.atLeader({ verb, here, there, withoutLeader, repeats: true, isRead: true }));
+    const read = () => stream.atLeader({ verb, here, there, withoutLeader, repeats: true, isRead: true });
     const patienceMs = () => (endIndex > 0 ? stream.readPatienceMs(stream.logStart) : undefined);
     const response = await readReserved(api, call, { read, reservedBytes: responseMaxBytes, patienceMs });
     call.authorize();

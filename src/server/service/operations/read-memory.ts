@@ -9,7 +9,7 @@ import type { ApiContext } from "../context.ts";
 import { smallMaxBytes } from "../response-memory.ts";
 
 export interface ReservedRead<T> {
-  /** May be called twice. Must reject when the call ends. */
+  /** May be called twice. */
   readonly read: () => Promise<T>;
   /** The call's reservation. */
   readonly reservedBytes: number;
@@ -72,14 +72,19 @@ async function patiently<T>(
   { read, patienceMs }: Omit<ReservedRead<T>, "reservedBytes">,
   reserveAgain?: () => Promise<void> | undefined,
 ): Promise<T> {
+  const start = () => {
+    if (call.ended !== undefined) throw call.ended;
+    return read();
+  };
   const maxMs = patienceMs();
-  let reading: Promise<T> | undefined = read();
-  if (maxMs === undefined || (await settlesWithin(clock, reading, maxMs))) return await reading;
+  if (maxMs === undefined) return await call.race(responseMemory.pin(call, start()));
+  let reading: Promise<T> | undefined = start();
+  if (await call.race(responseMemory.pin(call, settlesWithin(clock, reading, maxMs)))) return await reading;
   responseMemory.correct(call, 0);
-  await reading;
+  await call.race(reading);
   const reserved = reserveAgain?.();
   // The batches can't wait without a reservation. Their piece is in the cache now.
   if (reserved !== undefined) reading = undefined;
   await reserved;
-  return await (reading ?? read());
+  return await (reading ?? call.race(start()));
 }

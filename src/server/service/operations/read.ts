@@ -10,7 +10,7 @@ import { type ApiContext, openStreams } from "../context.ts";
 import { isWithin, type SharedRead } from "../feeds.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
-import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
+import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
 import { readBoundBytes, readWithinMemory } from "./read-memory.ts";
 import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
@@ -75,7 +75,7 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const maxBytes = Math.min(query.maxBytes, fits);
   const boundBytes = shared ? copies * shared.bytes : readBoundBytes(api, stream, startOffset, maxBytes, copies);
   const bytesOf = (read: ReadOutput) => Math.max(sizeOf(read), retainedBytes(read)) + (copies - 1) * sizeOf(read);
-  const readNow = () => call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
+  const readNow = () => readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query);
   const controls = { startIndex: query.startIndex, controlBatches: query.form === "stored" };
   const patienceMs = () => (shared ? undefined : stream.readPatienceMs(startOffset, controls));
   const answer = await asUse(stream, readWithinMemory(api, call, { read: readNow, boundBytes, bytesOf, patienceMs }));
@@ -87,7 +87,7 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
     "tailrace.next_offset": answer.nextOffset,
     "tailrace.bytes": bytes,
   });
-  const turn = api.turns.take(bytes);
+  const turn = takeTurn(api, call, bytes);
   if (turn !== undefined) await turn;
   return answer;
 }

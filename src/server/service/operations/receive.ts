@@ -155,7 +155,7 @@ class Receiver {
         if (!this.#hasFullReservation) await api.responseMemory.takeForRead(call, query.maxBytes);
         this.#hasFullReservation = true;
         return await readReserved(api, call, {
-          read: () => call.race(stream.read(request)),
+          read: () => stream.read(request),
           reservedBytes: query.maxBytes,
           patienceMs: () => stream.readPatienceMs(request.startOffset),
         });
@@ -323,7 +323,7 @@ class Receiver {
     const { maxBytes } = query;
     const startOffset = Math.max(next ?? 0, receivers.logStart);
     return await readWithinMemory(api, call, {
-      read: () => call.race(readWindow(stream, receivers, { startOffset, maxRecords, maxBytes })),
+      read: () => readWindow(stream, receivers, { startOffset, maxRecords, maxBytes }),
       patienceMs: () => stream.readPatienceMs(startOffset),
       boundBytes: readBoundBytes(api, stream, startOffset, maxBytes),
       bytesOf: ({ facts }) => {

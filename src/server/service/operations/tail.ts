@@ -23,7 +23,7 @@ import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.
 import { noDigest } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
-import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
+import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
 import { readBoundBytes } from "./read-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { framesOf, responseMaxBytes } from "./response-size.ts";
@@ -445,7 +445,7 @@ class FollowedStream implements FeedReader {
     if (onSent === undefined && offer === undefined) countEncoded(api, bytes);
     for (const { batch, take } of slices) api.metrics.read(call, take, batch.payload.length);
     for (const part of offer ? [slices] : framesOf(slices, query.form, responseMaxBytes(query.maxBytes))) {
-      const turn = api.turns.take(payloadBytes(part));
+      const turn = takeTurn(api, call, payloadBytes(part));
       if (turn !== undefined) await turn;
       if (call.ended !== undefined) throw call.ended;
       const sent = tail.send(this.#frame(this.#advance(part, offer)));
@@ -504,8 +504,10 @@ class FollowedStream implements FeedReader {
     const patienceMs = this.stream.readPatienceMs(startOffset, request);
     try {
       const read = this.#takeLate() ?? this.#readChecked(request);
-      if (patienceMs !== undefined && !(await settlesWithin(api.clock, read, patienceMs))) return this.#passOver(read);
-      const { batches } = await call.race(read);
+      const isInTime =
+        patienceMs === undefined || (await api.responseMemory.pin(call, settlesWithin(api.clock, read, patienceMs)));
+      if (!isInTime) return this.#passOver(read);
+      const { batches } = await call.race(api.responseMemory.pin(call, read));
       this.#isDrained ||= batches.length === 0;
       return batches;
     } catch (error) {

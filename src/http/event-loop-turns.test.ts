@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ManualClock } from "../../test/support/manual-clock.ts";
 import { EventLoopTurns, freeTurns, turnMaxBytes } from "./event-loop-turns.ts";
 
 const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
@@ -21,7 +22,7 @@ async function begunAfterEachTurn(turns: EventLoopTurns, count: number, bytes: n
 }
 
 test("large batches get a turn of the event loop each, with free turns in between", async () => {
-  const turns = new EventLoopTurns();
+  const turns = new EventLoopTurns(new ManualClock());
   const after = await begunAfterEachTurn(turns, 50, turnMaxBytes);
   for (const [at, begun] of after.entries()) {
     assert.ok(begun <= 2 + at / freeTurns, `${begun} began within ${at + 1} turns`);
@@ -29,13 +30,13 @@ test("large batches get a turn of the event loop each, with free turns in betwee
 });
 
 test("small batches share a turn", async () => {
-  const turns = new EventLoopTurns();
+  const turns = new EventLoopTurns(new ManualClock());
   const after = await begunAfterEachTurn(turns, 1000, 100);
   assert.ok(after.length > freeTurns && after.length < 10 * freeTurns, `${after.length} turns for 1000 batches`);
 });
 
 test("a client doesn't wait for the whole queue of another one", async () => {
-  const turns = new EventLoopTurns();
+  const turns = new EventLoopTurns(new ManualClock());
   let order = "";
   const begin = async (client: string) => {
     await turns.take(turnMaxBytes, client);

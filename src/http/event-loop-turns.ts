@@ -1,4 +1,5 @@
 import { FairQueue } from "../base/fair-queue.ts";
+import type { Clock } from "../host/clock.ts";
 
 /** Maximum total size of the batches that are encoded in one turn of the event loop. */
 export const turnMaxBytes = 256 << 10;
@@ -7,6 +8,8 @@ export const turnMaxBytes = 256 << 10;
  * clients connect: Node accepts only one connection per turn.
  */
 export const freeTurns = 8;
+/** On a busy node, turns are long, and fewer of them are free. Otherwise the other work would starve the encoding. */
+const freeMaxMs = 20;
 /** The fixed cost of a batch, added to its size. */
 const batchBytes = 1 << 10;
 /** Batches up to this size have a budget of their own, so that live readers don't wait behind bulk reads. */
@@ -23,8 +26,13 @@ interface Waiting {
  * in the same turn.
  */
 export class EventLoopTurns {
-  readonly #small = new TurnQueue();
-  readonly #large = new TurnQueue();
+  readonly #small: TurnQueue;
+  readonly #large: TurnQueue;
+
+  constructor(clock: Clock) {
+    this.#small = new TurnQueue(clock);
+    this.#large = new TurnQueue(clock);
+  }
 
   /** Resolves when a batch of `bytes` may be encoded, or returns undefined if that is now. Waiting clients alternate. */
   take(bytes: number, client = ""): Promise<void> | undefined {
@@ -36,6 +44,11 @@ class TurnQueue {
   #leftBytes = turnMaxBytes;
   #isScheduled = false;
   readonly #waiting = new FairQueue<Waiting>();
+  readonly #clock: Clock;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
 
   take(bytes: number, client: string): Promise<void> | undefined {
     if (!this.#isScheduled) this.#schedule();
@@ -51,8 +64,11 @@ class TurnQueue {
   #schedule(): void {
     this.#isScheduled = true;
     let leftTurns = freeTurns;
+    let endMs: number | undefined;
     const pass = () => {
-      if (leftTurns-- > 0) setImmediate(pass);
+      const nowMs = this.#clock.monotonicMs();
+      endMs ??= nowMs + freeMaxMs;
+      if (leftTurns-- > 0 && nowMs < endMs) setImmediate(pass);
       else this.#nextTurn();
     };
     setImmediate(pass);

@@ -89,6 +89,12 @@ const lingerIdleMs = 5_000;
 
 /** Large responses are written in pieces, to distinguish a client that reads slowly from one that reads nothing. */
 const pieceMaxBytes = 64 << 10;
+/**
+ * Linux reports no progress until a third of a socket's buffer is free, and the buffer grows to 4 MiB. So a client gets
+ * time to read that much of what it was sent, at `slowBytesPerMs`.
+ */
+const unreportedMaxBytes = 1.5 * 2 ** 20;
+const slowBytesPerMs = 256;
 
 /**
  * A 401 response must name an authentication scheme (RFC 9110, section 15.5.2). No scheme exists for client
@@ -124,7 +130,7 @@ export abstract class Exchange {
   isForwarded = false;
   /** Whether a client that has stopped reading may stay connected. By default, it may not. */
   mayPause = false;
-  /** Since when the client has blocked the response by not reading. Undefined if it doesn't. */
+  /** From when on a blocked response means that the client isn't reading. Undefined if the response isn't blocked. */
   blockedSinceMs: number | undefined;
   /** Is told the size of each write that the client blocks, and 0 when that write is complete. */
   unsent: { count(exchange: Exchange, bytes: number): void } | undefined;
@@ -145,6 +151,7 @@ export abstract class Exchange {
   #stall: Timer | undefined;
   /** Writes that wait until the client has read more. */
   #writers: (() => void)[] | undefined;
+  #sentBytes = 0;
   #isHeadSent = false;
   #isClosed = false;
   #onClose: ((isComplete: boolean) => void)[] = [];
@@ -384,6 +391,7 @@ export abstract class Exchange {
   }
 
   #writePiece(piece: Uint8Array): boolean {
+    this.#sentBytes += piece.length;
     return this.#isClosed || this.method === "HEAD" || this.sendPiece(piece);
   }
 
@@ -397,7 +405,7 @@ export abstract class Exchange {
   }
 
   #block(unsentBytes: number): void {
-    this.blockedSinceMs = this.#clock.monotonicMs();
+    this.blockedSinceMs = this.#clock.monotonicMs() + Math.min(this.#sentBytes, unreportedMaxBytes) / slowBytesPerMs;
     if (!this.mayPause) this.#limitStall();
     this.unsent?.count(this, unsentBytes + this.headBytes);
   }

@@ -54,7 +54,7 @@ export type TlsFailure =
 /** @param detail The runtime's error message; may be empty. */
 export type OnTlsFailure = (reason: TlsFailure, remote: string, detail: string) => void;
 
-const handshakeMaxMs = 10_000;
+const handshakeMaxMs = 30_000;
 /**
  * Bun reads five handshake messages in each turn of the event loop. More handshakes would wait in its queue, where they
  * time out on a busy node, and where one client's burst delays all others.

@@ -221,7 +221,7 @@ export function createApi(options: ApiOptions): Api {
     callers,
     clients,
     responseMemory: new ResponseMemory(limits.answersMaxBytes, clock),
-    turns: new EventLoopTurns(),
+    turns: new EventLoopTurns(clock),
   };
   registerReadinessMetric(registry, () => readinessOf(api).ready);
   const origins = new PageOrigins(settings.corsOrigins);

@@ -30,14 +30,22 @@ export type HttpCall = Call<Exchange>;
 /** A larger body may have so many records that it must not be decoded ahead of other clients' calls. */
 const decodedAtOnceMaxBytes = 64 << 10;
 
-/** The decompressed body. `request_max_bytes` limits its size before and after decompression. */
-export async function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Uint8Array> {
+/**
+ * The decompressed body. `request_max_bytes` limits its size before and after decompression.
+ * @param isOpaque The body is stored without being parsed.
+ */
+export async function bodyOf(
+  web: WebRequest,
+  api: FrontContext,
+  call: HttpCall,
+  isOpaque = false,
+): Promise<Uint8Array> {
   const { requestMaxBytes: maxBytes } = api.limits;
   const encodings = encodingsIn(web.header("content-encoding"));
   const body = new PlainBody(maxBytes, web.header("content-length"));
   let bytes = await wholeBody(api, call, body);
   if (encodings.length > 0) bytes = await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) });
-  const turn = decodingTurn(api, call, bytes);
+  const turn = isOpaque ? undefined : decodingTurn(api, call, bytes);
   if (turn !== undefined) await turn;
   // The body may have been slow.
   call.authorize();

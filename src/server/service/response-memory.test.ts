@@ -126,3 +126,20 @@ test("a client that waits for its own share displaces only its own stalled respo
   await clock.pass(2_000);
   assert.deepEqual(await held("busy", "modest"), [18, 4]);
 });
+
+test("a reader gets time for the megabytes that its socket has accepted", async () => {
+  const { clock, memory, read, held } = newMemory(4);
+  const call = stalledCall("slow", clock);
+  await memory.take(call, 4 * mebibyte);
+  let socketBytes = 0;
+  const sendPiece = ({ length }: Uint8Array) => {
+    socketBytes += length;
+    return socketBytes < 3 * mebibyte;
+  };
+  void Object.assign(call.channel, { sendPiece } as object).write(new Uint8Array(4 * mebibyte));
+  read("waiting", 4);
+  await clock.pass(7_000);
+  assert.deepEqual(await held("waiting"), [0]);
+  await clock.pass(2_000);
+  assert.deepEqual(await held("waiting"), [4]);
+});

@@ -23,7 +23,7 @@ export async function appendBody(
 ): Promise<WebResponse> {
   const options = appendOptionsIn(web);
   api.pipeline.authorizeEarly(logService.append, call, stream);
-  const body = await bodyOf(web, api, call);
+  const body = await bodyOf(web, api, call, !call.channel.contentType.includes("json"));
   const isBareClose = body.length === 0 && options.close === true;
   const mediaType = isBareClose ? undefined : declaredType(web);
   const payload = mediaType === undefined ? body : payloadOf(body, mediaType, api.limits);

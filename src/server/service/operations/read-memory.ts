@@ -56,8 +56,9 @@ export function readBoundBytes(
   copies = 1,
 ): number {
   const storedBytes = stream.localBytesFrom(offset);
-  // The node that has the batches bounds the reads that it serves.
-  if (storedBytes === undefined || offset >= stream.highWatermark) return smallMaxBytes;
+  // Only the node that has the batches knows their size. It also bounds the reads that it serves.
+  if (storedBytes === undefined) return Math.max(copies * maxBytes, limits.batchMaxBytes / 4);
+  if (offset >= stream.highWatermark) return smallMaxBytes;
   return Math.max(copies * Math.min(storedBytes, maxBytes), Math.min(storedBytes, limits.batchMaxBytes));
 }
 

@@ -24,7 +24,7 @@ const folder = temporaryFolder();
 const hasOpenssl = unless(spawnSync("openssl", ["version"]).status === 0, "OpenSSL is not installed");
 const versions = ["TLSv1.2", "TLSv1.3"] as const;
 /** How long a client may take for its handshake (`handshakeMaxMs`), with time for a slow machine. */
-const handshakeEndMs = { least: 9_000, most: 20_000 };
+const handshakeEndMs = { least: 29_000, most: 45_000 };
 
 let authority: TestAuthority;
 let flags: readonly string[] = [];

@@ -14,7 +14,7 @@ export interface Channel {
   client: ClientUsage | undefined;
   /** Whether a client that has stopped reading may stay connected. By default, it may not. */
   mayPause: boolean;
-  /** Since when the client has blocked the response by not reading. Undefined if it doesn't. */
+  /** From when on a blocked response means that the client isn't reading. Undefined if the response isn't blocked. */
   readonly blockedSinceMs: number | undefined;
   /** Counts the bytes of a blocked response. Undefined if a reservation covers them. */
   unsent: { count(channel: Channel, bytes: number): void } | undefined;

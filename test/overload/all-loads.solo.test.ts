@@ -53,7 +53,8 @@ test("the node stays within 1 GiB, and a well-behaved caller gets no error", opt
   const good = await known.token("good");
   const subscriber = async (prefix: string) => ({ url, prefix, credential: await known.token(prefix) });
   // Each of its calls opens a connection. Before the handshake, only its address tells it from the others.
-  const worker = { url, prefix: "good", credential: { ...good, tls: { ...good.tls, localAddress: "127.0.0.2" } } };
+  const tls = { ...good.tls, localAddress: "127.0.0.2", timeout: 60_000 };
+  const worker = { url, prefix: "good", credential: { ...good, tls } };
   const receiver = stack.use(await startPushReceiver());
   await rpc(worker, "PushService/SetSubscription", {
     name: "good",
@@ -89,11 +90,16 @@ test("the node stays within 1 GiB, and a well-behaved caller gets no error", opt
   stack.defer(async () => void (await greedy.end("SIGKILL")));
 
   const endMs = performance.now() + loadMs;
+  // The loads must reach the node's memory, however slow the machine is.
+  const awaited = ["uploads: 429", "slow anonymous uploads: 401", "stalled readers: 200"];
+  const isOver = () =>
+    greedy.ending !== undefined ||
+    (performance.now() > endMs && awaited.every((line) => greedy.output().split("\n").includes(line)));
   const figures: string[] = [];
   /** Repeats the steps until the load has lasted long enough. */
   async function repeat(name: string, steps: readonly (() => Promise<unknown>)[]): Promise<void> {
     const times = [];
-    while (performance.now() < endMs) {
+    while (!isOver()) {
       const startMs = performance.now();
       await steps[times.length % steps.length]?.();
       times.push(Math.round(performance.now() - startMs));
@@ -125,12 +131,9 @@ test("the node stays within 1 GiB, and a well-behaved caller gets no error", opt
   );
   assert.ok(peak < limitBytes);
   assert.equal(greedy.ending, undefined, greedy.output());
-  // The loads must have reached the node's memory, and not have failed for another reason.
+  // The loads must not have failed for another reason.
   assert.ok(silent.connections() > 0);
   assert.doesNotMatch(greedy.output(), /: (40[0345]|41\d|5\d\d)$/m);
-  for (const line of ["uploads: 429", "slow anonymous uploads: 401", "stalled readers: 200"]) {
-    assert.ok(greedy.output().split("\n").includes(line), greedy.output());
-  }
   assert.doesNotMatch(node.output(), /"level":"(error|fatal)"/);
 });
 

@@ -3,6 +3,7 @@
  * for each status that a load gets for the first time.
  * @module
  */
+import { once } from "node:events";
 import * as fs from "node:fs";
 import * as http2 from "node:http2";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,7 +19,8 @@ export interface GreedyPlan {
 }
 
 const plan: GreedyPlan = JSON.parse(fs.readFileSync(process.argv[2] ?? "", "utf8"));
-const { url, ca } = plan;
+const { url } = plan;
+const secureContext = tls.createSecureContext({ ca: plan.ca });
 const [catching, reader, uploader, packer, browser, ...stalling] = plan.users;
 const uploads = appendsTo("greedy/uploads", 4e6);
 const reads = [...readsOf("greedy/large"), ...followsOf("greedy/large")];
@@ -46,12 +48,12 @@ const loads: Record<string, Load> = {
   "unread pages": { calls: 2, requests: [page], users: [browser], stalls: "reading", streams: 1000 },
 };
 
-/** Each call is repeated at this interval, all at once. */
+/** A round opens its connections, makes all calls at once, and disconnects after this time. */
 const roundMs = 20_000;
 const printed = new Set<string>();
 
 for (;;) {
-  const open = Object.entries(loads).flatMap(([name, load]) => {
+  const opening = Object.entries(loads).flatMap(([name, load]) => {
     const report = (status: unknown) => {
       const line = `${name}: ${status}`;
       if (!printed.has(line)) console.log(line);
@@ -64,30 +66,35 @@ for (;;) {
       return (request.isHttp2 ? overHttp2 : overHttp1)({ ...request, headers }, load, report);
     });
   });
+  const open = await Promise.all(opening);
+  for (const { begin } of open) begin();
   await sleep(roundMs);
-  for (const connection of open) connection.destroy();
+  for (const { connection } of open) connection.destroy();
 }
 
-function overHttp1({ path, headers, body }: FrontRequest, { stalls }: Load, report: (status: unknown) => void) {
+async function overHttp1({ path, headers, body }: FrontRequest, { stalls }: Load, report: (status: unknown) => void) {
   const { hostname: host, port } = new URL(url);
   const fields = Object.entries({ ...headers, host, "content-length": body?.length ?? 0 });
-  const socket = tls.connect({ host, port: Number(port), ca }, () => {
+  const socket = tls.connect({ host, port: Number(port), secureContext }).on("error", () => {});
+  await once(socket, "secureConnect");
+  const begin = () => {
     socket.write(
       `${body ? "POST" : "GET"} ${path} HTTP/1.1\r\n${fields.map((f) => `${f.join(": ")}\r\n`).join("")}\r\n`,
     );
     if (body) socket.write(stalls === "sending" ? body.subarray(0, -1) : body);
-  });
+  };
   socket.once("data", (head: Buffer) => {
     report(head.toString("latin1", 9, 12));
     if (stalls === "reading") socket.pause();
   });
-  return socket.on("error", () => {});
+  return { connection: socket, begin };
 }
 
-function overHttp2({ path, headers, body }: FrontRequest, load: Load, report: (status: unknown) => void) {
+async function overHttp2({ path, headers, body }: FrontRequest, load: Load, report: (status: unknown) => void) {
   const settings = load.stalls === "reading" ? { initialWindowSize: 0 } : {};
-  const session = http2.connect(url, { ca, settings, maxSessionMemory: 1_000 });
-  session.once("remoteSettings", () => {
+  const session = http2.connect(url, { secureContext, settings, maxSessionMemory: 1_000 }).on("error", () => {});
+  await once(session, "remoteSettings");
+  const begin = () => {
     for (let count = 0; count < (load.streams ?? 1); count++) {
       const stream = session.request({ ...headers, ":method": body ? "POST" : "GET", ":path": path });
       stream.on("response", (head) => report(head[":status"])).on("error", () => {});
@@ -95,6 +102,6 @@ function overHttp2({ path, headers, body }: FrontRequest, load: Load, report: (s
       if (load.stalls === "sending") stream.write(body?.subarray(0, -1));
       else stream.end(body);
     }
-  });
-  return session.on("error", () => {});
+  };
+  return { connection: session, begin };
 }

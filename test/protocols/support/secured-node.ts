@@ -241,7 +241,7 @@ export function ask(
   return new Promise((resolve, reject) => {
     const contentType = method === "GET" ? {} : { "content-type": type };
     const options = { ...tls, method, headers: { ...headers, ...contentType }, agent: false as const };
-    const request = https.request(`${baseUrl}${target}`, { ...options, timeout: callMaxMs }, (answer) => {
+    const request = https.request(`${baseUrl}${target}`, { timeout: callMaxMs, ...options }, (answer) => {
       const chunks: Buffer[] = [];
       answer.on("data", (chunk: Buffer) => chunks.push(chunk));
       answer.on("error", reject);

@@ -500,3 +500,42 @@ test("a stream is created at another address if the first node is cut off", asyn
   assert.deepEqual(cluster.taken(), ["a CreateStream", "b CreateStream"]);
   await tailrace.close();
 });
+
+test("a tail leaves each node only once for one stale stream, and continues without waiting for a listing", async () => {
+  const { now } = Date;
+  let skippedMs = 0;
+  const tails: string[] = [];
+  const transport = (address: string) =>
+    createRouterTransport(({ service }) => {
+      service(StreamService, {
+        listStreams: () => {
+          assert.deepEqual(tails, []);
+          return { streams: [1n, 2n].map((id) => ({ name: `s/${id}`, id })) };
+        },
+      });
+      service(LogService, {
+        tail: async function* () {
+          assert.ok(tails.push(address) <= 3);
+          for (let heartbeats = 0; heartbeats < 10; heartbeats++) {
+            yield { stream: 0, frame: { case: "heartbeat", value: { stale: true } } };
+            yield { stream: 1, frame: { case: "heartbeat", value: {} } };
+            skippedMs += 5_000;
+          }
+          yield { stream: 1, frame: { case: "batch", value: { recordCount: 1, payload: Uint8Array.of(0x0a, 0) } } };
+        },
+      });
+    });
+  Date.now = () => now() + skippedMs;
+  try {
+    await using client = connect(["http://a", "http://b"], {
+      transport,
+      picker: "configured",
+      resolver: async function* () {},
+    });
+    const stale: string[] = [];
+    for await (const _ of client.follow("s/", { onStaleness: (stream) => stale.push(stream) })) break;
+    assert.deepEqual({ tails, stale }, { tails: ["http://a", "http://b", "http://a"], stale: ["s/1"] });
+  } finally {
+    Date.now = now;
+  }
+});

@@ -15,7 +15,13 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import { Code, type Transport } from "@connectrpc/connect";
 import { RecentValues } from "../base/recent-values.ts";
 import { Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
-import { Consistency, type ReadRequestSchema, Routing } from "../wire/gen/tailrace/v1/log_pb.ts";
+import {
+  Consistency,
+  type ReadRequestSchema,
+  Routing,
+  type TailRequest,
+  type TailResponse,
+} from "../wire/gen/tailrace/v1/log_pb.ts";
 import { createClient, once, type TailraceClient } from "./client.ts";
 import { isCopyFailure, type RequestError, stalenessOf, toRequestError } from "./errors.ts";
 import type { PickedCall, Picker, ReachableNode } from "./picker.ts";
@@ -71,6 +77,8 @@ const avoidMs = 60_000;
 const staleMs = 12_000;
 /** A streaming call stays at a stale node for at least this long. The other nodes may have just rejected it. */
 const stayMinMs = 3_000;
+/** A tail with fresh streams leaves each node only once in this time for a stream that stays stale. */
+const leaveAgainMs = 300_000;
 
 /** An address, and the state of the node at that address. */
 class Node implements ReachableNode {
@@ -127,6 +135,8 @@ interface KnownStream {
   reader?: Node;
   /** The value of `#recoveries` at the time that `reader` was picked to serve this stream's reads. */
   recoveries?: number;
+  /** When a tail left each node, by URL, since the stream was last fresh. */
+  leftAtMs?: Record<string, number>;
 }
 
 export class ClusterTransport implements Transport {
@@ -182,7 +192,7 @@ export class ClusterTransport implements Transport {
 
   stream: Transport["stream"] = async (method, signal, timeoutMs, header, input, contextValues) => {
     this.#maintain();
-    const open = async (node: Node, messages: typeof input, ended = () => {}) => {
+    const open = async (node: Node, messages: typeof input, request: object, ended = () => {}) => {
       const call = this.#enter(node, signal);
       const end = () => {
         call.leave();
@@ -192,11 +202,7 @@ export class ClusterTransport implements Transport {
         this.#failed(node, toRequestError(error, signal), method.name === "AppendStream");
       try {
         const response = await node.transport.stream(method, call.signal, timeoutMs, header, messages, contextValues);
-        const staysUntilMs = Date.now() + stayMinMs;
-        const check = (message: object) => {
-          const staleness = this.#whyLeave(node, message);
-          if (staleness && Date.now() >= staysUntilMs) throw staleness;
-        };
+        const check = this.#stalenessCheck(node, request);
         return { ...response, message: watched(response.message, check, failed, end) };
       } catch (error) {
         // Unimplemented is not the node's fault: fetch can't open an `AppendStream` to any node.
@@ -211,7 +217,7 @@ export class ClusterTransport implements Transport {
     const first = requests.next();
     if (method.methodKind === "server_streaming") {
       const { done, value } = await first;
-      if (!done) return await this.#send(method.name, value, signal, (node, sent) => open(node, once(sent)));
+      if (!done) return await this.#send(method.name, value, signal, (node, sent) => open(node, once(sent), sent));
     }
     const named = first.then(({ value }) => callOf(method.name, value ?? {}));
     const known = named.then((call) => {
@@ -222,7 +228,7 @@ export class ClusterTransport implements Transport {
     const ended = () => known.then((stream) => Object.assign(stream, { appendedAtMs: Date.now() })).catch(() => {});
     // If the node doesn't depend on the first request, open the call at once, so an unreachable node is noticed early.
     const call = picks ? await named : undefined;
-    return await open(this.#pick(call, new Set(), true).node, resumed(first, requests), ended);
+    return await open(this.#pick(call, new Set(), true).node, resumed(first, requests), {}, ended);
   };
 
   /** Sends a call, and retries it on other nodes while that is safe. */
@@ -318,6 +324,28 @@ export class ClusterTransport implements Transport {
     let nodes = [...this.#nodes.values()].filter((node) => !tried.has(node));
     if (nodes.some((node) => node.isFresh)) nodes = nodes.filter((node) => nowMs >= node.staleUntilMs);
     return nodes.sort((a, b) => Math.max(a.avoidUntilMs, nowMs) - Math.max(b.avoidUntilMs, nowMs));
+  }
+
+  /** Returns a check for the messages of a streaming call. It throws if the call should continue at another node. */
+  #stalenessCheck(node: Node, { streams = [] }: Partial<TailRequest>): (message: object) => void {
+    const staysUntilMs = Date.now() + stayMinMs;
+    const all = streams.map(({ stream }) => this.#known(stream));
+    const fresh = new Set(all);
+    return (message: Partial<TailResponse>) => {
+      const known = all[message.stream ?? 0] ?? {};
+      const kind = message.frame?.case;
+      if (kind === "end" || stalenessOf(message)) fresh.delete(known);
+      else if (kind === "heartbeat") {
+        fresh.add(known);
+        known.leftAtMs = {};
+      }
+      // A stream without a leader is stale on every node, and each move interrupts the other streams.
+      if (fresh.size > 0 && Date.now() < (known.leftAtMs?.[node.url] ?? 0) + leaveAgainMs) return;
+      const staleness = this.#whyLeave(node, message);
+      if (!staleness || Date.now() < staysUntilMs) return;
+      for (const each of all) each.leftAtMs = { ...each.leftAtMs, [node.url]: Date.now() };
+      throw staleness;
+    };
   }
 
   /** Records whether a message says that its node is stale. Returns an error if so, and another node may be better. */

@@ -182,15 +182,16 @@ export class SilenceError extends RequestError {
   }
 }
 
+export class StaleError extends RequestError {
+  constructor(message = "the node has lost contact with the leader, and may lack records") {
+    super("refused", Code.Unavailable, message);
+  }
+}
+
 /** Returns an error if a response, or a frame of a tail, says that its node is stale. */
 export function stalenessOf(message: object): RequestError | undefined {
   const { stale, frame } = message as { stale?: boolean; frame?: { value?: { stale?: boolean } } };
-  if (!(stale ?? frame?.value?.stale)) return undefined;
-  return new RequestError(
-    "refused",
-    Code.Unavailable,
-    "the node has lost contact with the leader, and may lack records",
-  );
+  return (stale ?? frame?.value?.stale) ? new StaleError() : undefined;
 }
 
 /** Whether the node can't read its copy of the stream. Other nodes may have an intact copy. */

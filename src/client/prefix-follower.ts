@@ -17,7 +17,7 @@ import { type Stream, StreamState } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../wire/position.ts";
 import type { NodeClient } from "./client.ts";
 import { type CommitConditions, Cursor } from "./cursor.ts";
-import { hasTooManyOpen, isDeletion, RequestError, stalenessOf, toRequestError } from "./errors.ts";
+import { hasTooManyOpen, isDeletion, RequestError, StaleError, stalenessOf, toRequestError } from "./errors.ts";
 import { noDigest, type StartPosition } from "./reader.ts";
 import {
   backoffMs,
@@ -54,6 +54,8 @@ export interface PrefixReadOptions extends VisibilityOptions {
   readonly onUndecodable?:
     | ((error: TypeError, record: StoredRecord<Uint8Array> & { readonly stream: string }) => unknown)
     | undefined;
+  /** Called with an error when a stream turns stale or unavailable, and without one when it is current again. */
+  readonly onStaleness?: ((stream: string, why: RequestError | undefined) => unknown) | undefined;
   /** Ends reading, without an error. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -129,6 +131,8 @@ export class PrefixFollower {
    * existing streams, not as new ones.
    */
   readonly #unavailable = new Set<bigint>();
+  /** Whether a stream was last reported as stale, by name. */
+  readonly #isStale = new RecentValues<boolean>(forgottenMax);
   #isFirstList = true;
   #isWatching = false;
   /** Until this time, the latest listing is known to be complete. Only polling needs a newer one. */
@@ -150,8 +154,23 @@ export class PrefixFollower {
       events?.onFailed(why);
     };
     const skipsDeleted = options.ifDeleted !== undefined;
-    this.#tails = new TailSet(client, { tailsMax, skipsDeleted, signal, events: { ...events, onFailed } });
+    this.#tails = new TailSet(client, {
+      tailsMax,
+      skipsDeleted,
+      signal,
+      onStaleness: this.#onStaleness,
+      events: { ...events, onFailed },
+    });
   }
+
+  readonly #onStaleness = (stream: string, why: RequestError | undefined): void => {
+    if (!why === !this.#isStale.get(stream)) return;
+    this.#isStale.set(stream, why !== undefined);
+    // An error of the listener must not pass for a failure of the call.
+    Promise.resolve()
+      .then(() => this.#options.onStaleness?.(stream, why))
+      .catch(console.error);
+  };
 
   /** Yields each stream's parts in order and without gaps, until the signal aborts. @throws {RequestError} */
   parts(): AsyncGenerator<PartOfStream, void> {
@@ -340,9 +359,11 @@ export class PrefixFollower {
     if ((this.#positions.get(id)?.stream ?? name) !== name) this.#forgetLost(id);
     const known = this.#positions.get(id);
     const isUnavailable = state === StreamState.UNAVAILABLE;
+    if (isUnavailable && !known?.hasEnded) this.#onStaleness(name, new StaleError("no replica can serve the stream"));
     // A recreated stream waits until the tail of its predecessor has ended, so that their records don't mix.
     if (isUnavailable || (known === undefined && chosenNames.has(name))) {
-      if (known !== undefined) Object.assign(known, { missing: 1, isListed: false, isChosen: false });
+      if (known !== undefined)
+        Object.assign(known, { missing: 1, isListed: false, isChosen: false, isUnchecked: true });
       else if (this.#isFirstList) this.#unavailable.add(id);
       this.#calmUntilMs = 0;
       return undefined;

@@ -11,7 +11,16 @@ import { Waker } from "../base/waker.ts";
 import { Form, PositionSchema, TailEndReason, type TailResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import type { TailraceClient } from "./client.ts";
-import { hasLostRecords, hasTooManyOpen, isDeletion, RequestError, SilenceError, toRequestError } from "./errors.ts";
+import {
+  hasLostRecords,
+  hasTooManyOpen,
+  isDeletion,
+  RequestError,
+  SilenceError,
+  StaleError,
+  stalenessOf,
+  toRequestError,
+} from "./errors.ts";
 import { partOf } from "./follower.ts";
 import { atOffset, noDigest, type ReadPart, type StartPosition } from "./reader.ts";
 import { backoffMs, pause, silenceMaxMs, Watchdog } from "./retry.ts";
@@ -60,6 +69,8 @@ export interface TailSetOptions {
   readonly tailsMax: number;
   readonly skipsDeleted: boolean;
   readonly events: Partial<TailEvents>;
+  /** Called at each heartbeat. */
+  readonly onStaleness: (stream: string, why: RequestError | undefined) => void;
   readonly signal: AbortSignal;
 }
 
@@ -193,7 +204,7 @@ export class TailSet {
   /** Unless the failure is handled here, the next `assign` opens the tail again. */
   #onTailFailed(tail: OpenTail, failure: RequestError): void {
     this.#end(tail);
-    if (this.#adapt(tail.positions, failure)) {
+    if (failure instanceof StaleError || this.#adapt(tail.positions, failure)) {
       this.assign(this.#positions);
       return;
     }
@@ -277,6 +288,7 @@ export class TailSet {
     if (frame.case === "end" && frame.value.reason === TailEndReason.DELETED) this.#drop(position, "deleted");
     else position.problem = undefined;
     if (frame.case === "heartbeat") {
+      this.#options.onStaleness(position.stream, stalenessOf(frame.value));
       if (position.start) position.next = toPosition(frame.value.nextOffset, "next_offset");
       position.start = undefined;
       position.previousDigest = frame.value.digest?.slice() ?? position.previousDigest;

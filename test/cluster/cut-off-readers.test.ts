@@ -60,6 +60,8 @@ test("the readers of a cut-off node move on, or learn that they are stale", opti
     await until(() => confined.connection.state === "offline");
     const tookMs = performance.now() - cutAtMs;
     assert.ok(tookMs < noticeMaxMs, `${tookMs} ms`);
+    // A load balancer may choose this node again.
+    assert.match(await (await fetch(`${rest}?follow=true`)).text(), /"stale":true.*event: reconnect/s);
 
     await collect("late", confined.stream(name, { codec: text }).read());
     assert.ok(seen.has("late before"));

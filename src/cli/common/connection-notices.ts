@@ -8,12 +8,28 @@ const restartMaxMs = 5_000;
 const throttledMaxMs = 5_000;
 /** Maximum number of reasons shown for one outage. */
 const reasonsMax = 10;
+/** Maximum number of stale streams that are named at a time. */
+const staleStreamsMax = 10;
 
 /** For a command that doesn't wait for the node to catch up. Returns whether the response is stale. */
 export function noticeIfStale(response: object): boolean {
   const why = stalenessOf(response);
   if (why) notice(sentences(why.message, "Use another node with --server, or try again later"));
   return why !== undefined;
+}
+
+/** Reports on stderr which of several followed streams are stale or unavailable, and when they recover. */
+export function staleStreamNotices(): (stream: string, why: RequestError | undefined) => void {
+  const shown = new Set<string>();
+  return (stream, why) => {
+    if (why === undefined) {
+      if (shown.delete(stream)) notice(`stream "${stream}" is current again`);
+    } else if (shown.size < staleStreamsMax) {
+      shown.add(stream);
+      const next = shown.size < staleStreamsMax ? "Waiting" : "Waiting. Further streams are not named";
+      notice(sentences(`stream "${stream}": ${why.message}`, next));
+    }
+  };
 }
 
 /** Reports outages, reconnections and throttling on stderr, without repeating a reason. */

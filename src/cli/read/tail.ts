@@ -14,7 +14,7 @@ import { checkStreamPattern, coversStream } from "../../model/stream-pattern.ts"
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { connectToCluster } from "../common/cluster-connection.ts";
-import { connectionNotices } from "../common/connection-notices.ts";
+import { connectionNotices, staleStreamNotices } from "../common/connection-notices.ts";
 import { shownCredential } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
@@ -95,6 +95,7 @@ function followerOf(
     crowded: { streams: tailedStreamsMax, tailsMax: crowdedTailsMax, onReached: () => notice(crowdedNotice) },
     failsFast: true,
     events: noticesOf(unmatched),
+    onStaleness: staleStreamNotices(),
     signal,
   });
 }

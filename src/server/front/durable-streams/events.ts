@@ -92,6 +92,7 @@ class Events implements EventEncoder {
       case "end":
         return frame.reason === "closed" && this.#state !== "closed" ? this.#control(frame.nextOffset, "closed") : [];
       case "absent":
+      case "unavailable":
       case "gap":
       case "end_all":
         return [];

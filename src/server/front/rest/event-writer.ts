@@ -74,6 +74,8 @@ export class EventWriter {
       }
       case "absent":
         return this.event("heartbeat", { stream, exists: false, caughtUp: true, stale: frame.stale });
+      case "unavailable":
+        return this.event("heartbeat", { stream, caughtUp: false, stale: true });
       case "gap": {
         const { startOffset, nextOffset } = frame;
         followed.position = { nextOffset, streamId: idOf(followed) };

@@ -112,7 +112,7 @@ async function follow(
     ({ stream, start }, at): EventStream => ({
       name: stream,
       notBeforeMicros: start.at === "time" ? start.micros : 0,
-      position: resumed[at] ?? { nextOffset: 0 },
+      position: resumed[at] ?? { nextOffset: start.at === "offset" ? start.offset : 0 },
     }),
   );
   const encoder = new RestEvents(new EventWriter(streams, values, hasDigests), followed.length);

@@ -3,7 +3,7 @@
  * @module
  */
 import { create, toBinary } from "@bufbuild/protobuf";
-import { AssertionError } from "../../../base/assert.ts";
+import { AssertionError, present } from "../../../base/assert.ts";
 import type { AppendResult, BatchSlice } from "../../../stream/types.ts";
 import { encodeAppendResponse } from "../../../wire/append-response.ts";
 import { type BatchForm, toBatchMessage } from "../../../wire/batch-message.ts";
@@ -99,6 +99,12 @@ function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
         digest,
         stale,
       };
+      return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
+    }
+    case "unavailable": {
+      const streamId = fromPosition(present(frame.streamId, "the Tail RPC waits only for a stream with an id"));
+      const nextOffset = fromPosition(frame.nextOffset);
+      const value = { streamId, nextOffset, highWatermark: nextOffset, caughtUp: false, stale: true };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
     }
     case "absent":

@@ -7,6 +7,7 @@
  *   without a read, a promise or a timer. Anything else wakes it, and its streams take turns again.
  * - A tail that waits for memory still sends heartbeats.
  * - A stream that waits for the archive gives up its turn and its memory, and wakes the tail when its batches arrive.
+ * - In a cluster, a tail begins without the streams that are unavailable, if another one is fresh.
  * - Waiting ends when the call ends or the node stops. If the node stops, each stream gets a last frame.
  * @module
  */
@@ -41,7 +42,7 @@ export interface TailCommand extends TailQuery {
   readonly onSent?: ((slices: readonly BatchSlice[]) => void) | undefined;
   /**
    * Ends a tail when all its streams turn stale, after their last records. That takes a reader that reconnects by itself
-   * back to its load balancer. A tail that begins stale stays open: its reader has found no better node.
+   * back to its load balancer. A tail that begins stale stays for `staleStayMs`, since there may be no better node.
    */
   readonly endsIfStale?: true;
 }
@@ -52,6 +53,13 @@ export type TailFrame =
   | { readonly kind: "heartbeat"; readonly stream: number; readonly heartbeat: TailHeartbeat }
   /** The heartbeat of a stream that doesn't exist yet. */
   | { readonly kind: "absent"; readonly stream: number; readonly stale?: true | undefined }
+  /** The heartbeat of a stream that the node can't read yet. It repeats the position in the request. */
+  | {
+      readonly kind: "unavailable";
+      readonly stream: number;
+      readonly streamId: number | undefined;
+      readonly nextOffset: number;
+    }
   | { readonly kind: "gap"; readonly stream: number; readonly startOffset: number; readonly nextOffset: number }
   | {
       readonly kind: "end";
@@ -94,6 +102,7 @@ export interface TailHeartbeat {
 
 /** How long a client should wait before it reconnects. */
 const retryAfterMs = 1000;
+const staleStayMs = 5_000;
 /** How long a stopping node waits for a client that has stopped reading. The client can continue at another node. */
 const lastFramesStallMaxMs = 2_000;
 /**
@@ -110,6 +119,10 @@ const heartbeatAfterBytes = 16 << 10;
 const atOnceMaxCost = 16 << 10;
 /** Maximum number of late reads whose batches a tail keeps until their turn. The others are repeated. */
 const lateReadsMax = 4;
+/** A tail opens its streams one by one, but waits only this long before it turns to the next. */
+const openingTurnMs = 50;
+/** After this time, the streams that are still opening count as unavailable. */
+const openingMaxMs = 2_000;
 
 /**
  * Sends frames until all streams have ended, the node stops, or the call ends.
@@ -119,7 +132,7 @@ export function tail(api: ApiContext, query: TailCommand, call: Call): Promise<v
   return new Promise((resolve, reject) => new Tail(api, query, call, { resolve, reject }).start());
 }
 
-type Followed = FollowedStream | MissingStream;
+type Followed = FollowedStream | MissingStream | OpeningStream;
 
 interface Outcome {
   resolve(): void;
@@ -135,8 +148,8 @@ class Tail {
   isIdle = false;
   /** Number of streams that keep the result of a late read. */
   lateReads = 0;
-  /** Whether a heartbeat was not stale. */
-  wasFresh = false;
+  /** From this time on, `endsIfStale` applies. A heartbeat that is not stale resets it to 0. */
+  staysUntilMs: number;
   readonly #outcome: Outcome;
   #open: Followed[] = [];
   #stopDrain: (() => void) | undefined;
@@ -151,6 +164,7 @@ class Tail {
     this.query = query;
     this.call = call;
     this.#outcome = outcome;
+    this.staysUntilMs = api.clock.monotonicMs() + staleStayMs;
     this.memory = new TailMemory(api.responseMemory, call, this.wake);
   }
 
@@ -192,9 +206,31 @@ class Tail {
     call.onEnd(this.wake);
     this.#stopDrain = api.drain.onDrain(this.#leave);
     this.#stopCounting = api.clients.tailing(call, query.streams.length);
-    for (const [number, request] of query.streams.entries())
-      this.#open.push((await find(this, number, request)) ?? new MissingStream(this, number, request));
+    const mayBeginEarly = query.streams.length > 1 && openStreams(api).isStale !== undefined;
+    const opening: OpeningStream[] = [];
+    for (const [number, request] of query.streams.entries()) {
+      if (mayBeginEarly && mayOpenLate(request)) {
+        const stream = new OpeningStream(this, number, request);
+        opening.push(stream);
+        this.#open.push(stream);
+        if (await settlesWithin(api.clock, stream.attempt, openingTurnMs)) stream.check();
+      } else this.#open.push(await openStream(this, number, request));
+    }
+    if (opening.length > 0) await this.#awaitOpening(opening);
     for (const stream of this.#open) await this.send(stream.heartbeat());
+  }
+
+  async #awaitOpening(opening: readonly OpeningStream[]): Promise<void> {
+    const attempts = Promise.all(opening.map(({ attempt }) => attempt));
+    const opened = () => this.#open.map((each) => (each instanceof OpeningStream && each.opened) || each);
+    const hasFresh = () => opened().some(({ isStale }) => !isStale);
+    await settlesWithin(this.api.clock, attempts, openingMaxMs);
+    if (!hasFresh()) await attempts;
+    for (const stream of opening) stream.check();
+    // This node may be cut off. An error sends the reader to another one.
+    const failed = opening.find((stream) => stream.opened === undefined);
+    if (failed !== undefined && !hasFresh()) throw failed.error;
+    this.#open = opened();
   }
 
   readonly #leave = (): void => {
@@ -217,7 +253,8 @@ class Tail {
           this.#open = this.#open.flatMap((stream) => stream.successor ?? []);
       } while (this.#isDue && this.#open.length > 0);
       const isStuck = this.#open.length > 0 && this.#open.every((stream) => stream.isStuck);
-      if (isStuck && this.wasFresh && query.endsIfStale) throw streamStale(query.streams[0]?.stream ?? "");
+      if (isStuck && query.endsIfStale && api.clock.monotonicMs() >= this.staysUntilMs)
+        throw streamStale(query.streams[0]?.stream ?? "");
     } catch (error) {
       this.#close();
       return this.#outcome.reject(error);
@@ -353,13 +390,17 @@ class FollowedStream implements FeedReader {
     return this.#hasEnded ? undefined : this;
   }
 
+  get isStale(): boolean {
+    return this.stream.isStale?.() === true;
+  }
+
   heartbeat(): TailFrame {
     const { id, highWatermark, logStart } = this.stream;
     const caughtUp = this.#nextOffset >= highWatermark;
     this.#offer = undefined;
     this.#wasCaughtUp ||= caughtUp;
-    const stale = this.stream.isStale?.() || undefined;
-    this.#tail.wasFresh ||= !stale;
+    const stale = this.isStale || undefined;
+    if (!stale) this.#tail.staysUntilMs = 0;
     this.isStuck = stale === true && caughtUp;
     const heartbeat = {
       streamId: id,
@@ -595,11 +636,15 @@ class MissingStream {
     this.#stopWatching = openStreams(api).onChange((events) => events.some(isCreation) && wake());
   }
 
+  get isStale(): boolean {
+    const state = this.#tail.api.state();
+    return state.kind === "serving" && state.streams.isStale?.() === true;
+  }
+
   heartbeat(): TailFrame {
     this.lastFrameMs = this.#tail.api.clock.monotonicMs();
-    const state = this.#tail.api.state();
-    const stale = (state.kind === "serving" && state.streams.isStale?.()) || undefined;
-    this.#tail.wasFresh ||= !stale;
+    const stale = this.isStale || undefined;
+    if (!stale) this.#tail.staysUntilMs = 0;
     this.isStuck = stale === true;
     return { kind: "absent", stream: this.#number, stale };
   }
@@ -637,6 +682,94 @@ class MissingStream {
     const { stream: prefix } = this.#request;
     return state.kind === "serving" && state.streams.list({ prefix, limit: 1 }).streams[0]?.name === prefix;
   }
+}
+
+/** A stream that opens in the background, and tries again for as long as it is unavailable. */
+class OpeningStream {
+  lastFrameMs = 0;
+  readonly isStale = true;
+  readonly isStuck = true;
+  successor: Followed | undefined = this;
+  /** The first attempt. Never rejects. */
+  readonly attempt: Promise<void>;
+  opened: FollowedStream | MissingStream | undefined;
+  /** Why the latest attempt has failed. */
+  error: unknown;
+  readonly #tail: Tail;
+  readonly #number: number;
+  readonly #request: TailedStream;
+  readonly #nextOffset: number;
+  #retry: Timer | undefined;
+  #isStopped = false;
+
+  constructor(tail: Tail, number: number, request: TailedStream) {
+    this.#tail = tail;
+    this.#number = number;
+    this.#request = request;
+    this.#nextOffset = request.start.at === "offset" ? request.start.offset : 0;
+    this.attempt = this.#open();
+  }
+
+  async #open(): Promise<void> {
+    const tail = this.#tail;
+    try {
+      this.opened = await openStream(tail, this.#number, this.#request);
+    } catch (error) {
+      this.error = error;
+      if (isNotReady(error)) this.#retry = tail.api.clock.after(retryAfterMs, () => void this.#open());
+    }
+    if (this.#isStopped) this.stop();
+    else tail.wake();
+  }
+
+  /** Throws an error that no retry can fix. */
+  check(): void {
+    if (this.error !== undefined && !isNotReady(this.error)) throw this.error;
+  }
+
+  heartbeat(): TailFrame {
+    this.lastFrameMs = this.#tail.api.clock.monotonicMs();
+    return {
+      kind: "unavailable",
+      stream: this.#number,
+      streamId: this.#request.streamId,
+      nextOffset: this.#nextOffset,
+    };
+  }
+
+  end(reason: "reconnect"): TailFrame {
+    this.stop();
+    this.successor = undefined;
+    return { kind: "end", stream: this.#number, reason, nextOffset: this.#nextOffset };
+  }
+
+  async turn(): Promise<void> {
+    const { api, query } = this.#tail;
+    this.check();
+    this.successor = this.opened ?? this;
+    if (this.opened !== undefined || api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs)
+      await this.#tail.send(this.successor.heartbeat());
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#retry?.cancel();
+    this.opened?.stop();
+  }
+}
+
+/**
+ * Whether the request alone says where the reader would resume. Only readers that can wait for a missing stream accept a
+ * heartbeat without an id. A reader that has given an end expects the tail to finish.
+ */
+function mayOpenLate({ start, streamId, endOffset, ifMissing }: TailedStream): boolean {
+  if (endOffset !== undefined) return false;
+  if (ifMissing === undefined) return start.at === "offset" && streamId !== undefined;
+  return start.at === "offset" || start.at === "earliest";
+}
+
+async function openStream(tail: Tail, number: number, request: TailedStream): Promise<FollowedStream | MissingStream> {
+  return (await find(tail, number, request)) ?? new MissingStream(tail, number, request);
 }
 
 /**

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
+import { timestampNow } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
 import { ConsumerService } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
@@ -98,6 +99,28 @@ test("a stream that initially has no leader is followed from its cursor, or from
     return value?.offset;
   };
   assert.deepEqual([await first({ cursor: "audit" }), await first({ from: "latest" }), await first({})], [3, 5, 0]);
+});
+
+test("latest includes the records that an unavailable stream gets before it is listed again", async () => {
+  let lists = 0;
+  const transport = createRouterTransport(({ service }) => {
+    service(StreamService, {
+      listStreams: () => {
+        if (lists++ === 0) return { streams: [{ name: "a/x", id: 1n, state: StreamState.UNAVAILABLE }] };
+        return { streams: [{ name: "a/x", id: 1n, highWatermark: 5n, lastAppendTime: timestampNow() }] };
+      },
+    });
+    service(LogService, {
+      tail: async function* ({ streams }) {
+        const at = streams[0]?.start?.at;
+        const startOffset = at?.case === "offset" ? at.value : at?.case === "appendTime" ? 2n : 5n;
+        yield { frame: { case: "heartbeat", value: { nextOffset: startOffset } } };
+        yield { frame: { case: "batch", value: { startOffset, recordCount: 1, payload: Uint8Array.of(0x0a, 0) } } };
+      },
+    });
+  });
+  const { value } = await quickly(() => connect("http://a", { transport }).follow("a/", { from: "latest" }).next());
+  assert.equal(value?.offset, 2);
 });
 
 /** Follows two streams while the node rejects commits for "a/x". Returns the committed cursors and any error. */

@@ -15,6 +15,7 @@ import { RecentValues } from "../base/recent-values.ts";
 import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { type Stream, StreamState } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../wire/position.ts";
+import { fromMicros, toMicros } from "../wire/timestamp.ts";
 import type { NodeClient } from "./client.ts";
 import { type CommitConditions, Cursor } from "./cursor.ts";
 import { hasTooManyOpen, isDeletion, RequestError, StaleError, stalenessOf, toRequestError } from "./errors.ts";
@@ -134,6 +135,7 @@ export class PrefixFollower {
   /** Whether a stream was last reported as stale, by name. */
   readonly #isStale = new RecentValues<boolean>(forgottenMax);
   #isFirstList = true;
+  #firstListAtMs = 0;
   #isWatching = false;
   /** Until this time, the latest listing is known to be complete. Only polling needs a newer one. */
   #calmUntilMs = 0;
@@ -310,6 +312,7 @@ export class PrefixFollower {
 
   async #list(signal: AbortSignal): Promise<void> {
     const { prefix, from, includes, failsFast, events } = this.#options;
+    this.#firstListAtMs ||= Date.now();
     if (this.#isFirstList) this.#cursors = await this.#findCursors(signal);
     this.#calmUntilMs = Date.now() + calmListEveryMs;
     const repeat = failsFast && this.#isFirstList ? whenAdmitted : whenAnswered;
@@ -327,7 +330,7 @@ export class PrefixFollower {
       for (const stream of page.streams) {
         if (includes?.(stream.name) === false) continue;
         const position = this.#onListed(stream, chosenNames);
-        if (position !== undefined && !this.#cursors.has(stream.id)) added.push(position);
+        if (position !== undefined && !position.start && !this.#cursors.has(stream.id)) added.push(position);
       }
       pageToken = page.nextPageToken;
     } while (pageToken !== "");
@@ -377,13 +380,8 @@ export class PrefixFollower {
       Object.assign(known, listed, { hasEnded: known.hasEnded && stream.closed });
       return undefined;
     }
-    const hasExisted = this.#isFirstList || this.#unavailable.delete(id);
     const { next, start, previousDigest }: SavedPosition = this.#forgotten.get(`${id} ${name}`) ??
-      this.#cursors.get(id) ?? {
-        next: hasExisted && this.#options.from === "latest" ? end : toPosition(stream.logStart, "log_start"),
-        start: hasExisted ? this.#options.start : undefined,
-        previousDigest: noDigest,
-      };
+      this.#cursors.get(id) ?? { ...this.#startIn(stream, end), previousDigest: noDigest };
     const position = {
       ...listed,
       stream: name,
@@ -396,6 +394,19 @@ export class PrefixFollower {
     };
     this.#positions.set(id, position);
     return position;
+  }
+
+  /** Where to start in a stream without a saved position. */
+  #startIn({ id, logStart, lastAppendTime }: Stream, end: number): Pick<StreamPosition, "next" | "start"> {
+    const { from, start } = this.#options;
+    const next = toPosition(logStart, "log_start");
+    if (this.#isFirstList) return { next: from === "latest" ? end : next, start };
+    if (!this.#unavailable.delete(id)) return { next };
+    if ((start?.case ?? from) !== "latest") return { next, start };
+    // The stream's end at the first listing is unknown, so only their time tells which records are new.
+    const micros = this.#firstListAtMs * 1_000;
+    const hasNew = lastAppendTime !== undefined && toMicros(lastAppendTime, "last_append_time") >= micros;
+    return hasNew ? { next, start: { case: "appendTime", value: fromMicros(micros) } } : { next: end };
   }
 
   /** Forgets a stream whose id belongs to another stream now. @throws {RequestError} Records of it were read. */

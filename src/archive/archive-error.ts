@@ -4,8 +4,9 @@ export class ArchiveError extends Error {
   /**
    * - `configuration`: the store's address, credentials or authorities are invalid, so no request was made.
    * - `denied`: the server has rejected the credentials.
+   * - `location`: the store doesn't have this cluster's archive.
    */
-  readonly kind: "failure" | "configuration" | "denied";
+  readonly kind: "failure" | "configuration" | "denied" | "location";
 
   constructor(message: string, kind: ArchiveError["kind"] = "failure") {
     super(message);

@@ -120,7 +120,7 @@ export class Folder implements OpenStore {
     ifMissing(error);
     if (this.#usedBy === "command" || (await fs.stat(this.#root).catch(ifMissing))) return;
     const hint = "Mount its volume, or create the folder. A node never creates it";
-    throw new ArchiveError(`Cannot use ${this.#root}: there is no such folder. ${hint}.`);
+    throw new ArchiveError(`Cannot use ${this.#root}: there is no such folder. ${hint}.`, "location");
   };
 
   async #attempt<T>(verb: string, key: string, work: (file: string) => Promise<T>): Promise<T> {

@@ -215,8 +215,15 @@ export class ServedArchive implements ArchiveView {
   }
 
   async claim(): Promise<boolean> {
+    const claiming = this.#claimAndReport();
+    if (await settlesWithin(systemClock, claiming, archiveProbeMaxMs)) return await claiming;
+    const why = `the claim to its location has not finished within ${archiveProbeMaxMs / 1000} s, and continues`;
+    throw notReady("Cannot begin to use the archive", why);
+  }
+
+  async #claimAndReport(): Promise<boolean> {
     try {
-      await this.#within(this.#claim(), archiveProbeMaxMs);
+      await this.#claim();
       this.#failedClaim = undefined;
       return true;
     } catch (error) {

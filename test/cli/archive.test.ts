@@ -83,6 +83,18 @@ test("without --archive, no request can give a stream a local retention", option
   assert.equal(await runOk(url, ["archive", "status"]), 'no archive: "tailrace serve --archive" gives one\n');
 });
 
+test("a slow claim makes the first use fail with an error that may be retried", options, async () => {
+  const bucket = await MemoryBucket.start();
+  const node = await startNode({ data: newPath(), args: archiveArgs(bucket.place), program: bucket.program() });
+  running.push(node);
+  const create = () =>
+    withClient(node.url, ({ streams }) => streams.createStream({ name: "a", settings: localRetention }));
+  const held = bucket.hold(/^PUT .*owner/);
+  await assert.rejects(create, /\[unavailable\].*has not finished within 3 s/);
+  (await held)();
+  await create();
+});
+
 test("the first use is rejected without the right to write, and status says why", options, async () => {
   const bucket = await MemoryBucket.start();
   bucket.before = ({ line }, response) => line.startsWith("PUT") && rejectWith(response, 403, "AccessDenied");

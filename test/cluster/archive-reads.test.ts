@@ -154,6 +154,16 @@ test("a replica whose credentials are rejected lets another node read", options,
   });
 });
 
+test("a replica with another location lets another node read", options, async () => {
+  const args = [...archiveArgs(`${bucket.place}/other`), ...otherArgs];
+  await cluster.node("o").restart({ program: bucket.program(), args });
+  await untilEvicted(clientOf("o"), "replicated", base);
+  await until(async () => {
+    assert.deepEqual(await readOffsets(clientOf("o"), "replicated"), range(0, end));
+    return bucket.requests.some(({ line }) => /^GET other\/archive\/\d/.test(line));
+  });
+});
+
 test("a follower that was restarted without an archive lets another node read", options, async () => {
   const id = replicated.follower;
   await untilEvicted(clientOf(id), "replicated", base);

@@ -65,7 +65,8 @@ export class Ownership {
   /** @throws {ArchiveError} The store doesn't have this cluster's archive. */
   async checkReadable(): Promise<"owned" | "adoptable"> {
     const { standing, owner } = await this.read();
-    if (standing === "absent" || standing === "foreign") throw new ArchiveError(this.explain(standing, owner));
+    if (standing === "absent" || standing === "foreign")
+      throw new ArchiveError(this.explain(standing, owner), "location");
     return standing;
   }
 

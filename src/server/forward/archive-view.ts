@@ -37,7 +37,10 @@ export interface ClusterArchives {
 export interface ArchiveView {
   /** Reads the owner object again. Never rejects, and takes at most `archiveProbeMaxMs`. */
   status(): Promise<ArchiveNode>;
-  /** Makes the cluster the owner of an unused location. Resolves with false if that fails; `status` has the error. */
+  /**
+   * Makes the cluster the owner of an unused location. Resolves with false if that fails; `status` has the error.
+   * @throws {TailraceError} `not_ready`: the store is slow, and the claim continues.
+   */
   claim(): Promise<boolean>;
   /** @throws {TailraceError} */
   adopt(options: { readonly force: boolean }): Promise<AdoptArchiveResponse>;

@@ -42,6 +42,12 @@ export function writeOwner(store: Store, owner: Owner): Promise<void> {
   return writeNote(store, ownerKey, owner);
 }
 
+/** The key of a claim that would block other candidates. @param nowMs By the store's clock. */
+export async function pendingClaim(store: Store, nowMs: number): Promise<string | undefined> {
+  const claims = await store.list(claimsFolder);
+  return claims.find(({ key, modifiedMs }) => !isDraft(key) && nowMs - modifiedMs <= claimMaxAgeMs)?.key;
+}
+
 /**
  * Writes the owner unless the store has one. Not every store has conditional writes, and some ignore the condition. So
  * each candidate writes a claim and then lists all claims: of two candidates, at least one sees the other. The one with

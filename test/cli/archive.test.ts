@@ -90,7 +90,7 @@ test("a slow claim makes the first use fail with an error that may be retried", 
   const create = () =>
     withClient(node.url, ({ streams }) => streams.createStream({ name: "a", settings: localRetention }));
   const held = bucket.hold(/^PUT .*owner/);
-  await assert.rejects(create, /\[unavailable\].*has not finished within 3 s/);
+  await assert.rejects(create, { reason: "NOT_READY", message: /has not finished within 3 s/ });
   (await held)();
   await create();
 });
@@ -112,6 +112,14 @@ test("the first use is rejected without the right to write, and status says why"
   assert.deepEqual([...bucket.objects.keys()], []);
   await create();
   assert.match(await runOk(node.url, ["archive", "status"]), /^owner +\w{32} \(this cluster\)$/m);
+});
+
+test("doctor names a claim that blocks the first use", options, async () => {
+  const archive = newPath();
+  fs.mkdirSync(`${archive}/archive/claims`, { recursive: true });
+  fs.writeFileSync(`${archive}/archive/claims/00`, "{}");
+  const { stdout } = await run("", ["doctor", "--data", newPath(), ...anyPort, "--archive", archive]);
+  assert.match(stdout, /^warning +archive .*archive\/claims\/00/ms);
 });
 
 test("doctor leaves nothing in an empty archive folder", options, async () => {

@@ -79,6 +79,18 @@ test("a forwarded append doesn't show a stream's settings to a mere writer", { t
   client.close();
 });
 
+test("the first policy names a node that doesn't respond", { timeout }, async () => {
+  await using cluster = await startCluster({ nodes: ["a", { role: "observer" }] });
+  const { url } = cluster.node("a");
+  await cluster.node("b").end("SIGKILL");
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body: "{}" };
+  const servers = async () => (await fetch(`${url}/tailrace.v1.ClusterService/GetServers`, request)).text();
+  await until(async () => /STATE_(SUSPECT|DEAD)/.test(await servers()));
+  const { stderr } = await run(url, ["acl", "allow", "anonymous", "administer"]);
+  assert.match(stderr, /node b doesn't respond.*without the policy/);
+  assert.doesNotMatch(stderr, /node a /);
+});
+
 test("a node with an open peer port that missed the first policy exits", { timeout, ...needsIsolation() }, async () => {
   const known = await Credentials.create(path.join(folder, "open-certs"));
   const admin = await known.certificate("root", { roles: ["admin"] });

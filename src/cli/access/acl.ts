@@ -17,6 +17,7 @@ import {
 import { decodeText } from "../../base/text-file.ts";
 import { administratorRole } from "../../certs/identity.ts";
 import type { AccessPolicy } from "../../wire/gen/tailrace/v1/access_pb.ts";
+import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { openSources } from "../append/line-source.ts";
 import { withCluster } from "../common/cluster-connection.ts";
@@ -149,12 +150,20 @@ async function changePolicy(
   warningsOf: (before: Policy, after: Policy) => readonly string[] = () => [],
   expectVersion?: number,
 ): Promise<number> {
-  const { before, after } = await withCluster(server, async ({ access }) => {
+  const { before, after } = await withCluster(server, async ({ access, cluster }) => {
     const { policy: before } = await access.getPolicy({});
     const text = changed(policyOf(before));
     const expectedVersion = expectVersion === undefined ? (before?.version ?? 0n) : BigInt(expectVersion);
     if (before?.json === text && before.version === expectedVersion) return { before, after: before };
+    // Ask first, because the policy may take away the caller's permission to observe.
+    const nodes = before === undefined ? await cluster.getServers({}).catch(() => undefined) : undefined;
     const { policy: after } = await access.setPolicy({ policy: text, expectedVersion });
+    for (const { id, state } of nodes?.servers ?? []) {
+      if (state === ServerState.ALIVE || state === ServerState.LEFT) continue;
+      notice(
+        `node ${id} doesn't respond. If it is running, it serves its records without the policy: stop it, or reconnect it.`,
+      );
+    }
     return { before, after };
   });
   const [old, now] = [policyOf(before), policyOf(after)];

@@ -6,7 +6,7 @@ import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { ArchiveError } from "../../archive/archive-error.ts";
 import { archiveFolder } from "../../archive/objects.ts";
-import { readOwner } from "../../archive/owner.ts";
+import { pendingClaim, readOwner } from "../../archive/owner.ts";
 import type { OpenStore, Store } from "../../archive/store.ts";
 import { settlesWithin } from "../../base/sleep.ts";
 import { holdProcess, systemClock } from "../../host/clock.ts";
@@ -65,6 +65,12 @@ async function examine(store: Store, isStandalone: boolean): Promise<Finding> {
     if (!isVisible) {
       const message = `${name} doesn't return an object that it has just stored`;
       return { check, status: "warning", message, hint: "Use a store that is consistent within a region" };
+    }
+    const nowMs = Math.max(...listed.map(({ modifiedMs }) => modifiedMs));
+    const claim = owner === undefined ? await pendingClaim(store, nowMs) : undefined;
+    if (claim !== undefined) {
+      const message = `A cluster is claiming ${name}, so no other can begin to use it`;
+      return { check, status: "warning", message, hint: `If that cluster is gone, remove ${claim}` };
     }
   } finally {
     await store.remove(key);

@@ -105,6 +105,14 @@ test("a waiting reader keeps its stream, with about twenty renewals in each life
   await leader.expiresAfter(10_000);
 });
 
+test("a reader that must retry keeps its stream during the pause", async () => {
+  const leader = new Leader({ idleTtlS: 3 });
+  leader.renewals.use(id, 10_000);
+  await leader.clock.pass(8_000);
+  leader.renewals.use(id, 10_000);
+  await leader.expiresAfter(12_500, 4_000);
+});
+
 test("an append waits for a renewal unless a committed one covers it, and later appends wait behind it", async () => {
   const leader = new Leader();
   await leader.clock.pass(1_000);

@@ -202,8 +202,8 @@ export class LocalStream implements Stream, RetainedStream {
     return this.log.watchers.add(listener);
   }
 
-  use(): void {
-    this.log.context.renewals.use(this.id);
+  use(forMs?: number): void {
+    this.log.context.renewals.use(this.id, forMs);
   }
 
   hold(): () => void {

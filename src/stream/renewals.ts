@@ -49,6 +49,8 @@ export class StreamRenewals {
   #sending: ReadonlySet<number> | undefined;
   /** The number of calls that wait for each stream. */
   readonly #held = new Map<number, number>();
+  /** The holds that end by themselves. */
+  readonly #lasting = new Map<number, { readonly release: () => void; readonly endMs: number }>();
   /** In the order of their arrival. The limits on calls and request bodies bound them. */
   readonly #appends = new Map<number, WaitingAppend[]>();
   /** On the leader: the reports that are being committed. */
@@ -65,8 +67,12 @@ export class StreamRenewals {
     this.#timer?.cancel();
   }
 
-  /** Notes that a client has read the stream. */
-  use(id: number): void {
+  /** Notes that a client has read the stream. @param forMs How long the use lasts. */
+  use(id: number, forMs?: number): void {
+    if (forMs !== undefined && this.#options.meta.catalogue.stream(id)?.lifetime?.idleTtlS) {
+      const release = this.#lasting.get(id)?.release ?? this.hold(id);
+      this.#lasting.set(id, { release, endMs: this.#options.clock.monotonicMs() + forMs });
+    }
     if (this.#needOf(id) === "none") return;
     this.#due.add(id);
     this.#schedule();
@@ -139,6 +145,11 @@ export class StreamRenewals {
     if (this.#timer !== undefined || this.#isStopped) return;
     this.#timer = this.#options.clock.after(reportEveryMs, () => {
       this.#timer = undefined;
+      for (const [id, { release, endMs }] of this.#lasting) {
+        if (endMs > this.#options.clock.monotonicMs()) continue;
+        this.#lasting.delete(id);
+        release();
+      }
       for (const id of this.#held.keys()) this.use(id);
       void this.#report();
       if (this.#held.size > 0) this.#schedule();

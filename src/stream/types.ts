@@ -219,8 +219,8 @@ export interface Stream {
   resolve(start: Start): Promise<number>;
   /** Calls `listener` after each commit and at deletion, until the returned function is called. */
   watch(listener: () => void): () => void;
-  /** Renews an idle lifetime, because a client has read the stream. */
-  use(): void;
+  /** Renews an idle lifetime, because a client has read the stream. @param forMs How long the use lasts. */
+  use(forMs?: number): void;
   /** Keeps renewing an idle lifetime while a client waits for records or for a leader, until the returned function is called. */
   hold(): () => void;
   /** Runs a request on this stream. A stream of a cluster has the same methods, which route the request first. */

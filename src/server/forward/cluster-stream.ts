@@ -268,8 +268,8 @@ export class ClusterStream implements ServedStream {
   }
 
   /** A forwarded read is a use on the node that the client called. It may also be that node's own poll. */
-  use(): void {
-    if (this.#requester.routing !== "forwarded") this.#local.use();
+  use(forMs?: number): void {
+    if (this.#requester.routing !== "forwarded") this.#local.use(forMs);
   }
 
   hold(): () => void {

@@ -42,7 +42,7 @@ import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { smallMaxBytes } from "../response-memory.ts";
-import { asUse } from "./as-use.ts";
+import { asUse, retryPauseMs } from "./as-use.ts";
 import { atConsumersLeader, withNamedStream } from "./consumer-requests.ts";
 import { moveError } from "./dead-letter-routes.ts";
 import { countEncoded } from "./encoding-memory.ts";
@@ -113,7 +113,10 @@ export async function receiveRecords(
     const receiver = new Receiver({ api, call, stream, name, query, receivers });
     const response = await asUse(stream, waitMs > 0 ? receiver.wait() : receiver.poll());
     if (call.ended !== undefined) throw call.ended;
-    if (response === undefined && waitMs > 0 && stream.isStale?.()) throw streamStale(stream.name);
+    if (response === undefined && waitMs > 0 && stream.isStale?.()) {
+      stream.use(retryPauseMs);
+      throw streamStale(stream.name);
+    }
     return response ?? receiver.response();
   });
 }

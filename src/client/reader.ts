@@ -4,6 +4,7 @@
  */
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import { stalledAfterMs } from "../model/client-share.ts";
 import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, Form, PositionSchema, type ReadResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../wire/gen/tailrace/v1/record_pb.ts";
@@ -148,12 +149,18 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
   }
 }
 
-/** Sends the first request of a read. It is retried only if the node serves the stream, and waits for the archive. */
+/**
+ * Sends the first request of a read. It fails fast, unless the node waits for the archive, or may have broken off a
+ * response that this process was too busy to read.
+ */
 async function whenBegun(send: () => Promise<ReadResponse>, signal: AbortSignal): Promise<ReadResponse> {
+  const beginMs = Date.now();
   try {
     return await whenAdmitted(send, signal);
   } catch (error) {
-    const { detail, isPassing, retryAfterMs } = toRequestError(error, signal);
+    const { kind, code, detail, isPassing, retryAfterMs } = toRequestError(error, signal);
+    const mayHaveStalled = kind === "lost" && code !== Code.DeadlineExceeded && Date.now() - beginMs >= stalledAfterMs;
+    if (mayHaveStalled) return await whenAdmitted(send, signal);
     if (!isPassing || !detail?.needsArchive) throw error;
     await pause(retryAfterMs, signal);
     return await whenAnswered(send, signal);

@@ -94,8 +94,8 @@ function addSet(push: Command): void {
   const set = clientCommand(push, "set", {
     summary: "create or change a subscription",
     description: `
-      Creates a subscription, or changes the given settings and keeps the others. A new URL drops the stored headers,
-      and makes you the owner: each delivery needs the owner's permission to read the stream.
+      Creates a subscription, or changes the given settings and keeps the others. A new URL drops the stored headers.
+      A new origin or path makes you the owner: each delivery needs the owner's permission to read the stream.
 
       The signing secret of a new subscription is printed once. Nothing else goes to standard output.`,
     examples: [

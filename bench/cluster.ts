@@ -7,7 +7,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { type Connection, connectTo } from "../src/cli/common/connection.ts";
-import { toRequestError } from "../src/client/errors.ts";
+import { toRequestError } from "../src/client/common/errors.ts";
 import { RecordsWriter } from "../src/model/records-writer.ts";
 import { Reason } from "../src/wire/gen/tailrace/v1/error_pb.ts";
 import { AppendRequestSchema, Routing } from "../src/wire/gen/tailrace/v1/log_pb.ts";

@@ -4,8 +4,8 @@
  */
 import { Code } from "@connectrpc/connect";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import type { TailraceClient } from "../../src/client/client.ts";
-import { toRequestError } from "../../src/client/errors.ts";
+import type { TailraceClient } from "../../src/client/common/client.ts";
+import { toRequestError } from "../../src/client/common/errors.ts";
 import type { ClusterNode } from "../../test/support/cluster-node.ts";
 import { cpuS, residentBytes } from "./usage.ts";
 

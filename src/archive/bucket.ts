@@ -7,7 +7,7 @@ import { setMaxListeners } from "node:events";
 import { AwsV4Signer } from "aws4fetch";
 import { Semaphore } from "../base/semaphore.ts";
 import { errorMessageOf } from "../base/thrown.ts";
-import { backoffMs, pause } from "../client/retry.ts";
+import { backoffMs, pause } from "../client/common/retry.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { type BucketAddress, bucketAddress, escaped } from "./bucket-address.ts";

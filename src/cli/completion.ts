@@ -8,7 +8,7 @@
  */
 import { homedir } from "node:os";
 import { type Argument, Command, type Option } from "commander";
-import type { NodeClient } from "../client/client.ts";
+import type { NodeClient } from "../client/common/client.ts";
 import { onOneLine } from "./common/one-line.ts";
 import { serverOption } from "./common/options.ts";
 import { addCredentialFlags } from "./credential-flags.ts";

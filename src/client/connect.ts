@@ -2,15 +2,15 @@
  * The full client. It adds consumer groups and prefixes to the client for pages, whose bundles then leave that code out.
  * @module
  */
-import { bytes, type Codec } from "./codec.ts";
-import { type CommitConditions, Committer } from "./cursor.ts";
-import { checkOpen } from "./errors.ts";
+import { bytes, type Codec } from "./common/codec.ts";
+import { checkOpen } from "./common/errors.ts";
 import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
-import { PrefixFollower, type PrefixReadOptions } from "./prefix-follower.ts";
+import { type CommitConditions, Committer } from "./read/cursor.ts";
+import { PrefixFollower, type PrefixReadOptions } from "./read/prefix-follower.ts";
+import { RecordReader, type StoredRecord } from "./read/stored-record.ts";
 import type { StreamOptions } from "./settings.ts";
-import { RecordReader, type StoredRecord } from "./stored-record.ts";
 import { PageStream } from "./stream.ts";
-import { type BatchWorkOptions, type LeasedRecord, runWorker, type WorkOptions } from "./worker.ts";
+import { type BatchWorkOptions, type LeasedRecord, runWorker, type WorkOptions } from "./work/worker.ts";
 
 /**
  * Returns a client. It connects at the first request.

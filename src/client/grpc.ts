@@ -5,14 +5,14 @@
  */
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { type Certificates, renewable } from "./certificates.ts";
-import { CallLimit, failureOf, isRenewable, messageMaxBytes } from "./fetch-transport.ts";
-import { GrpcConnection } from "./grpc-connection.ts";
-import { trackCalls } from "./open-calls.ts";
+import { sendPipelined } from "./append/pipeline.ts";
+import type { Token } from "./common/token.ts";
 import type { Http } from "./page-client.ts";
-import { sendPipelined } from "./pipeline.ts";
-import { renewedAfterFreeze } from "./thaw.ts";
-import type { Token } from "./token.ts";
+import { type Certificates, renewable } from "./transport/certificates.ts";
+import { CallLimit, failureOf, isRenewable, messageMaxBytes } from "./transport/fetch-transport.ts";
+import { GrpcConnection } from "./transport/grpc-connection.ts";
+import { trackCalls } from "./transport/open-calls.ts";
+import { renewedAfterFreeze } from "./transport/thaw.ts";
 
 export type { Certificates };
 

@@ -6,13 +6,13 @@
 import { checkServerIdentity } from "node:tls";
 import { systemClock } from "../host/clock.ts";
 import { type ClientTls, Http2Client } from "../http/http2-client.ts";
-import { type Certificates, renewable } from "./certificates.ts";
-import { createFetchTransport, type Post } from "./fetch-transport.ts";
-import { connectionWindowBytes, postOver } from "./http2-post.ts";
-import { trackCalls } from "./open-calls.ts";
+import { sendPipelined } from "./append/pipeline.ts";
 import type { Http } from "./page-client.ts";
-import { sendPipelined } from "./pipeline.ts";
-import { renewedAfterFreeze } from "./thaw.ts";
+import { type Certificates, renewable } from "./transport/certificates.ts";
+import { createFetchTransport, type Post } from "./transport/fetch-transport.ts";
+import { connectionWindowBytes, postOver } from "./transport/http2-post.ts";
+import { trackCalls } from "./transport/open-calls.ts";
+import { renewedAfterFreeze } from "./transport/thaw.ts";
 
 export type { Certificates };
 

@@ -11,13 +11,14 @@ export {
   type Numbering,
   type Producer,
   producerPlace,
-} from "./append.ts";
-export { type AppendBatch, AppendError, Appender, type AppenderOptions } from "./appender.ts";
-export { createClient, type NodeClient, type TailraceClient } from "./client.ts";
-export { bytes, type Codec, json, protobuf, type StandardSchema, text } from "./codec.ts";
-export { connect, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
-export type { Connection } from "./connection.ts";
-export type { Cursor } from "./cursor.ts";
+} from "./append/append.ts";
+export { type AppendBatch, AppendError, Appender, type AppenderOptions } from "./append/appender.ts";
+export type { NewRecord, RecordFields } from "./append/new-record.ts";
+export type { Rejection } from "./append/offline-store.ts";
+export type { Appended } from "./append/outbox.ts";
+export type { WriteOptions } from "./append/writer.ts";
+export { createClient, type NodeClient, type TailraceClient } from "./common/client.ts";
+export { bytes, type Codec, json, protobuf, type StandardSchema, text } from "./common/codec.ts";
 export {
   type Conflict,
   type FailureKind,
@@ -26,15 +27,14 @@ export {
   RequestError,
   type ServiceError,
   toRequestError,
-} from "./errors.ts";
-export { type FollowOptions, followParts } from "./follower.ts";
-export type { NewRecord, RecordFields } from "./new-record.ts";
+} from "./common/errors.ts";
+export type { TokenSource } from "./common/token.ts";
+export { connect, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
 export { type KeptRecord, type OfflineOutbox, type OfflineOutboxOptions, offlineOutbox } from "./offline.ts";
-export type { Rejection } from "./offline-store.ts";
-export type { Appended } from "./outbox.ts";
 export type { ConnectOptions, Http, PageClient } from "./page-client.ts";
-export { nearest, type PickedCall, type Picker, type ReachableNode } from "./picker.ts";
-export type { PrefixReadOptions } from "./prefix-follower.ts";
+export type { Cursor } from "./read/cursor.ts";
+export { type FollowOptions, followParts } from "./read/follower.ts";
+export type { PrefixReadOptions } from "./read/prefix-follower.ts";
 export {
   atOffset,
   type Freshness,
@@ -43,13 +43,13 @@ export {
   readParts,
   recordsOf,
   type StartPosition,
-} from "./reader.ts";
-export { clusterNodes, type FoundNode, type Resolver } from "./resolver.ts";
+} from "./read/reader.ts";
+export type { ReadRecord, StoredRecord } from "./read/stored-record.ts";
+export type { From, StreamReadOptions } from "./read/stream-read.ts";
 export type { StreamDescription, StreamOptions } from "./settings.ts";
-export type { ReadRecord, StoredRecord } from "./stored-record.ts";
 export type { AppendConditions, PageStream } from "./stream.ts";
-export type { From, StreamReadOptions } from "./stream-read.ts";
-export type { TokenSource } from "./token.ts";
-export { PermanentError, WorkError, type WorkErrorKind } from "./work-errors.ts";
-export type { BatchWorkOptions, LeasedRecord, WorkOptions } from "./worker.ts";
-export type { WriteOptions } from "./writer.ts";
+export type { Connection } from "./transport/connection.ts";
+export { nearest, type PickedCall, type Picker, type ReachableNode } from "./transport/picker.ts";
+export { clusterNodes, type FoundNode, type Resolver } from "./transport/resolver.ts";
+export { PermanentError, WorkError, type WorkErrorKind } from "./work/work-errors.ts";
+export type { BatchWorkOptions, LeasedRecord, WorkOptions } from "./work/worker.ts";

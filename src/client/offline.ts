@@ -9,12 +9,12 @@ import { fromBinary } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { joinBytes } from "../base/bytes.ts";
 import { RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
-import { acknowledged, producerMessage, tryMaxMs } from "./append.ts";
-import { checkWhole } from "./arguments.ts";
-import { isAboutRecords, RequestError, toRequestError } from "./errors.ts";
-import { headersOf, payloadOf, type RecordFields } from "./new-record.ts";
-import { type Attempt, OfflineStore, type Outcome, type Rejection } from "./offline-store.ts";
-import { backoffMs, pause } from "./retry.ts";
+import { acknowledged, producerMessage, tryMaxMs } from "./append/append.ts";
+import { headersOf, payloadOf, type RecordFields } from "./append/new-record.ts";
+import { type Attempt, OfflineStore, type Outcome, type Rejection } from "./append/offline-store.ts";
+import { checkWhole } from "./common/arguments.ts";
+import { isAboutRecords, RequestError, toRequestError } from "./common/errors.ts";
+import { backoffMs, pause } from "./common/retry.ts";
 import { PageStream, type StreamContext } from "./stream.ts";
 
 export interface OfflineOutboxOptions {

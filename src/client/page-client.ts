@@ -3,21 +3,21 @@
 import type { Transport } from "@connectrpc/connect";
 import { isLoopback } from "../base/loopback.ts";
 import { RecentValues } from "../base/recent-values.ts";
-import { checkWhole } from "./arguments.ts";
-import { createClient, type NodeClient } from "./client.ts";
-import { ClusterTransport } from "./cluster-transport.ts";
-import { bytes, type Codec } from "./codec.ts";
-import { type Connection, observed } from "./connection.ts";
-import { createFetchTransport } from "./fetch-transport.ts";
-import { Outbox, type Pipeline } from "./outbox.ts";
-import { nearest, type Picker } from "./picker.ts";
-import { clusterNodes, isPage, type Resolver } from "./resolver.ts";
-import { pause, stopMaxMs } from "./retry.ts";
+import { Outbox, type Pipeline } from "./append/outbox.ts";
+import { checkWhole } from "./common/arguments.ts";
+import { createClient, type NodeClient } from "./common/client.ts";
+import { bytes, type Codec } from "./common/codec.ts";
+import { pause, stopMaxMs } from "./common/retry.ts";
+import { PendingWork, SharedAbort } from "./common/sharing.ts";
+import { Token, type TokenSource } from "./common/token.ts";
+import { SharedTails } from "./read/shared-tails.ts";
 import { type StreamOptions, settingsOf } from "./settings.ts";
-import { SharedTails } from "./shared-tails.ts";
-import { PendingWork, SharedAbort } from "./sharing.ts";
 import { PageStream, type StreamContext } from "./stream.ts";
-import { Token, type TokenSource } from "./token.ts";
+import { ClusterTransport } from "./transport/cluster-transport.ts";
+import { type Connection, observed } from "./transport/connection.ts";
+import { createFetchTransport } from "./transport/fetch-transport.ts";
+import { nearest, type Picker } from "./transport/picker.ts";
+import { clusterNodes, isPage, type Resolver } from "./transport/resolver.ts";
 
 export type Address = string | URL;
 

@@ -4,8 +4,8 @@
  */
 import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
 
-export { bytes, json, protobuf, text } from "./codec.ts";
-export { RequestError } from "./errors.ts";
+export { bytes, json, protobuf, text } from "./common/codec.ts";
+export { RequestError } from "./common/errors.ts";
 export type * from "./index.ts";
 export { offlineOutbox } from "./offline.ts";
 

@@ -3,11 +3,11 @@
  * node, and has none of the client's code but the codecs.
  * @module
  */
-import { bytes, type Codec } from "./codec.ts";
+import { bytes, type Codec } from "./common/codec.ts";
 import { fromBase64, PushError, type PushSecrets, type SignatureOptions, verifiedBody } from "./push-signature.ts";
-import type { DecodeOptions, StoredRecord } from "./stored-record.ts";
+import type { DecodeOptions, StoredRecord } from "./read/stored-record.ts";
 
-export { bytes, type Codec, json, protobuf, text } from "./codec.ts";
+export { bytes, type Codec, json, protobuf, text } from "./common/codec.ts";
 export { PushError, type PushSecrets, type SignatureOptions, type StoredRecord };
 
 /** The content of a verified request. */

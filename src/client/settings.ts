@@ -3,9 +3,9 @@
  * @module
  */
 import type { Stream } from "../wire/gen/tailrace/v1/stream_pb.ts";
-import type { NewStreamSettings } from "./append.ts";
-import { checkWhole, timestampOf } from "./arguments.ts";
-import { dateOf } from "./stored-record.ts";
+import type { NewStreamSettings } from "./append/append.ts";
+import { checkWhole, timestampOf } from "./common/arguments.ts";
+import { dateOf } from "./read/stored-record.ts";
 
 /**
  * Settings that a stream gets if this client creates it. They don't change an existing stream. Durations are rounded up

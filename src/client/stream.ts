@@ -5,22 +5,22 @@
 
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
-import type { NewStreamSettings } from "./append.ts";
-import { appendNumbered, type Numbering } from "./append.ts";
-import { checkWhole } from "./arguments.ts";
-import { type Codec, forWrites } from "./codec.ts";
-import { createChecked } from "./create.ts";
-import { Cursor } from "./cursor.ts";
-import { checkOpen, isDeletion, type RequestError, toRequestError } from "./errors.ts";
-import { type NewRecord, payloadOf, type RecordFields } from "./new-record.ts";
-import type { Appended, Outbox } from "./outbox.ts";
-import { either, responseMaxMs, whenAnswered } from "./retry.ts";
+import type { NewStreamSettings } from "./append/append.ts";
+import { appendNumbered, type Numbering } from "./append/append.ts";
+import { createChecked } from "./append/create.ts";
+import { type NewRecord, payloadOf, type RecordFields } from "./append/new-record.ts";
+import type { Appended, Outbox } from "./append/outbox.ts";
+import { createWriter, type WriteOptions } from "./append/writer.ts";
+import { checkWhole } from "./common/arguments.ts";
+import { type Codec, forWrites } from "./common/codec.ts";
+import { checkOpen, isDeletion, type RequestError, toRequestError } from "./common/errors.ts";
+import { either, responseMaxMs, whenAnswered } from "./common/retry.ts";
+import type { PendingWork } from "./common/sharing.ts";
+import { Cursor } from "./read/cursor.ts";
+import type { ReadRecord } from "./read/stored-record.ts";
+import { readRecords, type StreamReadOptions } from "./read/stream-read.ts";
 import { descriptionOf, type StreamDescription, type StreamOptions, settingsOf } from "./settings.ts";
-import type { PendingWork } from "./sharing.ts";
-import type { ReadRecord } from "./stored-record.ts";
-import { readRecords, type StreamReadOptions } from "./stream-read.ts";
-import type { WorkContext } from "./worker.ts";
-import { createWriter, type WriteOptions } from "./writer.ts";
+import type { WorkContext } from "./work/worker.ts";
 
 export interface AppendConditions {
   /** Append only if this is the stream's next offset. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { headersOf } from "../../src/client/new-record.ts";
+import { headersOf } from "../../src/client/append/new-record.ts";
 import { runCli } from "../support/cli.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { temporaryFolder } from "./support.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, RequestError, type Tailrace, text } from "../../src/client/index.ts";
-import { PrefixFollower } from "../../src/client/prefix-follower.ts";
+import { PrefixFollower } from "../../src/client/read/prefix-follower.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { ServerProcess } from "../support/node-process.ts";

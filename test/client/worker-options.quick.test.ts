@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import type { Transport } from "@connectrpc/connect";
-import { createFetchTransport } from "../../src/client/fetch-transport.ts";
 import {
   connect,
   json,
@@ -12,6 +11,7 @@ import {
   type WorkError,
   type WorkOptions,
 } from "../../src/client/index.ts";
+import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { until } from "../support/until.ts";
 

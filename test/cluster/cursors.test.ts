@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { appendBatch } from "../../src/client/append.ts";
+import { appendBatch } from "../../src/client/append/append.ts";
 import { toRequestError } from "../../src/client/index.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { payloadOf } from "../support/streams.ts";

@@ -9,7 +9,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
 import { type CommandClient, connectTo } from "../../src/cli/common/connection.ts";
-import { appendBatch } from "../../src/client/append.ts";
+import { appendBatch } from "../../src/client/append/append.ts";
 import { toRequestError } from "../../src/client/index.ts";
 import type { ReceivedRecord } from "../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
-import { toRequestError } from "../../src/client/errors.ts";
+import { toRequestError } from "../../src/client/common/errors.ts";
 import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import type { Cluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";

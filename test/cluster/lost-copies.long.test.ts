@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { toRequestError } from "../../src/client/errors.ts";
+import { toRequestError } from "../../src/client/common/errors.ts";
 import { type Server, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";

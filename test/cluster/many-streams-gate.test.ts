@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { appendBatch } from "../../src/client/append.ts";
+import { appendBatch } from "../../src/client/append/append.ts";
 import { fewStreamsMax } from "../../src/wire/features.ts";
 import { startCluster } from "../support/cluster.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";

@@ -6,7 +6,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { atOffset } from "../../src/client/reader.ts";
+import { atOffset } from "../../src/client/read/reader.ts";
 import { runCli } from "../support/cli.ts";
 import type { Cluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";

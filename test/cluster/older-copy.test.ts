@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { toRequestError } from "../../src/client/errors.ts";
+import { toRequestError } from "../../src/client/common/errors.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { withCluster } from "../support/with-cluster.ts";

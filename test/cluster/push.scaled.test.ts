@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
 import { type CommandClient, withClient } from "../../src/cli/common/connection.ts";
-import { toRequestError } from "../../src/client/errors.ts";
+import { toRequestError } from "../../src/client/common/errors.ts";
 import { SubscriptionState } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
 import { backupScene, filesIn, runOk } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import { type CommandClient, connectTo } from "../../src/cli/common/connection.ts";
-import { appendBatch } from "../../src/client/append.ts";
+import { appendBatch } from "../../src/client/append/append.ts";
 import { defaultLimits } from "../../src/model/limits.ts";
 import { ServerRole } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Consistency, Routing } from "../../src/wire/gen/tailrace/v1/log_pb.ts";

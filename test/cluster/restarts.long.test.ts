@@ -1,7 +1,7 @@
 /** Nodes that stop cleanly, one after the other, as in an upgrade. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defaultTriesMax } from "../../src/client/retry.ts";
+import { defaultTriesMax } from "../../src/client/common/retry.ts";
 import { caughtUp } from "./support/judge.ts";
 import { underLoad } from "./support/under-load.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { whenAnswered } from "../../src/client/retry.ts";
+import { whenAnswered } from "../../src/client/common/retry.ts";
 import { startCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import { until } from "../support/until.ts";

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { Code } from "@connectrpc/connect";
 import { isLoopback } from "../../src/base/loopback.ts";
 import { useCredentials } from "../../src/cli/common/credentials.ts";
-import { defaultTriesMax } from "../../src/client/retry.ts";
+import { defaultTriesMax } from "../../src/client/common/retry.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";

@@ -7,7 +7,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { appendBatch } from "../../src/client/append.ts";
+import { appendBatch } from "../../src/client/append/append.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";

@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import * as path from "node:path";
 import { test } from "node:test";
 import type { DescMethod, JsonObject } from "@bufbuild/protobuf";
-import { pause } from "../../src/client/retry.ts";
+import { pause } from "../../src/client/common/retry.ts";
 import { ConsumerService } from "../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import {

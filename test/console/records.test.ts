@@ -9,7 +9,7 @@ import { timestampDate } from "@bufbuild/protobuf/wkt";
 import type { Browser, Locator, Page } from "playwright-core";
 import type { Policy } from "../../src/access/policy.ts";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
-import { atOffset } from "../../src/client/reader.ts";
+import { atOffset } from "../../src/client/read/reader.ts";
 import type { Record, RecordSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { storePolicy } from "../protocols/support/secured-node.ts";

@@ -8,7 +8,7 @@ import { gzipSync } from "node:zlib";
 import { create, type DescMethod, type JsonObject, toBinary } from "@bufbuild/protobuf";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { formatPolicy, type Policy, parsePolicy } from "../../src/access/policy.ts";
-import { createClient } from "../../src/client/client.ts";
+import { createClient } from "../../src/client/common/client.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";

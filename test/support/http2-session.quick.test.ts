@@ -4,7 +4,7 @@ import http2 from "node:http2";
 import { describe, test } from "node:test";
 import { ConnectError } from "@connectrpc/connect";
 import { wasNotProcessed } from "../../src/base/http2-errors.ts";
-import { toRequestError } from "../../src/client/errors.ts";
+import { toRequestError } from "../../src/client/common/errors.ts";
 import { Http2Session } from "./http2-session.ts";
 
 describe("a request that fails", () => {

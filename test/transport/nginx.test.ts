@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from "@connectrpc/connect-node";
-import { toRequestError } from "../../src/client/errors.ts";
+import { toRequestError } from "../../src/client/common/errors.ts";
 import { connect, createClient } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { runCli } from "../support/cli.ts";

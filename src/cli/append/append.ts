@@ -3,9 +3,9 @@
  * @module
  */
 
-import type { AppendOptions } from "../../client/append.ts";
+import type { AppendOptions } from "../../client/append/append.ts";
+import { pause, whenAnswered } from "../../client/common/retry.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
-import { pause, whenAnswered } from "../../client/retry.ts";
 import { type DueTime, type FieldPaths, RecordFields } from "../../model/record-fields.ts";
 import { checkStreamName, isSystemName } from "../../model/stream-name.ts";
 import { settingsMessage } from "../../wire/settings.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { SilenceError } from "../../client/errors.ts";
+import { SilenceError } from "../../client/common/errors.ts";
 import { AppendError } from "../../client/index.ts";
 import { partialAppendError, Tally } from "./report.ts";
 

@@ -4,7 +4,7 @@
  */
 import { Code } from "@connectrpc/connect";
 import { formatBytes, formatCount, formatRecords, formatSeconds, hex } from "../../base/units.ts";
-import { SilenceError } from "../../client/errors.ts";
+import { SilenceError } from "../../client/common/errors.ts";
 import type { AppendError, RequestError } from "../../client/index.ts";
 import type { FieldPaths, MissingFields } from "../../model/record-fields.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";

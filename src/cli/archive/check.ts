@@ -4,8 +4,8 @@
  */
 import { strandedHint } from "../../archive/stranded.ts";
 import { counted, formatBytes } from "../../base/units.ts";
-import { isDeletion, toRequestError } from "../../client/errors.ts";
-import { backoffMs, pause } from "../../client/retry.ts";
+import { isDeletion, toRequestError } from "../../client/common/errors.ts";
+import { backoffMs, pause } from "../../client/common/retry.ts";
 import type { ArchiveFault, CheckArchiveResponse } from "../../wire/gen/tailrace/v1/archive_pb.ts";
 import { type CommandClient, pagesOf } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";

@@ -6,7 +6,7 @@
 import type { StrandedRun } from "../../archive/stranded.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { counted } from "../../base/units.ts";
-import { toRequestError } from "../../client/errors.ts";
+import { toRequestError } from "../../client/common/errors.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import type { CommandClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";

@@ -1,6 +1,6 @@
 import { type StrandedRun, strandedLine } from "../../archive/stranded.ts";
 import { counted } from "../../base/units.ts";
-import { toRequestError } from "../../client/errors.ts";
+import { toRequestError } from "../../client/common/errors.ts";
 import { streamNameMaxBytes } from "../../model/stream-name.ts";
 import { type CommandClient, pagesOf } from "../common/connection.ts";
 import { isUnknownServer, requestMessage } from "../common/failure.ts";

@@ -27,7 +27,7 @@ import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
 import { settlesWithin } from "../../base/sleep.ts";
 import { counted, formatBytes, hex } from "../../base/units.ts";
-import type { NodeClient } from "../../client/client.ts";
+import type { NodeClient } from "../../client/common/client.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { StoredStream } from "../../wire/catalogue.ts";
 import { withCluster } from "../common/cluster-connection.ts";

@@ -3,8 +3,8 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
+import { pause } from "../../client/common/retry.ts";
 import { type NodeClient, RequestError } from "../../client/index.ts";
-import { pause } from "../../client/retry.ts";
 import { namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { requestFailure } from "../common/connection.ts";

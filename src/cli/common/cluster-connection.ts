@@ -14,7 +14,7 @@ import {
   type Resolver,
   toRequestError,
 } from "../../client/index.ts";
-import { checkMaxMs } from "../../client/resolver.ts";
+import { checkMaxMs } from "../../client/transport/resolver.ts";
 import { checkMayHaveToken, mayHaveToken } from "./bearer-token.ts";
 import { type Connection, closingAfter, NodeTransports, withClient } from "./connection.ts";
 import { givenCredentials } from "./credentials.ts";

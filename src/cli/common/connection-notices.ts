@@ -1,4 +1,4 @@
-import { type RequestError, stalenessOf } from "../../client/errors.ts";
+import { type RequestError, stalenessOf } from "../../client/common/errors.ts";
 import { sentences } from "./failure.ts";
 import { notice } from "./notice.ts";
 

@@ -5,9 +5,9 @@
 
 import { present } from "../../base/assert.ts";
 import { formatDuration } from "../../base/units.ts";
-import type { NodeClient } from "../../client/client.ts";
+import type { NodeClient } from "../../client/common/client.ts";
 import { readParts } from "../../client/index.ts";
-import { parseStartPosition } from "../../client/start-position.ts";
+import { parseStartPosition } from "../../client/read/start-position.ts";
 import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { withCluster } from "../common/cluster-connection.ts";

@@ -7,7 +7,7 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { parseIsoTime } from "../../base/iso-time.ts";
 import { decodeText } from "../../base/text-file.ts";
 import { formatBytes } from "../../base/units.ts";
-import { parseStartPosition } from "../../client/start-position.ts";
+import { parseStartPosition } from "../../client/read/start-position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { cannotRead, readAtMost, standardInput } from "../common/input-file.ts";

@@ -2,6 +2,8 @@
  * Fetches the records for `tailrace read`, and resumes if its node goes away.
  * @module
  */
+
+import { pause } from "../../client/common/retry.ts";
 import {
   atOffset,
   type Freshness,
@@ -12,7 +14,6 @@ import {
   type TailraceClient,
   toRequestError,
 } from "../../client/index.ts";
-import { pause } from "../../client/retry.ts";
 import type { Connection } from "../common/connection.ts";
 import { connectionNotices, noticeIfStale } from "../common/connection-notices.ts";
 

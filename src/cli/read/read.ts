@@ -6,7 +6,7 @@
 import { present } from "../../base/assert.ts";
 import { recycle } from "../../base/buffer-pool.ts";
 import { formatBytes, formatCount, formatRecords, hex } from "../../base/units.ts";
-import type { NodeClient } from "../../client/client.ts";
+import type { NodeClient } from "../../client/common/client.ts";
 import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/index.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";

@@ -4,7 +4,7 @@
  */
 import { parseIsoTime } from "../../base/iso-time.ts";
 import type { StartPosition } from "../../client/index.ts";
-import { parseStartPosition } from "../../client/start-position.ts";
+import { parseStartPosition } from "../../client/read/start-position.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 

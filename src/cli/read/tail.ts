@@ -4,9 +4,9 @@
  */
 
 import { formatCount } from "../../base/units.ts";
-import { hasTooManyOpen } from "../../client/errors.ts";
+import { hasTooManyOpen } from "../../client/common/errors.ts";
 import { type NodeClient, recordsOf, type StartPosition } from "../../client/index.ts";
-import { type PrefixEvents, PrefixFollower } from "../../client/prefix-follower.ts";
+import { type PrefixEvents, PrefixFollower } from "../../client/read/prefix-follower.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { eachRecord, recordValue } from "../../model/records.ts";
 import { isSystemName } from "../../model/stream-name.ts";

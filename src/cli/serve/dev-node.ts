@@ -9,7 +9,7 @@ import * as https from "node:https";
 import * as path from "node:path";
 import * as readline from "node:readline";
 import { fileURLToPath } from "node:url";
-import { pause } from "../../client/retry.ts";
+import { pause } from "../../client/common/retry.ts";
 import { devProcessVariable } from "../common/stop-signal.ts";
 
 export interface DevNodeOptions {

@@ -7,7 +7,7 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
 import { counted, formatBytes, formatCount, hex } from "../../base/units.ts";
-import { createChecked, ignoresLocalRetention } from "../../client/create.ts";
+import { createChecked, ignoresLocalRetention } from "../../client/append/create.ts";
 import { fenceStream as fence } from "../../client/index.ts";
 import { systemClock } from "../../host/clock.ts";
 import { type ForkOrigin, type Stream, type StreamArchive, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";

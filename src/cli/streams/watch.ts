@@ -4,8 +4,8 @@
  */
 
 import { counted, formatBytes, formatCount, formatRate } from "../../base/units.ts";
-import { type RequestError, stalenessOf, toRequestError } from "../../client/errors.ts";
-import { pause } from "../../client/retry.ts";
+import { type RequestError, stalenessOf, toRequestError } from "../../client/common/errors.ts";
+import { pause } from "../../client/common/retry.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { totalBytesOf } from "../../wire/stream-size.ts";
 import { connectToCluster } from "../common/cluster-connection.ts";

@@ -6,7 +6,7 @@ import { ChevronRight, ChevronsLeft, SearchX, Users } from "lucide-preact";
 import type { VNode } from "preact";
 import { useRef } from "preact/hooks";
 import { formatCount } from "../../base/units.ts";
-import { pause } from "../../client/retry.ts";
+import { pause } from "../../client/common/retry.ts";
 import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { useMay } from "../core/caller.ts";
 import { liveMs, type Query, useQuery } from "../core/query.ts";

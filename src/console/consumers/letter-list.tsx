@@ -8,7 +8,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { present } from "../../base/assert.ts";
 import { formatCount } from "../../base/units.ts";
-import { RequestError } from "../../client/errors.ts";
+import { RequestError } from "../../client/common/errors.ts";
 import type { Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";

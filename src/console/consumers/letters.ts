@@ -3,8 +3,9 @@
  * apart.
  * @module
  */
-import { atOffset } from "../../client/reader.ts";
-import { whenAnswered } from "../../client/retry.ts";
+
+import { whenAnswered } from "../../client/common/retry.ts";
+import { atOffset } from "../../client/read/reader.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import type { Call } from "../core/query.ts";

@@ -1,7 +1,7 @@
 import { ConnectError } from "@connectrpc/connect";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { toRequestError } from "../../client/errors.ts";
-import { responseMaxMs } from "../../client/retry.ts";
+import { toRequestError } from "../../client/common/errors.ts";
+import { responseMaxMs } from "../../client/common/retry.ts";
 import { type Call, lastFailure, refresh } from "./query.ts";
 
 export interface Action {

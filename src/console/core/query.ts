@@ -5,8 +5,8 @@
  */
 import { Code } from "@connectrpc/connect";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { type RequestError, toRequestError } from "../../client/errors.ts";
-import { pause, responseMaxMs } from "../../client/retry.ts";
+import { type RequestError, toRequestError } from "../../client/common/errors.ts";
+import { pause, responseMaxMs } from "../../client/common/retry.ts";
 import { isSuspended } from "./caller.ts";
 import { Store } from "./store.ts";
 

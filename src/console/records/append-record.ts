@@ -1,5 +1,5 @@
 import { create, toBinary } from "@bufbuild/protobuf";
-import { appendBatch } from "../../client/append.ts";
+import { appendBatch } from "../../client/append/append.ts";
 import { newThrowawayId } from "../../model/throwaway-id.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { type Header, type Record, RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";

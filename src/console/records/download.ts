@@ -4,7 +4,7 @@
  */
 import { base64Encode } from "@bufbuild/protobuf/wire";
 import { joinBytes } from "../../base/bytes.ts";
-import { atOffset, readParts } from "../../client/reader.ts";
+import { atOffset, readParts } from "../../client/read/reader.ts";
 import { api } from "../core/api.ts";
 import { utf8Of } from "./bytes.ts";
 import type { Matcher } from "./filter.ts";

@@ -4,7 +4,7 @@
  */
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { parseIsoTime } from "../../base/iso-time.ts";
-import { parseStartPosition } from "../../client/start-position.ts";
+import { parseStartPosition } from "../../client/read/start-position.ts";
 import type { Position } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { localTime } from "../ui/values.tsx";

@@ -2,7 +2,7 @@
  * Reads that are bounded in records and in bytes.
  * @module
  */
-import { noDigest, type StartPosition } from "../../client/reader.ts";
+import { noDigest, type StartPosition } from "../../client/read/reader.ts";
 import { Form } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { api } from "../core/api.ts";
 import type { Call } from "../core/query.ts";

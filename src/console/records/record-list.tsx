@@ -6,7 +6,7 @@ import { ChevronLeft, ChevronRight, Inbox, Pause, Play, SearchX } from "lucide-p
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { counted, formatBytes, formatCount, formatRecords } from "../../base/units.ts";
-import { hasLostRecords } from "../../client/errors.ts";
+import { hasLostRecords } from "../../client/common/errors.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { hrefWith, navigate, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";

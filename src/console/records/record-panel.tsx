@@ -1,7 +1,7 @@
 import { Repeat2, X } from "lucide-preact";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { atOffset } from "../../client/reader.ts";
+import { atOffset } from "../../client/read/reader.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { useQuery } from "../core/query.ts";
 import { hrefWith, navigate } from "../core/route.ts";

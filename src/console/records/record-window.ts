@@ -4,9 +4,9 @@
  * - A tail widens the range at its end, and drops the oldest records.
  * @module
  */
-import { toRequestError } from "../../client/errors.ts";
-import { followParts } from "../../client/follower.ts";
-import { atOffset, type StartPosition } from "../../client/reader.ts";
+import { toRequestError } from "../../client/common/errors.ts";
+import { followParts } from "../../client/read/follower.ts";
+import { atOffset, type StartPosition } from "../../client/read/reader.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { totalBytesOf } from "../../wire/stream-size.ts";
 import { api } from "../core/api.ts";

@@ -1,6 +1,6 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import { recordsOf } from "../../client/reader.ts";
+import { recordsOf } from "../../client/read/reader.ts";
 import { eachRecord, sliceRecords } from "../../model/records.ts";
 import { type Batch, type Record, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 

@@ -1,4 +1,4 @@
-import { pause } from "../../client/retry.ts";
+import { pause } from "../../client/common/retry.ts";
 
 const restMinMs = 250;
 const restMaxMs = 2_000;

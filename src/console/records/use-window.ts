@@ -1,5 +1,5 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { RequestError } from "../../client/errors.ts";
+import type { RequestError } from "../../client/common/errors.ts";
 import { type Call, isVisible, liveMs, poll } from "../core/query.ts";
 import { useStore } from "../core/store.ts";
 import { pageMaxRecords } from "./read-page.ts";

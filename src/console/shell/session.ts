@@ -3,7 +3,7 @@
  * @module
  */
 import { timestampMs } from "@bufbuild/protobuf/wkt";
-import type { RequestError } from "../../client/errors.ts";
+import type { RequestError } from "../../client/common/errors.ts";
 import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { api, bearerToken, nodeUrl } from "../core/api.ts";
 import { caller, isOnline, isSuspended } from "../core/caller.ts";

@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { present } from "../../base/assert.ts";
-import { toRequestError } from "../../client/errors.ts";
+import { toRequestError } from "../../client/common/errors.ts";
 import { builtInSettings, type StreamSettings } from "../../model/stream-settings.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { givenSettings, settingsMessage } from "../../wire/settings.ts";

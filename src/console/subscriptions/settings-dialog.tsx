@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { toRequestError } from "../../client/errors.ts";
+import { toRequestError } from "../../client/common/errors.ts";
 import { checkStreamPattern } from "../../model/stream-pattern.ts";
 import type { Subscription } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { api } from "../core/api.ts";

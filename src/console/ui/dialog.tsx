@@ -1,7 +1,7 @@
 import { X } from "lucide-preact";
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { RequestError } from "../../client/errors.ts";
+import { RequestError } from "../../client/common/errors.ts";
 import { useAction } from "../core/action.ts";
 import { isSuspended } from "../core/caller.ts";
 import type { Call } from "../core/query.ts";

@@ -5,7 +5,7 @@
 import { CircleAlert, CircleCheck, Info, type LucideIcon, TriangleAlert } from "lucide-preact";
 import type { ComponentChildren, VNode } from "preact";
 import { formatCount } from "../../base/units.ts";
-import { RequestError } from "../../client/errors.ts";
+import { RequestError } from "../../client/common/errors.ts";
 import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { isOnline } from "../core/caller.ts";
 import type { Query } from "../core/query.ts";

@@ -4,10 +4,10 @@
  */
 import { fromBinary } from "@bufbuild/protobuf";
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from "@connectrpc/connect-node";
-import { producerMessage } from "../../../src/client/append.ts";
-import { createClient, type NodeClient } from "../../../src/client/client.ts";
-import { type Conflict, type RequestError, toRequestError } from "../../../src/client/errors.ts";
-import { atOffset } from "../../../src/client/reader.ts";
+import { producerMessage } from "../../../src/client/append/append.ts";
+import { createClient, type NodeClient } from "../../../src/client/common/client.ts";
+import { type Conflict, type RequestError, toRequestError } from "../../../src/client/common/errors.ts";
+import { atOffset } from "../../../src/client/read/reader.ts";
 import { RecordsWriter } from "../../../src/model/records-writer.ts";
 import type {
   AppendOperation,

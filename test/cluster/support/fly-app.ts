@@ -10,7 +10,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { type CommandClient, withClient } from "../../../src/cli/common/connection.ts";
 import { useCredentials } from "../../../src/cli/common/credentials.ts";
-import { pause } from "../../../src/client/retry.ts";
+import { pause } from "../../../src/client/common/retry.ts";
 import type { GetServersResponse } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Consistency } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { type CliRun, startCli } from "../../support/cli.ts";

@@ -5,9 +5,9 @@
  * @module
  */
 import * as fs from "node:fs";
+import { pause } from "../../../src/client/common/retry.ts";
 import { http2 } from "../../../src/client/http2.ts";
 import { connect, text } from "../../../src/client/index.ts";
-import { pause } from "../../../src/client/retry.ts";
 
 /** The program's only argument, as JSON. */
 export interface WriterOptions {

@@ -6,8 +6,8 @@
 import assert from "node:assert/strict";
 import { nodeIdentity } from "../../../src/access/caller.ts";
 import { connectTo } from "../../../src/cli/common/connection.ts";
-import type { TailraceClient } from "../../../src/client/client.ts";
-import { atOffset } from "../../../src/client/reader.ts";
+import type { TailraceClient } from "../../../src/client/common/client.ts";
+import { atOffset } from "../../../src/client/read/reader.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { readHeader } from "../../../src/log/format/batch-reader.ts";
 import { BatchKind } from "../../../src/model/batch.ts";

@@ -1,6 +1,6 @@
 import { Code } from "@connectrpc/connect";
 import { connectTo } from "../../../src/cli/common/connection.ts";
-import { toRequestError } from "../../../src/client/errors.ts";
+import { toRequestError } from "../../../src/client/common/errors.ts";
 import { Reason } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Routing } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 

@@ -4,11 +4,11 @@
  */
 import * as crypto from "node:crypto";
 import { present } from "../../../src/base/assert.ts";
-import type { NodeClient } from "../../../src/client/client.ts";
-import { RequestError, toRequestError } from "../../../src/client/errors.ts";
-import { followParts } from "../../../src/client/follower.ts";
-import { atOffset } from "../../../src/client/reader.ts";
-import { backoffMs } from "../../../src/client/retry.ts";
+import type { NodeClient } from "../../../src/client/common/client.ts";
+import { RequestError, toRequestError } from "../../../src/client/common/errors.ts";
+import { backoffMs } from "../../../src/client/common/retry.ts";
+import { followParts } from "../../../src/client/read/follower.ts";
+import { atOffset } from "../../../src/client/read/reader.ts";
 import type { AppendOutcome, Consistency, SeenBatch } from "../../../src/sim/history/history.ts";
 import { fromPosition } from "../../../src/wire/position.ts";
 import type { ClusterNode } from "../../support/cluster-node.ts";

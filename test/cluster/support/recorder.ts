@@ -3,7 +3,7 @@
  * this process, so the order of events is known.
  * @module
  */
-import type { RequestError } from "../../../src/client/errors.ts";
+import type { RequestError } from "../../../src/client/common/errors.ts";
 import type { Moment, Operation } from "../../../src/sim/history/history.ts";
 
 export class Recorder {

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { pause } from "../../../src/client/retry.ts";
+import { pause } from "../../../src/client/common/retry.ts";
 import { until } from "../../support/until.ts";
 
 const appendEveryMs = 25;

@@ -1,0 +1,223 @@
+/**
+ * Follows a stream: reads the stored records in large responses, then tails new ones. If the connection breaks or the
+ * node stops, the follower reconnects and continues after the last record, without gaps or duplicates.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { Code } from "@connectrpc/connect";
+import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import { Form, type TailEnd, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
+import { toPosition } from "../../wire/position.ts";
+import type { TailraceClient } from "../common/client.ts";
+import {
+  hasTooManyOpen,
+  isCopyFailure,
+  isTokenFailure,
+  RequestError,
+  stalenessOf,
+  toRequestError,
+} from "../common/errors.ts";
+import { backoffMs, lastTryMs, patientTriesMax, pause, Watchdog } from "../common/retry.ts";
+import { atOffset, type Freshness, type ReadPart, readParts, recordsOf, type StartPosition } from "./reader.ts";
+
+/** The `Freshness` options apply to the first read request of each connection. */
+export interface FollowOptions extends Freshness {
+  readonly stream: string;
+  readonly start: StartPosition;
+  /** Follow only if the stream still has this id. */
+  readonly streamId?: bigint | undefined;
+  /** As in `ReadOptions`. */
+  readonly previousDigest?: Uint8Array | undefined;
+  /** If no node is reachable at the start, keep retrying for about a minute. */
+  readonly isPatient?: boolean | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** Called after each failure that will be retried. The follower reconnects after `delayMs`. */
+  readonly onDisconnected?: (why: RequestError, delayMs: number) => void;
+  /**
+   * Whether the transport has a newer credential than the one it last sent. If so, reading continues with the new
+   * credential when the old one expires.
+   */
+  readonly hasNewCredential?: (() => boolean) | undefined;
+  /** Called after reconnecting, with the offset at which reading continues. */
+  readonly onReconnected?: (offset: number) => void;
+  /** Called at each heartbeat: with an error if the node is stale and there is no better one, otherwise without. */
+  readonly onStaleness?: ((why: RequestError | undefined) => void) | undefined;
+  /** Called on each connection, when the caller has taken the records that were stored before. */
+  readonly onCaughtUp?: (() => unknown) | undefined;
+  /** Supplies the frames of the tail. Default: a call of its own. */
+  readonly tail?: ((position: TailPosition, signal: AbortSignal) => AsyncIterable<TailResponse>) | undefined;
+}
+
+/** Where a tail starts in one stream. */
+export interface TailPosition {
+  readonly stream: string;
+  readonly streamId: bigint;
+  readonly next: number;
+  readonly previousDigest: Uint8Array | undefined;
+}
+
+interface FollowPosition extends Freshness {
+  start: StartPosition;
+  /** Set by the first response, so that a recreated stream with the same name is rejected. */
+  streamId: bigint | undefined;
+  previousDigest: Uint8Array | undefined;
+}
+
+/**
+ * Yields parts (runs of consecutive batches) in order and without gaps. Returns when the signal aborts, or at the end of
+ * a closed stream. While tailing, each part has one batch. The first part of each connection may be empty.
+ * @throws {RequestError} if the node rejects the request (no such stream, deleted stream, deleted records), or if the
+ * connection fails before the first response; `isPassing` says whether to retry. Later connection losses, nodes that
+ * are not ready and throttling are retried internally.
+ */
+export async function* followParts(client: TailraceClient, options: FollowOptions): AsyncGenerator<ReadPart, void> {
+  const { signal = new AbortController().signal } = options;
+  const { start, streamId, previousDigest, linearizable, atLeastOffset } = options;
+  const position: FollowPosition = { start, streamId, previousDigest, linearizable, atLeastOffset };
+  let failedTries = 0;
+  let lastTryAtMs = 0;
+  let wasLost = false;
+  /** The current call is a one-time retry with a newer credential or on another node. */
+  let isRepeated = false;
+  while (!signal.aborted) {
+    try {
+      for await (const part of partsOfConnection(client, options, position, signal)) {
+        if (failedTries > 0) options.onReconnected?.(part.startOffset);
+        failedTries = 0;
+        isRepeated = false;
+        yield part;
+      }
+      return;
+    } catch (failure) {
+      // Other errors come from the caller's callbacks.
+      if (!(failure instanceof RequestError)) throw failure;
+      if (failure.kind === "aborted") return;
+      // Without `hasNewCredential`, assume that there is a new credential: the transport may have reloaded a client
+      // certificate.
+      const isRenewable = failure.code === Code.Unauthenticated && (options.hasNewCredential?.() ?? true);
+      if (position.streamId !== undefined && !isRepeated && (isRenewable || isCopyFailure(failure))) {
+        isRepeated = true;
+        if (!isRenewable) await pause(backoffMs(0), signal);
+        continue;
+      }
+      if (wasLost && hasTooManyOpen(failure)) {
+        // The tail of the lost connection still counts toward the node's limit of open calls. Until the node notices
+        // the loss, this loop polls: each retry reads the new records.
+        await pause(failure.retryAfterMs, signal);
+        continue;
+      }
+      if (failedTries === 0) lastTryAtMs = Date.now() + lastTryMs;
+      const hasTries = failedTries + 1 < patientTriesMax && Date.now() < lastTryAtMs;
+      const isDown = failure.kind !== "refused" && !isTokenFailure(failure) && options.isPatient && hasTries;
+      const canWait = position.streamId !== undefined || isDown || isNotReady(failure, options);
+      if (!failure.isThrottled && !(failure.isPassing && canWait)) throw failure;
+      wasLost ||= failure.kind === "lost";
+      const delayMs = Math.max(failure.retryAfterMs, backoffMs(failedTries++));
+      options.onDisconnected?.(failure, delayMs);
+      await pause(delayMs, signal);
+    }
+  }
+}
+
+/**
+ * Whether a node has answered that it can't serve the read yet. A timeout for `atLeastOffset` doesn't count: the node
+ * has already waited.
+ */
+function isNotReady({ detail }: RequestError, { atLeastOffset }: Freshness): boolean {
+  return detail?.reason === Reason.NOT_READY && (atLeastOffset === undefined || detail.nextOffset === undefined);
+}
+
+/** Yields the parts of one connection, and updates `position` for the next connection. Returns at a close. */
+async function* partsOfConnection(
+  client: TailraceClient,
+  { stream, onCaughtUp, onStaleness, tail = (from, signal) => openTail(client, [from], signal) }: FollowOptions,
+  position: FollowPosition,
+  signal: AbortSignal,
+): AsyncGenerator<ReadPart, void> {
+  let next = 0;
+  let streamId = 0n;
+  let isClosed = false;
+  const advance = ({ nextOffset, digest }: ReadPart) => {
+    position.start = atOffset(nextOffset);
+    position.previousDigest = digest;
+  };
+  for await (const part of readParts(client, { stream, ...position, signal })) {
+    next = part.nextOffset;
+    streamId = part.streamId;
+    isClosed = part.isClosed === true;
+    position.streamId = streamId;
+    advance(part);
+    yield part;
+  }
+  if (signal.aborted) return;
+  await onCaughtUp?.();
+  if (isClosed) return;
+  const { previousDigest } = position;
+  for await (const part of tailParts(tail, { stream, next, streamId, previousDigest }, signal, onStaleness)) {
+    advance(part);
+    yield part;
+  }
+}
+
+export function openTail(
+  client: TailraceClient,
+  positions: readonly TailPosition[],
+  signal: AbortSignal,
+): AsyncIterable<TailResponse> {
+  const streams = positions.map(({ next, ...others }) => ({ ...others, start: { at: atOffset(next) } }));
+  return client.log.tail({ streams, form: Form.PAYLOAD }, { signal });
+}
+
+async function* tailParts(
+  tail: NonNullable<FollowOptions["tail"]>,
+  from: TailPosition,
+  callerSignal: AbortSignal,
+  onStaleness: FollowOptions["onStaleness"],
+): AsyncGenerator<ReadPart, void> {
+  const { stream, streamId } = from;
+  let next = from.next;
+  const watchdog = new Watchdog(callerSignal);
+  try {
+    for await (const { frame } of tail(from, watchdog.signal)) {
+      watchdog.reset();
+      if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) return;
+      if (frame.case === "end") throw endOf(stream, frame.value);
+      if (frame.case === "heartbeat") onStaleness?.(stalenessOf(frame.value));
+      if (frame.case !== "batch") continue;
+      const part = partOf(frame.value, next, streamId);
+      next = part.nextOffset;
+      // Suspend the watchdog, because the caller may take arbitrarily long to process the part.
+      watchdog.rest();
+      yield part;
+      watchdog.reset();
+    }
+    throw new RequestError("lost", Code.Unavailable, "the tail ended early");
+  } catch (error) {
+    throw toRequestError(error, watchdog.signal);
+  } finally {
+    watchdog.end();
+  }
+}
+
+/** Converts a batch from a tail to a part. The batch must begin at `next`, where the previous part ended. */
+export function partOf(batch: Batch, next: number, streamId: bigint): ReadPart {
+  const startOffset = toPosition(batch.startOffset, "start_offset") + batch.skip;
+  if (startOffset !== next) {
+    const message = `the node sent records from offset ${startOffset} instead of ${next}`;
+    throw new RequestError("refused", Code.Internal, message);
+  }
+  const digest = new Uint8Array(batch.digest);
+  return { batches: [batch], streamId, startOffset, nextOffset: startOffset + recordsOf(batch), digest };
+}
+
+/** Converts an end frame to an error. */
+function endOf(stream: string, end: TailEnd): RequestError {
+  if (end.reason === TailEndReason.DELETED) {
+    const todo = "If the stream was recreated, follow it again";
+    const detail = create(ErrorDetailSchema, { reason: Reason.STREAM_NOT_FOUND, stream, todo });
+    return new RequestError("refused", Code.NotFound, `Stream "${stream}" was deleted`, detail);
+  }
+  const detail = create(ErrorDetailSchema, { reason: Reason.NOT_READY, retryAfterMs: end.retryAfterMs });
+  return new RequestError("lost", Code.Unavailable, "the node is stopping", detail);
+}

@@ -1,0 +1,168 @@
+/**
+ * Merges the tails of a page's readers into one call, because a browser has only six HTTP/1.1 connections to a node.
+ * - When a reader joins or leaves, the call is replaced by one that continues after the frames received so far.
+ * - A failure that concerns one stream ends only its reader.
+ * - A slow reader doesn't hold up the others: it leaves the call until it has processed its frames.
+ * @module
+ */
+import { Waker } from "../../base/waker.ts";
+import type { TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import type { TailraceClient } from "../common/client.ts";
+import { toRequestError } from "../common/errors.ts";
+import { pause } from "../common/retry.ts";
+import { openTail, type TailPosition } from "./follower.ts";
+import { recordsOf } from "./reader.ts";
+
+interface Reader {
+  /** The position after `frames`. */
+  position: TailPosition;
+  readonly frames: TailResponse[];
+  bytes: number;
+  readonly waker: Waker;
+  /** Defined when no more frames will arrive. */
+  end?: { readonly error?: unknown };
+}
+
+/** Limit on a reader's unprocessed frames. */
+const readerMaxBytes = 4 << 20;
+/** Counted for each frame, so that the limit also applies to heartbeats. */
+const frameOverheadBytes = 256;
+/** A call is replaced no sooner than this after its first frame, so that it delivers while readers come and go. */
+const callMinMs = 100;
+/** The same, counted from the start of a call that has delivered no frame. */
+const firstFrameMaxMs = 3_000;
+
+export class SharedTails {
+  readonly #client: TailraceClient;
+  readonly #readers = new Set<Reader>();
+  /** The default of `tail_max_streams`. A node with a lower limit reports that limit in its error. */
+  #streamsMax = 100;
+  #calls = new AbortController();
+  /** Resolves when the open calls may be replaced. */
+  #replaceable: Promise<unknown> = Promise.resolve();
+  #isOutdated = false;
+
+  constructor(client: TailraceClient) {
+    this.#client = client;
+  }
+
+  /** Yields the frames of one stream, as its own call would. */
+  async *tail(position: TailPosition, signal: AbortSignal): AsyncGenerator<TailResponse, void> {
+    const reader: Reader = { position, frames: [], bytes: 0, waker: new Waker() };
+    signal.addEventListener("abort", reader.waker.wake);
+    try {
+      for (;;) {
+        signal.throwIfAborted();
+        const frame = reader.frames.shift();
+        if (frame !== undefined) {
+          reader.bytes -= bytesOf(frame);
+          yield frame;
+        } else if (reader.end === undefined) {
+          if (!this.#readers.has(reader)) this.#reopen();
+          this.#readers.add(reader);
+          await reader.waker.sleep();
+        } else if (reader.end.error === undefined) return;
+        else throw reader.end.error;
+      }
+    } finally {
+      signal.removeEventListener("abort", reader.waker.wake);
+      if (this.#readers.delete(reader)) this.#reopen(signal.reason);
+    }
+  }
+
+  /** @param why Tells the transport if the calls have fallen silent, so that it avoids their node. */
+  #reopen(why?: unknown): void {
+    if (this.#isOutdated) return;
+    this.#isOutdated = true;
+    void this.#replaceable.then(() => {
+      this.#isOutdated = false;
+      this.#calls.abort(why);
+      this.#calls = new AbortController();
+      const { signal } = this.#calls;
+      this.#replaceable = Promise.all(
+        this.#plan().map(async (streams) => {
+          const begun = new AbortController();
+          void this.#receive(streams, signal, begun);
+          await pause(firstFrameMaxMs, begun.signal);
+          await pause(callMinMs);
+        }),
+      );
+    });
+  }
+
+  /** For each call, for each of its streams, the readers. The first reader of a stream is the furthest behind. */
+  #plan(): Reader[][][] {
+    const calls: Map<string, Reader[]>[] = [];
+    for (const reader of [...this.#readers].sort((a, b) => a.position.next - b.position.next)) {
+      const { stream, streamId } = reader.position;
+      // A call can have each name only once.
+      const shared = calls.map((call) => call.get(stream)).find((each) => each?.[0]?.position.streamId === streamId);
+      const call = calls.find((each) => each.size < this.#streamsMax && !each.has(stream));
+      if (shared) shared.push(reader);
+      else if (call) call.set(stream, [reader]);
+      else calls.push(new Map([[stream, [reader]]]));
+    }
+    return calls.map((call) => [...call.values()]);
+  }
+
+  /** Never rejects. */
+  async #receive(streams: readonly Reader[][], signal: AbortSignal, begun: AbortController): Promise<void> {
+    const firsts = streams.map(([first]) => first as Reader);
+    let ended = streams.flat();
+    let error: unknown;
+    try {
+      const positions = firsts.map(({ position }) => position);
+      for await (const response of openTail(this.#client, positions, signal)) {
+        if (signal.aborted) return;
+        if (!begun.signal.aborted) begun.abort();
+        for (const reader of streams[response.stream] ?? []) this.#deliver(reader, response);
+      }
+    } catch (cause) {
+      error = cause;
+    }
+    begun.abort();
+    if (signal.aborted) return;
+    const { stream, limit } = (error !== undefined && toRequestError(error).detail) || {};
+    const culprit = firsts.find(({ position }) => position.stream === stream);
+    if (limit?.name === "tail_max_streams" && streams.length > limit.value) {
+      this.#streamsMax = Number(limit.value);
+      ended = [];
+    } else if (culprit) ended = [culprit];
+    for (const reader of ended) this.#end(reader, error);
+    this.#reopen();
+  }
+
+  #deliver(reader: Reader, response: TailResponse): void {
+    if (!this.#readers.has(reader)) return;
+    const { position } = reader;
+    let { frame } = response;
+    if (frame.case === "batch") {
+      const batch = frame.value;
+      const startOffset = Number(batch.startOffset) + batch.skip;
+      const next = startOffset + recordsOf(batch);
+      // The call may have started earlier, for another reader of the stream.
+      if (next <= position.next) frame = { case: undefined };
+      else {
+        const skip = batch.skip + Math.max(position.next - startOffset, 0);
+        frame = { case: "batch", value: { ...batch, skip, take: batch.skip + recordsOf(batch) - skip } };
+        reader.position = { ...position, next, previousDigest: batch.digest.slice() };
+      }
+    }
+    const own = { ...response, frame };
+    reader.frames.push(own);
+    reader.bytes += bytesOf(own);
+    reader.waker.wake();
+    if (frame.case === "end") this.#end(reader);
+    else if (reader.bytes > readerMaxBytes && this.#readers.delete(reader)) this.#reopen();
+  }
+
+  #end(reader: Reader, error?: unknown): void {
+    if (!this.#readers.delete(reader)) return;
+    reader.end = { error };
+    reader.waker.wake();
+  }
+}
+
+function bytesOf({ frame }: TailResponse): number {
+  return frameOverheadBytes + (frame.case === "batch" ? frame.value.payload.length : 0);
+}

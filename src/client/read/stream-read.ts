@@ -1,0 +1,198 @@
+/**
+ * The read loop of a stream's handle: where it starts and ends, its cursor, and what it waits for.
+ * @module
+ */
+import { fromPosition } from "../../wire/position.ts";
+import type { Appended } from "../append/outbox.ts";
+import { checkWhole, timestampOf } from "../common/arguments.ts";
+import type { NodeClient } from "../common/client.ts";
+import type { Codec } from "../common/codec.ts";
+import { checkOpen, isTokenFailure, toRequestError } from "../common/errors.ts";
+import { backoffMs, pause } from "../common/retry.ts";
+import type { PendingWork, SharedAbort } from "../common/sharing.ts";
+import type { Token } from "../common/token.ts";
+import { Committer, Cursor } from "./cursor.ts";
+import { followParts } from "./follower.ts";
+import { atOffset, type ReadPart, readParts, type StartPosition } from "./reader.ts";
+import type { SharedTails } from "./shared-tails.ts";
+import { type DecodeOptions, parsePosition, type ReadRecord, RecordReader } from "./stored-record.ts";
+import { isPaused, type VisibilityOptions, whileVisible } from "./visibility.ts";
+
+/**
+ * Where reading starts: at an offset, at an append time, a number of records before the end, or after the record that
+ * had this `position`.
+ */
+export type From = "earliest" | "latest" | number | Date | { readonly last: number } | { readonly position: string };
+
+export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
+  /** Where to start. Default: "earliest". With `cursor`, this applies only if the cursor doesn't exist yet. */
+  readonly from?: From | undefined;
+  /** End before this offset. */
+  readonly to?: number | undefined;
+  /** End after this many records. */
+  readonly limit?: number | undefined;
+  /**
+   * Continue at this cursor, and commit it every few seconds and at the end. A record counts as processed when the loop
+   * asks for the next one. If you break out of the loop, the current record is read again next time.
+   */
+  readonly cursor?: string | undefined;
+  /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
+  readonly ifDeleted?: "earliest" | "latest" | undefined;
+  /** With "wait", wait until a node is reachable and the stream exists. By default a missing stream is an error. */
+  readonly ifMissing?: "wait" | undefined;
+  /** Keep waiting for new records, until the stream is closed. Otherwise reading ends at the last record that existed when it began. */
+  readonly follow?: boolean | undefined;
+  /** Called when the loop has processed the records that existed when it began, and again after each reconnection. */
+  readonly onCaughtUp?: (() => unknown) | undefined;
+  /** The result of an append. Reading waits until that append's records can be read. */
+  readonly after?: Pick<Appended, "nextOffset"> | undefined;
+  /** Return all records that were acknowledged to any client before the read began. */
+  readonly linearizable?: boolean | undefined;
+  /** Ends reading, without an error. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface ReadContext<Out> {
+  readonly client: NodeClient;
+  readonly name: string;
+  readonly codec: Codec<never, Out>;
+  readonly token: Token | undefined;
+  /** Defined in pages. */
+  readonly tails: SharedTails | undefined;
+  /** Cursors with uncommitted progress. Closing the client commits that progress. */
+  readonly committing: PendingWork;
+  /** Aborts when the client is closed. */
+  readonly closed: SharedAbort;
+}
+
+interface ReadStart {
+  readonly start: StartPosition;
+  /** Read only if the stream still has this id. */
+  readonly streamId?: bigint | undefined;
+  readonly previousDigest?: Uint8Array | undefined;
+}
+
+/** Limit on the pause between two checks for a missing stream. */
+const missingCheckMaxMs = 1_000;
+
+/** @throws {RequestError} */
+export async function* readRecords<Out>(
+  context: ReadContext<Out>,
+  options: StreamReadOptions,
+): AsyncGenerator<ReadRecord<Out>, void> {
+  const { client, name, codec, closed, committing } = context;
+  checkOpen(closed, `read "${name}"`);
+  const { from = "earliest", to = Number.MAX_SAFE_INTEGER } = options;
+  let { limit: left = Number.MAX_SAFE_INTEGER } = options;
+  checkWhole(to, "to");
+  checkWhole(left, "limit");
+  let origin = startOf(from);
+  if (left === 0) return;
+  const { signal, stop } = closed.listen(options.signal);
+  const records = new RecordReader(name, codec, options);
+  const cursor = options.cursor === undefined ? undefined : new Cursor(client, name, options.cursor);
+  const committer =
+    cursor && new Committer((offset, conditions) => cursor.commit(offset, conditions), { committing, signal });
+  try {
+    // A position names a stream that has existed, so waiting would hide its deletion.
+    if (options.ifMissing === "wait" && origin.streamId === undefined && (await waitForStream(context, signal))) {
+      // All records of the new stream were appended after reading began.
+      if (origin.start.case === "latest" || origin.start.case === "beforeEnd") origin = startOf("earliest");
+    }
+    const position = await cursor?.find(signal);
+    if (position !== undefined) origin = { ...position, start: atOffset(position.offset) };
+    // Commit the starting position at once. Otherwise, after a restart, "latest" in `from` or `ifDeleted` would skip
+    // the records that were appended in between.
+    let isDue = position === undefined && origin.start.case !== "earliest";
+    let nextOffset = position?.offset ?? Number.POSITIVE_INFINITY;
+    for await (const part of partsOf(context, origin, options, signal)) {
+      const { startOffset, streamId } = part;
+      const previousDigest = part.batches.length === 0 ? part.digest : undefined;
+      if (isDue || startOffset > nextOffset) await cursor?.commit(startOffset, { streamId, previousDigest });
+      isDue = false;
+      nextOffset = Math.min(part.nextOffset, to, startOffset + left);
+      left -= nextOffset - startOffset;
+      const done = committer && ((offset: number, digest: Uint8Array) => committer.done(offset, streamId, digest));
+      for (const decoding of records.recordsOf({ ...part, nextOffset }, signal, done)) {
+        const record = decoding instanceof Promise ? await decoding : decoding;
+        if (record !== undefined) yield record;
+      }
+      if (nextOffset >= to || left === 0) return;
+    }
+    if (!options.follow && !signal.aborted) await options.onCaughtUp?.();
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  } finally {
+    stop();
+    await committer?.end();
+  }
+}
+
+/** Resolves when the stream exists, with whether it was missing. @throws {RequestError} */
+export async function waitForStream({ client, name }: ReadContext<unknown>, signal: AbortSignal): Promise<boolean> {
+  let wasMissing = false;
+  for (let tries = 0; ; tries++) {
+    try {
+      await readParts(client, { stream: name, ...startOf("latest"), signal }).next();
+      return wasMissing;
+    } catch (error) {
+      const failure = toRequestError(error, signal);
+      const isMissing = failure.reason === "STREAM_NOT_FOUND";
+      const canWait = isMissing || failure.isPassing || failure.isThrottled;
+      if (!canWait || (tries === 0 && isTokenFailure(failure))) throw failure;
+      wasMissing ||= isMissing;
+      const delayMs = Math.min(backoffMs(tries), isMissing ? missingCheckMaxMs : Number.POSITIVE_INFINITY);
+      await pause(Math.max(delayMs, failure.retryAfterMs), signal);
+    }
+  }
+}
+
+async function* partsOf(
+  { client, name, token, tails }: ReadContext<unknown>,
+  first: ReadStart,
+  options: StreamReadOptions,
+  callerSignal: AbortSignal,
+): AsyncGenerator<ReadPart, void> {
+  const { linearizable, after, ifDeleted, limit, onCaughtUp } = options;
+  // Without a token, assume that there is a new credential: the transport may have reloaded a client certificate.
+  const hasNewCredential = () => token?.isRenewable ?? true;
+  let origin = first;
+  async function* read(signal: AbortSignal, follow: boolean) {
+    for (;;) {
+      const freshness = { linearizable, atLeastOffset: after?.nextOffset };
+      const request = { ...origin, ...freshness, stream: name, isPatient: true, signal };
+      const parts = follow
+        ? followParts(client, { ...request, hasNewCredential, onCaughtUp, tail: tails?.tail.bind(tails) })
+        : readParts(client, { ...request, maxRecords: limit });
+      try {
+        for await (const part of parts) {
+          origin = { start: atOffset(part.nextOffset), streamId: part.streamId, previousDigest: part.digest };
+          yield part;
+        }
+        return;
+      } catch (error) {
+        if (toRequestError(error).reason !== "BELOW_LOG_START" || ifDeleted === undefined) throw error;
+        origin = { ...startOf(ifDeleted), streamId: origin.streamId };
+      }
+    }
+  }
+  // A tab that starts hidden reads once, so that "latest" means now.
+  if (!options.follow || isPaused(options)) yield* read(callerSignal, false);
+  if (options.follow) yield* whileVisible(options, callerSignal, (signal) => read(signal, true));
+}
+
+export function startOf(from: From): ReadStart {
+  if (from === "earliest" || from === "latest") return { start: { case: from, value: true } };
+  if (typeof from === "number") {
+    checkWhole(from, "from");
+    return { start: atOffset(from) };
+  }
+  if (from instanceof Date) return { start: { case: "appendTime", value: timestampOf(from, "from") } };
+  if (typeof from !== "object" || from === null) {
+    const given = typeof from === "string" ? `"${from}"` : `${from}, of type ${typeof from}`;
+    throw new TypeError(`from is ${given}: give "earliest", "latest", a number, a Date, { last } or { position }`);
+  }
+  if ("position" in from) return parsePosition(from.position);
+  checkWhole(from.last, "last");
+  return { start: { case: "beforeEnd", value: fromPosition(from.last) } };
+}

@@ -1,0 +1,308 @@
+/**
+ * Reads many streams through `Tail` calls: spreads the streams over a limited number of calls, and merges their frames.
+ * - A position advances only when the caller takes a frame. So a call can be replaced at any time, and no record is
+ *   skipped or repeated.
+ * - A failure that concerns one stream doesn't stop the other streams.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { Code } from "@connectrpc/connect";
+import { Waker } from "../../base/waker.ts";
+import { Form, PositionSchema, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { fromPosition, toPosition } from "../../wire/position.ts";
+import type { TailraceClient } from "../common/client.ts";
+import {
+  hasLostRecords,
+  hasTooManyOpen,
+  isDeletion,
+  RequestError,
+  SilenceError,
+  StaleError,
+  stalenessOf,
+  toRequestError,
+} from "../common/errors.ts";
+import { backoffMs, pause, silenceMaxMs, Watchdog } from "../common/retry.ts";
+import { partOf } from "./follower.ts";
+import { atOffset, noDigest, type ReadPart, type StartPosition } from "./reader.ts";
+
+export interface PartOfStream extends ReadPart {
+  readonly stream: string;
+}
+
+/** The follower's position in one stream. */
+export interface StreamPosition {
+  readonly stream: string;
+  readonly streamId: bigint;
+  next: number;
+  /** Takes the place of `next` until a node has resolved it to an offset. */
+  start?: StartPosition | undefined;
+  /** The digest of `next`. Empty until it is known. */
+  previousDigest: Uint8Array;
+  /** Whether the stream has changed since a node last checked the position. */
+  isUnchecked: boolean;
+  /** The end of the stream when it was listed. */
+  end: number;
+  /** When the stream's latest record was received. */
+  activeAtMs: number;
+  /** Whether the latest listing had the stream as available, and no node has rejected it since. */
+  isListed: boolean;
+  /** Whether the stream was chosen for a tail. It keeps its place when it is no longer listed, until a node says why. */
+  isChosen: boolean;
+  /** The stream is closed, and all its records were taken. It needs no tail. */
+  hasEnded?: boolean;
+  /** Why a node has failed to serve the stream. Reset by the stream's next frame. */
+  problem?: "unavailable" | "gone" | undefined;
+}
+
+/** Events that don't end following. */
+export interface TailEvents {
+  /** A call failed, and will be retried. */
+  onFailed(why: RequestError): void;
+  /** A stream is no longer followed. It is followed again if it becomes readable. */
+  onGone(stream: string, why: "deleted" | "denied"): void;
+  /** Unread records were deleted, and were skipped. */
+  onSkipped(stream: string, logStart: number): void;
+}
+
+export interface TailSetOptions {
+  /** Maximum number of open tails. If it is infinite, the caller never needs `catchUp`. */
+  readonly tailsMax: number;
+  readonly skipsDeleted: boolean;
+  readonly events: Partial<TailEvents>;
+  /** Called at each heartbeat. */
+  readonly onStaleness: (stream: string, why: RequestError | undefined) => void;
+  readonly signal: AbortSignal;
+}
+
+interface OpenTail {
+  readonly positions: readonly StreamPosition[];
+  readonly frames: AsyncIterator<TailResponse>;
+  readonly abort: AbortController;
+  /** When the pending frame was requested. */
+  requestedAtMs: number;
+}
+
+/** The default of `tail_max_streams`. A node with a lower limit reports that limit in its error. */
+const defaultTailMaxStreams = 100;
+/** Maximum number of records that `catchUp` reads from one stream before the others get their turn. */
+const turnMaxRecords = 10_000;
+
+export class TailSet {
+  tailsMax: number;
+  tailMaxStreams: number = defaultTailMaxStreams;
+  readonly #client: TailraceClient;
+  readonly #options: TailSetOptions;
+  readonly #tails = new Set<OpenTail>();
+  /** The tails whose pending frame has arrived or failed, oldest first. */
+  readonly #ready = new Map<OpenTail, Promise<IteratorResult<TailResponse>>>();
+  readonly #waker = new Waker();
+  /** The positions of the latest `assign`. */
+  #positions: readonly StreamPosition[] = [];
+
+  constructor(client: TailraceClient, options: TailSetOptions) {
+    this.#client = client;
+    this.#options = options;
+    this.tailsMax = options.tailsMax;
+  }
+
+  /** Whether there may be more streams than the tails can hold. The caller must poll the other streams. */
+  get isLimited(): boolean {
+    return Number.isFinite(this.tailsMax);
+  }
+
+  /** The positions that are in an open tail. */
+  tailed(): Set<StreamPosition> {
+    return new Set([...this.#tails].flatMap(({ positions }) => positions));
+  }
+
+  /** Opens tails for the most recently active streams, and replaces tails that have failed or fallen silent. */
+  assign(positions: readonly StreamPosition[]): void {
+    this.#positions = positions;
+    const size = this.tailMaxStreams;
+    const chosen = positions
+      .filter(({ isListed, isChosen, hasEnded }) => (isListed || isChosen) && !hasEnded)
+      .sort((a, b) => b.activeAtMs - a.activeAtMs)
+      .slice(0, this.tailsMax * size);
+    for (const position of positions) position.isChosen = false;
+    for (const position of chosen) position.isChosen = true;
+    for (const tail of this.#tails) {
+      const isSilent = !this.#ready.has(tail) && Date.now() - tail.requestedAtMs > silenceMaxMs;
+      if (isSilent) this.#end(tail, new SilenceError(silenceMaxMs));
+      else if (!tail.positions.every(({ isChosen }) => isChosen)) this.#end(tail);
+    }
+    const untailed = () => {
+      const tailed = this.tailed();
+      return chosen.filter((position) => !tailed.has(position));
+    };
+    // An unavailable stream would block the other streams of its tail.
+    const isIsolated = ({ problem }: StreamPosition) => problem === "unavailable" && !this.isLimited;
+    if (!untailed().every(isIsolated)) {
+      for (const tail of this.#tails) if (tail.positions.length < size) this.#end(tail);
+    }
+    const shared: StreamPosition[] = [];
+    for (const position of untailed()) {
+      if (isIsolated(position)) this.#begin([position]);
+      else shared.push(position);
+    }
+    while (shared.length > 0) this.#begin(shared.splice(0, size));
+  }
+
+  /** Yields the parts from the open tails until `due` settles. @throws {RequestError} */
+  async *partsUntil(due: Promise<unknown>): AsyncGenerator<PartOfStream, void> {
+    let isDue = false;
+    void Promise.allSettled([due]).then(() => {
+      isDue = true;
+      this.#waker.wake();
+    });
+    while (!isDue && !this.#options.signal.aborted) {
+      const [ready] = this.#ready;
+      if (ready === undefined) {
+        await this.#waker.sleep();
+        continue;
+      }
+      const [tail, next] = ready;
+      let part: PartOfStream | undefined;
+      try {
+        const { done, value } = await next;
+        if (done) throw new RequestError("lost", Code.Unavailable, "the tail ended early");
+        part = this.#take(tail.positions, value);
+        if (tail.positions.every(({ hasEnded }) => hasEnded)) this.#end(tail);
+        else this.#request(tail);
+      } catch (error) {
+        this.#onTailFailed(tail, toRequestError(error, this.#options.signal));
+      }
+      if (part !== undefined) yield part;
+    }
+  }
+
+  /** Reads streams that are in no tail up to their listed ends, in one call. @throws {RequestError} */
+  async *catchUp(positions: readonly StreamPosition[]): AsyncGenerator<PartOfStream, void> {
+    const watchdog = new Watchdog(this.#options.signal);
+    try {
+      for await (const frame of this.#open(positions, watchdog.signal, true)) {
+        const part = this.#take(positions, frame);
+        // Heartbeats don't reset the watchdog: a truncated stream may never reach the end that was listed.
+        if (part === undefined) continue;
+        watchdog.rest();
+        yield part;
+        watchdog.reset();
+      }
+    } catch (error) {
+      const failure = toRequestError(error, watchdog.signal);
+      if (this.#adapt(positions, failure)) return;
+      if (!isTransient(failure)) throw failure;
+      await pause(Math.max(failure.retryAfterMs, backoffMs(3)), this.#options.signal);
+    } finally {
+      watchdog.end();
+    }
+  }
+
+  close(): void {
+    for (const tail of this.#tails) this.#end(tail);
+  }
+
+  /** Unless the failure is handled here, the next `assign` opens the tail again. */
+  #onTailFailed(tail: OpenTail, failure: RequestError): void {
+    this.#end(tail);
+    if (failure instanceof StaleError || this.#adapt(tail.positions, failure)) {
+      this.assign(this.#positions);
+      return;
+    }
+    // If the streams are polled, too, `catchUp` reports a problem that persists.
+    if (hasLostRecords(failure) || !(this.isLimited || isTransient(failure) || hasTooManyOpen(failure))) throw failure;
+    this.#options.events.onFailed?.(failure);
+  }
+
+  /** Changes the positions so that the next call doesn't fail in the same way. Returns false if no change helps. */
+  #adapt(positions: readonly StreamPosition[], failure: RequestError): boolean {
+    const { stream, limit, logStart = 0n } = failure.detail ?? {};
+    if (limit?.name === "tail_max_streams" && positions.length > limit.value) {
+      this.tailMaxStreams = Number(limit.value);
+      return true;
+    }
+    const position = positions.find((each) => each.stream === stream);
+    if (position === undefined) return false;
+    if (isDeletion(failure)) this.#drop(position, "deleted");
+    else if (failure.reason === "DENIED") this.#drop(position, "denied");
+    else if (failure.reason === "BELOW_LOG_START" && this.#options.skipsDeleted) {
+      Object.assign(position, { next: toPosition(logStart, "log_start"), start: undefined, previousDigest: noDigest });
+      this.#options.events.onSkipped?.(position.stream, position.next);
+    } else {
+      if (failure.isPassing) position.problem = "unavailable";
+      return false;
+    }
+    return true;
+  }
+
+  #drop(position: StreamPosition, why: "deleted" | "denied"): void {
+    // A lagging node may list the stream again. Report it only once.
+    if (position.problem !== "gone") this.#options.events.onGone?.(position.stream, why);
+    Object.assign(position, { isListed: false, isChosen: false, problem: "gone" });
+  }
+
+  #begin(positions: readonly StreamPosition[]): void {
+    const abort = new AbortController();
+    const signal = AbortSignal.any([this.#options.signal, abort.signal]);
+    const frames = this.#open(positions, signal, false)[Symbol.asyncIterator]();
+    const tail = { positions, frames, abort, requestedAtMs: 0 };
+    this.#tails.add(tail);
+    this.#request(tail);
+  }
+
+  #request(tail: OpenTail): void {
+    this.#ready.delete(tail);
+    tail.requestedAtMs = Date.now();
+    const next = tail.frames.next();
+    const onSettled = () => {
+      if (this.#tails.has(tail)) this.#ready.set(tail, next);
+      this.#waker.wake();
+    };
+    next.then(onSettled, onSettled);
+  }
+
+  #end(tail: OpenTail, why?: unknown): void {
+    this.#tails.delete(tail);
+    this.#ready.delete(tail);
+    tail.abort.abort(why);
+    tail.frames.return?.().catch(() => {});
+  }
+
+  #open(positions: readonly StreamPosition[], signal: AbortSignal, isToEnd: boolean): AsyncIterable<TailResponse> {
+    const streams = positions.map(({ stream, streamId, next, start, end, previousDigest }) => {
+      const turnEnd = start === undefined ? Math.min(Math.max(end, next), next + turnMaxRecords) : end;
+      const endOffset = isToEnd ? fromPosition(turnEnd) : undefined;
+      const at = start ?? atOffset(next);
+      return { stream, streamId, start: create(PositionSchema, { at }), endOffset, previousDigest };
+    });
+    return this.#client.log.tail({ streams, form: Form.PAYLOAD, passive: true }, { signal });
+  }
+
+  #take(positions: readonly StreamPosition[], { stream, frame }: TailResponse): PartOfStream | undefined {
+    const position = positions[stream];
+    if (position === undefined) return undefined;
+    if (frame.case === "end" && frame.value.reason === TailEndReason.RECONNECT) {
+      throw new RequestError("lost", Code.Unavailable, "the node is stopping");
+    }
+    position.isUnchecked = false;
+    if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) position.hasEnded = true;
+    if (frame.case === "end" && frame.value.reason === TailEndReason.DELETED) this.#drop(position, "deleted");
+    else position.problem = undefined;
+    if (frame.case === "heartbeat") {
+      this.#options.onStaleness(position.stream, stalenessOf(frame.value));
+      if (position.start) position.next = toPosition(frame.value.nextOffset, "next_offset");
+      position.start = undefined;
+      position.previousDigest = frame.value.digest?.slice() ?? position.previousDigest;
+    }
+    if (frame.case !== "batch") return undefined;
+    const part = partOf(frame.value, position.next, position.streamId);
+    position.next = part.nextOffset;
+    position.previousDigest = part.digest ?? noDigest;
+    position.activeAtMs = Date.now();
+    return { ...part, stream: position.stream };
+  }
+}
+
+/** An authentication error counts: unless the credential is renewed, the next listing fails with the same error. */
+function isTransient({ isPassing, isThrottled, code }: RequestError): boolean {
+  return isPassing || isThrottled || code === Code.Unauthenticated;
+}

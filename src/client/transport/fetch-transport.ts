@@ -1,0 +1,389 @@
+/**
+ * A Connect transport that uses `fetch` and binary protobuf. It supports unary and server-streaming calls on every
+ * runtime. It replaces Connect's own browser transport, whose JSON support makes a bundle a third larger. If the option
+ * `post` supplies an HTTP/2 client to use instead of `fetch`, request streams work too.
+ * @module
+ */
+import {
+  create,
+  type DescMessage,
+  type DescMethodStreaming,
+  type DescMethodUnary,
+  fromBinary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from "@bufbuild/protobuf";
+import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { codeFromHttpStatus, endStreamFromJson, errorFromJsonBytes } from "@connectrpc/connect/protocol-connect";
+import { joinBytes } from "../../base/bytes.ts";
+import { varintBytes, writeVarint } from "../../base/varint.ts";
+import { ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import { NotConnectedError } from "../common/errors.ts";
+import { isWorkerd } from "../common/sharing.ts";
+import type { Token } from "../common/token.ts";
+import { isPage } from "./resolver.ts";
+import { pastStaleConnections } from "./stale-connections.ts";
+
+export interface FetchTransportOptions {
+  /** Address of a node or load balancer, including any path prefix. */
+  readonly baseUrl: string;
+  readonly token?: Token | undefined;
+  /** Used instead of `fetch`. */
+  readonly post?: Post | undefined;
+}
+
+/** Like `fetch` for a POST, but the body may be sent in parts while the response arrives. */
+export type Post = (url: string, request: PostRequest) => Promise<PostResponse>;
+
+export type PostResponse = Pick<Response, "status" | "headers"> &
+  ({ bytes(): Promise<Uint8Array> } | Pick<Response, "arrayBuffer">) & {
+    readonly body: ReadableStream<Uint8Array> | null;
+  };
+
+export interface PostRequest {
+  readonly headers: Headers;
+  readonly body: Uint8Array<ArrayBuffer> | AsyncIterable<Uint8Array>;
+  readonly signal: AbortSignal;
+}
+
+const flagCompressed = 1;
+const flagEnd = 2;
+const prefixBytes = 5;
+const lengthDelimited = 2;
+/** Upper bound for a message from a node: a batch of 8 MiB, plus a margin for the other fields. */
+export const messageMaxBytes = 16 << 20;
+const streamType = "application/connect+proto";
+const timedOut = "the response took too long";
+
+interface Call {
+  readonly url: string;
+  readonly type: string;
+  readonly body: PostRequest["body"];
+  readonly header: HeadersInit | undefined;
+  readonly timeoutMs: number | undefined;
+  readonly signal: AbortSignal;
+  /** The bearer token that is sent with this call. */
+  readonly bearer: string | undefined;
+}
+
+export function createFetchTransport({ baseUrl, token, post = postByFetch }: FetchTransportOptions): Transport {
+  const base = baseUrl.replace(/\/+$/, "");
+  const urlOf = (method: DescMethodUnary | DescMethodStreaming) => `${base}/${method.parent.typeName}/${method.name}`;
+  // Browsers and workerd look after their connections while a script is idle.
+  const mayBeStale = post === postByFetch && !isPage() && !isWorkerd;
+  return {
+    async unary(method, signal, timeoutMs, header, input) {
+      const body = joinBytes(serialized(method.input, input));
+      const call = { url: urlOf(method), type: "application/proto", body, header, timeoutMs };
+      const limit = new CallLimit(signal, timeoutMs);
+      return await limit.run(async () => {
+        const send = async () => {
+          const bearer = await token?.forCall();
+          const exchange = async (signal: AbortSignal) => {
+            const response = await open({ ...call, signal, bearer }, post, token);
+            return { headers: response.headers, bytes: await bytesOf(response) };
+          };
+          const unary = { address: base, method, input, bytes: body.length, signal: limit.signal };
+          return await (mayBeStale ? pastStaleConnections(unary, exchange) : exchange(limit.signal));
+        };
+        const { headers, bytes } = await send().catch((error) => {
+          if (isRenewable(error, token)) return send();
+          throw error;
+        });
+        const message = fromBinary(method.output, bytes);
+        limit.end();
+        return { stream: false, service: method.parent, method, header: headers, trailer: new Headers(), message };
+      });
+    },
+
+    async stream(method, signal, timeoutMs, header, input) {
+      const requests = enveloped(method.input, input);
+      const body = method.methodKind === "server_streaming" ? await joined(requests) : requests;
+      const call = { url: urlOf(method), type: streamType, body, header, timeoutMs };
+      const trailer = new Headers();
+      const limit = new CallLimit(signal, timeoutMs);
+      return await limit.run(async () => {
+        const bearer = await token?.forCall();
+        const response = await open({ ...call, signal: limit.signal, bearer }, post, token);
+        const rejected = () => bearer !== undefined && token?.reject(bearer);
+        const message = messagesOf(method.output, response, { trailer, limit, rejected });
+        return { stream: true, service: method.parent, method, header: response.headers, trailer, message };
+      });
+    },
+  };
+}
+
+/**
+ * Aborts a call when the caller's signal aborts, or at its deadline. `AbortSignal.any()` would do the same, but Node
+ * never collects such a signal while it has listeners, and the response would leak with it.
+ */
+export class CallLimit {
+  readonly #abort = new AbortController();
+  readonly #caller: AbortSignal | undefined;
+  readonly #timer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(caller: AbortSignal | undefined, timeoutMs: number | undefined) {
+    this.#caller = caller;
+    const late = () => this.#abort.abort(new DOMException(timedOut, "TimeoutError"));
+    this.#timer = timeoutMs === undefined ? undefined : setTimeout(late, timeoutMs);
+    caller?.addEventListener("abort", this.#follow);
+    if (caller?.aborted) this.#follow();
+  }
+
+  get signal(): AbortSignal {
+    return this.#abort.signal;
+  }
+
+  /** Runs a unary call, or opens a stream. A failure ends the call. */
+  async run<T>(call: () => Promise<T>): Promise<T> {
+    // Race the call against the signal: the call may be waiting for the token provider, which doesn't receive the
+    // signal.
+    const ended = new Promise<never>((_, reject) => {
+      const end = () => reject(this.signal.reason);
+      this.signal.addEventListener("abort", end);
+      if (this.signal.aborted) end();
+    });
+    try {
+      return await Promise.race([call(), ended]);
+    } catch (error) {
+      this.end();
+      throw failureOf(error, this.signal);
+    }
+  }
+
+  /** Releases the timer and the listener. */
+  end(): void {
+    clearTimeout(this.#timer);
+    this.#caller?.removeEventListener("abort", this.#follow);
+  }
+
+  readonly #follow = (): void => this.#abort.abort(this.#caller?.reason);
+}
+
+/** @throws {ConnectError} The node or a proxy rejected the request. */
+async function open(call: Call, post: Post, token: Token | undefined): Promise<PostResponse> {
+  const { url, type, body, header, timeoutMs, signal, bearer } = call;
+  const headers = new Headers(header);
+  headers.set("content-type", type);
+  headers.set("connect-protocol-version", "1");
+  if (timeoutMs !== undefined) headers.set("connect-timeout-ms", String(timeoutMs));
+  if (bearer !== undefined) headers.set("authorization", `Bearer ${bearer}`);
+  const response = await post(url, { headers, body, signal });
+  const { status } = response;
+  const contentType = response.headers.get("content-type");
+  if (status === 200 && contentType === type) return response;
+  if (status === 401 && bearer !== undefined) token?.reject(bearer);
+  const isFromNode = contentType?.startsWith("application/json");
+  if (status === 413 && !isFromNode && body instanceof Uint8Array) {
+    await bytesOf(response).catch(() => {});
+    throw tooLarge(url, body.length);
+  }
+  // Browsers report a redirect as status 0.
+  const received = status === 200 ? `content type ${contentType}` : status === 0 ? "a redirect" : `status ${status}`;
+  const message = `the response from ${new URL(url).origin} (${received}) is not from a tailrace node`;
+  const fallback = new ConnectError(message, codeFromHttpStatus(status), response.headers);
+  throw errorFromJsonBytes(await bytesOf(response), response.headers, fallback);
+}
+
+async function bytesOf(response: PostResponse): Promise<Uint8Array> {
+  return "arrayBuffer" in response ? new Uint8Array(await response.arrayBuffer()) : await response.bytes();
+}
+
+/** A proxy rejected the request as too large, so no node received all of it. */
+function tooLarge(url: string, bytes: number): ConnectError {
+  const todo = "Send less at a time, or raise the proxy's limit (in nginx: client_max_body_size)";
+  const value = { reason: Reason.LIMIT, fate: Fate.NOTHING_WRITTEN, todo, limit: { name: "proxy_request_max_bytes" } };
+  const message = `${new URL(url).origin} rejects a request of ${bytes} bytes with status 413`;
+  return new ConnectError(message, Code.ResourceExhausted, undefined, [{ desc: ErrorDetailSchema, value }]);
+}
+
+/**
+ * Some frameworks, such as Next.js, replace `fetch` with one that caches POSTs too. Browsers never cache them, and with
+ * this mode some would repeat the CORS preflight for each call.
+ */
+const noCache: RequestInit = !isPage() && supportsNoStore() ? { cache: "no-store" } : {};
+
+/**
+ * `next dev` buffers a copy of each response in spite of `no-store`, so a streaming call would never end. This option
+ * bypasses its `fetch`. Unary calls don't use it: their `no-store` keeps Next.js from prerendering the route.
+ */
+const pastNext = { next: { internal: true } };
+
+/** workerd rejects the option at older compatibility dates. */
+function supportsNoStore(): boolean {
+  try {
+    return new Request("http://localhost", { cache: "no-store" }).cache === "no-store";
+  } catch {
+    return false;
+  }
+}
+
+async function postByFetch(url: string, { headers, body, signal }: PostRequest): Promise<Response> {
+  if (Symbol.asyncIterator in body) {
+    const why = new NotConnectedError("fetch does not support request streams");
+    throw new ConnectError(why.message, Code.Unimplemented, undefined, undefined, why);
+  }
+  const options = headers.get("content-type") === streamType ? { ...noCache, ...pastNext } : noCache;
+  try {
+    // Redirects are never followed. workerd rejects the mode "error".
+    return await fetch(url, { method: "POST", headers, body, signal, redirect: "manual", ...options });
+  } catch (error) {
+    // Next.js stops prerendering a route by throwing from `fetch`, and recognizes that error by its `digest`.
+    const { message, digest } = Object(error);
+    if (digest) throw Object.assign(new ConnectError(message, Code.FailedPrecondition), { digest });
+    if (!isWithoutServer(error)) throw error;
+    throw new NotConnectedError(`${new URL(url).origin} can't be reached`, { cause: error });
+  }
+}
+
+/**
+ * Whether to send a request again with a new token: the node has rejected the old one, and the request had no effect.
+ */
+export function isRenewable(error: unknown, token: Token | undefined): boolean {
+  if (!(error instanceof ConnectError) || error.code !== Code.Unauthenticated || !token?.isRenewable) return false;
+  return !(error.cause instanceof NotConnectedError) && error.findDetails(ErrorDetailSchema)[0]?.fate !== Fate.UNKNOWN;
+}
+
+/** The requests of a call, each with its length prefix. */
+async function* enveloped<I extends DescMessage>(
+  schema: I,
+  input: AsyncIterable<MessageInitShape<I>>,
+): AsyncGenerator<Uint8Array, void> {
+  for await (const message of input) {
+    const parts = serialized(schema, message);
+    const prefix = new Uint8Array(prefixBytes);
+    const messageBytes = parts.reduce((sum, { length }) => sum + length, 0);
+    new DataView(prefix.buffer).setUint32(1, messageBytes);
+    yield* [prefix, ...parts];
+  }
+}
+
+/**
+ * Serializes a message into parts. The batch of an append is a separate part, because `toBinary` would copy it twice.
+ */
+function serialized<I extends DescMessage>(schema: I, input: MessageInitShape<I>): Uint8Array[] {
+  const message = create(schema, input);
+  const batch = "batch" in message && message.batch;
+  const field = schema.field["batch"];
+  if (!(batch instanceof Uint8Array) || field === undefined) return [toBinary(schema, message)];
+  const tag = (field.number << 3) | lengthDelimited;
+  const head = new Uint8Array(varintBytes(tag) + varintBytes(batch.length));
+  writeVarint(batch.length, head, writeVarint(tag, head, 0));
+  return [toBinary(schema, { ...message, batch: new Uint8Array(0) }), head, batch];
+}
+
+async function joined(body: AsyncIterable<Uint8Array>): Promise<Uint8Array<ArrayBuffer>> {
+  const parts: Uint8Array[] = [];
+  for await (const part of body) parts.push(part);
+  return joinBytes(parts);
+}
+
+interface Receiving {
+  readonly trailer: Headers;
+  readonly limit: CallLimit;
+  /** Called when the node has rejected the token. */
+  readonly rejected: () => void;
+}
+
+/** Yields messages as they arrive. The last frame says how the call ended. */
+async function* messagesOf<O extends DescMessage>(
+  schema: O,
+  response: PostResponse,
+  { trailer, limit, rejected }: Receiving,
+): AsyncGenerator<MessageShape<O>, void> {
+  const reader = response.body?.getReader();
+  const frames = new Frames();
+  const cancel = () => void reader?.cancel().catch(() => {});
+  // Cancel the body explicitly: after a garbage collection, the `fetch` of Node 20 and 22 ignores its abort signal.
+  limit.signal.addEventListener("abort", cancel);
+  if (limit.signal.aborted) cancel();
+  try {
+    for (;;) {
+      for (let frame = frames.next(); frame !== undefined; frame = frames.next()) {
+        if (frame.flags === 0) {
+          yield fromBinary(schema, frame.data);
+          continue;
+        }
+        if ((frame.flags & flagCompressed) !== 0) throw new ConnectError("the response is compressed", Code.Internal);
+        if ((frame.flags & flagEnd) === 0) continue;
+        const { error, metadata } = endStreamFromJson(frame.data);
+        if (error?.code === Code.Unauthenticated) rejected();
+        if (error !== undefined) throw error;
+        for (const [name, value] of metadata) trailer.append(name, value);
+        return;
+      }
+      const part = await reader?.read();
+      if (part?.value === undefined) throw new ConnectError("the response is truncated", Code.Unavailable);
+      frames.add(part.value);
+    }
+  } catch (error) {
+    throw failureOf(error, limit.signal);
+  } finally {
+    limit.end();
+    // Cancels the call if the caller stopped reading.
+    cancel();
+  }
+}
+
+/** Splits the chunks of a body into frames. */
+class Frames {
+  #parts: Uint8Array[] = [];
+  #bytes = 0;
+  /**
+   * Bytes needed to continue: the size of the prefix until the prefix has arrived, then the size of the whole frame.
+   */
+  #due = prefixBytes;
+
+  add(part: Uint8Array): void {
+    this.#parts.push(part);
+    this.#bytes += part.length;
+  }
+
+  next(): { readonly flags: number; readonly data: Uint8Array } | undefined {
+    if (this.#bytes < this.#due) return undefined;
+    const all = this.#joined();
+    const length = new DataView(all.buffer, all.byteOffset).getUint32(1);
+    if (length > messageMaxBytes)
+      throw new ConnectError(`a message of ${length} bytes is too large`, Code.ResourceExhausted);
+    this.#due = prefixBytes + length;
+    if (this.#bytes < this.#due) return undefined;
+    const frame = { flags: all[0] ?? 0, data: all.subarray(prefixBytes, this.#due) };
+    this.#parts = [all.subarray(this.#due)];
+    this.#bytes -= this.#due;
+    this.#due = prefixBytes;
+    return frame;
+  }
+
+  #joined(): Uint8Array {
+    const [only] = this.#parts;
+    if (only !== undefined && this.#parts.length === 1) return only;
+    const all = joinBytes(this.#parts);
+    this.#parts = [all];
+    return all;
+  }
+}
+
+/** Converts any failure to a ConnectError, including an abort by the caller's signal or the deadline. */
+export function failureOf(error: unknown, signal: AbortSignal): ConnectError {
+  if (signal.aborted) {
+    const isLate = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
+    const code = isLate ? Code.DeadlineExceeded : Code.Canceled;
+    return new ConnectError(isLate ? timedOut : "aborted", code, undefined, undefined, error);
+  }
+  if (error instanceof ConnectError) return error;
+  const message = error instanceof Error ? error.message : String(error);
+  return new ConnectError(message, Code.Unavailable, undefined, undefined, error);
+}
+
+/**
+ * Matches the errors by which runtimes report that no connection was made. Browsers give no reason, so their errors
+ * never match. After any other error, a connection may have been open.
+ */
+const withoutServer = /ECONNREFUSED|Connection ?refused|ENOTFOUND|EAI_AGAIN/i;
+
+function isWithoutServer(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  const code = "code" in error ? String(error.code) : "";
+  return withoutServer.test(`${code} ${error.message}`) || isWithoutServer(error.cause);
+}

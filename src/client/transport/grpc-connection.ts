@@ -1,0 +1,86 @@
+/**
+ * The HTTP/2 connection of `grpc()` to one address. It replaces the session manager of `@connectrpc/connect-node`, which
+ * can't tell a request that was never sent from a lost response, has no timeout for connecting, reads certificates only
+ * once, and keeps the connection's flow-control window at 64 KiB.
+ * @module
+ */
+import * as http2 from "node:http2";
+import { notConnected } from "../../base/http2-errors.ts";
+import { systemClock } from "../../host/clock.ts";
+import { NotConnectedError } from "../common/errors.ts";
+import type { Keys } from "./certificates.ts";
+
+const handshakeMaxMs = 10_000;
+/** With the default of 64 KiB, a link with 40 ms of latency would carry less than 2 MB/s. */
+const callWindowBytes = 8 << 20;
+const connectionWindowBytes = 1 << 30;
+/** The runtime rejects new calls while a connection buffers more than this. Its default is one busy call's worth. */
+const sessionMemoryMaxMegabytes = 1_024;
+
+interface Session {
+  readonly http2: http2.ClientHttp2Session;
+  /** Resolves when the server's settings have arrived. No request is sent earlier. */
+  readonly ready: Promise<void>;
+}
+
+export class GrpcConnection {
+  readonly authority: string;
+  readonly #files: { readonly keys: Keys };
+  #session: Session | undefined;
+
+  constructor(address: string, files: { readonly keys: Keys }) {
+    this.authority = new URL(address).origin;
+    this.#files = files;
+  }
+
+  /** @throws {NotConnectedError} The request was not sent. */
+  async request(method: string, path: string, headers: http2.OutgoingHttpHeaders): Promise<http2.ClientHttp2Stream> {
+    if (this.#session === undefined || isClosed(this.#session.http2)) this.#session = this.#connect();
+    const session = this.#session;
+    await session.ready;
+    if (isClosed(session.http2)) throw new NotConnectedError(`${this.authority} has closed the connection`);
+    const stream = session.http2.request({ ...headers, ":method": method, ":path": path });
+    // Connect would wait forever for the response to a stream that closes without an error code.
+    const onClose = () => stream.rstCode || stream.emit("error", new Error("the call ended without a response"));
+    return stream.once("close", onClose).once("response", () => stream.off("close", onClose));
+  }
+
+  /** Connect calls this to postpone pings. This connection sends none: the client has timeouts for silent calls. */
+  notifyResponseByteRead(): void {}
+
+  /** Closes the connection. The next request opens a new one. */
+  close(): void {
+    this.#session?.http2.destroy();
+  }
+
+  #connect(): Session {
+    const session = http2.connect(this.authority, {
+      ...this.#files.keys,
+      settings: { initialWindowSize: callWindowBytes },
+      maxSessionMemory: sessionMemoryMaxMegabytes,
+    });
+    session.unref();
+    const ready = new Promise<void>((resolve, reject) => {
+      const timeout = () => fail(new Error(`no handshake within ${handshakeMaxMs / 1_000} s`));
+      const timer = systemClock.after(handshakeMaxMs, timeout);
+      // Stays attached: after the handshake, it only disposes of the session, whose calls get the error themselves.
+      const fail = (cause?: unknown) => {
+        timer.cancel();
+        session.destroy();
+        reject(new NotConnectedError(notConnected(this.authority, cause).message, { cause }));
+      };
+      session.on("error", fail).once("close", fail);
+      session.once("remoteSettings", () => {
+        timer.cancel();
+        if (!isClosed(session)) session.setLocalWindowSize(connectionWindowBytes);
+        resolve();
+      });
+    });
+    return { http2: session, ready };
+  }
+}
+
+/** A session is also closed after the server's GOAWAY, while its open calls continue. */
+function isClosed(session: http2.ClientHttp2Session): boolean {
+  return session.closed || session.destroyed;
+}

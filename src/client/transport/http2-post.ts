@@ -1,0 +1,121 @@
+/**
+ * Makes the calls of the Connect transport over our own HTTP/2 client, in place of `fetch`.
+ * @module
+ */
+
+import { borrowBytes } from "../../base/buffer-pool.ts";
+import { joinBytes } from "../../base/bytes.ts";
+import { NotReachedError } from "../../base/http2-errors.ts";
+import type { ClientRequest, Http2Client } from "../../http/http2-client.ts";
+import { NotConnectedError } from "../common/errors.ts";
+import type { PostRequest, PostResponse } from "./fetch-transport.ts";
+
+/**
+ * Each response has its own flow-control window. The connection's window is made so large that paused readers can't use
+ * it up and block other calls.
+ */
+export const connectionWindowBytes = 2 ** 31 - 1;
+/**
+ * A request part of at least this size is sent at once. Smaller parts are sent together, at the end of the event loop's
+ * turn.
+ */
+const flushedMinBytes = 16 << 10;
+
+/** @param onEnded Called once, when the call has ended in any way. */
+export function postOver(
+  client: Http2Client,
+  url: string,
+  { headers, body, signal }: PostRequest,
+  onEnded = () => {},
+): Promise<PostResponse> {
+  return new Promise<PostResponse>((resolve, reject) => {
+    let request: ClientRequest | undefined;
+    let response: ReadableStreamDefaultController<Uint8Array> | undefined;
+    let unreadBytes = 0;
+    let hasEnded = false;
+    let onWritable = () => {};
+    const writable = () =>
+      new Promise<void>((wake) => {
+        onWritable = wake;
+      });
+    const end = () => {
+      if (hasEnded) return;
+      hasEnded = true;
+      request?.cancel();
+      signal.removeEventListener("abort", abort);
+      onWritable();
+      onEnded();
+    };
+    const fail = (error: unknown) => {
+      if (hasEnded) return;
+      end();
+      response?.error(error);
+      reject(error instanceof NotReachedError ? new NotConnectedError(error.message, { cause: error }) : error);
+    };
+    const abort = () => fail(signal.reason);
+    const source: UnderlyingDefaultSource<Uint8Array> = {
+      start(controller) {
+        response = controller;
+      },
+      // The caller has read all received data.
+      pull() {
+        request?.consumed(unreadBytes);
+        unreadBytes = 0;
+      },
+      cancel: end,
+    };
+    const send = async () => {
+      signal.throwIfAborted();
+      signal.addEventListener("abort", abort);
+      const isWhole = body instanceof Uint8Array;
+      const opened = client.request(
+        "POST",
+        new URL(url).pathname,
+        [...headers],
+        {
+          onResponse(status, fields) {
+            try {
+              const headers = new Headers(fields.map(({ name, value }): [string, string] => [name, value]));
+              const body = new ReadableStream(source, { highWaterMark: 0 });
+              resolve({ status, headers, body, bytes: () => wholeBody(body) });
+            } catch (error) {
+              fail(error);
+            }
+          },
+          onData(bytes) {
+            unreadBytes += bytes.length;
+            response?.enqueue(bytes);
+          },
+          onEnd() {
+            end();
+            response?.close();
+          },
+          onWritable: () => onWritable(),
+          onFailure: fail,
+        },
+        isWhole ? body : undefined,
+      );
+      request = opened;
+      // Flush now: a reader requests its next records, then processes the current ones without yielding to the event
+      // loop. Without a flush, the request would not be sent until the reader yields.
+      if (isWhole) return opened.flush();
+      await writable();
+      for await (const part of body) {
+        if (hasEnded) return;
+        const drained = opened.write(part) ? undefined : writable();
+        // Flush a large part now, so that the node can work on one batch while the next is encoded.
+        if (part.length >= flushedMinBytes) opened.flush();
+        await drained;
+      }
+      opened.end();
+    };
+    send().catch(fail);
+  });
+}
+
+/** Reads the whole body into a pooled buffer, which the caller may return to the pool. */
+async function wholeBody(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  const parts: Uint8Array[] = [];
+  for await (const part of body) parts.push(part);
+  return joinBytes(parts, borrowBytes(parts.reduce((sum, { length }) => sum + length, 0)).buffer);
+}

@@ -10,7 +10,7 @@ import * as http from "node:http";
 import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { enveloped } from "../src/server/protocol/framing.ts";
+import { enveloped } from "../src/protocol/framing.ts";
 import { AppendRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { startCluster } from "../test/support/cluster.ts";
 import type { ClusterNode } from "../test/support/cluster-node.ts";

@@ -7,15 +7,10 @@
 
 import { TailraceError } from "../model/errors.ts";
 import type { NodeId } from "../raft/types.ts";
-import type { LeaderChanges } from "../server/forward/cluster-changes.ts";
-import type {
-  ClusterChanges,
-  LeadershipMoved,
-  LeadershipRequest,
-  RecoveredStream,
-} from "../server/forward/cluster-view.ts";
-import { Features, featuresOfPolicy, featuresOfToken } from "../server/forward/first-use.ts";
-import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
+import type { LeaderChanges } from "../routing/cluster-changes.ts";
+import type { ClusterChanges, LeadershipMoved, LeadershipRequest, RecoveredStream } from "../routing/cluster-view.ts";
+import { Features, featuresOfPolicy, featuresOfToken } from "../routing/first-use.ts";
+import { NoResponseError, UnreachableError } from "../routing/peers.ts";
 import type { Requester } from "../stream/types.ts";
 import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";

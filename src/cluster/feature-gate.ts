@@ -7,9 +7,9 @@
 import { present } from "../base/assert.ts";
 import { waitAtMost } from "../base/sleep.ts";
 import type { NodeId } from "../raft/types.ts";
-import { type ArchivePeers, askArchiveStatus } from "../server/forward/archive-view.ts";
-import type { ClusterSupport, GatePeers } from "../server/forward/first-use.ts";
-import { itself } from "../server/forward/peers.ts";
+import { type ArchivePeers, askArchiveStatus } from "../routing/archive-view.ts";
+import type { ClusterSupport, GatePeers } from "../routing/first-use.ts";
+import { itself } from "../routing/peers.ts";
 import {
   currentLevel,
   type GatedFeature,

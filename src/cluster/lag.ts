@@ -6,7 +6,7 @@ import type { Clock } from "../host/clock.ts";
 import type { GroupLog } from "../log/state/types.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
-import type { ServerLag } from "../server/forward/cluster-view.ts";
+import type { ServerLag } from "../routing/cluster-view.ts";
 import { behind, type FollowerStatus, followersOf, isLed, observersOf } from "./group-status.ts";
 
 /** A local group that other nodes fetch, or should fetch, from this node. */

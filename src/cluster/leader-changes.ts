@@ -6,7 +6,7 @@
 import { TailraceError } from "../model/errors.ts";
 import { evenLeaders } from "../placement/rebalance.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
-import type { LeadershipMoved, LeadershipRequest } from "../server/forward/cluster-view.ts";
+import type { LeadershipMoved, LeadershipRequest } from "../routing/cluster-view.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Placement, StoredStream } from "../wire/catalogue.ts";
 import { type AdminContext, rejected, startedMaxMs } from "./admin-context.ts";

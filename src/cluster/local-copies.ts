@@ -1,7 +1,7 @@
+import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
-import type { NodeCopies, StreamCopy } from "../server/peer/copies.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { leaderOf } from "./group-status.ts";
 

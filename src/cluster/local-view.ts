@@ -9,7 +9,7 @@ import { isSystemName } from "../model/stream-name.ts";
 import type { Sweep } from "../placement/sweep.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
-import type { ClusterArchives } from "../server/forward/archive-view.ts";
+import type { ClusterArchives } from "../routing/archive-view.ts";
 import type {
   ClusterStatus,
   ClusterTokens,
@@ -19,7 +19,7 @@ import type {
   ServerLag,
   ServerStatus,
   StreamNodes,
-} from "../server/forward/cluster-view.ts";
+} from "../routing/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Requester, Stream } from "../stream/types.ts";

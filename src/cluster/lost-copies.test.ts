@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { NodeCopies, StreamCopy } from "../server/peer/copies.ts";
+import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
 import type { SoleVoter, StoredStream } from "../wire/catalogue.ts";
 import { copyLeft, lostMajorities } from "./lost-copies.ts";
 

@@ -6,8 +6,9 @@
  * - So all surviving copies must be compared. Nothing is decided while one of them is unreachable.
  * @module
  */
+
+import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
-import type { NodeCopies, StreamCopy } from "../server/peer/copies.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 
 /** The streams of the cluster, and the copies that the nodes have reported. */

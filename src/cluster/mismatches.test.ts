@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { SharedOptions } from "../server/forward/cluster-view.ts";
+import type { SharedOptions } from "../routing/cluster-view.ts";
 import { archiveFeature, type GatedFeature } from "../wire/features.ts";
 import { mismatchNotices } from "./mismatches.ts";
 

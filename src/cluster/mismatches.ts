@@ -5,7 +5,7 @@
  */
 import type { Notice } from "../model/notice.ts";
 import type { NodeId } from "../raft/types.ts";
-import type { SharedOptions } from "../server/forward/cluster-view.ts";
+import type { SharedOptions } from "../routing/cluster-view.ts";
 import { archiveFeature, type GatedFeature } from "../wire/features.ts";
 import { listed } from "./admin-context.ts";
 

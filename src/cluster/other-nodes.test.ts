@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Transports } from "../server/peer/transports.ts";
+import type { Transports } from "../peer/transports.ts";
 import { OtherNodes } from "./other-nodes.ts";
 
 test("a node that gossip has not met yet is asked at the address of its handshake", async () => {

@@ -7,15 +7,15 @@ import type { Caller } from "../access/caller.ts";
 import { randomFraction } from "../host/random.ts";
 import type { Membership } from "../membership/membership.ts";
 import { type Member, mayBeUp } from "../model/member.ts";
+import type { CertificateWatch } from "../peer/certificate-watch.ts";
+import { askHealth } from "../peer/health.ts";
+import { askLatestCallers } from "../peer/latest-callers.ts";
+import { askLogEnds } from "../peer/log-ends.ts";
+import type { IsBlocked } from "../peer/peer-certificate.ts";
+import type { Transports } from "../peer/transports.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { EndsPage, EndsRequest } from "../replica/log-ends.ts";
-import type { ServerHealth } from "../server/forward/cluster-view.ts";
-import type { CertificateWatch } from "../server/peer/certificate-watch.ts";
-import { askHealth } from "../server/peer/health.ts";
-import { askLatestCallers } from "../server/peer/latest-callers.ts";
-import { askLogEnds } from "../server/peer/log-ends.ts";
-import type { IsBlocked } from "../server/peer/peer-certificate.ts";
-import type { Transports } from "../server/peer/transports.ts";
+import type { ServerHealth } from "../routing/cluster-view.ts";
 import { canLead } from "./peer-health.ts";
 
 export interface OtherNodesOptions {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import type { ServerHealth } from "../server/forward/cluster-view.ts";
+import type { ServerHealth } from "../routing/cluster-view.ts";
 import { canLead, PeerHealthCache } from "./peer-health.ts";
 
 const serving: ServerHealth = { kind: "serving" };

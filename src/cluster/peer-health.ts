@@ -7,7 +7,7 @@
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
-import type { ServerHealth } from "../server/forward/cluster-view.ts";
+import type { ServerHealth } from "../routing/cluster-view.ts";
 
 /** Minimum time between two requests to a node. */
 const askAgainMs = 2_000;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { systemClock } from "../host/clock.ts";
-import type { NodeCopies, StreamCopy } from "../server/peer/copies.ts";
+import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
 import type { SoleVoter, StoredStream } from "../wire/catalogue.ts";
 import { AdminContext } from "./admin-context.ts";
 import { recoverStreams } from "./stream-recovery.ts";

@@ -13,9 +13,9 @@
  */
 
 import { TailraceError } from "../model/errors.ts";
+import type { NodeCopies } from "../peer/copies.ts";
 import { diskOf, type NodeId, nodeOf } from "../raft/types.ts";
-import type { RecoveredStream } from "../server/forward/cluster-view.ts";
-import type { NodeCopies } from "../server/peer/copies.ts";
+import type { RecoveredStream } from "../routing/cluster-view.ts";
 import { consumersName } from "../stream/consumer-settings.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
 import { currentLevel, isGuaranteed } from "../wire/features.ts";

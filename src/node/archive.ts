@@ -25,7 +25,7 @@ import { isBucket } from "../model/archive-location.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Notice } from "../model/notice.ts";
 import { hasLocalRetention } from "../model/stream-settings.ts";
-import { type ArchiveView, archiveProbeMaxMs } from "../server/forward/archive-view.ts";
+import { type ArchiveView, archiveProbeMaxMs } from "../routing/archive-view.ts";
 import type { AgreedClock } from "../stream/agreed-clock.ts";
 import { isBaseExplained } from "../stream/archived-log.ts";
 import type { LocalStream } from "../stream/local-stream.ts";

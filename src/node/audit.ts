@@ -4,7 +4,7 @@
  */
 import { systemClock } from "../host/clock.ts";
 import { systemRandom } from "../host/random.ts";
-import type { ClusterStreams } from "../server/forward/cluster-streams.ts";
+import type { ClusterStreams } from "../routing/cluster-streams.ts";
 import { AuditLog } from "../server/service/audit/audit-log.ts";
 import { type AuditAppend, AuditStream } from "../server/service/audit/audit-stream.ts";
 import { registerAuditMetric } from "../server/service/metrics/process-metrics.ts";

@@ -12,7 +12,7 @@ import { systemRandom } from "../host/random.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
-import { Features } from "../server/forward/first-use.ts";
+import { Features } from "../routing/first-use.ts";
 import type { CatalogueCluster } from "../stream/local-streams.ts";
 import { type LocalStreams, openStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";

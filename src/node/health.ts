@@ -8,7 +8,7 @@ import { freeSpaceReserve } from "../model/disk-advice.ts";
 import type { Limits } from "../model/limits.ts";
 import type { Notice } from "../model/notice.ts";
 import { hasOtherVoters } from "../replica/standalone.ts";
-import type { ServerHealth } from "../server/forward/cluster-view.ts";
+import type { ServerHealth } from "../routing/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { NodeContext } from "./context.ts";

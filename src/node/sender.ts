@@ -7,7 +7,7 @@ import { randomFraction } from "../host/random.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Push } from "../push/push.ts";
 import { isLeadershipError } from "../replica/replica-errors.ts";
-import type { ClusterView } from "../server/forward/cluster-view.ts";
+import type { ClusterView } from "../routing/cluster-view.ts";
 import type { NodeContext } from "./context.ts";
 import type { GuardedStreams } from "./policy.ts";
 import type { Storage } from "./storage.ts";

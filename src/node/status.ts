@@ -5,8 +5,8 @@
  */
 import { assert } from "../base/assert.ts";
 import type { DataFolder } from "../log/state/types.ts";
-import type { ClusterView, ServerHealth } from "../server/forward/cluster-view.ts";
-import type { ServedStream } from "../server/forward/served-stream.ts";
+import type { ClusterView, ServerHealth } from "../routing/cluster-view.ts";
+import type { ServedStream } from "../routing/served-stream.ts";
 import type { NodeState } from "../server/service/context.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import type { Streams } from "../stream/types.ts";

@@ -7,8 +7,8 @@
 import type { Routing } from "../cluster/start/route.ts";
 import { systemClock } from "../host/clock.ts";
 import { mayBeUp } from "../model/member.ts";
+import { watchPeerEnds } from "../peer/watch-ends.ts";
 import type { WatchEnds } from "../push/types.ts";
-import { watchPeerEnds } from "../server/peer/watch-ends.ts";
 import { localEnds, type StreamEnd } from "../stream/stream-ends.ts";
 import type { NodeContext } from "./context.ts";
 import type { GuardedStreams } from "./policy.ts";

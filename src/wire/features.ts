@@ -1,6 +1,6 @@
 /**
  * The features that older nodes lack. Each node reports the features of its version, and a cluster first uses one when
- * all its nodes support it (`server/forward/first-use.ts`). From then on the catalogue lists the feature in
+ * all its nodes support it (`routing/first-use.ts`). From then on the catalogue lists the feature in
  * `Catalogue.needs`, so an older node stops instead of misreading the data.
  *
  * A row of `streamSettings` or `controlKinds` introduces a feature just by naming it. Rows may share a name, but never

@@ -10,8 +10,8 @@ import type {
   LeadershipRequest,
   RecoveredStream,
   ServerStatus,
-} from "../../src/server/forward/cluster-view.ts";
-import { Features } from "../../src/server/forward/first-use.ts";
+} from "../../src/routing/cluster-view.ts";
+import { Features } from "../../src/routing/first-use.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { noTokens } from "../support/no-tokens.ts";

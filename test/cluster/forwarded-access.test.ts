@@ -11,7 +11,7 @@ import { clusterOperations, streamOperations } from "../../src/access/operations
 import type { Policy } from "../../src/access/policy.ts";
 import { present } from "../../src/base/assert.ts";
 import { systemClock } from "../../src/host/clock.ts";
-import { forwardedHeader } from "../../src/server/protocol/forwarded-headers.ts";
+import { forwardedHeader } from "../../src/protocol/forwarded-headers.ts";
 import { OpenCalls } from "../../src/server/service/auth/open-calls.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { metaName } from "../../src/stream/meta-log.ts";

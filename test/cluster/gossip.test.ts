@@ -11,8 +11,8 @@ import type { MemberEvent } from "../../src/gossip/types.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { Http2Client } from "../../src/http/http2-client.ts";
 import { GossipDriver } from "../../src/membership/gossip-driver.ts";
-import { gossipService, sendGossip } from "../../src/server/peer/gossip-network.ts";
-import { Transports } from "../../src/server/peer/transports.ts";
+import { gossipService, sendGossip } from "../../src/peer/gossip-network.ts";
+import { Transports } from "../../src/peer/transports.ts";
 import { GossipService } from "../../src/wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { until } from "../support/until.ts";
 

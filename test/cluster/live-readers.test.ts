@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { test } from "node:test";
-import { Forward } from "../../src/server/peer/forward.ts";
+import { Forward } from "../../src/peer/forward.ts";
 import { appendLines } from "../support/events.ts";
 import { liveForms, marked, readLive } from "../support/live-readers.ts";
 import { watchCalls } from "../support/method-calls.ts";

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import { forwardedHeader } from "../../src/server/protocol/forwarded-headers.ts";
+import { forwardedHeader } from "../../src/protocol/forwarded-headers.ts";
 import { GossipService, PeerService } from "../../src/wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { rawRequest } from "../protocols/support/raw-call.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";

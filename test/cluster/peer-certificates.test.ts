@@ -15,7 +15,7 @@ import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { encodeCaller } from "../../src/access/caller.ts";
 import { serialNumberOf } from "../../src/access/serial-number.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import { forwardedCallerHeader, forwardedHeader } from "../../src/server/protocol/forwarded-headers.ts";
+import { forwardedCallerHeader, forwardedHeader } from "../../src/protocol/forwarded-headers.ts";
 import {
   CallRequestSchema,
   GossipService,

@@ -15,12 +15,12 @@ import { systemClock } from "../../src/host/clock.ts";
 import type { Exchange } from "../../src/http/exchange.ts";
 import { Port } from "../../src/http/port.ts";
 import { defaultLimits } from "../../src/model/limits.ts";
+import { BodyMemory } from "../../src/protocol/body-memory.ts";
+import { compressions } from "../../src/protocol/compression.ts";
+import { type ErrorMapper, errorMapper } from "../../src/protocol/errors.ts";
+import { requestKindOf } from "../../src/protocol/protocols.ts";
 import { defaultApiSettings } from "../../src/server/api/settings.ts";
 import { serveByConnect } from "../../src/server/front/rpc/adapter.ts";
-import { BodyMemory } from "../../src/server/protocol/body-memory.ts";
-import { compressions } from "../../src/server/protocol/compression.ts";
-import { type ErrorMapper, errorMapper } from "../../src/server/protocol/errors.ts";
-import { requestKindOf } from "../../src/server/protocol/protocols.ts";
 import { Call } from "../../src/server/service/call/call.ts";
 import {
   ServerCompatRequestSchema,

@@ -7,7 +7,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import type { Browser, Locator, Page } from "playwright-core";
 import { withClient } from "../../src/cli/common/connection.ts";
 import type { Finding } from "../../src/cluster/diagnosis/findings.ts";
-import { enveloped } from "../../src/server/protocol/framing.ts";
+import { enveloped } from "../../src/protocol/framing.ts";
 import { type Server, ServerHealth, ServerRole, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { GetNodeReportsResponseSchema } from "../../src/wire/gen/tailrace/v1/debug_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { Code } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-connect";
 import { type Reason, TailraceError } from "../../src/model/errors.ts";
-import { codes, reasons } from "../../src/server/protocol/errors.ts";
+import { codes, reasons } from "../../src/protocol/errors.ts";
 
 const page = read("docs/reference/errors.md");
 const proto = read("proto/tailrace/v1/error.proto");

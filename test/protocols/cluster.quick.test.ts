@@ -12,8 +12,8 @@ import type {
   LeadershipRequest,
   RecoveredStream,
   ServerStatus,
-} from "../../src/server/forward/cluster-view.ts";
-import { Features } from "../../src/server/forward/first-use.ts";
+} from "../../src/routing/cluster-view.ts";
+import { Features } from "../../src/routing/first-use.ts";
 import { GetServersResponseSchema, type WatchServersResponse } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Http2Session } from "../support/http2-session.ts";

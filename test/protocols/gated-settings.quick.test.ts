@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TailraceError } from "../../src/model/errors.ts";
-import type { Features } from "../../src/server/forward/first-use.ts";
+import type { Features } from "../../src/routing/first-use.ts";
 import { withSettingRow } from "../support/setting-rows.ts";
 import { startTestNode } from "./support/test-node.ts";
 

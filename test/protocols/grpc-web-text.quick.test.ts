@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { decodedText } from "../../src/server/protocol/grpc-web-text.ts";
+import { decodedText } from "../../src/protocol/grpc-web-text.ts";
 import {
   ServerReflectionRequestSchema,
   ServerReflectionResponseSchema,

@@ -9,7 +9,7 @@ import { systemClock } from "../../host/clock.ts";
 import type { TlsFiles, TlsKeys } from "../../host/tls-files.ts";
 import { exposureWords } from "../../model/exposure.ts";
 import { type Credentials, openCredentials } from "../../node/credentials.ts";
-import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
+import { whyNotOwn } from "../../peer/peer-certificate.ts";
 import { NodeSecurity } from "../../server/service/auth/node-security.ts";
 import { Permissions } from "../../server/service/auth/permissions.ts";
 import type { ServedNodeOptions } from "../serve/serve.ts";

@@ -6,15 +6,15 @@
 
 import type { DataFolder } from "../../log/state/types.ts";
 import type { Membership } from "../../membership/membership.ts";
+import type { TokenChanges } from "../../peer/leader-rpcs.ts";
+import type { PeerSessions } from "../../peer/peer-service.ts";
 import type { Sweep } from "../../placement/sweep.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import type { Replicas } from "../../replica/replicas.ts";
-import type { ClusterStreams } from "../../server/forward/cluster-streams.ts";
-import type { Features } from "../../server/forward/first-use.ts";
-import type { TokenChanges } from "../../server/peer/leader-rpcs.ts";
-import type { PeerSessions } from "../../server/peer/peer-service.ts";
+import type { ClusterStreams } from "../../routing/cluster-streams.ts";
+import type { Features } from "../../routing/first-use.ts";
 import type { ClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";

@@ -19,11 +19,11 @@ import { clusterOf, createMeta, firstBatchOf, newMetaLog } from "../../membershi
 import type { Found, JoinResponse } from "../../membership/types.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import type { ClusterOptions } from "../../model/cluster-options.ts";
+import { MemberNetwork } from "../../peer/member-network.ts";
+import { whyNotOwn } from "../../peer/peer-certificate.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
-import { MemberNetwork } from "../../server/peer/member-network.ts";
-import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { currentLevel, supportedLevels } from "../../wire/features.ts";
 import { checkSameCluster, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";

@@ -13,9 +13,9 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { ClusterOptions } from "../../model/cluster-options.ts";
 import type { Limits } from "../../model/limits.ts";
 import type { ReplicationTraces } from "../../model/trace.ts";
-import type { ArchiveView } from "../../server/forward/archive-view.ts";
-import type { ServerHealth } from "../../server/forward/cluster-view.ts";
-import type { PeerPortOptions } from "../../server/peer/peer-port.ts";
+import type { PeerPortOptions } from "../../peer/peer-port.ts";
+import type { ArchiveView } from "../../routing/archive-view.ts";
+import type { ServerHealth } from "../../routing/cluster-view.ts";
 import type { AgreedClock } from "../../stream/agreed-clock.ts";
 
 export interface ClusterNodeOptions {

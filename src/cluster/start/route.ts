@@ -4,13 +4,13 @@
  */
 import { sleep } from "../../base/sleep.ts";
 import { systemClock } from "../../host/clock.ts";
+import { Forward } from "../../peer/forward.ts";
+import { askWhetherReads } from "../../peer/health.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
 import { Sweep } from "../../placement/sweep.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
-import { ClusterStreams } from "../../server/forward/cluster-streams.ts";
-import { Contacts } from "../../server/forward/contacts.ts";
-import { Forward } from "../../server/peer/forward.ts";
-import { askWhetherReads } from "../../server/peer/health.ts";
+import { ClusterStreams } from "../../routing/cluster-streams.ts";
+import { Contacts } from "../../routing/contacts.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";

@@ -4,11 +4,11 @@
  */
 
 import { systemClock } from "../../host/clock.ts";
+import { askCopies, askDisk } from "../../peer/copies.ts";
+import { askPushKeys, askWhetherReads } from "../../peer/health.ts";
 import type { NodeId } from "../../raft/types.ts";
-import { clusterAt } from "../../server/forward/cluster-changes.ts";
-import type { ClusterView } from "../../server/forward/cluster-view.ts";
-import { askCopies, askDisk } from "../../server/peer/copies.ts";
-import { askPushKeys, askWhetherReads } from "../../server/peer/health.ts";
+import { clusterAt } from "../../routing/cluster-changes.ts";
+import type { ClusterView } from "../../routing/cluster-view.ts";
 import { registerClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { Abdication } from "../abdication.ts";

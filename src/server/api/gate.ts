@@ -8,13 +8,13 @@ import type { Logger } from "pino";
 import { isLoopback } from "../../base/loopback.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import { withDetail } from "../../protocol/errors.ts";
+import { requestKindOf } from "../../protocol/protocols.ts";
 import type { FrontContext } from "../front/context.ts";
 import type { PageOrigins } from "../front/page-origins.ts";
 import { rejectedOutcome } from "../front/paths.ts";
 import { restError } from "../front/problems.ts";
 import type { WebRequest } from "../front/web-request.ts";
-import { withDetail } from "../protocol/errors.ts";
-import { requestKindOf } from "../protocol/protocols.ts";
 import type { Endpoint } from "../service/call/endpoint.ts";
 
 /** Limit on the number of rejected origins that are logged, so that web pages can't flood the log. */

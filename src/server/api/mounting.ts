@@ -12,9 +12,9 @@ import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { FetchExchange } from "../../http/fetch-exchange.ts";
 import { type Incoming, NodeExchange, type Outgoing } from "../../http/node-exchange.ts";
+import { withDetail } from "../../protocol/errors.ts";
+import { grpcTrailers } from "../../protocol/framing.ts";
 import type { FrontContext } from "../front/context.ts";
-import { withDetail } from "../protocol/errors.ts";
-import { grpcTrailers } from "../protocol/framing.ts";
 
 /** The bindings that host servers pass with a request. */
 interface ServerBindings {

@@ -1,10 +1,5 @@
 import { TailraceError } from "../../model/errors.ts";
-import type { LocalStreams } from "../../stream/local-streams.ts";
-import type { Streams } from "../../stream/types.ts";
-import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
-import { downgradeOf } from "../../wire/downgrade.ts";
-import { archiveFeature } from "../../wire/features.ts";
-import type { ArchiveView, ClusterArchives } from "../forward/archive-view.ts";
+import type { ArchiveView, ClusterArchives } from "../../routing/archive-view.ts";
 import type {
   ClusterStatus,
   ClusterTokens,
@@ -12,8 +7,13 @@ import type {
   ServerHealth,
   ServerStatus,
   StreamNodes,
-} from "../forward/cluster-view.ts";
-import { Features, featuresOfPolicy, featuresOfToken } from "../forward/first-use.ts";
+} from "../../routing/cluster-view.ts";
+import { Features, featuresOfPolicy, featuresOfToken } from "../../routing/first-use.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
+import type { Streams } from "../../stream/types.ts";
+import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
+import { downgradeOf } from "../../wire/downgrade.ts";
+import { archiveFeature } from "../../wire/features.ts";
 
 export interface StandaloneNode {
   readonly id: string;

@@ -1,8 +1,8 @@
 import type { Exchange } from "../../http/exchange.ts";
-import type { BodyMemory } from "../protocol/body-memory.ts";
-import { decompress, encodingsIn } from "../protocol/compression.ts";
-import type { ErrorMapper } from "../protocol/errors.ts";
-import { PlainBody, wholeBody } from "../protocol/message-body.ts";
+import type { BodyMemory } from "../../protocol/body-memory.ts";
+import { decompress, encodingsIn } from "../../protocol/compression.ts";
+import type { ErrorMapper } from "../../protocol/errors.ts";
+import { PlainBody, wholeBody } from "../../protocol/message-body.ts";
 import type { Call } from "../service/call/call.ts";
 import type { CallReports } from "../service/call-reports.ts";
 import type { ApiContext } from "../service/context.ts";

@@ -3,11 +3,11 @@ import { Code, type ConnectError } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-connect";
 import { type Limits, limitName } from "../../model/limits.ts";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
+import { acceptedEncodings, isUnsupportedEncoding } from "../../protocol/compression.ts";
+import { detailOf, reasonOf, withDetail } from "../../protocol/errors.ts";
+import { bodyTimeoutName } from "../../protocol/message-body.ts";
+import { requestMaxFieldsName } from "../../protocol/request-fields.ts";
 import { type ErrorDetail, ErrorDetailSchema, Reason, ReasonSchema } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import { acceptedEncodings, isUnsupportedEncoding } from "../protocol/compression.ts";
-import { detailOf, reasonOf, withDetail } from "../protocol/errors.ts";
-import { bodyTimeoutName } from "../protocol/message-body.ts";
-import { requestMaxFieldsName } from "../protocol/request-fields.ts";
 import { noStore } from "./caching.ts";
 
 /** Maps a request field that is named in an error to its query parameter. */

@@ -7,8 +7,8 @@ import { Code, type ConnectError } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import { rpcSystems, type Tracer } from "../../model/trace.ts";
-import { detailOf } from "../protocol/errors.ts";
-import { forwardedHeader, forwardedSampledHeader } from "../protocol/forwarded-headers.ts";
+import { detailOf } from "../../protocol/errors.ts";
+import { forwardedHeader, forwardedSampledHeader } from "../../protocol/forwarded-headers.ts";
 import type { Call } from "./call/call.ts";
 import type { Protocol } from "./metrics/api-metrics.ts";
 

@@ -10,8 +10,8 @@
 import { withdraw } from "../../base/buffer-pool.ts";
 import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { ServedStream } from "../../routing/served-stream.ts";
 import type { BatchSlice } from "../../stream/types.ts";
-import type { ServedStream } from "../forward/served-stream.ts";
 import { decodingCost } from "./decoding-cost.ts";
 
 /** Soft limit on the batches of a shared read. */

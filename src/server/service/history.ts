@@ -9,9 +9,9 @@ import { RecentValues } from "../../base/recent-values.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
-import type { ServedReadResult } from "../forward/peers.ts";
-import { nodeLags } from "../forward/rejections.ts";
-import type { ServedStream } from "../forward/served-stream.ts";
+import type { ServedReadResult } from "../../routing/peers.ts";
+import { nodeLags } from "../../routing/rejections.ts";
+import type { ServedStream } from "../../routing/served-stream.ts";
 
 /** The digest of a position that has none: the record before it was trimmed, or never existed. */
 export const noDigest: Uint8Array = new Uint8Array(0);

@@ -4,6 +4,8 @@
  */
 import { create } from "@bufbuild/protobuf";
 import type { NewEnds } from "../../consumer/rewind.ts";
+import { itself } from "../../routing/peers.ts";
+import { forwardedUnchanged } from "../../routing/served-stream.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
 import type { Requester } from "../../stream/types.ts";
 import {
@@ -12,8 +14,6 @@ import {
   type RewindConsumersResponse,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { itself } from "../forward/peers.ts";
-import { forwardedUnchanged } from "../forward/served-stream.ts";
 import type { Call } from "./call/call.ts";
 import { type ApiContext, openStreams } from "./context.ts";
 

@@ -6,8 +6,8 @@
  * @module
  */
 import { TailraceError } from "../../model/errors.ts";
+import type { ServedStream } from "../../routing/served-stream.ts";
 import type { Streams } from "../../stream/types.ts";
-import type { ServedStream } from "../forward/served-stream.ts";
 import type { Call } from "./call/call.ts";
 import { type ApiContext, openStreams } from "./context.ts";
 

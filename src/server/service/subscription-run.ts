@@ -10,9 +10,9 @@ import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import { moveFailed } from "../../push/courier.ts";
 import type { Sender } from "../../push/sender.ts";
 import type { Subscription } from "../../push/subscriptions.ts";
+import { type ForwardedRequest, forwardedUnchanged, type ServedStream } from "../../routing/served-stream.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
 import type { Subscription as SubscriptionMessage } from "../../wire/gen/tailrace/v1/push_pb.ts";
-import { type ForwardedRequest, forwardedUnchanged, type ServedStream } from "../forward/served-stream.ts";
 import type { Call } from "./call/call.ts";
 import { type ApiContext, openStreams } from "./context.ts";
 

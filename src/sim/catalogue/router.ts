@@ -1,5 +1,5 @@
 /**
- * Runs the routing of `server/forward/` and the sweep on the simulated nodes, so that clients can call any of them.
+ * Runs the routing of `routing/` and the sweep on the simulated nodes, so that clients can call any of them.
  * Requests and responses are serialized as on a peer port. They are lost if a link is cut, or a process has ended.
  * @module
  */
@@ -11,13 +11,13 @@ import { defaultLimits as limits } from "../../model/limits.ts";
 import { Sweep } from "../../placement/sweep.ts";
 import { nodeOf } from "../../raft/types.ts";
 import { reportEnds } from "../../replica/log-ends.ts";
-import { ClusterStreams } from "../../server/forward/cluster-streams.ts";
-import { Contacts } from "../../server/forward/contacts.ts";
-import { describe } from "../../server/forward/describe.ts";
-import { failureHere } from "../../server/forward/leader-route.ts";
-import { NoResponseError, type PeerCallOptions, pathOf, UnreachableError } from "../../server/forward/peers.ts";
-import { nodeLags, noHolder, notLeader } from "../../server/forward/rejections.ts";
-import { Waits } from "../../server/forward/waits.ts";
+import { ClusterStreams } from "../../routing/cluster-streams.ts";
+import { Contacts } from "../../routing/contacts.ts";
+import { describe } from "../../routing/describe.ts";
+import { failureHere } from "../../routing/leader-route.ts";
+import { NoResponseError, type PeerCallOptions, pathOf, UnreachableError } from "../../routing/peers.ts";
+import { nodeLags, noHolder, notLeader } from "../../routing/rejections.ts";
+import { Waits } from "../../routing/waits.ts";
 import { appendCommand, readQuery } from "../../server/service/operations/requests.ts";
 import { appendResponseBytes, readResponse } from "../../server/service/operations/responses.ts";
 import { whenStale } from "../../server/service/operations/staleness.ts";

@@ -14,10 +14,10 @@
 
 import { create } from "@bufbuild/protobuf";
 import { present } from "../../base/assert.ts";
-import type { ClusterStream } from "../../server/forward/cluster-stream.ts";
-import { describe } from "../../server/forward/describe.ts";
-import { itself } from "../../server/forward/peers.ts";
-import { hasReason } from "../../server/forward/rejections.ts";
+import type { ClusterStream } from "../../routing/cluster-stream.ts";
+import { describe } from "../../routing/describe.ts";
+import { itself } from "../../routing/peers.ts";
+import { hasReason } from "../../routing/rejections.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { Placement } from "../../wire/catalogue.ts";
 import { Consistency, ReadRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";

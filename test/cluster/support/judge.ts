@@ -11,7 +11,7 @@ import { atOffset } from "../../../src/client/read/reader.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { readHeader } from "../../../src/log/format/batch-reader.ts";
 import { BatchKind } from "../../../src/model/batch.ts";
-import { forwardedCallerHeader, forwardedHeader } from "../../../src/server/protocol/forwarded-headers.ts";
+import { forwardedCallerHeader, forwardedHeader } from "../../../src/protocol/forwarded-headers.ts";
 import { checkHistory } from "../../../src/sim/history/check.ts";
 import type { LogBatch, SeenBatch } from "../../../src/sim/history/history.ts";
 import { Form } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";

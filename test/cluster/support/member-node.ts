@@ -19,9 +19,9 @@ import type { Resolve } from "../../../src/membership/seeds.ts";
 import { ThrottledLog } from "../../../src/membership/throttled-log.ts";
 import type { Found, JoinResponse } from "../../../src/membership/types.ts";
 import type { ClusterOptions } from "../../../src/model/cluster-options.ts";
-import { MemberNetwork } from "../../../src/server/peer/member-network.ts";
-import { createPeerPort, type PeerPort } from "../../../src/server/peer/peer-port.ts";
-import { Transports } from "../../../src/server/peer/transports.ts";
+import { MemberNetwork } from "../../../src/peer/member-network.ts";
+import { createPeerPort, type PeerPort } from "../../../src/peer/peer-port.ts";
+import { Transports } from "../../../src/peer/transports.ts";
 
 export interface MemberNodeOptions extends Partial<ClusterOptions> {
   readonly folder: string;

@@ -12,11 +12,11 @@ import { systemRandom } from "../../../src/host/random.ts";
 import { Http2Client } from "../../../src/http/http2-client.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
 import type { DataFolder } from "../../../src/log/state/types.ts";
+import { PeerNetwork } from "../../../src/peer/peer-network.ts";
 import { lanSettings, type ReplicaId, replicaId } from "../../../src/raft/types.ts";
 import { hexOf } from "../../../src/replica/core-batch.ts";
 import type { RaftDriverOptions } from "../../../src/replica/driver-options.ts";
 import { RaftDriver } from "../../../src/replica/raft-driver.ts";
-import { PeerNetwork } from "../../../src/server/peer/peer-network.ts";
 import { openPeerPort } from "./peer-port.ts";
 
 export class TestNode {

@@ -2,8 +2,8 @@ import { pino } from "pino";
 import { systemClock } from "../../../src/host/clock.ts";
 import type { Exchange } from "../../../src/http/exchange.ts";
 import { ThrottledLog } from "../../../src/membership/throttled-log.ts";
-import type { PeerNetwork } from "../../../src/server/peer/peer-network.ts";
-import { createPeerPort } from "../../../src/server/peer/peer-port.ts";
+import type { PeerNetwork } from "../../../src/peer/peer-network.ts";
+import { createPeerPort } from "../../../src/peer/peer-port.ts";
 
 /**
  * Opens a peer port for nodes whose cluster is known. It closes at once, like that of a killed process.

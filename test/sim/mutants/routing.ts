@@ -21,13 +21,13 @@ export const routing: Mutants = {
       broken: "a node keeps the end that it saw before a recovery",
       rule: "recovery-voids-seen-end",
       instead: "",
-      fails: "src/server/forward/cluster-stream.test.ts > a recovered stream",
+      fails: "src/routing/cluster-stream.test.ts > a recovered stream",
     },
     {
       broken: "a node keeps the end that it has seen, although the leader confirms an earlier one",
       rule: "leader-voids-seen-end",
       instead: "",
-      fails: "src/server/forward/cluster-stream.test.ts > a stream that was shortened offline",
+      fails: "src/routing/cluster-stream.test.ts > a stream that was shortened offline",
     },
     {
       broken: "a dormant replica counts as current although it can't hear the next leader",

@@ -6,7 +6,7 @@
 
 import { gunzipSync } from "node:zlib";
 import { Code } from "@connectrpc/connect";
-import { withDetail } from "../../protocol/errors.ts";
+import { withDetail } from "../../../protocol/errors.ts";
 import { matchesTag, noCache, noStore } from "../caching.ts";
 import type { Page } from "../pages/pages.ts";
 import { acceptedIn, type WebRequest } from "../web-request.ts";

@@ -9,7 +9,7 @@
 import type { ResponseHeaders } from "../../../http/exchange.ts";
 import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
-import { nodeLags } from "../../forward/rejections.ts";
+import { nodeLags } from "../../../routing/rejections.ts";
 import { durableStreams, readerOutdated } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";

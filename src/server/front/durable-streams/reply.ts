@@ -5,8 +5,8 @@
 import type { ConnectError } from "@connectrpc/connect";
 import { Code } from "@connectrpc/connect";
 import { limitName } from "../../../model/limits.ts";
+import { detailOf, reasonOf, withDetail } from "../../../protocol/errors.ts";
 import type { ErrorDetail } from "../../../wire/gen/tailrace/v1/error_pb.ts";
-import { detailOf, reasonOf, withDetail } from "../../protocol/errors.ts";
 import type { FrontContext } from "../context.ts";
 import { restError } from "../problems.ts";
 import type { WebRequest } from "../web-request.ts";

@@ -6,7 +6,7 @@
 import { Code } from "@connectrpc/connect";
 import type { Registry } from "prom-client";
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
-import { withDetail } from "../../protocol/errors.ts";
+import { withDetail } from "../../../protocol/errors.ts";
 import type { Call } from "../../service/call/call.ts";
 import type { ApiContext } from "../../service/context.ts";
 import type { Operation } from "../../service/operation.ts";

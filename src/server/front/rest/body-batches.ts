@@ -8,8 +8,8 @@
 
 import type { RecordFields } from "../../../model/record-fields.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
-import type { HeldBody } from "../../protocol/body-memory.ts";
-import { tooSlow } from "../../protocol/message-body.ts";
+import type { HeldBody } from "../../../protocol/body-memory.ts";
+import { tooSlow } from "../../../protocol/message-body.ts";
 import { stopping } from "../../service/context.ts";
 import { type BodyFormat, type OnValue, splitterFor } from "../body-splitters.ts";
 import type { FrontContext } from "../context.ts";

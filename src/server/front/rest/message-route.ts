@@ -15,7 +15,7 @@ import {
 } from "@bufbuild/protobuf";
 import { assert, present } from "../../../base/assert.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
-import { checkedJsonText } from "../../protocol/json-text.ts";
+import { checkedJsonText } from "../../../protocol/json-text.ts";
 import type { RestRoute, RpcOperation } from "../../service/operation.ts";
 import { clientOperations } from "../../service/operations/all.ts";
 import { noStore } from "../caching.ts";

@@ -5,6 +5,7 @@
 
 import { create, fromJsonString, toJson, toJsonString } from "@bufbuild/protobuf";
 import { invalidField } from "../../../model/errors.ts";
+import { checkedJsonText } from "../../../protocol/json-text.ts";
 import {
   CreateStreamRequestSchema,
   GetStreamRequestSchema,
@@ -17,7 +18,6 @@ import {
   StreamSettingsSchema,
   UpdateStreamRequestSchema,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
-import { checkedJsonText } from "../../protocol/json-text.ts";
 import { streamService } from "../../service/operations/streams.ts";
 import { noStore } from "../caching.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";

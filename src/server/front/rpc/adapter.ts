@@ -17,14 +17,14 @@ import {
   encodingName,
   encodingsIn,
   isUnsupportedEncoding,
-} from "../../protocol/compression.ts";
-import { detailOf } from "../../protocol/errors.ts";
-import { unbuffered } from "../../protocol/framing.ts";
-import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "../../protocol/grpc-web-text.ts";
-import { joined, PlainBody, prefixBytes } from "../../protocol/message-body.ts";
-import type { RequestKind } from "../../protocol/protocols.ts";
-import { RequestBody } from "../../protocol/request-body.ts";
-import { parseTimeout, timeoutFormats } from "../../protocol/timeouts.ts";
+} from "../../../protocol/compression.ts";
+import { detailOf } from "../../../protocol/errors.ts";
+import { unbuffered } from "../../../protocol/framing.ts";
+import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "../../../protocol/grpc-web-text.ts";
+import { joined, PlainBody, prefixBytes } from "../../../protocol/message-body.ts";
+import type { RequestKind } from "../../../protocol/protocols.ts";
+import { RequestBody } from "../../../protocol/request-body.ts";
+import { parseTimeout, timeoutFormats } from "../../../protocol/timeouts.ts";
 import type { Call } from "../../service/call/call.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "../context.ts";

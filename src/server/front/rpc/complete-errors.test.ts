@@ -6,10 +6,10 @@ import { encodeEnvelope } from "@connectrpc/connect/protocol";
 import { createEndStreamSerialization, errorFromJsonBytes } from "@connectrpc/connect/protocol-connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerParse } from "@connectrpc/connect/protocol-grpc-web";
+import { compressions } from "../../../protocol/compression.ts";
+import { requestKindOf } from "../../../protocol/protocols.ts";
 import { LogService, TailRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { GetStreamRequestSchema, StreamService } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
-import { compressions } from "../../protocol/compression.ts";
-import { requestKindOf } from "../../protocol/protocols.ts";
 import { completeErrors } from "./complete-errors.ts";
 
 /** Connect's handlers compress messages of 1024 bytes or more. */

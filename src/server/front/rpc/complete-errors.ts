@@ -16,10 +16,10 @@ import {
 } from "@connectrpc/connect/protocol-connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerFlag, trailerParse, trailerSerialize } from "@connectrpc/connect/protocol-grpc-web";
-import { decompress, encodingHeader, encodingsIn } from "../../protocol/compression.ts";
-import { endStreamFrame, setGrpcStatus } from "../../protocol/framing.ts";
-import { joined, prefixBytes } from "../../protocol/message-body.ts";
-import type { RequestKind, RpcProtocol } from "../../protocol/protocols.ts";
+import { decompress, encodingHeader, encodingsIn } from "../../../protocol/compression.ts";
+import { endStreamFrame, setGrpcStatus } from "../../../protocol/framing.ts";
+import { joined, prefixBytes } from "../../../protocol/message-body.ts";
+import type { RequestKind, RpcProtocol } from "../../../protocol/protocols.ts";
 
 interface CompletedResponse {
   readonly status: number;

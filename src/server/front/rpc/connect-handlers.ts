@@ -8,6 +8,10 @@ import { create, type DescMethod, fromBinary, isMessage, type Message, toBinary 
 import { createConnectRouter, type HandlerContext } from "@connectrpc/connect";
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
 import { assert, present } from "../../../base/assert.ts";
+import { compressions, compressionsWithin } from "../../../protocol/compression.ts";
+import { jsonTextDecoder } from "../../../protocol/json-text.ts";
+import { queryIn } from "../../../protocol/protocols.ts";
+import { checkFields } from "../../../protocol/request-fields.ts";
 import type { ReadRequest, ReadResponse, TailRequest } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import {
   AppendRequestSchema,
@@ -17,10 +21,6 @@ import {
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { type Record, RecordsSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { appendMethod, appendStreamMethod, undecodedRecords } from "../../../wire/undecoded-records.ts";
-import { compressions, compressionsWithin } from "../../protocol/compression.ts";
-import { jsonTextDecoder } from "../../protocol/json-text.ts";
-import { queryIn } from "../../protocol/protocols.ts";
-import { checkFields } from "../../protocol/request-fields.ts";
 import type { Call } from "../../service/call/call.ts";
 import { decodingCost } from "../../service/decoding-cost.ts";
 import type { RpcOperation } from "../../service/operation.ts";

@@ -6,6 +6,7 @@
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { Waker } from "../../../base/waker.ts";
+import { withDetail } from "../../../protocol/errors.ts";
 import {
   Health,
   type HealthCheckResponse,
@@ -15,7 +16,6 @@ import {
   HealthCheckResponse_ServingStatus as Status,
 } from "../../../wire/gen/health/v1/health_pb.ts";
 import { Reason } from "../../../wire/gen/tailrace/v1/error_pb.ts";
-import { withDetail } from "../../protocol/errors.ts";
 import type { Call } from "../../service/call/call.ts";
 import { type ApiContext, stopping } from "../../service/context.ts";
 import type { RpcOperation } from "../../service/operation.ts";

@@ -7,6 +7,9 @@
 import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
 import { recycle } from "../../../base/buffer-pool.ts";
 import { errorMessageOf } from "../../../base/thrown.ts";
+import type { HeldBody } from "../../../protocol/body-memory.ts";
+import { envelopedChunks, type Serialized } from "../../../protocol/framing.ts";
+import { checkFields } from "../../../protocol/request-fields.ts";
 import type { AppendOptions, BatchSlice } from "../../../stream/types.ts";
 import { encodeAppendStreamResponse } from "../../../wire/append-response.ts";
 import {
@@ -16,9 +19,6 @@ import {
   TailRequestSchema,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { malformedRequest, splitRecords } from "../../../wire/split-records.ts";
-import type { HeldBody } from "../../protocol/body-memory.ts";
-import { envelopedChunks, type Serialized } from "../../protocol/framing.ts";
-import { checkFields } from "../../protocol/request-fields.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../service/operations/requests.ts";

@@ -6,12 +6,12 @@
  */
 
 import type { Exchange } from "../../../http/exchange.ts";
-import { EnvelopedMessages } from "../../protocol/enveloped-messages.ts";
-import type { HotProtocol } from "../../protocol/framing.ts";
-import { endMessages, sendMessage, sendMessages, startMessages } from "../../protocol/framing.ts";
-import { EnvelopedBody, PlainBody, wholeBody } from "../../protocol/message-body.ts";
-import { RequestBody } from "../../protocol/request-body.ts";
-import { parseTimeout, timeoutFormats } from "../../protocol/timeouts.ts";
+import { EnvelopedMessages } from "../../../protocol/enveloped-messages.ts";
+import type { HotProtocol } from "../../../protocol/framing.ts";
+import { endMessages, sendMessage, sendMessages, startMessages } from "../../../protocol/framing.ts";
+import { EnvelopedBody, PlainBody, wholeBody } from "../../../protocol/message-body.ts";
+import { RequestBody } from "../../../protocol/request-body.ts";
+import { parseTimeout, timeoutFormats } from "../../../protocol/timeouts.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { HotHandler } from "./hot-handlers.ts";

@@ -7,12 +7,12 @@
 import { Code, type ConnectError } from "@connectrpc/connect";
 import type { Exchange, ResponseHeaders } from "../../../http/exchange.ts";
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
+import { withDetail } from "../../../protocol/errors.ts";
+import { sendError } from "../../../protocol/framing.ts";
+import { isWebText } from "../../../protocol/grpc-web-text.ts";
+import { queryIn, type RpcProtocol, requestKindOf } from "../../../protocol/protocols.ts";
+import { pathOf } from "../../../routing/peers.ts";
 import { Fate } from "../../../wire/gen/tailrace/v1/error_pb.ts";
-import { pathOf } from "../../forward/peers.ts";
-import { withDetail } from "../../protocol/errors.ts";
-import { sendError } from "../../protocol/framing.ts";
-import { isWebText } from "../../protocol/grpc-web-text.ts";
-import { queryIn, type RpcProtocol, requestKindOf } from "../../protocol/protocols.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import type { RpcOperation } from "../../service/operation.ts";
 import { clientOperations, peerOperations } from "../../service/operations/all.ts";

@@ -9,7 +9,7 @@ import { codeToString } from "@connectrpc/connect/protocol-connect";
 import type { Caller } from "../../../access/caller.ts";
 import { anonymous } from "../../../access/subject.ts";
 import { TailraceError } from "../../../model/errors.ts";
-import { detailOf, reasonOf } from "../../protocol/errors.ts";
+import { detailOf, reasonOf } from "../../../protocol/errors.ts";
 import type { Arrival } from "../auth/callers.ts";
 import { type Callers, subjectOf, unverifiedNames } from "../auth/callers.ts";
 import type { Call } from "../call/call.ts";

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../../../test/support/manual-clock.ts";
 import { createAccessToken } from "../../../access/access-token.ts";
+import type { ClusterTokens } from "../../../routing/cluster-view.ts";
 import type { StoredToken } from "../../../wire/catalogue.ts";
-import type { ClusterTokens } from "../../forward/cluster-view.ts";
 import { AccessTokens, tokensCutOffMaxMs, tokensWaitingMax } from "./access-tokens.ts";
 
 /** The tokens of a cluster that can be unreachable, and this node's view of them. */

@@ -13,8 +13,8 @@ import { TokenError } from "../../../access/token-error.ts";
 import { waitAtMost } from "../../../base/sleep.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
+import type { ClusterTokens } from "../../../routing/cluster-view.ts";
 import type { StoredToken, StoredTokens } from "../../../wire/catalogue.ts";
-import type { ClusterTokens } from "../../forward/cluster-view.ts";
 
 /**
  * A node that has been partitioned from the cluster for longer than this rejects access tokens, and ends the open calls

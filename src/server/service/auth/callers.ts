@@ -16,7 +16,7 @@ import { administratorRole, rolesIn, subjectNameOf, urisIn, whyNoClient } from "
 import type { Clock } from "../../../host/clock.ts";
 import type { ClientCertificate, Exchange } from "../../../http/exchange.ts";
 import { TailraceError } from "../../../model/errors.ts";
-import { forwardedCallerHeader } from "../../protocol/forwarded-headers.ts";
+import { forwardedCallerHeader } from "../../../protocol/forwarded-headers.ts";
 import type { Channel } from "../call/channel.ts";
 import { hasIgnoredSession, sessionToken } from "./browser-session.ts";
 import { cannotAuthenticateYet, expired, noCredential, policyUnknown, unauthenticated } from "./caller-errors.ts";

@@ -12,7 +12,7 @@ import type { Clock } from "../../../host/clock.ts";
 import type { TlsFiles } from "../../../host/tls-files.ts";
 import { type Exposure, exposuresOf, exposureWords, type Openness, type TlsUse } from "../../../model/exposure.ts";
 import type { Notice } from "../../../model/notice.ts";
-import type { ClusterView, SecurityReport } from "../../forward/cluster-view.ts";
+import type { ClusterView, SecurityReport } from "../../../routing/cluster-view.ts";
 import {
   registerCertificateMetric,
   registerExposureMetric,

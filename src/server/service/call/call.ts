@@ -6,10 +6,10 @@ import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { CallEndedError } from "../../../model/errors.ts";
 import type { Span, TracedRequest } from "../../../model/trace.ts";
+import type { HeldBody } from "../../../protocol/body-memory.ts";
+import type { ErrorContext } from "../../../protocol/errors.ts";
+import { forwardedForHeader } from "../../../protocol/forwarded-headers.ts";
 import type { Requester, Routing } from "../../../stream/types.ts";
-import type { HeldBody } from "../../protocol/body-memory.ts";
-import type { ErrorContext } from "../../protocol/errors.ts";
-import { forwardedForHeader } from "../../protocol/forwarded-headers.ts";
 import type { Channel } from "./channel.ts";
 import { networkOf } from "./client-address.ts";
 

@@ -1,6 +1,6 @@
 import type { Registry } from "prom-client";
+import type { RpcProtocol } from "../../../protocol/protocols.ts";
 import type { AppendedRange } from "../../../wire/append-response.ts";
-import type { RpcProtocol } from "../../protocol/protocols.ts";
 import type { Call } from "../call/call.ts";
 import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 

@@ -17,12 +17,12 @@ import type { Clock } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { isLeadershipError } from "../../../replica/replica-errors.ts";
+import { describe } from "../../../routing/describe.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 import { consumersName } from "../../../stream/consumer-settings.ts";
 import type { LocalStream } from "../../../stream/local-stream.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
 import type { Streams } from "../../../stream/types.ts";
-import { describe } from "../../forward/describe.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
 import { scrapedMetrics } from "./scraped-metrics.ts";
 
 /**

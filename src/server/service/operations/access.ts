@@ -19,6 +19,7 @@ import { anonymous, type Subject } from "../../../access/subject.ts";
 import { administratorRole } from "../../../certs/identity.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
+import type { ClusterStatus, ServerStatus } from "../../../routing/cluster-view.ts";
 import type { StoredPolicy } from "../../../wire/catalogue.ts";
 import {
   type AccessPolicy,
@@ -35,7 +36,6 @@ import {
   SetPolicyResponseSchema,
 } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import type { ClusterStatus, ServerStatus } from "../../forward/cluster-view.ts";
 import { subjectOfToken, tokenPrefix } from "../auth/access-tokens.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";

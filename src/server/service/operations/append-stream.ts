@@ -10,8 +10,8 @@
 import { Waker } from "../../../base/waker.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import type { Span } from "../../../model/trace.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { AppendResult, PipelineState } from "../../../stream/types.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { shownError } from "../shown-error.ts";

@@ -1,7 +1,7 @@
 import { mediaTypeOf } from "../../../model/content-type.ts";
+import { appendAtLeader } from "../../../routing/append-messages.ts";
 import type { AppendResult, Stream } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
-import { appendAtLeader } from "../../forward/append-messages.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { shownError } from "../shown-error.ts";

@@ -8,6 +8,16 @@ import { present } from "../../../base/assert.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { mayBeUp } from "../../../model/member.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
+import {
+  askArchiveStatus,
+  type ClusterArchives,
+  checkAdoptable,
+  checkClaimIsShared,
+  requireArchive,
+} from "../../../routing/archive-view.ts";
+import { describe } from "../../../routing/describe.ts";
+import { itself } from "../../../routing/peers.ts";
+import { forwarded, type ServedStream } from "../../../routing/served-stream.ts";
 import type { Requester } from "../../../stream/types.ts";
 import {
   type AdoptArchiveRequest,
@@ -32,16 +42,6 @@ import {
   type ReadStrandedObjectResponse,
 } from "../../../wire/gen/tailrace/v1/archive_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import {
-  askArchiveStatus,
-  type ClusterArchives,
-  checkAdoptable,
-  checkClaimIsShared,
-  requireArchive,
-} from "../../forward/archive-view.ts";
-import { describe } from "../../forward/describe.ts";
-import { itself } from "../../forward/peers.ts";
-import { forwarded, type ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { operationsOf } from "../operation.ts";

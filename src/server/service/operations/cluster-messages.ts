@@ -3,6 +3,13 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
+import type {
+  ClusterStatus,
+  RecoveredStream,
+  ServerHealth,
+  ServerLag,
+  ServerStatus,
+} from "../../../routing/cluster-view.ts";
 import { fromExposures } from "../../../wire/exposure.ts";
 import {
   type Cluster,
@@ -20,13 +27,6 @@ import {
 import { fromNotices } from "../../../wire/notice.ts";
 import { fromPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
-import type {
-  ClusterStatus,
-  RecoveredStream,
-  ServerHealth,
-  ServerLag,
-  ServerStatus,
-} from "../../forward/cluster-view.ts";
 
 export function clusterMessage(status: ClusterStatus, streamsMax: number): Cluster {
   const { downgrade } = status;

@@ -8,6 +8,7 @@ import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { isNodeId } from "../../../model/node-id.ts";
+import type { LeadershipRequest } from "../../../routing/cluster-view.ts";
 import { currentLevel } from "../../../wire/features.ts";
 import {
   type AddVoterRequest,
@@ -33,7 +34,6 @@ import {
   type WatchServersResponse,
   WatchServersResponseSchema,
 } from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
-import type { LeadershipRequest } from "../../forward/cluster-view.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
 import { operationsOf } from "../operation.ts";

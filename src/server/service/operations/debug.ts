@@ -14,6 +14,7 @@ import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { logLevelMaxS, logLevels } from "../../../model/log-levels.ts";
 import { cpuProfileMaxMs } from "../../../model/profile-limits.ts";
 import { redactedJson } from "../../../model/redact.ts";
+import { askForReport, reportOf } from "../../../routing/node-reports.ts";
 import {
   DebugService,
   type GetActivityRequest,
@@ -43,7 +44,6 @@ import {
   SetLogLevelResponseSchema,
 } from "../../../wire/gen/tailrace/v1/debug_pb.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
-import { askForReport, reportOf } from "../../forward/node-reports.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, type NodeState, openCluster } from "../context.ts";
 import type { DebugContext } from "../debug-context.ts";

@@ -7,6 +7,7 @@ import { create } from "@bufbuild/protobuf";
 import { present } from "../../../base/assert.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { builtInSettings } from "../../../model/stream-settings.ts";
+import { forwarded } from "../../../routing/served-stream.ts";
 import type { Stream } from "../../../stream/types.ts";
 import { fromFork } from "../../../wire/catalogue.ts";
 import {
@@ -19,7 +20,6 @@ import {
 } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings } from "../../../wire/settings.ts";
-import { forwarded } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { operationsOf } from "../operation.ts";

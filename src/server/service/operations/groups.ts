@@ -8,6 +8,7 @@ import { checkConsumerName } from "../../../consumer/consumer-log.ts";
 import type { ConsumerGroup, ConsumerGroupName, LeasedRecords } from "../../../consumer/groups.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName, isSystemName } from "../../../model/stream-name.ts";
+import { itself } from "../../../routing/peers.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
 import type { RouteSetter, StoredConsumerGroup } from "../../../wire/consumer-group.ts";
 import type { LeaseRecordsResponse } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -31,7 +32,6 @@ import {
   type SetGroupResponse,
 } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
-import { itself } from "../../forward/peers.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import {

@@ -5,6 +5,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { rescanOffset } from "../../../consumer/backlogs.ts";
+import { forwardedUnchanged } from "../../../routing/served-stream.ts";
 import {
   type LeaseRecordsRequest,
   type LeaseRecordsResponse,
@@ -12,7 +13,6 @@ import {
   LeaseService,
 } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import { forwardedUnchanged } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
 import { atConsumersLeader, type ConsumerRequest, ownerOf } from "./consumer-requests.ts";

@@ -9,6 +9,8 @@ import { withSecret } from "../../../push/changes.ts";
 import { formatSecret, parseSecret } from "../../../push/secrets.ts";
 import { pausedByCaller } from "../../../push/status.ts";
 import type { Subscription } from "../../../push/subscriptions.ts";
+import { describeAtLeader } from "../../../routing/describe.ts";
+import { itself } from "../../../routing/peers.ts";
 import {
   type ListSubscriptionsRequest,
   type ListSubscriptionsResponse,
@@ -19,8 +21,6 @@ import {
   type Subscription as SubscriptionMessage,
 } from "../../../wire/gen/tailrace/v1/push_pb.ts";
 import { toPosition } from "../../../wire/position.ts";
-import { describeAtLeader } from "../../forward/describe.ts";
-import { itself } from "../../forward/peers.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { operationsOf } from "../operation.ts";

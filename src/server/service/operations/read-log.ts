@@ -7,6 +7,7 @@ import { create } from "@bufbuild/protobuf";
 import { joinBytes } from "../../../base/bytes.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
+import { forwarded } from "../../../routing/served-stream.ts";
 import type { Stream } from "../../../stream/types.ts";
 import { encodeList, encodePage } from "../../../wire/archive-list.ts";
 import {
@@ -16,7 +17,6 @@ import {
   StreamService,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import { forwarded } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { withStream } from "../stream-by-name.ts";

@@ -3,7 +3,7 @@
  * @module
  */
 import { settlesWithin } from "../../../base/sleep.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { smallMaxBytes } from "../response-memory.ts";

@@ -1,10 +1,10 @@
 import { Waker } from "../../../base/waker.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
+import type { ServedReadResult } from "../../../routing/peers.ts";
+import { nodeLags } from "../../../routing/rejections.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
-import type { ServedReadResult } from "../../forward/peers.ts";
-import { nodeLags } from "../../forward/rejections.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { isWithin, type SharedRead } from "../feeds.ts";

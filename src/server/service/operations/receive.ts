@@ -24,6 +24,9 @@ import {
 import type { ConsumerGroupName } from "../../../consumer/groups.ts";
 import type { ConsumerGroupReceivers } from "../../../consumer/receivers.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { itself } from "../../../routing/peers.ts";
+import { nodeLags } from "../../../routing/rejections.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
 import { LeaseRecordsRequestSchema, type LeaseRecordsResponse } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import {
@@ -36,9 +39,6 @@ import {
 import { RecordSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
-import { itself } from "../../forward/peers.ts";
-import { nodeLags } from "../../forward/rejections.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { smallMaxBytes } from "../response-memory.ts";

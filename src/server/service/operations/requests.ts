@@ -10,6 +10,7 @@ import { type Limits, limitName } from "../../../model/limits.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { checkedWriterSequence } from "../../../model/writer-sequence.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { AppendOptions, Start } from "../../../stream/types.ts";
 import {
   type AppendRequest,
@@ -26,7 +27,6 @@ import {
 import { optionalPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings } from "../../../wire/settings.ts";
 import { toMicros } from "../../../wire/timestamp.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
 import { previousDigestOf } from "../history.ts";
 
 /** A batch to append. */

@@ -4,7 +4,7 @@
  */
 import type { Clock } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 
 /** Also the shortest wait, so that the clients of a stale node don't poll in a tight loop. */
 const checkIntervalMs = 3_000;

@@ -5,9 +5,9 @@
  */
 
 import { sleep } from "../../../base/sleep.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { Requester } from "../../../stream/types.ts";
 import type { ListStreamsRequest } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 

@@ -7,6 +7,8 @@ import { create, fromBinary } from "@bufbuild/protobuf";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
+import { describe, describeWithStaleness, streamMessage } from "../../../routing/describe.ts";
+import type { ServedStream } from "../../../routing/served-stream.ts";
 import { checkedPrefix } from "../../../stream/prefix-defaults.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
@@ -48,8 +50,6 @@ import {
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings, settingsMessage } from "../../../wire/settings.ts";
-import { describe, describeWithStaleness, streamMessage } from "../../forward/describe.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { operationsOf } from "../operation.ts";

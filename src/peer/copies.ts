@@ -1,0 +1,112 @@
+/**
+ * Lists a node's copies of streams. Each node knows only its own copies, so a stream recovery must ask all nodes.
+ * @module
+ */
+import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
+import type { NodeId, ReplicaId } from "../raft/types.ts";
+import { type Copy, PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { fromPosition, toPosition } from "../wire/position.ts";
+import { inCluster } from "./peer-call.ts";
+
+/** The state of one replica's log. */
+export interface StreamCopy {
+  readonly group: number;
+  readonly replica: ReplicaId;
+  /** The voters according to this replica's log. */
+  readonly voters: readonly ReplicaId[];
+  /** Term of the last batch. */
+  readonly term: number;
+  readonly endIndex: number;
+  readonly endOffset: number;
+  /** Whether the replica is a voter and knows a current leader, which may be itself. */
+  readonly isLed: boolean;
+}
+
+export interface NodeCopies {
+  /** The ids of the node and its disk, as `NODE/DISK`. */
+  readonly disk: string;
+  readonly copies: readonly StreamCopy[];
+}
+
+/** Selects a part of a node's copies. */
+export interface CopiesPage {
+  readonly fromGroup: number;
+  readonly maxCount: number;
+}
+
+/** A page of this many copies has about 1 MB. */
+const copiesPerPageMax = 5_000;
+/** For each page. */
+const copiesTimeoutMs = 5_000;
+/** Short, because requests for the cluster's status wait for the response. */
+const diskTimeoutMs = 500;
+
+/**
+ * @param own Returns this node's copies of the streams that have a voter on one of the given nodes. Returns undefined
+ *   if this node doesn't belong to the given cluster.
+ */
+export function copiesService(
+  own: (clusterId: string, nodes: readonly NodeId[], page: CopiesPage) => NodeCopies | undefined,
+): Pick<ServiceImpl<typeof PeerService>, "listCopies"> {
+  return {
+    listCopies: ({ clusterId, nodeIds, fromGroup, maxCopies }) => {
+      const page = { fromGroup: toPosition(fromGroup, "from_group"), maxCount: maxCopies || Number.POSITIVE_INFINITY };
+      const found = inCluster(own(clusterId, nodeIds, page));
+      const copies = found.copies.map(({ voters, group, term, endIndex, endOffset, ...copy }) => ({
+        ...copy,
+        voters: [...voters],
+        group: fromPosition(group),
+        term: fromPosition(term),
+        endIndex: fromPosition(endIndex),
+        endOffset: fromPosition(endOffset),
+      }));
+      const last = copies[page.maxCount - 1];
+      return { disk: found.disk, copies, nextGroup: last ? last.group + 1n : 0n };
+    },
+  };
+}
+
+/**
+ * Asks a node for its copies of the streams with a voter on one of `nodes`.
+ * @returns Undefined if the node doesn't respond, or if another node has its address now.
+ */
+export async function askCopies(
+  transport: Transport,
+  clusterId: string,
+  node: NodeId,
+  nodes: readonly NodeId[],
+  timeoutMs = copiesTimeoutMs,
+): Promise<NodeCopies | undefined> {
+  const client = createClient(PeerService, transport);
+  const copies: StreamCopy[] = [];
+  try {
+    for (let fromGroup = 0n, firstDisk: string | undefined; ; ) {
+      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies: copiesPerPageMax };
+      const { disk, copies: page, nextGroup } = await client.listCopies(request, { timeoutMs });
+      firstDisk ??= disk;
+      if (disk !== firstDisk || disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;
+      for (const copy of page) copies.push(copyIn(copy));
+      if (nextGroup <= fromGroup) return { disk, copies };
+      fromGroup = nextGroup;
+    }
+  } catch {
+    return undefined;
+  }
+}
+
+function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed }: Copy): StreamCopy {
+  return {
+    group: toPosition(group, "group"),
+    replica,
+    voters,
+    term: toPosition(term, "term"),
+    isLed,
+    endIndex: toPosition(endIndex, "end_index"),
+    endOffset: toPosition(endOffset, "end_offset"),
+  };
+}
+
+/** Returns the ids of the node and its current disk as `NODE/DISK`, or undefined if the node doesn't respond. */
+export async function askDisk(transport: Transport, clusterId: string, node: NodeId): Promise<string | undefined> {
+  return (await askCopies(transport, clusterId, node, [], diskTimeoutMs))?.disk;
+}

@@ -1,0 +1,89 @@
+/**
+ * The RPCs that other nodes use to ask a leader for changes that the public API doesn't offer:
+ * - creating system streams, and appending to `_audit`;
+ * - renewing streams that have an idle lifetime;
+ * - storing and revoking access tokens. The node that the client called generates the secret, and sends only its hash;
+ * - recording the first use of a gated feature;
+ * - marking a stream whose replication factor is about to change.
+ * @module
+ */
+
+import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
+import { TailraceError } from "../model/errors.ts";
+import { type ErrorMapper, rejectionOf } from "../protocol/errors.ts";
+import type { ClusterView } from "../routing/cluster-view.ts";
+import { auditName } from "../stream/audit-settings.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
+import type { Requester } from "../stream/types.ts";
+import { decodeMetaChange } from "../wire/catalogue.ts";
+import type { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { fromPosition, toPosition } from "../wire/position.ts";
+import { asLeader, inCluster } from "./peer-call.ts";
+
+export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get" | "renew" | "markFactor">;
+export type TokenChanges = Pick<ClusterView, "createToken" | "revokeToken" | "features">;
+
+/** @param own Returns undefined unless this node belongs to the given cluster. */
+export function systemStreamsService(
+  own: (clusterId: string) => SystemStreams | undefined,
+): Pick<ServiceImpl<typeof PeerService>, "createAudit" | "createCursors" | "appendAudit" | "renewStreams"> {
+  const lead = <T>(clusterId: string, work: (streams: SystemStreams) => Promise<T>) => leading(own(clusterId), work);
+  const serve = (clusterId: string, work: (streams: SystemStreams) => Promise<unknown>) =>
+    lead(clusterId, work).then(() => ({}));
+  return {
+    createAudit: ({ clusterId }) => serve(clusterId, (streams) => streams.audit()),
+    createCursors: ({ clusterId }) => serve(clusterId, (streams) => streams.cursors()),
+    renewStreams: async ({ clusterId, ids }) => {
+      const gone = await lead(clusterId, (streams) => streams.renew(ids.map((id) => toPosition(id, "ids"))));
+      return { goneIds: gone.map(fromPosition) };
+    },
+    appendAudit: ({ clusterId, records, producerId: id, sequence }) => {
+      const producer = { id, epoch: 0, sequence: toPosition(sequence, "sequence") };
+      return serve(clusterId, (streams) => streams.get(auditName).append(records, { producer, bySystem: true }));
+    },
+  };
+}
+
+async function leading<T>(
+  streams: SystemStreams | undefined,
+  work: (streams: SystemStreams) => Promise<T>,
+): Promise<T> {
+  try {
+    return await asLeader(() => work(inCluster(streams)));
+  } catch (error) {
+    throw error instanceof TailraceError ? rejectionOf(error) : error;
+  }
+}
+
+/** The node that the client called has already authorized the request. */
+const forwarded: Requester = { address: "", routing: "forwarded" };
+
+/** @param own Returns undefined until this node serves requests, or if it belongs to another cluster. */
+export function tokenChangesService(
+  own: (clusterId: string) => TokenChanges | undefined,
+  ownStreams: (clusterId: string) => SystemStreams | undefined,
+  mapError: ErrorMapper,
+): Pick<ServiceImpl<typeof PeerService>, "changeTokens"> {
+  return {
+    changeTokens: async ({ clusterId, change: payload }) => {
+      const cluster = inCluster(own(clusterId));
+      try {
+        const change = decodeMetaChange(payload);
+        if (change?.kind === "tokenCreated") await cluster.createToken(change.token, forwarded);
+        else if (change?.kind === "tokenRevoked") await cluster.revokeToken(change.id, forwarded);
+        else if (change?.kind === "factorMarked")
+          await leading(ownStreams(clusterId), (streams) => streams.markFactor(change.id));
+        else if (change?.kind === "featureUsed") {
+          await cluster.features.use([change.feature], `Cannot use the feature "${change.feature}"`, forwarded);
+        } else
+          throw new ConnectError(
+            "The change is not about an access token, a feature or a replication factor",
+            Code.InvalidArgument,
+          );
+        return {};
+      } catch (error) {
+        throw mapError(error, { callId: "", rpc: "PeerService/ChangeTokens" });
+      }
+    },
+  };
+}

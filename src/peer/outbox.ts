@@ -1,0 +1,173 @@
+/**
+ * The messages that a leader has yet to send in a replication session.
+ * - Small messages keep their order, and overtake the messages that carry batches.
+ * - Groups take turns in sending batches. A message that would occupy the link for long is sent in pieces.
+ * - Messages wait here, not in the socket, until the send window has space (`send-window.ts`).
+ * @module
+ */
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import type { Clock } from "../host/clock.ts";
+import type { FollowerTraces } from "../model/trace.ts";
+import type { LeaderMessage } from "../raft/types.ts";
+import {
+  LeaderMessageSchema,
+  type PieceSchema,
+  type SessionResponse,
+  SessionResponseSchema,
+} from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { fromPosition } from "../wire/position.ts";
+import { leaderMessage } from "./messages.ts";
+import { SendWindow } from "./send-window.ts";
+
+/** Limit for queued small messages. They are sent first, so the limit is reached only if the peer reads nothing. */
+export const smallMax = 100_000;
+/** Limit for the queued batches of a session. The Raft core's flow-control windows normally keep them far below it. */
+export const queuedMaxBytes = 96 << 20;
+/** Batches are combined with other messages up to this many bytes. */
+const combinedMaxBytes = 16 * 1024;
+/** The approximate size of a message without its batches. */
+const smallBytes = 24;
+
+export interface OutboxOptions {
+  /** Whether the follower sends receipts and joins pieces. If not, messages are sent whole, as fast as it reads. */
+  readonly takesPieces: boolean;
+  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly traces?: FollowerTraces | undefined;
+  /** Called when a limit is exceeded, which means that the peer has stopped reading. */
+  readonly overflowed: () => void;
+}
+
+/** A message with batches. */
+interface Large {
+  readonly message: LeaderMessage;
+  readonly bytes: number;
+  /** Set once the first piece has been sent. */
+  encoded: Uint8Array | undefined;
+  offset: number;
+}
+
+export class Outbox implements AsyncIterable<SessionResponse> {
+  readonly #options: OutboxOptions;
+  readonly #window: SendWindow | undefined;
+  #small: LeaderMessage[] = [];
+  /** By group, in the order of the groups' turns. */
+  readonly #large = new Map<number, Large[]>();
+  #bytes = 0;
+  #wake: () => void = () => {};
+  #isOver = false;
+
+  constructor(options: OutboxOptions) {
+    this.#options = options;
+    this.#window = options.takesPieces ? new SendWindow() : undefined;
+  }
+
+  add(messages: readonly LeaderMessage[]): void {
+    if (this.#isOver) return;
+    for (const message of messages) {
+      if (message.kind !== "batches") {
+        this.#small.push(message);
+        continue;
+      }
+      const bytes = message.batches.reduce((sum, batch) => sum + batch.bytes.length, smallBytes);
+      const queue = this.#large.get(message.group) ?? [];
+      queue.push({ message, bytes, encoded: undefined, offset: 0 });
+      this.#large.set(message.group, queue);
+      this.#bytes += bytes;
+    }
+    if (this.#small.length > smallMax || this.#bytes > queuedMaxBytes) this.#options.overflowed();
+    this.#wake();
+  }
+
+  receipt(position: number): void {
+    this.#window?.receipt(position, this.#options.clock.monotonicMs());
+    this.#wake();
+  }
+
+  /** Drops the batches of a group, because the follower has ended the fetch that asked for them. */
+  drop(group: number): void {
+    for (const { bytes } of this.#large.get(group) ?? []) this.#bytes -= bytes;
+    this.#large.delete(group);
+  }
+
+  /** Drops all queued and future messages. The queue is freed at once, because the consumer may never iterate again. */
+  end(): void {
+    this.#isOver = true;
+    this.#small = [];
+    this.#large.clear();
+    this.#wake();
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<SessionResponse> {
+    let hasWaited = false;
+    while (!this.#isOver) {
+      const isOpen = this.#window?.isOpen ?? true;
+      if (isOpen && this.#small.length + this.#large.size > 0) {
+        if (hasWaited) this.#small = withoutOutdated(this.#small);
+        hasWaited = false;
+        yield this.#take();
+        continue;
+      }
+      hasWaited = !isOpen;
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+      this.#wake = () => {};
+    }
+  }
+
+  /**
+   * Takes all small messages, and as many large ones as fit within `combinedMaxBytes`. Below that size, the overhead of
+   * sending a message separately outweighs the cost of its content.
+   */
+  #take(): SessionResponse {
+    const { clock, traces } = this.#options;
+    const messages = this.#small;
+    this.#small = [];
+    const hasHeartbeat = messages.some(({ kind }) => kind === "heartbeat");
+    const pieceBytes = this.#window?.pieceBytes ?? Number.POSITIVE_INFINITY;
+    let bytes = messages.length * smallBytes;
+    let largeBytes = 0;
+    let piece: MessageInitShape<typeof PieceSchema> | undefined;
+    // A group that has had its turn moves to the end of the map, where this loop finds it again.
+    for (const [group, queue] of this.#large) {
+      const [next] = queue;
+      if (!next) break;
+      const isWhole = next.encoded === undefined && next.bytes <= pieceBytes;
+      if (largeBytes > 0 && !(isWhole && largeBytes + next.bytes <= Math.min(combinedMaxBytes, pieceBytes))) break;
+      // Small messages don't wait for the arrival of a large one.
+      if (isWhole && messages.length > 0 && next.bytes > combinedMaxBytes) break;
+      if (isWhole) {
+        messages.push(next.message);
+        largeBytes += next.bytes;
+      } else {
+        next.encoded ??= toBinary(
+          LeaderMessageSchema,
+          create(LeaderMessageSchema, leaderMessage(next.message, traces)),
+        );
+        const part = next.encoded.subarray(next.offset, next.offset + pieceBytes);
+        piece = { group: fromPosition(group), offset: next.offset, size: next.encoded.length, bytes: part };
+        next.offset += part.length;
+        largeBytes += part.length;
+      }
+      if (isWhole || next.offset === next.encoded?.length) {
+        queue.shift();
+        this.#bytes -= next.bytes;
+      }
+      this.#large.delete(group);
+      if (queue.length > 0) this.#large.set(group, queue);
+      if (piece) break;
+    }
+    bytes += largeBytes;
+    const receipt = fromPosition(this.#window?.send(bytes, hasHeartbeat, clock.monotonicMs()) ?? 0);
+    const sent = messages.map((message) => leaderMessage(message, traces));
+    return create(SessionResponseSchema, { messages: sent, receipt, ...(piece && { piece }) });
+  }
+}
+
+/** Keeps only the last heartbeat, and the last commit index of each group. A busy leader sends thousands a second. */
+function withoutOutdated(messages: readonly LeaderMessage[]): LeaderMessage[] {
+  const keyOf = (message: LeaderMessage) =>
+    message.kind === "commit" ? message.group : message.kind === "heartbeat" ? message.kind : message;
+  const last = new Map(messages.map((message) => [keyOf(message), message]));
+  return messages.filter((message) => last.get(keyOf(message)) === message);
+}

@@ -1,0 +1,553 @@
+/**
+ * One stream of a cluster, as this node serves it to one client. Changes go to the leader. Reads are served locally, or
+ * by another node if this node has no complete copy.
+ * The stream's log may move to or from this node at any time. While the local copy is behind the offsets that clients
+ * have already seen, reads go to other nodes. If the log moves away during a request, the request is retried on another
+ * node. So is a read that finds the local copy corrupt.
+ * See also `leader-route.ts` (finding the leader), `remote-view.ts` (copies on other nodes), `pipelined-appends.ts`
+ * (AppendStream) and `cluster-streams.ts` (all streams).
+ * @module
+ */
+
+import { sleep } from "../base/sleep.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
+import type { Replica } from "../replica/replica.ts";
+import { isCorruption, NotLeaderError, RejectedError } from "../replica/replica-errors.ts";
+import type { LocalStream } from "../stream/local-stream.ts";
+import { ArchiveDamageError, HistoryUnknownError, pastEnd } from "../stream/stream-errors.ts";
+import type { AppendOptions, AppendResult, PipelineState, Receipt, Requester, Start } from "../stream/types.ts";
+import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { fromPosition, toPosition } from "../wire/position.ts";
+import { appendAtLeader, readAppendResponse } from "./append-messages.ts";
+import { staleAfterMs } from "./contacts.ts";
+import {
+  groupOf,
+  isCutOff,
+  LeaderRoute,
+  otherHolders,
+  type RouteContext,
+  rejectionOfChange,
+  silentHolders,
+  withinDeadline,
+} from "./leader-route.ts";
+import { type CopyState, nextSource, type Progress } from "./next-source.ts";
+import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
+import { PipelinedAppends } from "./pipelined-appends.ts";
+import { forwardedPipeline, localPipeline } from "./pipelines.ts";
+import {
+  hasReason,
+  noCurrentCopy,
+  noHolder,
+  noIntactCopy,
+  noLeader,
+  notHereYet,
+  type RequestLabel,
+} from "./rejections.ts";
+import { RemoteView } from "./remote-view.ts";
+import type { ForwardedRequest, LeaderRequest, ServedStream, StreamRequest } from "./served-stream.ts";
+import type { Events } from "./waits.ts";
+
+export interface ClusterStreamOptions {
+  readonly context: RouteContext;
+  /** The stream as this node knows it. */
+  readonly local: LocalStream;
+  /** This node's views of the copies on other nodes. A stream gets its view at its first remote read. */
+  readonly views: WeakMap<LocalStream, RemoteView>;
+  readonly requester: Requester;
+}
+
+type Attempt<T> = { readonly answer: T } | { readonly progress: Progress; readonly error?: unknown };
+
+/** How long a forwarded read waits for the repair of the local copy, and how often it tries again. */
+const repairMaxWaitMs = 1_000;
+const repairPollMs = 50;
+/** How long a read waits for the election in a group that was dormant, before it tries other nodes. */
+const wakeMaxWaitMs = 2_000;
+
+export class ClusterStream implements ServedStream {
+  readonly #context: RouteContext;
+  readonly #local: LocalStream;
+  readonly #views: WeakMap<LocalStream, RemoteView>;
+  readonly #requester: Requester;
+  readonly #route: LeaderRoute;
+  #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
+
+  constructor({ context, local, views, requester }: ClusterStreamOptions) {
+    this.#context = context;
+    this.#local = local;
+    this.#views = views;
+    this.#requester = requester;
+    this.#route = new LeaderRoute(context, groupOf(local), requester);
+  }
+
+  get name(): string {
+    return this.#local.name;
+  }
+
+  get id(): number {
+    return this.#local.id;
+  }
+
+  get settings(): VersionedSettings {
+    return this.#local.settings;
+  }
+
+  get logStart(): number {
+    return this.#replica ? this.#local.logStart : this.#view().logStart;
+  }
+
+  get highWatermark(): number {
+    return this.#replica ? this.#local.highWatermark : this.#view().highWatermark;
+  }
+
+  get seenOffset(): number {
+    return Math.max(this.#views.get(this.#local)?.seenOffset ?? 0, this.#local.log.lastOffsets.highWatermark);
+  }
+
+  get certainOffset(): number {
+    return this.#replica ? this.#local.highWatermark : this.seenOffset;
+  }
+
+  get deleted(): boolean {
+    return this.#local.deleted || (this.#replica === undefined && this.#view().isDeleted);
+  }
+
+  get closed(): boolean {
+    return this.#replica ? this.#local.closed : this.#view().isClosed;
+  }
+
+  get lagMs(): number | undefined {
+    return this.#replica ? this.#local.lagMs : this.#view().lagMs;
+  }
+
+  isStale(): boolean {
+    const context = this.#context;
+    const replica = this.#replica;
+    const lagMs = this.closed ? 0 : replica?.lagMs;
+    if (lagMs !== undefined) return lagMs >= staleAfterMs;
+    if (otherHolders(context, this.id).length === 0) return false;
+    if (isCutOff(context)) return true;
+    if (replica === undefined) return this.#view().isStale;
+    if (!replica.isOnDemand) return replica.leaderlessMs >= staleAfterMs;
+    // A dormant replica waits for the next leader's announcement, so each node that could lead must reach it.
+    const silent = silentHolders(context, this.id);
+    // rule dormant-needs-contact: otherwise its readers would miss the records of a leader that it can't hear
+    return silent.some(context.isAlive) || 2 * silent.length >= context.holders(this.id).length;
+  }
+
+  append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
+  append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
+  append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
+    const { pipeline, ...rest } = options;
+    if (pipeline === undefined) return this.#append(payload, rest);
+    const rejection = rejectionOfChange(this.#context, this.#label("append to stream"));
+    if (rejection) {
+      pipeline.isBroken = true;
+      return Promise.reject(rejection);
+    }
+    if (this.#pipelined?.of !== pipeline) this.#pipelined = { of: pipeline, appends: this.#newPipeline(pipeline) };
+    return this.#pipelined.appends.append(payload, rest);
+  }
+
+  ready(): Promise<void> {
+    const label = this.#label("read stream");
+    return this.#serve(
+      label,
+      () => this.#local.ready(),
+      async () => {
+        // Fail, so that the node that forwarded the request tries the next node that has a copy.
+        if (this.#requester.routing === "forwarded") throw noHolder(label);
+      },
+    );
+  }
+
+  async confirm(request: RequestLabel = this.#label("read stream")): Promise<void> {
+    const label = { ...request, isRead: true };
+    let replica: Replica | undefined;
+    const index = await this.#route.lead({
+      label,
+      here: async () => {
+        await this.#local.confirm();
+        return 0;
+      },
+      there: async (node, callOptions) => {
+        // A corrupt replica catches up only after its repair, so reads don't wait for it.
+        replica = this.#replica?.isCorrupt && !this.#local.log.isCatalogue ? undefined : this.#replica;
+        if (replica !== undefined) return await this.#readIndexAt(node, callOptions);
+        await this.#view().confirmAt(node, callOptions);
+        return 0;
+      },
+      repeats: true,
+    });
+    if (replica === undefined || (await this.#untilCommitted(replica, index, label))) return;
+    await this.confirm(label);
+  }
+
+  /**
+   * Asks `node` for the read index. A node that lacks the stream's log responds with `not_ready`, even if the stream
+   * was deleted. After that error, an ordinary read is sent to the same node, to find out whether the stream still
+   * exists.
+   */
+  async #readIndexAt(node: string, callOptions: PeerCallOptions): Promise<number> {
+    try {
+      const { peers } = this.#context;
+      const request = { clusterId: peers.clusterId, group: fromPosition(this.id) };
+      const { index } = await callPeer(peers, node, PeerService.method.confirm, request, callOptions);
+      return toPosition(index, "index");
+    } catch (error) {
+      if (hasReason(error, "not_ready")) await this.#view().confirmAt(node, callOptions);
+      throw error;
+    }
+  }
+
+  async read(request: ServedRead): Promise<ServedReadResult> {
+    const label = this.#label("read stream");
+    const { startOffset, ...rest } = request;
+    return await this.#serve(
+      label,
+      async () => {
+        await this.#checkStart(startOffset);
+        // If no other node responds, the local copy serves the read although it ends before records that clients know of.
+        const isBeyondCopy = this.#replica === undefined && startOffset >= this.#local.highWatermark;
+        if (isBeyondCopy && startOffset < this.highWatermark) throw noCurrentCopy(label);
+        return await this.#local.read(request);
+      },
+      () => this.#view().read(label, { start: { at: "offset", offset: startOffset }, ...rest }, this.#requester),
+    );
+  }
+
+  localBytesFrom(offset: number): number | undefined {
+    return this.#replica && this.#local.localBytesFrom(offset);
+  }
+
+  readPatienceMs(offset: number, read?: Pick<ServedRead, "startIndex" | "controlBatches">): number | undefined {
+    if (this.#replica) return this.#local.readPatienceMs(offset, read);
+    return this.#local.log.context.mayBeArchived() ? this.#view().readPatienceMs(offset) : undefined;
+  }
+
+  async resolve(start: Start): Promise<number> {
+    const label = this.#label("read stream");
+    return await this.#serve(
+      label,
+      async () => {
+        if (start.at === "offset") await this.#checkStart(start.offset);
+        return await this.#local.resolve(start);
+      },
+      async () => {
+        if (start.at === "offset" && this.#requester.routing !== "forwarded" && this.#view().follows(start.offset))
+          return start.offset;
+        // The end offset is not past the start, so no records are returned.
+        const endOffset = start.at === "offset" ? start.offset : 0;
+        const read = { start, endOffset, maxBytes: 1, controlBatches: false };
+        return (await this.#view().read(label, read, this.#requester)).nextOffset;
+      },
+    );
+  }
+
+  watch(listener: () => void): () => void {
+    let stopThere: (() => void) | undefined;
+    const follow = () => {
+      if (this.#replica === undefined) {
+        if (stopThere === undefined) stopThere = this.#view().watch(listener);
+        else this.#view().poll();
+        return;
+      }
+      stopThere?.();
+      stopThere = undefined;
+    };
+    const stop = this.#local.watch(() => {
+      follow();
+      listener();
+    });
+    follow();
+    return () => {
+      stop();
+      stopThere?.();
+    };
+  }
+
+  /** A forwarded read is a use on the node that the client called. It may also be that node's own poll. */
+  use(forMs?: number): void {
+    if (this.#requester.routing !== "forwarded") this.#local.use(forMs);
+  }
+
+  hold(): () => void {
+    return this.#requester.routing === "forwarded" ? () => {} : this.#local.hold();
+  }
+
+  atLeader<T>(request: LeaderRequest<T>): Promise<T> {
+    const { withoutLeader } = request;
+    if (withoutLeader === undefined || this.#route.isKnown || this.#local.log.replica?.isCorrupt !== false)
+      return this.#atLeader(request);
+    const tried = this.#local
+      // After a start, a closed stream is current only once it is loaded.
+      .ready()
+      .then(() => this.#replica && withoutLeader(this.#local))
+      // Any failure of this copy is left to the leader, which reports it if it is the stream's.
+      .catch((error) => (error instanceof TailraceError || isCorruption(error) ? undefined : Promise.reject(error)));
+    return tried.then((answer) => answer ?? this.#atLeader(request));
+  }
+
+  #atLeader<T>({ verb, here, there, repeats, isRead = false, isChange = !isRead }: LeaderRequest<T>): Promise<T> {
+    const rejection = isChange ? rejectionOfChange(this.#context, this.#label(verb)) : undefined;
+    if (rejection) return Promise.reject(rejection);
+    return this.#route.lead({
+      label: { ...this.#label(verb), isRead },
+      here: () => here(this.#local),
+      there: (node, callOptions) => this.#forward(node, there, callOptions),
+      repeats,
+    });
+  }
+
+  atHolder<T>({ verb, here, there }: StreamRequest<T>): Promise<T> {
+    const label = this.#label(verb);
+    const forward = (node: string, callOptions: PeerCallOptions) => this.#forward(node, there, callOptions);
+    return this.#serve(
+      label,
+      () => here(this.#local),
+      () => this.#view().ask(label, forward, this.#requester),
+    );
+  }
+
+  async #forward<T>(
+    node: string,
+    { path, message, answer }: ForwardedRequest<T>,
+    callOptions: PeerCallOptions,
+  ): Promise<T> {
+    return answer(await this.#context.peers.call(node, path, message(this.id), callOptions));
+  }
+
+  #append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult> {
+    return this.atLeader(appendAtLeader({ stream: this.name, payload }, options, readAppendResponse));
+  }
+
+  #newPipeline(state: PipelineState): PipelinedAppends {
+    const label = this.#label("append to stream");
+    const open = () => {
+      if (this.#route.isHere) return localPipeline(this.#local, this.#route, label);
+      const node = this.#route.elsewhere;
+      const parts = { context: this.#context, local: this.#local, route: this.#route, requester: this.#requester };
+      return node === undefined ? undefined : forwardedPipeline({ ...parts, node, label });
+    };
+    const appendOne = (payload: Uint8Array, options: AppendOptions) => this.#append(payload, options);
+    return new PipelinedAppends({ label, open, appendOne }, state);
+  }
+
+  /** Rejects an offset past the end of the stream. Checks with the leader first, because this node may lag. */
+  async #checkStart(offset: number): Promise<void> {
+    if (offset <= this.highWatermark || this.#route.isHere) return;
+    await this.#local.ready();
+    if (offset <= this.highWatermark) return;
+    await this.confirm();
+    const { name, logStart, highWatermark } = this;
+    if (offset > highWatermark) throw pastEnd(name, offset, { logStart, nextOffset: highWatermark });
+  }
+
+  /** Waits until this node has committed all batches below `index`. Returns false if the log moves to another node. */
+  async #untilCommitted(replica: Replica, index: number, label: RequestLabel): Promise<boolean> {
+    const { clock, limits } = this.#context;
+    const isOver = () => replica.commit.index >= index || this.#local.log.replica !== replica;
+    if (!isOver()) {
+      const maxMs = withinDeadline(this.#requester, limits.leaderMaxWaitMs);
+      await new Promise<void>((resolve, reject) => {
+        const nextOffset = this.highWatermark;
+        const timer = clock.after(maxMs, () => {
+          stop();
+          reject(notHereYet(label, index - 1, nextOffset));
+        });
+        const stop = this.#local.watch(() => {
+          if (!isOver()) return;
+          stop();
+          timer.cancel();
+          resolve();
+        });
+      });
+    }
+    if (this.#local.log.replica !== replica) return false;
+    await this.#local.ready();
+    return true;
+  }
+
+  /** Tries the sources that `nextSource` chooses. `here` reads the local log, and `there` asks other nodes. */
+  async #serve<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+    const local = this.#local.log.replica;
+    if (local?.isOnDemand && local.isIncomplete) await this.#wakeForRead(local);
+    // Only the catalogue's replica can be incomplete here. It must catch up with the leader before it is read.
+    if (this.#replica?.isIncomplete) await this.confirm();
+    let leaderless: unknown;
+    let last: Attempt<T> = { progress: "began" };
+    while ("progress" in last) {
+      const source = nextSource(this.#copyState(), last.progress);
+      if (source === "intact copy" || source === "longer history") this.#view().advance(this.#local);
+      switch (source) {
+        case "local":
+          leaderless = undefined;
+          last = await this.#tryHere(label, here);
+          break;
+        case "leader":
+          leaderless = await this.#syncWithLeader();
+          last = { progress: "asked leader" };
+          break;
+        case "others":
+        case "intact copy":
+          last = await tryThere(there);
+          break;
+        case "longer history":
+          return await there();
+        case "local after repair":
+          return await this.#afterRepair(label, here);
+        case "local as last resort":
+          return await this.#asLastResort(label, here, last.error);
+        case "none":
+          throw leaderless ?? last.error;
+      }
+    }
+    return last.answer;
+  }
+
+  #copyState(): CopyState {
+    const isForwarded = this.#requester.routing === "forwarded";
+    const replica = this.#replica;
+    const unusable = this.#local.log.replica?.isIncomplete === false ? "lagging" : "none";
+    const usable = replica?.isCorrupt ? "corrupt" : "current";
+    return {
+      copy: replica ? usable : unusable,
+      needsLeader: !isForwarded && !this.#views.get(this.#local)?.isKnown,
+      canForward: () => !isForwarded && otherHolders(this.#context, this.id).length > 0,
+    };
+  }
+
+  async #tryHere<T>(label: RequestLabel, here: () => Promise<T>): Promise<Attempt<T>> {
+    const { log } = this.#local;
+    const { replica } = log;
+    try {
+      const answer = await here();
+      if (log.replica === replica) return { answer };
+    } catch (error) {
+      if (error instanceof ArchiveDamageError) throw error;
+      if (error instanceof HistoryUnknownError) {
+        // A dormant replica catches up only once the group has a leader.
+        log.replica?.seekLeader();
+        return { progress: "lacks history", error };
+      }
+      if (isCorruption(error) && !this.deleted) return { progress: "found corruption" };
+      if (log.replica === replica || this.deleted) throw this.#explain(label, error);
+    }
+    return { progress: "log moved" };
+  }
+
+  /**
+   * Gives a replica that has been dormant since the start a moment to become current. The other nodes could not serve
+   * the read either, if they have restarted too.
+   */
+  async #wakeForRead(replica: Replica): Promise<void> {
+    // Loading shows whether the stream is closed, and so needs no leader. Later steps report a failure.
+    await replica.ready()?.catch(() => {});
+    if (!replica.isIncomplete || this.#route.elsewhere !== undefined) return;
+    replica.seekLeader();
+    // Only a voter can get a leader by itself, and a client's own request asks the leader next.
+    if (this.#copyState().needsLeader || replica.leadership.kind === "observing") return;
+    const changes: Events = (listener) => {
+      const stops = [replica.onLeadership(listener), replica.onCommit(listener)];
+      return () => {
+        for (const stop of stops) stop();
+      };
+    };
+    await this.#context.waits.until(
+      () => !replica.isIncomplete,
+      changes,
+      withinDeadline(this.#requester, wakeMaxWaitMs),
+    );
+  }
+
+  /** Serves a request from the corrupt local copy. */
+  async #afterRepair<T>(label: RequestLabel, here: () => Promise<T>): Promise<T> {
+    const { clock } = this.#context;
+    const isOnlyCopy = otherHolders(this.#context, this.id).length === 0;
+    // A forwarded request can't go to a third node, and the other copies may be corrupt, too. So give the repair time.
+    const endMs = clock.monotonicMs() + (isOnlyCopy ? 0 : withinDeadline(this.#requester, repairMaxWaitMs));
+    for (const { replica } = this.#local.log; ; await sleep(clock, repairPollMs)) {
+      const outcome = here();
+      const isCorrupt = await outcome.then(() => false, isCorruption);
+      // A log that is beyond repair is closed, and then copied again.
+      if (this.#local.log.replica !== replica && !this.deleted) throw noHolder(label);
+      if (isCorrupt && clock.monotonicMs() < endMs) continue;
+      return await outcome.catch((error: unknown) => Promise.reject(this.#explain(label, error)));
+    }
+  }
+
+  /** Serves a request from a lagging or corrupt local copy, after the other nodes have failed with `errorThere`. */
+  async #asLastResort<T>(label: RequestLabel, here: () => Promise<T>, errorThere: unknown): Promise<T> {
+    try {
+      return await here();
+    } catch (error) {
+      if (error instanceof ArchiveDamageError) throw error;
+      throw isCorruption(error) && !isCorruption(errorThere) ? noIntactCopy(label, error) : this.#explain(label, error);
+    }
+  }
+
+  /** Asks the leader for the end of the stream. If no leader is found, returns the error instead of throwing it. */
+  async #syncWithLeader(): Promise<unknown> {
+    try {
+      await this.confirm();
+      return undefined;
+    } catch (error) {
+      if (!isUnavailable(error)) throw error;
+      return error;
+    }
+  }
+
+  /** Converts the errors of a replica that knows no leader, or is corrupt. */
+  #explain(label: RequestLabel, error: unknown): unknown {
+    if (isCorruption(error) && !(error instanceof ArchiveDamageError)) {
+      const todo =
+        'No other node could serve these records. "tailrace cluster status" lists the corrupt replicas. ' +
+        'If none is intact, restore a backup, or stop the node and run "tailrace repair" on its data folder';
+      return new TailraceError("damaged", { what: label.what, why: error.why, todo }, error.facts);
+    }
+    const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;
+    return isLeaderless ? noLeader(label, this.#context.limits) : error;
+  }
+
+  /**
+   * The local replica. Undefined if it is behind the offsets that clients have already seen, or stuck on a full disk.
+   * The catalogue (`_meta`, the list of all streams) is always read locally.
+   */
+  get #replica(): Replica | undefined {
+    const { replica, isCatalogue } = this.#local.log;
+    if (replica === undefined || isCatalogue) return replica;
+    return replica.isIncomplete || replica.isStuck || replica.commit.offset < this.seenOffset ? undefined : replica;
+  }
+
+  /**
+   * The view of the copies on other nodes. The view is advanced to the offsets that this node has already served, so
+   * that a remote read never returns an older state.
+   */
+  #view(): RemoteView {
+    const view =
+      this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id }, this.#local.log);
+    this.#views.set(this.#local, view);
+    const { lastOffsets, replica } = this.#local.log;
+    view.advance(replica?.isStuck && replica.isLoaded ? this.#local : lastOffsets);
+    return view;
+  }
+
+  #label(verb: string): RequestLabel {
+    return { what: `Cannot ${verb} "${this.name}"`, stream: this.name };
+  }
+}
+
+async function tryThere<T>(there: () => Promise<T>): Promise<Attempt<T>> {
+  try {
+    return { answer: await there() };
+  } catch (error) {
+    if (!isUnavailable(error) && !isCorruption(error)) throw error;
+    return { progress: "others failed", error };
+  }
+}
+
+/** Whether an error means that no node could serve the request. */
+function isUnavailable(error: unknown): boolean {
+  return hasReason(error, "not_ready", "not_leader", "fate_unknown");
+}

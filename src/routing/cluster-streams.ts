@@ -1,0 +1,414 @@
+/**
+ * All streams of a cluster, as this node serves them. They are listed in the catalogue, which is stored in the system
+ * stream `_meta`. The leader of `_meta` creates and deletes streams. Before this node reports that a stream doesn't
+ * exist, it catches up with all committed changes of `_meta`.
+ * See `cluster-stream.ts` for a single stream.
+ * @module
+ */
+
+import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
+import type { ProducerPosition } from "../model/batch.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
+import type { Replica } from "../replica/replica.ts";
+import { NotLeaderError } from "../replica/replica-errors.ts";
+import { auditName } from "../stream/audit-settings.ts";
+import { consumersName } from "../stream/consumer-settings.ts";
+import type { LocalStream } from "../stream/local-stream.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
+import { metaName } from "../stream/meta-log.ts";
+import { nameReserved, streamNotFound } from "../stream/stream-errors.ts";
+import type { CatalogueListener, Forks, Requester, StreamPage, Streams } from "../stream/types.ts";
+import { encodeMetaChange } from "../wire/catalogue.ts";
+import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
+import { fromPosition, toPosition } from "../wire/position.ts";
+import { settingsMessage } from "../wire/settings.ts";
+import { ClusterForks } from "./cluster-forks.ts";
+import { ClusterStream } from "./cluster-stream.ts";
+import { describe, settingsIn } from "./describe.ts";
+import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
+import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peers.ts";
+import { hasReason, notKnownYet } from "./rejections.ts";
+import type { RemoteView } from "./remote-view.ts";
+import type { ServedStream } from "./served-stream.ts";
+import { Waits } from "./waits.ts";
+
+/** The streams that this node knows from its copy of the catalogue. */
+export interface KnownStreams extends Streams<LocalStream> {
+  create: LocalStreams["create"];
+  audit: LocalStreams["audit"];
+  renew: LocalStreams["renew"];
+  markFactor: LocalStreams["markFactor"];
+  /** Resolves once this node has applied all changes of the catalogue that it knows to be committed. */
+  caughtUp(): Promise<void>;
+}
+
+export interface ClusterStreamsOptions extends Omit<RouteContext, "waits" | "leaders"> {
+  readonly local: KnownStreams;
+  /** Whether an append creates a stream that doesn't exist. */
+  readonly createOnAppend: boolean;
+}
+
+export class ClusterStreams implements Streams<ServedStream> {
+  readonly forks: Forks<ServedStream>;
+  readonly #local: KnownStreams;
+  readonly #context: RouteContext;
+  readonly #createOnAppend: boolean;
+  /**
+   * Views of streams that aren't on this node. The map is weak, so a view is freed when its stream is deleted, no
+   * matter which node deletes it.
+   */
+  readonly #views = new WeakMap<LocalStream, RemoteView>();
+  #isListable = false;
+
+  constructor({ local, createOnAppend, ...options }: ClusterStreamsOptions) {
+    this.#local = local;
+    this.#createOnAppend = createOnAppend;
+    this.#context = { ...options, waits: new Waits(options.clock), leaders: new Map() };
+    this.forks = new ClusterForks({
+      context: this.#context,
+      local: local.forks,
+      served: (stream, requester) => this.#served(stream, requester),
+      metaRoute: (requester) => this.#metaRoute(requester),
+      caughtUp: (requester, name) => this.caughtUp(requester, name),
+    });
+  }
+
+  get(name: string, streamId?: number, requester: Requester = itself): ClusterStream {
+    return this.#served(this.#local.get(name, streamId), requester);
+  }
+
+  async find(name: string, streamId?: number, requester: Requester = itself): Promise<ClusterStream> {
+    try {
+      return this.get(name, streamId, requester);
+    } catch (error) {
+      if (!isNotFound(error)) throw error;
+      await this.caughtUp(requester, name);
+      return this.get(name, streamId, requester);
+    }
+  }
+
+  /** @param what The beginning of the error message if the catalogue has no leader. */
+  async caughtUp(
+    requester: Requester = itself,
+    name = "",
+    what = name === "" ? "Cannot read the list of streams" : `Cannot find stream "${name}"`,
+  ): Promise<void> {
+    await this.#served(this.#local.get(metaName), asItself(requester)).confirm({ what, stream: name, isLookup: true });
+    await this.#local.caughtUp();
+  }
+
+  async getForAppend(
+    name: string,
+    streamId?: number,
+    requester: Requester = itself,
+    settings: Partial<StreamSettings> = {},
+  ): Promise<ServedStream> {
+    if (!this.#createOnAppend || streamId !== undefined || this.#isKnown(name)) {
+      return await this.find(name, streamId, requester);
+    }
+    const here = async () => ({
+      stream: await this.#local.getForAppend(name, undefined, requester, settings),
+      created: true,
+    });
+    try {
+      return (await this.#create(name, requester, here, settings)).stream;
+    } catch (error) {
+      // Another client created the stream with other settings. The append goes to any stream of that name.
+      if (!hasReason(error, "stream_exists")) throw error;
+      return await this.find(name, undefined, requester);
+    }
+  }
+
+  async create(
+    name: string,
+    settings: Partial<StreamSettings>,
+    requester: Requester = itself,
+  ): Promise<{ stream: ServedStream; created: boolean }> {
+    const current = (existing: LocalStream) => this.#currentSettings(existing, requester);
+    return await this.#create(name, requester, () => this.#local.create(name, settings, requester, current), settings);
+  }
+
+  hasForks(name: string): boolean {
+    return this.#local.hasForks(name);
+  }
+
+  async delete(name: string, streamId?: number, requester: Requester = itself): Promise<number> {
+    const { id: known } = await this.find(name, streamId, requester);
+    try {
+      return await this.#delete(name, known, requester);
+    } catch (error) {
+      if (streamId !== undefined || !isNotFound(error)) throw error;
+      // Another stream may have the name now.
+      await this.caughtUp(requester, name);
+      const { id } = await this.find(name, undefined, requester);
+      if (id === known) throw error;
+      return await this.#delete(name, id, requester);
+    }
+  }
+
+  get defaults(): PrefixDefaults {
+    return this.#local.defaults;
+  }
+
+  async setDefaults(prefix: string, settings: Partial<StreamSettings>, requester: Requester = itself): Promise<void> {
+    const label = { what: `Cannot set defaults for "${prefix}"`, stream: "" };
+    const rejection = rejectionOfChange(this.#context, label);
+    if (rejection) throw rejection;
+    await this.#metaRoute(requester).lead<unknown>({
+      label,
+      here: () => this.#local.setDefaults(prefix, settings),
+      there: this.#rpc(StreamService.method.setDefaults, { prefix, settings: settingsMessage(settings) }),
+      // A retry could undo a change that another client made in between.
+      repeats: false,
+    });
+  }
+
+  /** Renews streams at the leader of `_meta`. Resolves with the ids of those that have expired or were deleted. */
+  async renew(ids: readonly number[]): Promise<readonly number[]> {
+    const { peers } = this.#context;
+    const request = { clusterId: peers.clusterId, ids: ids.map(fromPosition) };
+    return await this.#metaRoute(itself).lead({
+      label: { what: "Cannot renew streams", stream: "", isLookup: true },
+      here: () => this.#local.renew(ids),
+      there: async (node, callOptions) => {
+        const { goneIds } = await callPeer(peers, node, PeerService.method.renewStreams, request, callOptions);
+        return goneIds.map((id) => toPosition(id, "gone_ids"));
+      },
+      repeats: true,
+    });
+  }
+
+  /** Announces a change of a stream's replication factor to the leader of `_meta`. */
+  async markFactor(id: number): Promise<void> {
+    const request = {
+      clusterId: this.#context.peers.clusterId,
+      change: encodeMetaChange({ kind: "factorMarked", id }),
+    };
+    await this.#metaRoute(itself).lead<unknown>({
+      label: { what: `Cannot change the replication factor of the stream with id ${id}`, stream: "", isLookup: true },
+      here: () => this.#local.markFactor(id),
+      there: this.#rpc(PeerService.method.changeTokens, request),
+      repeats: true,
+    });
+  }
+
+  async listable(requester: Requester = itself): Promise<void> {
+    if (this.#isListable) return;
+    // A complete log of the catalogue may not be applied yet.
+    await (this.#local.get(metaName).log.replica?.isIncomplete ? this.caughtUp(requester) : this.#local.caughtUp());
+    this.#isListable = true;
+  }
+
+  isStale(): boolean {
+    return this.get(metaName).isStale();
+  }
+
+  list(
+    request: { prefix: string; after?: string; limit: number },
+    requester: Requester = itself,
+  ): StreamPage<ClusterStream> {
+    const { streams, ...rest } = this.#local.list(request, requester);
+    return { streams: streams.map((stream) => this.#served(stream, requester)), ...rest };
+  }
+
+  onChange(listener: CatalogueListener): () => void {
+    return this.#local.onChange(listener);
+  }
+
+  /** Ends all waits for a leader. Each waiting request fails with an error that states its outcome, if known. */
+  giveUp(): void {
+    this.#context.waits.end();
+  }
+
+  /**
+   * Returns a stream's settings from a replica, which may lack the latest changes. If `matters` returns true for those
+   * settings, this method syncs with the leader and reads them again.
+   */
+  async settingsOf(
+    name: string,
+    id: number,
+    matters: (settings: VersionedSettings) => boolean,
+  ): Promise<VersionedSettings> {
+    const local = this.#local.get(name, id);
+    const stream = this.#served(local, itself);
+    if (local.log.replica) await local.ready();
+    const settings = local.log.replica ? local.settings : settingsIn(await describe(stream));
+    if (!matters(settings)) return settings;
+    await stream.confirm();
+    return settingsIn(await describe(stream));
+  }
+
+  /** Closes a log permanently, on whichever node leads it. @param replica The local replica, if any. */
+  async endLog(group: number, replica: Replica | undefined): Promise<number> {
+    const { peers } = this.#context;
+    const gone = () => streamNotFound(`with id ${group}`);
+    const request = { clusterId: peers.clusterId, group: fromPosition(group) };
+    return await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<number>({
+      label: { what: `Cannot close the log of the stream with id ${group}`, stream: "" },
+      here: () => replica?.end() ?? Promise.reject(new NotLeaderError(group, null)),
+      there: async (node, options) =>
+        toPosition((await callPeer(peers, node, PeerService.method.close, request, options)).endOffset, "end_offset"),
+      repeats: true,
+    });
+  }
+
+  /** Resolves once a group has a leader, which has confirmed itself with a majority. Reads no stream. */
+  async wake(group: number, replica: Replica | undefined): Promise<void> {
+    const { clusterId } = this.#context.peers;
+    const gone = () => streamNotFound(`with id ${group}`);
+    await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<unknown>({
+      label: { what: `Cannot wake the stream with id ${group}`, stream: "", isRead: true },
+      here: () => replica?.confirm() ?? Promise.reject(new NotLeaderError(group, null)),
+      there: this.#rpc(PeerService.method.confirm, { clusterId, group: fromPosition(group) }),
+      repeats: true,
+    });
+  }
+
+  async cursors(requester: Requester = itself): Promise<ClusterStream> {
+    const there = this.#rpc(PeerService.method.createCursors, { clusterId: this.#context.peers.clusterId });
+    await this.#createSystem(consumersName, { here: () => this.#local.cursors(), there });
+    return this.get(consumersName, undefined, requester);
+  }
+
+  isDeleted(id: number): boolean {
+    return this.#local.isDeleted(id);
+  }
+
+  /** Appends entries to `_audit`, and creates it if necessary. A retry with the same sequence is stored once. */
+  async appendToAudit(payload: Uint8Array, producer: ProducerPosition): Promise<void> {
+    const { clusterId } = this.#context.peers;
+    const there = this.#rpc(PeerService.method.createAudit, { clusterId });
+    await this.#createSystem(auditName, { here: () => this.#local.audit(), there });
+    const stream = this.#local.get(auditName);
+    const request = { clusterId, records: payload, producerId: producer.id, sequence: fromPosition(producer.sequence) };
+    await new LeaderRoute(this.#context, groupOf(stream), itself).lead<unknown>({
+      label: { what: `Cannot append to stream "${auditName}"`, stream: auditName },
+      here: () => stream.append(payload, { producer, bySystem: true }),
+      there: this.#rpc(PeerService.method.appendAudit, request),
+      repeats: true,
+    });
+  }
+
+  /** Asks the leader of `_meta` to create a system stream if it doesn't exist, and waits until this node knows it. */
+  async #createSystem(name: string, creation: Pick<LeaderWork<unknown>, "here" | "there">): Promise<void> {
+    if (this.#isKnown(name)) return;
+    const label = { what: `Cannot create stream "${name}"`, stream: name };
+    await this.#metaRoute(itself).lead({ label, ...creation, repeats: true });
+    if (!(await this.#untilChanged(() => this.#isKnown(name)))) throw notKnownYet(label, this.#context.limits);
+  }
+
+  /** Deletes the stream with this id. Retries are safe: they don't affect a later stream of the same name. */
+  async #delete(name: string, id: number, requester: Requester): Promise<number> {
+    const label = { what: `Cannot delete stream "${name}"`, stream: name };
+    const rejection = rejectionOfChange(this.#context, label);
+    if (rejection) throw rejection;
+    try {
+      await this.#metaRoute(requester).lead<unknown>({
+        label,
+        here: () => this.#local.delete(name, id, requester),
+        there: this.#rpc(StreamService.method.deleteStream, { name, streamId: fromPosition(id) }),
+        repeats: true,
+      });
+    } catch (error) {
+      // An earlier attempt with an unknown outcome may have deleted the stream.
+      if (!isNotFound(error) || error.facts.fate !== "unknown") throw error;
+    }
+    await this.#untilChanged(() => !this.#isKnown(name, id));
+    return id;
+  }
+
+  /** Asks the leader of `_meta` to create a stream, and waits until this node knows it. */
+  async #create(
+    name: string,
+    requester: Requester,
+    here: () => Promise<{ stream: LocalStream; created: boolean }>,
+    settings: Partial<StreamSettings> = {},
+  ): Promise<{ stream: ServedStream; created: boolean }> {
+    const { peers } = this.#context;
+    const label = { what: `Cannot create stream "${name}"`, stream: name };
+    const rejection = rejectionOfChange(this.#context, label);
+    if (rejection && !this.#isKnown(name)) throw rejection;
+    const creation = this.#metaRoute(requester).lead({
+      label,
+      here: async () => {
+        const { stream, created: isNew } = await here();
+        return { id: stream.id, created: isNew };
+      },
+      there: async (node, callOptions) => {
+        const request = { name, settings: settingsMessage(settings) };
+        const response = await callPeer(peers, node, StreamService.method.createStream, request, callOptions);
+        return { id: toPosition(response.stream?.id ?? 0n, "id"), created: response.created };
+      },
+      // A retry finds the stream with the same settings, and succeeds.
+      repeats: true,
+    });
+    const { id, created } = await creation.catch((error: unknown) => {
+      // The route retries `not_ready`, and then reports that there is no leader.
+      const holder = hasReason(error, "not_ready") ? this.forks.holderOf(name) : undefined;
+      throw holder !== undefined && this.forks.originOf(holder)?.isDraft ? nameReserved(name) : error;
+    });
+    if (!(await this.#untilChanged(() => this.#isKnown(name, id)))) throw notKnownYet(label, this.#context.limits);
+    // A node that forwarded the request needs only the stream's id. Don't make it wait while this node asks a third
+    // node to describe the stream.
+    return {
+      stream: requester.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, requester),
+      created,
+    };
+  }
+
+  /** Returns a stream's latest settings, confirmed with its leader. */
+  async #currentSettings(local: LocalStream, requester: Requester): Promise<StreamSettings> {
+    const stream = this.#served(local, asItself(requester));
+    try {
+      await stream.confirm();
+      return settingsIn(await describe(stream));
+    } catch (error) {
+      // Without a leader the settings can't change, so this node's copy of them is used.
+      if (hasReason(error, "not_ready", "fate_unknown")) return local.settings;
+      throw error;
+    }
+  }
+
+  /** Waits for a change of the catalogue that another node made. */
+  #untilChanged(holds: () => boolean): Promise<boolean> {
+    const { waits, limits } = this.#context;
+    return waits.until(holds, (listener) => this.#local.onChange(listener), limits.leaderMaxWaitMs);
+  }
+
+  #isKnown(name: string, id?: number): boolean {
+    try {
+      return this.#local.get(name, id) !== undefined;
+    } catch (error) {
+      if (isNotFound(error)) return false;
+      throw error;
+    }
+  }
+
+  #metaRoute(requester: Requester): LeaderRoute {
+    return new LeaderRoute(this.#context, groupOf(this.#local.get(metaName)), requester);
+  }
+
+  #served(local: LocalStream, requester: Requester): ClusterStream {
+    return new ClusterStream({ context: this.#context, local, views: this.#views, requester });
+  }
+
+  /** Returns a function that sends `request` to a node. */
+  #rpc<I extends DescMessage>(method: UnaryMethod<I, DescMessage>, request: MessageInitShape<I>) {
+    return (node: string, callOptions: PeerCallOptions) =>
+      callPeer(this.#context.peers, node, method, request, callOptions);
+  }
+}
+
+/**
+ * Returns a `Requester` with this node's own identity, for lookups that the node makes while it serves a request. These
+ * lookups may be forwarded, even if the request may not be (for example, because it was already forwarded once).
+ */
+function asItself({ address, trace, remainingMs }: Requester): Requester {
+  return { ...itself, address, trace, remainingMs };
+}
+
+function isNotFound(error: unknown): error is TailraceError {
+  return error instanceof TailraceError && error.code === "not_found";
+}

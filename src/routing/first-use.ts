@@ -1,0 +1,173 @@
+/**
+ * The gate that each use of a feature passes (`wire/features.ts`), and the preconditions of each feature.
+ * @module
+ */
+import { grantsView } from "../access/policy.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
+import type { Requester } from "../stream/types.ts";
+import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
+import {
+  archiveFeature,
+  currentLevel,
+  type FeatureUses,
+  type GatedFeature,
+  gatedFeature,
+  type StoredFeature,
+  type TransientFeature,
+  usedFeatures,
+} from "../wire/features.ts";
+import { type ArchivePeers, type ArchiveView, prepareArchive, requireArchive } from "./archive-view.ts";
+import { itself } from "./peers.ts";
+import { hasReason } from "./rejections.ts";
+
+export interface GatedNode {
+  readonly id: string;
+  readonly streams: FeatureUses & Pick<LocalStreams, "useFeature">;
+  /** Undefined if the node has no archive. */
+  readonly archive?: ArchiveView | undefined;
+}
+
+/** What a feature needs, besides the support of all nodes. Each step throws to reject the use. */
+interface FeatureRow {
+  /** Continues the action in errors, if that doesn't name the feature. */
+  readonly words?: string;
+  readonly beforeEachUse?: (use: Use) => void;
+  /** Runs on the node that was called too, because an older leader may lack the check. */
+  readonly beforeFirstUse?: (use: Use) => Promise<void> | undefined;
+  /** Runs on the catalogue's leader, just before it records the feature. The result is recorded with it. */
+  readonly prepare?: (use: Use) => Promise<string>;
+  /** Whether the first use waits until this node's catalogue lists the feature, because the node acts on that. */
+  readonly isAwaited?: true;
+}
+
+interface Use extends GatedNode {
+  readonly nodes: GatePeers;
+  readonly action: string;
+}
+
+const rows: Partial<Record<StoredFeature, FeatureRow>> = {
+  // Later policies have no precondition, so that a stolen certificate can always be blocked.
+  policy: { beforeFirstUse: ({ nodes, action }) => nodes.checkPeerPorts(action) },
+  view: { words: ' with the operation "view"' },
+  [archiveFeature]: {
+    beforeEachUse: ({ archive, id, action }) => requireArchive(archive, id, action),
+    prepare: ({ archive, id, nodes, action }) =>
+      prepareArchive(requireArchive(archive, id, action), nodes.archives(), action),
+    isAwaited: true,
+  } satisfies FeatureRow,
+  [currentLevel]: {
+    // With a level and a policy, a node whose peer port is open would exit.
+    beforeFirstUse: ({ streams, nodes, action }) => streams.policy && nodes.checkPeerPorts(action),
+    isAwaited: true,
+  },
+};
+
+export class Features {
+  readonly nodes: GatePeers;
+  readonly #node: GatedNode;
+
+  constructor(node: GatedNode, nodes = noPeers) {
+    this.#node = node;
+    this.nodes = nodes;
+  }
+
+  /**
+   * Must precede each write that needs these features. Records their first use, once all have passed their checks.
+   * @param action Begins the error message.
+   * @throws {TailraceError} `cluster_refused`, naming the nodes that lack a feature or fail a precondition.
+   */
+  async use(features: readonly StoredFeature[], action: string, requester = itself): Promise<void> {
+    const { nodes } = this;
+    const { id, streams, archive } = this.#node;
+    const used = usedFeatures(streams);
+    const firstUses = features.flatMap((feature) => {
+      const row = rows[feature] ?? {};
+      const use = { id, streams, archive, nodes, action: action + (row.words ?? "") };
+      row.beforeEachUse?.(use);
+      return used.includes(feature) ? [] : { feature, row, use };
+    });
+    for (const { feature, row, use } of firstUses) {
+      await nodes.checkSupport(feature, use.action);
+      await row.beforeFirstUse?.(use);
+    }
+    // A preparation can still fail, and should not leave another feature recorded.
+    firstUses.sort((a, b) => Number(a.row.prepare === undefined) - Number(b.row.prepare === undefined));
+    for (const { feature: name, row, use } of firstUses) {
+      const feature = gatedFeature(name);
+      // A policy or a token is its own record.
+      if (feature === undefined) continue;
+      await nodes.onLeader({ feature, action: use.action, requester }, async () => {
+        await streams.useFeature(feature, await row.prepare?.(use));
+      });
+      if (row.isAwaited) await nodes.untilListed(feature);
+    }
+  }
+
+  /** Like `use`, for a write that can do without the feature. Resolves with false if it must. */
+  async tryUse(feature: GatedFeature, action: string, requester = itself): Promise<boolean> {
+    try {
+      await this.use([feature], action, requester);
+      return true;
+    } catch (error) {
+      if (hasReason(error, "cluster_refused")) return false;
+      throw error;
+    }
+  }
+
+  /** Keeps a request from an older leader, which would ignore its new fields. Records nothing. Throws like `use`. */
+  async check(features: readonly StoredFeature[], action: string): Promise<void> {
+    await Promise.all(features.map((feature) => this.nodes.checkSupport(feature, action)));
+  }
+}
+
+export function featuresOfPolicy({ text }: StoredPolicy): StoredFeature[] {
+  return grantsView(text) ? ["policy", "view"] : ["policy"];
+}
+
+export function featuresOfToken({ operations }: StoredToken): StoredFeature[] {
+  return operations.includes("view") ? ["view", "tokens"] : ["tokens"];
+}
+
+/** What the gate needs from the other nodes. Each check throws `cluster_refused`, naming the nodes that fail it. */
+export interface GatePeers {
+  /** Unless the catalogue guarantees the feature, a node that is down fails. */
+  checkSupport(feature: StoredFeature, action: string): Promise<void>;
+  /** A node that is down passes, and checks itself when it returns. */
+  checkPeerPorts(action: string): Promise<void>;
+  /** A node that is down passes, so that subscriptions can be changed during its outage. */
+  checkPushKey(fingerprint: string, action: string): Promise<void>;
+  archives(): ArchivePeers | undefined;
+  /** Runs `record` if this node leads the catalogue. Otherwise the leader passes the gate itself. */
+  onLeader(use: FirstUse, record: () => Promise<void>): Promise<void>;
+  /** Waits briefly until this node's catalogue lists a feature that the leader has recorded. */
+  untilListed(feature: GatedFeature): Promise<void>;
+  readonly transient: Readonly<Record<TransientFeature, ClusterSupport>>;
+}
+
+export interface FirstUse {
+  readonly feature: GatedFeature;
+  readonly action: string;
+  readonly requester: Requester;
+}
+
+/** Whether all nodes support a feature. */
+export interface ClusterSupport {
+  /** False if a node is known to lack the feature. Undefined if a node hasn't answered yet. Cheap. */
+  isOnAllNodes(): boolean | undefined;
+  /** Waits briefly for the nodes, unless they have answered recently. Never rejects. */
+  refresh(): Promise<void>;
+}
+
+const pass = async () => {};
+const supported: ClusterSupport = { isOnAllNodes: () => true, refresh: pass };
+
+/** For a standalone node. */
+const noPeers: GatePeers = {
+  checkSupport: pass,
+  checkPeerPorts: pass,
+  checkPushKey: pass,
+  archives: () => undefined,
+  onLeader: (_use, record) => record(),
+  untilListed: pass,
+  transient: { event_digests: supported, short_lived_streams: supported },
+};

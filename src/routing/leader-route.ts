@@ -1,0 +1,478 @@
+/**
+ * Routes a request to the leader of its group: this node or another node. A forwarded request is never forwarded again.
+ * - A request is retried only if all earlier attempts certainly had no effect, or if it is idempotent, like an append
+ *   with a producer sequence. Otherwise its outcome is reported as unknown.
+ * - The leader is found through the local replica, through the hint in another node's error, or by trying the nodes
+ *   that hold the stream. If this node has no voting replica, it caches the node that last responded, and relies on
+ *   gossip to learn when that node is down.
+ * - Every wait ends when there is a new leader, the time limit passes, or this node stops.
+ * @module
+ */
+
+import type { Clock, Timer } from "../host/clock.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { Limits } from "../model/limits.ts";
+import type { Replica } from "../replica/replica.ts";
+import {
+  ClosedError,
+  isCorruption,
+  NotLeaderError,
+  OutcomeUnknownError,
+  RejectedError,
+} from "../replica/replica-errors.ts";
+import type { Leadership } from "../replica/types.ts";
+import type { LocalStream } from "../stream/local-stream.ts";
+import type { Requester } from "../stream/types.ts";
+import { type Contacts, staleAfterMs } from "./contacts.ts";
+import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
+import {
+  afterUnknownOutcome,
+  isArchiveFailure,
+  noIntactCopy,
+  noLeader,
+  notLeader,
+  outcomeUnknown,
+  type RequestLabel,
+} from "./rejections.ts";
+import type { Events, Waits } from "./waits.ts";
+
+/** Shared by the routes of a node. */
+export interface RouteContext {
+  readonly peers: Peers;
+  readonly clock: Clock;
+  readonly limits: Limits;
+  readonly waits: Waits;
+  /** Returns why this node accepts no changes of streams, cursors and groups now, if that is so. */
+  readonly whyNoChanges?: () => { readonly why: string; readonly todo: string } | undefined;
+  /** How long this node has known no leader of the cluster. */
+  readonly leaderlessMs?: () => number;
+  readonly contacts?: Contacts;
+  /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
+  readonly holders: (group: number) => readonly string[];
+  /** Whether gossip considers another node alive. */
+  readonly isAlive: (node: string) => boolean;
+  /** Fires when `isAlive` may have changed. */
+  readonly onMembers: Events;
+  /** The last known leaders of groups in which this node has no vote. */
+  readonly leaders: Map<number, string>;
+}
+
+/** The Raft group to whose leader a request is routed. */
+export interface RoutedGroup {
+  readonly id: number;
+  /** Undefined if its log is not on this node. */
+  readonly replica: Replica | undefined;
+  /** The error for a stream that was deleted. */
+  gone(): TailraceError;
+}
+
+/** Work for the leader of a group. */
+export interface LeaderWork<T> {
+  readonly label: RequestLabel;
+  readonly here: () => Promise<T>;
+  readonly there: (node: string, callOptions: PeerCallOptions) => Promise<T>;
+  /** Whether the work is idempotent, so that it can be retried after an unknown outcome. */
+  readonly repeats: boolean;
+}
+
+/** The outcome of a failed attempt. */
+export type Failure =
+  /** `leader` is the leader hint in the error, if any. */
+  | { readonly kind: "no effect"; readonly leader?: string | undefined }
+  | { readonly kind: "unknown" }
+  | { readonly kind: "rejected" };
+
+/** A follower that learns of no leader within this time tries the other nodes. */
+const askOthersAfterMs = 200;
+const backoffMinMs = 10;
+const backoffMaxMs = 200;
+
+export class LeaderRoute {
+  readonly #context: RouteContext;
+  readonly #group: RoutedGroup;
+  readonly #requester: Requester;
+
+  constructor(context: RouteContext, group: RoutedGroup, requester: Requester) {
+    this.#context = context;
+    this.#group = group;
+    this.#requester = requester;
+  }
+
+  /** Whether this node leads the group now. */
+  get isHere(): boolean {
+    return this.#leadership.kind === "here";
+  }
+
+  /** Whether this node's replica knows a leader. */
+  get isKnown(): boolean {
+    return this.#known() !== undefined;
+  }
+
+  /** The leader, if it is known to be another node. Undefined for requests that must not be forwarded. */
+  get elsewhere(): string | undefined {
+    if ((this.#requester.routing ?? "pass_on") !== "pass_on") return undefined;
+    const known = this.#known() ?? this.#remembered;
+    return known === this.#context.peers.self ? undefined : known;
+  }
+
+  /** Calls `listener` whenever the leader may have changed. Returns a function that unsubscribes. */
+  readonly onLeadership = (listener: () => void): (() => void) => {
+    const stopReplica = this.#group.replica?.onLeadership(listener);
+    if (stopReplica !== undefined && this.#hasVotingReplica) return stopReplica;
+    const stopMembers = this.#context.onMembers(listener);
+    return () => {
+      stopReplica?.();
+      stopMembers();
+    };
+  };
+
+  /** Whether `node` should no longer be treated as the leader. */
+  hasLeft(node: string): boolean {
+    const known = this.#known();
+    return known === undefined ? this.#isDown(node) : known !== node;
+  }
+
+  /** Runs the work at the leader. @throws {TailraceError} */
+  async lead<T>(work: LeaderWork<T>): Promise<T> {
+    switch (this.#requester.routing ?? "pass_on") {
+      case "forwarded":
+        // The sender would otherwise try the next node, which would campaign too.
+        if (this.#group.replica?.isOnDemand) await this.#untilAwake(Math.min(this.#leaderWaitMs, askOthersAfterMs));
+        return await this.#hereOnly(work);
+      case "refuse":
+        // Only a voting replica learns of a new leader. If this node has none, it redirects the client at once to a
+        // node that has a replica.
+        await this.#untilAwake(this.#leaderWaitMs);
+        return await this.#hereOnly(work);
+      case "pass_on":
+        return await this.#anywhere(work);
+    }
+  }
+
+  /** Runs the work on this node. The caller should pass any error to `explain` before the client sees it. */
+  async here<T>(work: () => Promise<T>): Promise<T> {
+    try {
+      return await this.#unlessDeposed(work());
+    } catch (error) {
+      if (!(error instanceof ClosedError)) throw error;
+      // Report the stream as deleted only once the batch that closed its log is committed. Until then, that batch may
+      // still be truncated.
+      await this.#group.replica?.whenCommitted(error.end - 1);
+      throw this.#group.gone();
+    }
+  }
+
+  /** Classifies the error of an attempt at the leader. */
+  failure(error: unknown, at: "here" | "there"): Failure {
+    // Another leader would read the same archive.
+    if (isArchiveFailure(error)) return { kind: "rejected" };
+    // A corrupt log accepts no writes, and its leader steps down. So the next leader can do the work.
+    if (isCorruption(error) && this.#context.holders(this.#group.id).length > 1) return { kind: "no effect" };
+    return at === "here" ? failureHere(error) : failureThere(error);
+  }
+
+  /** Converts the error of a local attempt into the error for the client. */
+  explain(label: RequestLabel, error: unknown): unknown {
+    const failure = failureHere(error);
+    switch (failure.kind) {
+      case "no effect":
+        return this.#notLeader(label, failure.leader);
+      case "unknown":
+        return outcomeUnknown(label);
+      case "rejected":
+        return error;
+    }
+  }
+
+  async #hereOnly<T>(work: LeaderWork<T>): Promise<T> {
+    if (!this.isHere) throw this.#notLeader(work.label, undefined);
+    try {
+      this.#requester.authorize?.();
+      return await this.here(work.here);
+    } catch (error) {
+      throw this.explain(work.label, error);
+    }
+  }
+
+  async #anywhere<T>(work: LeaderWork<T>): Promise<T> {
+    const { clock, limits, peers, waits } = this.#context;
+    const endMs = clock.monotonicMs() + this.#leaderWaitMs;
+    let mayBeDone = false;
+    let corruption: TailraceError | undefined;
+    let hinted: string | undefined;
+    for (let attempt = 0; ; attempt++) {
+      const node = hinted ?? this.#known() ?? (await this.#find(endMs, attempt));
+      hinted = undefined;
+      if (node === undefined) break;
+      try {
+        this.#requester.authorize?.();
+        return await (node === peers.self ? this.here(work.here) : this.#there(node, work));
+      } catch (error) {
+        const failure = this.failure(error, node === peers.self ? "here" : "there");
+        corruption = isCorruption(error) ? error : corruption;
+        if (failure.kind === "rejected") throw mayBeDone ? afterUnknownOutcome(work.label, error) : error;
+        if (failure.kind === "unknown") {
+          if (!work.repeats) throw outcomeUnknown(work.label);
+          mayBeDone = work.label.isRead !== true;
+        } else if (failure.leader !== node) {
+          // A hint that names this node is stale if this node has no replica.
+          const isStale = failure.leader === peers.self && this.#group.replica === undefined;
+          hinted = isStale || this.#isDown(failure.leader) ? undefined : failure.leader;
+        }
+      }
+      if (clock.monotonicMs() >= endMs || waits.isEnded) break;
+      // Follow the first leader hint at once, but pause before later attempts: if nodes redirect to each other, they
+      // don't know the leader yet.
+      if (hinted === undefined || attempt > 0) await this.#backOff(node, attempt);
+    }
+    if (mayBeDone) throw outcomeUnknown(work.label);
+    throw corruption ? noIntactCopy(work.label, corruption) : noLeader(work.label, limits);
+  }
+
+  /** The node to ask next; undefined if no node is found in time. */
+  async #find(endMs: number, attempt: number): Promise<string | undefined> {
+    const { clock, isAlive, waits } = this.#context;
+    const { replica } = this.#group;
+    replica?.requestLeader();
+    const leftMs = () => Math.max(endMs - clock.monotonicMs(), 0);
+    const found = this.#known() ?? this.#remembered;
+    if (found !== undefined) return found;
+    if (this.#hasVotingReplica) await this.#untilKnown(Math.min(leftMs(), askOthersAfterMs));
+    const known = this.#known();
+    if (known !== undefined || waits.isEnded) return known;
+    const others = otherHolders(this.#context, this.#group.id);
+    const alive = others.filter(isAlive);
+    const candidates = alive.length > 0 ? alive : others;
+    const next = candidates[attempt % Math.max(candidates.length, 1)];
+    if (next !== undefined && leftMs() > 0) return next;
+    await this.#untilKnown(leftMs());
+    return this.#known();
+  }
+
+  /**
+   * Waits for `work`, but gives up after a timeout once this node is deposed. Without a new leader, this node can't
+   * learn the outcome of its appends.
+   */
+  #unlessDeposed<T>(work: Promise<T>): Promise<T> {
+    const { clock, waits, limits } = this.#context;
+    return new Promise((resolve, reject) => {
+      let timer: Timer | undefined;
+      const giveUp = () => reject(new OutcomeUnknownError("this node was deposed or is stopping"));
+      const check = () => {
+        if (!this.isHere) timer ??= clock.after(limits.leaderMaxWaitMs, giveUp);
+        else if (timer !== undefined) {
+          timer.cancel();
+          timer = undefined;
+        }
+      };
+      const stopListening = this.onLeadership(check);
+      const stopWaiting = waits.onEnd(giveUp);
+      const settle = () => {
+        timer?.cancel();
+        stopListening();
+        stopWaiting();
+      };
+      check();
+      work.then(
+        (response) => {
+          settle();
+          resolve(response);
+        },
+        (error: unknown) => {
+          settle();
+          reject(error);
+        },
+      );
+    });
+  }
+
+  async #there<T>(node: string, { there, repeats }: LeaderWork<T>): Promise<T> {
+    const { limits, leaders, waits } = this.#context;
+    const { id } = this.#group;
+    const timeoutMs = withinDeadline(this.#requester, limits.forwardMaxMs);
+    // An idempotent request doesn't wait for a response that may never come: it is retried at the next leader.
+    const abort = repeats && !this.hasLeft(node) ? this.#abortedByChange(node) : undefined;
+    const signal = abort?.signal ?? waits.ended;
+    try {
+      const response = await there(node, { requester: this.#requester, timeoutMs, signal });
+      if (!this.#hasVotingReplica) this.#remember(node);
+      return response;
+    } catch (error) {
+      if (leaders.get(id) === node) leaders.delete(id);
+      throw error;
+    } finally {
+      abort?.stop();
+    }
+  }
+
+  /** Returns a signal that is aborted when `node` is no longer the leader to ask, or this node stops. */
+  #abortedByChange(node: string): { readonly signal: AbortSignal; stop(): void } {
+    const abort = new AbortController();
+    const stopListening = this.onLeadership(() => {
+      if (this.hasLeft(node)) abort.abort();
+    });
+    const stopWaiting = this.#context.waits.onEnd(() => abort.abort());
+    return {
+      signal: abort.signal,
+      stop() {
+        stopListening();
+        stopWaiting();
+      },
+    };
+  }
+
+  /**
+   * Caches a leader. Deleting a stream doesn't remove its entry, so a full cache evicts the least recently used
+   * entry.
+   */
+  #remember(node: string): void {
+    const { leaders, limits } = this.#context;
+    leaders.delete(this.#group.id);
+    leaders.set(this.#group.id, node);
+    const [oldest] = leaders.keys();
+    if (leaders.size > limits.streamsMax && oldest !== undefined) leaders.delete(oldest);
+  }
+
+  /** Backs off before the next attempt. Ends early if a node other than `last` becomes the leader. */
+  async #backOff(last: string, attempt: number): Promise<void> {
+    const pauseMs = Math.min(backoffMinMs * 2 ** attempt, backoffMaxMs);
+    const hasNewLeader = () => (this.#known() ?? last) !== last;
+    await this.#context.waits.until(hasNewLeader, this.onLeadership, pauseMs);
+  }
+
+  #notLeader(label: RequestLabel, hinted: string | undefined): TailraceError {
+    const { peers, limits } = this.#context;
+    const { replica } = this.#group;
+    replica?.requestLeader();
+    const likely = this.#hasVotingReplica
+      ? undefined
+      : (this.#remembered ?? otherHolders(this.#context, this.#group.id)[0]);
+    const known = this.#known() ?? hinted ?? likely;
+    if (known !== undefined && known !== peers.self) return notLeader(label, peers.addressOf(known));
+    return this.#requester.routing === "refuse" ? noLeader(label, limits) : notLeader(label, undefined);
+  }
+
+  get #leaderWaitMs(): number {
+    return withinDeadline(this.#requester, this.#context.limits.leaderMaxWaitMs);
+  }
+
+  get #leadership(): Leadership {
+    return this.#group.replica?.leadership ?? { kind: "unknown" };
+  }
+
+  /** Whether this node has a voting replica, which learns of each new leader. */
+  get #hasVotingReplica(): boolean {
+    return this.#group.replica !== undefined && this.#leadership.kind !== "observing";
+  }
+
+  /** Waits for a leader, if this node would learn of one. A dormant group elects one only on request. */
+  async #untilAwake(maxMs: number): Promise<void> {
+    if (this.#known() !== undefined || !this.#hasVotingReplica) return;
+    this.#group.replica?.seekLeader();
+    await this.#untilKnown(maxMs);
+  }
+
+  #untilKnown(maxMs: number): Promise<boolean> {
+    return this.#context.waits.until(() => this.#known() !== undefined, this.onLeadership, maxMs);
+  }
+
+  /** The leader that responded last, unless it is down. */
+  get #remembered(): string | undefined {
+    if (this.#hasVotingReplica) return undefined;
+    const node = this.#context.leaders.get(this.#group.id);
+    return node === undefined || this.#isDown(node) ? undefined : node;
+  }
+
+  /**
+   * Whether a node is down. Always false if this node has a voting replica, because that replica learns of a new leader
+   * by itself.
+   */
+  #isDown(node: string | undefined): boolean {
+    return node !== undefined && !this.#hasVotingReplica && isDown(this.#context, this.#group.id, node);
+  }
+
+  /** The leader, as this node's replica knows it. */
+  #known(): string | undefined {
+    const leadership = this.#leadership;
+    switch (leadership.kind) {
+      case "here":
+        return this.#context.peers.self;
+      case "elsewhere":
+        return leadership.node;
+      case "unknown":
+      case "observing":
+        return undefined;
+    }
+  }
+}
+
+/** The group of a stream as this node knows it. */
+export function groupOf({ id, log }: LocalStream): RoutedGroup {
+  return {
+    id,
+    get replica() {
+      return log.replica;
+    },
+    gone: () => log.deletedError(),
+  };
+}
+
+/** The other nodes that hold a group, in the order in which to ask them. */
+export function otherHolders({ peers, holders }: RouteContext, group: number): readonly string[] {
+  return holders(group).filter((node) => node !== peers.self);
+}
+
+/**
+ * Whether gossip considers a node down. Returns false if the group's other remote nodes are all down too, because there
+ * is then no better node to ask.
+ */
+export function isDown(context: RouteContext, group: number, node: string): boolean {
+  const { isAlive, peers } = context;
+  return node !== peers.self && !isAlive(node) && otherHolders(context, group).some(isAlive);
+}
+
+/** Whether this node has lost contact with its cluster, or the cluster has lost its majority. */
+export function isCutOff({ leaderlessMs }: RouteContext): boolean {
+  return (leaderlessMs?.() ?? 0) >= staleAfterMs;
+}
+
+/** The other nodes that hold a group, and that this node can't reach. */
+export function silentHolders(context: RouteContext, group: number): readonly string[] {
+  return otherHolders(context, group).filter((node) => context.contacts?.isSilent(node));
+}
+
+/** The shorter of `maxMs` and the time until the client's deadline. */
+export function withinDeadline({ remainingMs }: Requester, maxMs: number): number {
+  return Math.min(maxMs, remainingMs ?? maxMs);
+}
+
+/** Classifies the error of an attempt on this node. */
+export function failureHere(error: unknown): Failure {
+  if (error instanceof NotLeaderError) return { kind: "no effect", leader: error.leaderNode };
+  if (error instanceof RejectedError) return { kind: "no effect" };
+  return error instanceof OutcomeUnknownError ? { kind: "unknown" } : { kind: "rejected" };
+}
+
+/** Classifies the error of an attempt on another node. */
+export function failureThere(error: unknown): Failure {
+  if (error instanceof UnreachableError) return { kind: "no effect" };
+  if (error instanceof NoResponseError) return { kind: "unknown" };
+  if (!(error instanceof TailraceError)) return { kind: "rejected" };
+  const { reason, facts } = error;
+  switch (reason) {
+    case "not_leader":
+      return { kind: "no effect", leader: facts.leader?.nodeId };
+    case "not_ready":
+      return { kind: facts.fate === "unknown" ? "unknown" : "no effect" };
+    case "fate_unknown":
+      return { kind: "unknown" };
+    default:
+      return { kind: "rejected" };
+  }
+}
+
+/** The error for a change, if this node accepts none now. */
+export function rejectionOfChange(context: RouteContext, { what, stream }: RequestLabel): TailraceError | undefined {
+  const words = context.whyNoChanges?.();
+  return words && new TailraceError("not_ready", { what, ...words }, { stream, fate: "nothing_written" });
+}

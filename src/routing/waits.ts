@@ -1,0 +1,66 @@
+/**
+ * Lets requests wait for a leader, or for a change in the list of streams. A wait ends with an event, a timeout or the
+ * node's shutdown.
+ * @module
+ */
+import { setMaxListeners } from "node:events";
+import type { Clock } from "../host/clock.ts";
+
+/** Subscribes a listener to an event. Returns a function that unsubscribes. */
+export type Events = (listener: () => void) => () => void;
+
+export class Waits {
+  readonly #clock: Clock;
+  readonly #onEnd = new Set<() => void>();
+  readonly #ended = new AbortController();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    // Remove the listener limit, because every forwarded request listens to this signal.
+    setMaxListeners(0, this.#ended.signal);
+  }
+
+  /** Whether the node is stopping. */
+  get isEnded(): boolean {
+    return this.#ended.signal.aborted;
+  }
+
+  /** Aborted when the node stops. */
+  get ended(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /** Waits until `holds` is true after an event, `maxMs` has passed, or the node stops. Returns the final `holds()`. */
+  async until(holds: () => boolean, events: Events, maxMs: number): Promise<boolean> {
+    if (!holds() && maxMs > 0 && !this.isEnded) {
+      await new Promise<void>((resolve) => {
+        const end = () => {
+          for (const stop of stops) stop();
+          timer.cancel();
+          resolve();
+        };
+        const timer = this.#clock.after(maxMs, end);
+        const check = () => {
+          if (holds()) end();
+        };
+        const stops = [events(check), this.onEnd(end)];
+      });
+    }
+    return holds();
+  }
+
+  /** Calls `listener` when the node stops. Returns a function that unsubscribes. */
+  onEnd(listener: () => void): () => void {
+    // Wrapped, so that the same function can subscribe twice.
+    const entry = () => listener();
+    if (this.isEnded) queueMicrotask(entry);
+    this.#onEnd.add(entry);
+    return () => this.#onEnd.delete(entry);
+  }
+
+  /** Ends all current waits. Later waits end at once. */
+  end(): void {
+    this.#ended.abort();
+    for (const listener of [...this.#onEnd]) listener();
+  }
+}

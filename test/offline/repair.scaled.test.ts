@@ -583,7 +583,7 @@ async function appendIfItStarts(data: string): Promise<number> {
 
 /** Checks in this process that the folder is intact, and that its two streams have this many records in total. */
 async function assertWholeHere(data: string, records: number): Promise<void> {
-  const { checkFolder } = await import("../../src/log/check/folder-check.ts");
+  const { checkFolder } = await import("../../src/offline/check/folder-check.ts");
   const { systemHash } = await import("../../src/host/hash.ts");
   await checkFolder({ path: data, disk: nodeDisk() }, { hash: systemHash }, async ({ findings, logs }) => {
     assert.deepEqual(

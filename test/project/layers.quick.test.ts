@@ -49,7 +49,7 @@ const layers: readonly Layer[] = [
   },
   {
     // It checks the folder of a stopped node, so it also reads what the layers above the log have stored.
-    part: "log/check",
+    part: "offline/check",
     imports: ["replica", "log", "host", "wire", "model", "base"],
     packages: ["node:path"],
   },
@@ -345,7 +345,7 @@ const layers: readonly Layer[] = [
   {
     part: "cli/backup",
     imports: [
-      "log/check",
+      "offline/check",
       "archive",
       "cli",
       "cli/offline",
@@ -377,7 +377,7 @@ const layers: readonly Layer[] = [
     part: "cli/offline",
     imports: [
       "access",
-      "log/check",
+      "offline/check",
       "cli",
       "cli/settings",
       "membership",

@@ -34,13 +34,13 @@ import { systemClock } from "../../host/clock.ts";
 import { systemRandom } from "../../host/random.ts";
 import { diskFailure } from "../../host/system-errors.ts";
 import { namesIn } from "../../http/certificate-names.ts";
+import { nodeIdIn } from "../../offline/node-id.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { shortTime } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { printResult, standardOutput } from "../common/output.ts";
 import { createFiles, replaceFiles, type WholeFile } from "../common/whole-files.ts";
-import { nodeIdIn } from "../offline/node-id.ts";
 import { readHost } from "./certificate-host.ts";
 import { defaultDataFolder, defaultFolder } from "./default-folders.ts";
 

@@ -24,6 +24,14 @@ import {
 import { archiveFolder } from "../../archive/objects.ts";
 import { keyOf } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
+import { readCatalogue } from "../../backup/catalogue.ts";
+import type { CopyContext } from "../../backup/copy-context.ts";
+import { Hold, hasArchived } from "../../backup/hold.ts";
+import { LogCopier } from "../../backup/log-copier.ts";
+import { type LogRange, LogSource, NoLeaderError } from "../../backup/log-source.ts";
+import { prune } from "../../backup/prune.ts";
+import { checkMatches, consumersName, flagsOf, isChosen, metaName, selectionOf } from "../../backup/selection.ts";
+import { withProgress } from "../../backup/tally.ts";
 import { present } from "../../base/assert.ts";
 import { settlesWithin } from "../../base/sleep.ts";
 import { counted, formatBytes, hex } from "../../base/units.ts";
@@ -37,17 +45,9 @@ import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { standardOutput } from "../common/output.ts";
 import { stopSignal } from "../common/stop-signal.ts";
-import { readCatalogue } from "./catalogue.ts";
-import type { CopyContext } from "./copy-context.ts";
-import { Hold, hasArchived } from "./hold.ts";
-import { LogCopier } from "./log-copier.ts";
-import { type LogRange, LogSource, NoLeaderError } from "./log-source.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { recordStart, recordSuccess } from "./metrics-file.ts";
 import { openStore } from "./open-store.ts";
-import { prune } from "./prune.ts";
-import { checkMatches, consumersName, flagsOf, isChosen, metaName, selectionOf } from "./selection.ts";
-import { withProgress } from "./tally.ts";
 
 interface BackupOptions extends ClientOptions, Partial<Selection> {
   /** Number of the cluster's backups to keep; by default all. */

@@ -5,18 +5,18 @@
 
 import { bytesOf, type CopiedLog, countOf } from "../../archive/manifest.ts";
 import type { Store } from "../../archive/store.ts";
+import { damagedObjectsOf } from "../../backup/archived-part.ts";
+import { type ChoiceOptions, chooseBackup } from "../../backup/choice.ts";
+import { damageJson, damageLines, reportFiles, salvageHint } from "../../backup/damage-report.ts";
+import { allDamageOf, type PartChoice, type Survey, surveyLog } from "../../backup/survey.ts";
+import { type Tally, withProgress } from "../../backup/tally.ts";
 import { counted, formatBytes } from "../../base/units.ts";
 import { keptBytesOf } from "../../model/archive-list.ts";
 import { forEachLog } from "../common/concurrently.ts";
 import { CommandError } from "../common/exit.ts";
 import { printResult } from "../common/output.ts";
-import { damagedObjectsOf } from "./archived-part.ts";
-import { type ChoiceOptions, chooseBackup } from "./choice.ts";
-import { damageJson, damageLines, reportFiles, salvageHint } from "./damage-report.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
-import { allDamageOf, type PartChoice, type Survey, surveyLog } from "./survey.ts";
-import { type Tally, withProgress } from "./tally.ts";
 
 export interface CheckOptions extends ChoiceOptions {
   readonly part: PartChoice;

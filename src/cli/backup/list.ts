@@ -5,15 +5,15 @@
 import { holdNames, holdsFolder } from "../../archive/holds.ts";
 import { backupNames, readManifest, streamsOf } from "../../archive/manifest.ts";
 import type { Store } from "../../archive/store.ts";
+import { noBackup } from "../../backup/choice.ts";
+import { flagsOf } from "../../backup/selection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResults } from "../common/output.ts";
 import { columns } from "../common/table.ts";
-import { noBackup } from "./choice.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
-import { flagsOf } from "./selection.ts";
 
 /** The exit code is `failed` if a manifest can't be read. */
 export async function listBackups(place: string, options: ClientOptions): Promise<number> {

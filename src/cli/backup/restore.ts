@@ -9,6 +9,11 @@
 
 import * as path from "node:path";
 import { countOf, type Manifest, streamsOf } from "../../archive/manifest.ts";
+import { chooseBackup } from "../../backup/choice.ts";
+import { damageJson, damageLines, salvageHint } from "../../backup/damage-report.ts";
+import { expiryWarnings, idleWarnings } from "../../backup/expiry.ts";
+import { type RestoredLogs, restoreLogs, type Source } from "../../backup/restore-logs.ts";
+import { withProgress } from "../../backup/tally.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
@@ -16,7 +21,6 @@ import type { Disk } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { systemRandom } from "../../host/random.ts";
-import { takeOver } from "../../log/check/voters.ts";
 import { openToRepair } from "../../log/data-folder.ts";
 import { isVolumeEntry } from "../../log/disk/volume-entries.ts";
 import { makeId } from "../../log/format/folder-id.ts";
@@ -25,23 +29,19 @@ import { exchange, writeDraft } from "../../log/recovery/new-journal.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import { NoSpaceError } from "../../model/disk-errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
+import { takeOver } from "../../offline/check/voters.ts";
+import { writeCatalogue } from "../../offline/flush-logs.ts";
+import { catalogueCheckpoint } from "../../offline/new-catalogue.ts";
+import { skippedIndexes } from "../../offline/repair-plan.ts";
 import type { StoredPolicy } from "../../wire/catalogue.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
-import { writeCatalogue } from "../offline/flush-logs.ts";
-import { catalogueCheckpoint } from "../offline/new-catalogue.ts";
-import { skippedIndexes } from "../offline/repair-plan.ts";
 import { withDiskHints } from "../offline/verify.ts";
 import type { CheckOptions } from "./check.ts";
-import { chooseBackup } from "./choice.ts";
-import { damageJson, damageLines, salvageHint } from "./damage-report.ts";
-import { expiryWarnings, idleWarnings } from "./expiry.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
-import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";
 import { findArchive, strandedWarnings } from "./stranded.ts";
-import { withProgress } from "./tally.ts";
 
 interface RestoreOptions extends CheckOptions {
   /** Defaults to a random id. */

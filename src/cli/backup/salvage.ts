@@ -9,20 +9,20 @@ import { objectKeyOf } from "../../archive/objects.ts";
 import { keyOf, validBatches } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
 import { coldCode, UnreadableError } from "../../archive/unreadable-error.ts";
+import { piecesOf, readArchivedPiece } from "../../backup/archived-part.ts";
+import { chooseBackup } from "../../backup/choice.ts";
+import { consumersName } from "../../backup/selection.ts";
+import { keptPart, type PartChoice, surveyLog } from "../../backup/survey.ts";
 import { counted } from "../../base/units.ts";
-import { metaGroup } from "../../log/check/streams-seen.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import { metaGroup } from "../../offline/check/streams-seen.ts";
 import { fromPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { notice } from "../common/notice.ts";
 import { standardOutput } from "../common/output.ts";
 import { jsonLines } from "../read/json-printer.ts";
-import { piecesOf, readArchivedPiece } from "./archived-part.ts";
 import type { CheckOptions } from "./check.ts";
-import { chooseBackup } from "./choice.ts";
 import { openStore } from "./open-store.ts";
-import { consumersName } from "./selection.ts";
-import { keptPart, type PartChoice, surveyLog } from "./survey.ts";
 
 export async function salvage(place: string, options: CheckOptions): Promise<void> {
   const store = openStore(place);

@@ -1,9 +1,9 @@
 import { viewOf } from "../../base/bytes.ts";
-import type { BatchPlace } from "../../log/check/log-findings.ts";
-import { metaGroup } from "../../log/check/streams-seen.ts";
 import { predecessorOf } from "../../log/format/batch-chain.ts";
 import { batchHeader } from "../../log/format/format.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import type { BatchPlace } from "../../offline/check/log-findings.ts";
+import { metaGroup } from "../../offline/check/streams-seen.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import { metaChangesJson } from "../../wire/control-payload.ts";
 import { JsonPrinter } from "../read/json-printer.ts";

@@ -1,5 +1,5 @@
-import type { PlacedFrame } from "../../log/check/journal-frames.ts";
 import { FrameKind, RecordKind } from "../../log/format/format.ts";
+import type { PlacedFrame } from "../../offline/check/journal-frames.ts";
 
 /** A frame (a checksummed block of journal records) as `inspect --frames` prints it. */
 export interface FrameFacts {

@@ -4,18 +4,18 @@
  * @module
  */
 
-import type { ArchiveSeen } from "../../log/check/archive-seen.ts";
-import type { CheckedFolder } from "../../log/check/folder-check.ts";
-import type { CheckedJournal } from "../../log/check/journal-check.ts";
-import type { PlacedFrame } from "../../log/check/journal-frames.ts";
-import type { CheckedLog } from "../../log/check/log-check.ts";
-import type { BatchPlace } from "../../log/check/log-findings.ts";
-import type { StreamsSeen } from "../../log/check/streams-seen.ts";
-import { votersIn } from "../../log/check/voters.ts";
 import { formatVersion } from "../../log/format/format.ts";
 import type { ReplayedGroup } from "../../log/journal/journal-replay.ts";
 import { keptBytesOf } from "../../model/archive-list.ts";
 import type { StoredBatch } from "../../model/batch.ts";
+import type { ArchiveSeen } from "../../offline/check/archive-seen.ts";
+import type { CheckedFolder } from "../../offline/check/folder-check.ts";
+import type { CheckedJournal } from "../../offline/check/journal-check.ts";
+import type { PlacedFrame } from "../../offline/check/journal-frames.ts";
+import type { CheckedLog } from "../../offline/check/log-check.ts";
+import type { BatchPlace } from "../../offline/check/log-findings.ts";
+import type { StreamsSeen } from "../../offline/check/streams-seen.ts";
+import { votersIn } from "../../offline/check/voters.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { batchView } from "./batch-view.ts";

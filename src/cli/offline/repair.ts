@@ -23,10 +23,6 @@ import type { Disk, DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { systemRandom } from "../../host/random.ts";
-import { type CheckedFolder, checkFolder } from "../../log/check/folder-check.ts";
-import { changingFolder, noDataFolder, readingFolder } from "../../log/check/open-folder.ts";
-import { metaGroup } from "../../log/check/streams-seen.ts";
-import { isOnlyVoter, repeatSoleVoter, takeOver, VotersSeen } from "../../log/check/voters.ts";
 import { openToRepair, type RepairableFolder } from "../../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../../log/disk/files.ts";
 import { type FolderId, makeId } from "../../log/format/folder-id.ts";
@@ -34,16 +30,15 @@ import { draftName, exchange, isExchangeOpen, writeDraft } from "../../log/recov
 import { BatchKind } from "../../model/batch.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
-import { newGroup } from "../../replica/cluster-replicas.ts";
-import { becomeSoleVoter } from "../../replica/sole-voter.ts";
-import { encodeMetaChange } from "../../wire/catalogue.ts";
-import { CommandError, exitCodes } from "../common/exit.ts";
-import { printResult, standardOutput } from "../common/output.ts";
-import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
-import { flushLogs } from "./flush-logs.ts";
-import { catalogueCheckpoint } from "./new-catalogue.ts";
-import { formerDisks, Quarantine } from "./quarantine.ts";
-import { renameSegments } from "./rename-segments.ts";
+import { type CheckedFolder, checkFolder } from "../../offline/check/folder-check.ts";
+import { changingFolder, noDataFolder, readingFolder } from "../../offline/check/open-folder.ts";
+import { metaGroup } from "../../offline/check/streams-seen.ts";
+import { isOnlyVoter, repeatSoleVoter, takeOver, VotersSeen } from "../../offline/check/voters.ts";
+import { copyLines, copyRecordOf, keepDiskId } from "../../offline/copied-folder.ts";
+import { flushLogs } from "../../offline/flush-logs.ts";
+import { catalogueCheckpoint } from "../../offline/new-catalogue.ts";
+import { formerDisks, Quarantine } from "../../offline/quarantine.ts";
+import { renameSegments } from "../../offline/rename-segments.ts";
 import {
   dropsBytes,
   isChanged,
@@ -55,9 +50,14 @@ import {
   type RepairPlan,
   type RepairRequest,
   renameLines,
-} from "./repair-plan.ts";
+} from "../../offline/repair-plan.ts";
+import { consumersIdOf, isOwn, rewindConsumers } from "../../offline/rewind-consumers.ts";
+import { newGroup } from "../../replica/cluster-replicas.ts";
+import { becomeSoleVoter } from "../../replica/sole-voter.ts";
+import { encodeMetaChange } from "../../wire/catalogue.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { printResult, standardOutput } from "../common/output.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
-import { consumersIdOf, isOwn, rewindConsumers } from "./rewind-consumers.ts";
 import { withDiskHints } from "./verify.ts";
 
 export interface RepairOptions extends RepairRequest {

@@ -3,8 +3,8 @@
  * @module
  */
 import { counted, formatBytes, formatRecords, formatSeconds } from "../../base/units.ts";
-import { describeLoss, type Finding } from "../../log/check/finding.ts";
-import type { CheckedFolder } from "../../log/check/folder-check.ts";
+import { describeLoss, type Finding } from "../../offline/check/finding.ts";
+import type { CheckedFolder } from "../../offline/check/folder-check.ts";
 import { printable } from "./plain-text.ts";
 
 export function isCorrupt({ findings }: CheckedFolder): boolean {

@@ -1,5 +1,5 @@
-import type { BatchPlace } from "../../log/check/log-findings.ts";
 import { BatchKind, isFinal, type StoredBatch } from "../../model/batch.ts";
+import type { BatchPlace } from "../../offline/check/log-findings.ts";
 import type { CheckpointState } from "../../wire/checkpoint.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlPayloadJson } from "../../wire/control-payload.ts";

@@ -6,10 +6,10 @@
 import { shellWord } from "../../base/shell-word.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
-import { type CheckedFolder, type CheckOptions, checkFolder } from "../../log/check/folder-check.ts";
-import { type ReadFolder, readingFolder } from "../../log/check/open-folder.ts";
 import { isDiskFailure } from "../../log/disk/files.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
+import { type CheckedFolder, type CheckOptions, checkFolder } from "../../offline/check/folder-check.ts";
+import { type ReadFolder, readingFolder } from "../../offline/check/open-folder.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { openBar, type Progress } from "../common/progress.ts";

@@ -5,7 +5,7 @@ const close = "src/stream/close.test.ts";
 const expiry = "src/stream/expiry.test.ts";
 const clocks = "src/stream/agreed-clock.test.ts";
 const served = "test/protocols/ending-streams.test.ts";
-const restored = "src/cli/offline/new-catalogue.test.ts";
+const restored = "src/offline/new-catalogue.test.ts";
 
 /** Mutants of closing, expiry and the bounded catalogue. Each breaks one rule. */
 export const lifecycle: Mutants = {

@@ -1,0 +1,48 @@
+/**
+ * The streams that `--streams` and `--exclude` choose.
+ * @module
+ */
+
+import type { Selection } from "../archive/manifest.ts";
+import { CommandError, exitCodes } from "../cli/common/exit.ts";
+import { isSystemName } from "../model/stream-name.ts";
+import { coversStream } from "../model/stream-pattern.ts";
+
+export const metaName = "_meta";
+export const consumersName = "_consumers";
+
+/** Undefined if the flags choose all streams. */
+export function selectionOf({ streams = ["*"], exclude = [] }: Partial<Selection>): Selection | undefined {
+  if (exclude.includes(metaName)) {
+    throw new CommandError(`Cannot exclude ${metaName}: it lists the other streams.`, exitCodes.usage);
+  }
+  if (streams.includes("*") && exclude.length === 0) return undefined;
+  return { streams: [...new Set(streams)].sort(), exclude: [...new Set(exclude)].sort() };
+}
+
+/** System streams are chosen unless they are excluded. */
+export function isChosen(selection: Selection | undefined, name: string): boolean {
+  if (selection === undefined || name === metaName) return true;
+  const covers = (pattern: string) => coversStream(pattern, name);
+  return (isSystemName(name) || selection.streams.some(covers)) && !selection.exclude.some(covers);
+}
+
+/**
+ * Checks that each pattern of `--streams` matches a stream, so that a misspelt name doesn't pass for a success.
+ * @param holder What has the streams, such as "the cluster".
+ */
+export function checkMatches(selection: Selection | undefined, names: readonly string[], holder: string): void {
+  const unmatched = selection?.streams.find(
+    (pattern) => pattern !== "*" && !names.some((name) => coversStream(pattern, name)),
+  );
+  if (unmatched === undefined) return;
+  throw new CommandError(`No stream of ${holder} matches "${unmatched}". Correct --streams.`, exitCodes.notFound);
+}
+
+/** The flags of a selection. Empty for all streams. */
+export function flagsOf(selection: Selection | undefined): string {
+  if (selection === undefined) return "";
+  const { streams, exclude } = selection;
+  const only = streams.includes("*") ? [] : [`--streams ${streams.join()}`];
+  return [...only, ...(exclude.length === 0 ? [] : [`--exclude ${exclude.join()}`])].join(" ");
+}

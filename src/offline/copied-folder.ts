@@ -1,0 +1,61 @@
+/**
+ * A node doesn't join its cluster while its data folder is marked as a copy of another node's folder.
+ * `repair --keep-disk-id` removes that marker.
+ * @module
+ */
+
+import * as path from "node:path";
+import { shellWord } from "../base/shell-word.ts";
+import { exitCodes } from "../cli/common/exit.ts";
+import type { DiskReads } from "../host/disk.ts";
+import { systemHash } from "../host/hash.ts";
+import { loadId } from "../log/format/folder-id.ts";
+import { BootstrapFile, type CopyRecord, readCopyRecord } from "../membership/bootstrap-file.ts";
+import { changingFolder, noDataFolder, readingFolder } from "./check/open-folder.ts";
+
+/** Returns `undefined` if the folder is not marked as a copy. */
+export async function copyRecordOf(disk: DiskReads, folder: string): Promise<CopyRecord | undefined> {
+  const id = await loadId(disk, folder, systemHash);
+  if (!id) throw noDataFolder(folder);
+  const copy = await readCopyRecord(folder, disk, systemHash);
+  return copy?.diskId === Buffer.from(id.diskId).toString("hex") ? copy : undefined;
+}
+
+/** Explains the two ways to use a copied folder. */
+export function copyLines(folder: string, { original }: CopyRecord): string[] {
+  return [
+    `${folder} is a copy: the node at ${original} has used the same disk id in the cluster, so a node with this folder cannot join. Either:`,
+    `  run "tailrace repair ${shellWord(folder)} --new-disk-id --node-id NEW" to make it a new node, and start it with --node-id NEW. If the cluster had only one node, the copy starts its own cluster. Or`,
+    `  run "tailrace repair ${shellWord(folder)} --keep-disk-id --accept-loss" if the other data folder is the copy. Stop the other node first`,
+  ];
+}
+
+/** Runs `repair --keep-disk-id`; resolves with the exit code. */
+export async function keepDiskId(
+  folder: string,
+  { acceptLoss = false },
+  print: (lines: readonly string[]) => Promise<void>,
+): Promise<number> {
+  const absolute = path.resolve(folder);
+  const copy = await readingFolder(absolute, ({ disk }) => copyRecordOf(disk, absolute));
+  if (!copy) {
+    await print(["nothing to do: this data folder is not marked as a copy"]);
+    return exitCodes.ok;
+  }
+  if (!acceptLoss) {
+    await print([
+      `This data folder would replace the data folder of the node at ${copy.original}.`,
+      "Records acknowledged only by that node would be lost, and their offsets may be reused.",
+      "Nothing was changed. Stop that node permanently, then run this again with --accept-loss",
+    ]);
+    return exitCodes.failed;
+  }
+  await changingFolder(absolute, async (disk) => {
+    const file = await BootstrapFile.open(absolute, disk, systemHash);
+    await file.saveCopy(undefined);
+  });
+  await print([
+    `done: a node with this data folder can join its cluster again. Never restart the node at ${copy.original} with its old data folder`,
+  ]);
+  return exitCodes.ok;
+}

@@ -1,0 +1,97 @@
+import { present } from "../base/assert.ts";
+import { concurrently } from "../cli/common/concurrently.ts";
+import type { Disk } from "../host/disk.ts";
+import type { Hash } from "../host/hash.ts";
+import { whyNotAfter } from "../log/format/batch-chain.ts";
+import { readBatch } from "../log/format/batch-reader.ts";
+import { positionAfter } from "../log/format/stored-batch.ts";
+import type { SnapshotLog } from "../log/recovery/new-journal.ts";
+import { flushOffline } from "../log/recovery/offline-flush.ts";
+import { truncateFiles } from "../log/segments/segment-truncation.ts";
+import {
+  type GroupState,
+  newGroupState,
+  noFloor,
+  nothingFlushed,
+  type SegmentPosition,
+} from "../log/state/group-state.ts";
+import type { LogPosition } from "../log/state/types.ts";
+import type { StoredBatch } from "../model/batch.ts";
+import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
+import type { JournaledBatches } from "./check/journal-check.ts";
+import { logFolderPath } from "./check/segment-places.ts";
+import { metaGroup } from "./check/streams-seen.ts";
+import type { VotersSeen } from "./check/voters.ts";
+import { dropsBytes, type LogPlan, type RepairPlan } from "./repair-plan.ts";
+
+/** A small log spends its time waiting for syncs, which concurrent flushes share. */
+const logsAtOnce = 16;
+
+/**
+ * Flushes each log to its segments, up to the last batch that the repair keeps. Returns the state of each log, for the
+ * snapshot that begins a new journal. The old journal remains valid throughout.
+ */
+export async function flushLogs(
+  disk: Disk,
+  plan: RepairPlan,
+  { voters, hash, catalogue }: { voters: VotersSeen; hash: Hash; catalogue: Uint8Array | undefined },
+): Promise<SnapshotLog[]> {
+  const { path, journal } = plan.checked;
+  const logNumber = (plan.catalogue?.old?.known.logNumber ?? 0) + 1;
+  const logs = catalogue ? [await writeCatalogue(disk, path, { hash, checkpoint: catalogue, logNumber })] : [];
+  const flush = async (kept: LogPlan): Promise<SnapshotLog[]> => {
+    if (!kept.end) return [];
+    const { known } = kept.log;
+    const { group, logNumber, base } = known;
+    const inSegments = kept.inSegments ?? nothingFlushed(base);
+    if (kept.inSegments && dropsBytes(plan, kept))
+      await truncateFiles(disk, `${path}/${logFolderPath(known)}`, inSegments);
+    const batches = journaledBetween(known.journaled, inSegments.end, kept.end.index, hash);
+    const flushed = await flushOffline({ disk, hash, path }, { ...known, inSegments }, batches);
+    const old = journal?.groups.get(group)?.state;
+    const state = {
+      ...flushedState(base, flushed, old && old.note.length > 0 ? old.note : voters.noteOf(group)),
+      // Keep the term, but not the vote. With a new disk id this is a different replica, which has not voted.
+      vote: { term: Math.max(old?.vote.term ?? 0, flushed.end.term) },
+      floor: old?.floor ?? noFloor,
+    };
+    return [{ group, logNumber, state }];
+  };
+  return logs.concat((await concurrently(plan.logs, logsAtOnce, flush)).flat());
+}
+
+/** Writes a rebuilt catalogue beside the old one, in a new folder that is named after `logNumber`. */
+export async function writeCatalogue(
+  disk: Disk,
+  path: string,
+  { hash, checkpoint, logNumber }: { hash: Hash; checkpoint: Uint8Array; logNumber: number },
+): Promise<SnapshotLog> {
+  const batch = present(readBatch(checkpoint, metaGroup, hash), "the new checkpoint is invalid");
+  const base = { index: batch.index, offset: batch.baseOffset };
+  const empty = nothingFlushed(base);
+  const log = { group: metaGroup, logNumber, flushed: empty, inSegments: empty };
+  const flushed = await flushOffline({ disk, hash, path }, log, [batch]);
+  const { voters } = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
+  return { group: metaGroup, logNumber, state: flushedState(base, flushed, encodeVoters(voters)) };
+}
+
+/** The journaled batches that continue the log from `after` up to `endIndex`. */
+async function* journaledBetween(
+  journaled: JournaledBatches,
+  after: LogPosition,
+  endIndex: number,
+  hash: Hash,
+): AsyncGenerator<StoredBatch> {
+  for (let end = after; end.index < endIndex; ) {
+    const next = (await journaled.at(end.index)).find(({ batch }) => whyNotAfter(end, batch, hash) === undefined);
+    const { batch } = present(next, `batch ${end.index} has disappeared from the journal`);
+    yield batch;
+    end = positionAfter(batch);
+  }
+}
+
+/** The state of a new replica whose batches are all in segments. */
+function flushedState(base: GroupState["base"], flushed: SegmentPosition, note: Uint8Array): GroupState {
+  const { end } = flushed;
+  return { ...newGroupState(base.offset, note), vote: { term: end.term }, base, hasFiles: true, flushed, end };
+}

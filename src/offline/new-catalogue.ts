@@ -1,0 +1,73 @@
+import { grantsView } from "../access/policy.ts";
+import type { Hash } from "../host/hash.ts";
+import { firstCheckpoint } from "../log/format/batch-writer.ts";
+import { renewed } from "../model/lifetime.ts";
+import { builtInSettings, type VersionedSettings } from "../model/stream-settings.ts";
+import { noneChosen, type StoredStream } from "../wire/catalogue.ts";
+import { checkpointPrefixBytes, decodeCheckpoint, encodeCheckpoint, type StoredReplica } from "../wire/checkpoint.ts";
+import { initialFacts } from "../wire/control-kinds.ts";
+import { archiveFeature } from "../wire/features.ts";
+import { metaGroup } from "./check/streams-seen.ts";
+import type { NewCatalogue } from "./repair-plan.ts";
+
+/** Used if no checkpoint of the catalogue has survived. */
+const defaultSettings: VersionedSettings = { version: 1, ...builtInSettings };
+
+/**
+ * Builds the first checkpoint of the new catalogue, encoded as a stored batch.
+ * @param voter The only voter of the catalogue, and of the streams that are recreated empty.
+ */
+export function catalogueCheckpoint(
+  plan: NewCatalogue,
+  voter: StoredReplica,
+  options: { hash: Hash; nowMicros: number; clusterId: Uint8Array },
+): Uint8Array {
+  const { index, offset, term } = plan;
+  const made = new Set(plan.emptied);
+  const clusterId = plan.clusterId ?? options.clusterId;
+  const state = encodeCheckpoint({
+    name: "_meta",
+    voters: [voter],
+    ...initialFacts,
+    settings: plan.settings ?? defaultSettings,
+    logStart: offset,
+    termStarts: [],
+    producers: [],
+    catalogue: {
+      clusterId,
+      archiveId: plan.archiveId ?? (plan.features.includes(archiveFeature) ? clusterId : undefined),
+      streams: plan.streams
+        .map(withoutRenewal)
+        .map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),
+      chosen: noneChosen,
+      policy: plan.policy,
+      defaults: plan.defaults,
+      archiveClaimId: plan.archiveClaimId,
+      ...(plan.features.includes(archiveFeature) && { shortenedIndex: index }),
+      ...(plan.creatorLevel && { creatorLevel: plan.creatorLevel }),
+      // The policy may come from elsewhere than the list of features.
+      features: plan.policy && grantsView(plan.policy.text) ? [...plan.features, "view"] : plan.features,
+    },
+  });
+  const appendTimeMicros = Math.max(options.nowMicros, plan.sinceMicros);
+  return firstCheckpoint({ group: metaGroup, index, baseOffset: offset, term, appendTimeMicros }, state, options.hash);
+}
+
+/** An idle lifetime starts again when a node serves the stream. */
+function withoutRenewal(stream: StoredStream): StoredStream {
+  // rule restore-renews: the last renewal may be long ago, and the stream would expire at once
+  return stream.lifetime ? { ...stream, lifetime: renewed(stream.lifetime, 0) } : stream;
+}
+
+/**
+ * Makes `voter` the only voter in the stream's creation record, and returns the changed copy. The stream's log will be
+ * recreated from that record.
+ */
+function votedBy(stream: StoredStream, voter: StoredReplica): StoredStream {
+  const { creation } = stream;
+  const state = decodeCheckpoint(creation.checkpoint.subarray(checkpointPrefixBytes));
+  const encoded = encodeCheckpoint({ ...state, voters: [voter] });
+  const checkpoint = new Uint8Array(checkpointPrefixBytes + encoded.length);
+  checkpoint.set(encoded, checkpointPrefixBytes);
+  return { ...stream, creation: { name: creation.name, startOffset: creation.startOffset, checkpoint } };
+}

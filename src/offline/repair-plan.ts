@@ -1,0 +1,398 @@
+import { sameBytes } from "../base/bytes.ts";
+import { counted } from "../base/units.ts";
+import { describeStream } from "../cli/offline/report.ts";
+import type { SegmentPosition } from "../log/state/group-state.ts";
+import type { LogPosition } from "../log/state/types.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
+import type { PrefixDefaults, VersionedSettings } from "../model/stream-settings.ts";
+import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
+import type { StoredReplica } from "../wire/checkpoint.ts";
+import { archiveFeature, type GatedFeature } from "../wire/features.ts";
+import { describeLoss, type Lost } from "./check/finding.ts";
+import type { CheckedFolder } from "./check/folder-check.ts";
+import type { CheckedJournal } from "./check/journal-check.ts";
+import type { CheckedLog } from "./check/log-check.ts";
+import type { Misplaced } from "./check/misplaced.ts";
+import { metaGroup } from "./check/streams-seen.ts";
+import { isOnlyVoter, votersIn } from "./check/voters.ts";
+
+/** The plan for one log. */
+export interface LogPlan {
+  readonly log: CheckedLog;
+  /** End of the log after the repair; `undefined` if all of it is quarantined. */
+  readonly end: LogPosition | undefined;
+  /** End of the kept batches that are in segments; `undefined` if there are none. */
+  readonly inSegments: SegmentPosition | undefined;
+  /** Batches that the log loses, if any. */
+  readonly lost: Lost | undefined;
+  /** How many of the lost batches are valid. They are quarantined. */
+  readonly validLostBatches: number;
+  /** The stream is no longer in the catalogue. */
+  readonly isOrphan: boolean;
+}
+
+/** A rebuilt catalogue. */
+export interface NewCatalogue {
+  /** The remains of the old catalogue, which are copied to quarantine. */
+  readonly old: CheckedLog | undefined;
+  /** First index of the new catalogue's log. It is above all existing stream ids. */
+  readonly index: number;
+  readonly offset: number;
+  readonly term: number;
+  /** Lower bound for the append time of the new checkpoint. */
+  readonly sinceMicros: number;
+  readonly streams: readonly StoredStream[];
+  /** Ids of the streams whose logs are lost completely. */
+  readonly emptied: readonly number[];
+  readonly clusterId: Uint8Array | undefined;
+  /** It stays when the cluster gets a new id, so that the new cluster can adopt the archive. */
+  readonly archiveId?: Uint8Array | undefined;
+  readonly settings: VersionedSettings | undefined;
+  readonly policy: StoredPolicy | undefined;
+  readonly defaults: PrefixDefaults;
+  readonly features: readonly GatedFeature[];
+  readonly creatorLevel?: string | undefined;
+  readonly archiveClaimId?: string | undefined;
+}
+
+/** The plan of a repair. */
+export interface RepairPlan {
+  readonly checked: CheckedFolder;
+  /** These files are renamed first. Then the folder is checked again. */
+  readonly misplaced: readonly Misplaced[];
+  /** The repair corrects one corrupt byte in the `id` file. */
+  readonly correctsId: boolean;
+  /** The journal is rebuilt, and the folder gets a new disk id. */
+  readonly isNewDisk: boolean;
+  /**
+   * The folder's previous disk ids. If a log's only voter is on one of these disks, the current disk replaces it as
+   * voter. Empty with `--new-disk-id`: the folder is then a copy, and the previous ids belong to the original.
+   */
+  readonly formerDisks: readonly Uint8Array[];
+  /**
+   * Some logs still have one of `formerDisks` as their only voter, because an earlier repair was interrupted after it
+   * changed the disk id.
+   */
+  readonly takesOver: boolean;
+  /** The folder leaves its cluster, and becomes the only voter of all its logs in a new cluster. */
+  readonly isAlone: boolean;
+  /** The plans of all logs, changed or not. */
+  readonly logs: readonly LogPlan[];
+  /** Set if the catalogue is rebuilt. In that case, `logs` doesn't include the catalogue. */
+  readonly catalogue: NewCatalogue | undefined;
+  /** Streams in the catalogue whose logs are lost completely. The node recreates them as empty streams. */
+  readonly emptied: readonly number[];
+  /** Streams for which this folder has only batch 0, because their replicas were on other nodes. */
+  readonly bare: readonly number[];
+}
+
+/** Changes that the user can request even if nothing is corrupt. */
+export interface RepairRequest {
+  /** Give the folder a new disk id and node id. */
+  readonly newDiskId?: boolean;
+  /** Take the folder out of its cluster. That also changes its disk id. */
+  readonly alone?: boolean;
+}
+
+/**
+ * Plans a repair.
+ * @param former Disk ids that the folder had before earlier repairs.
+ * @throws {DataFolderError} Only other nodes can repair the catalogue.
+ */
+export function planRepair(checked: CheckedFolder, request: RepairRequest, former: readonly Uint8Array[]): RepairPlan {
+  const { id, journal, names } = checked;
+  const isJournalLost = journal?.isCorrupt === true;
+  const own = [...(id.id ? [id.id.diskId] : []), ...former];
+  const isShared = votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
+  // `newDiskId` is for a copy of a node's folder, and the original node may still be running. If the original is the
+  // only voter, the copy must start a new cluster. Otherwise the copy stays in the cluster, but doesn't inherit the
+  // original's role as a voter.
+  const alone = request.alone === true || (request.newDiskId === true && !isShared);
+  const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
+  const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
+  const isNewDisk = isJournalLost || alone || request.newDiskId === true;
+  const meta = checked.logs.find(({ known }) => known.group === metaGroup);
+  const isCatalogueCorrupt = isJournalLost || (meta !== undefined && isCorruptLog(meta));
+  const { deleted, catalogue: listed } = names;
+  // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue
+  // doesn't list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
+  const isDeleted = (group: number) => deleted.has(group) || (!listed.has(group) && group < (meta?.end?.index ?? 0));
+  const living = checked.logs.filter(({ known }) => !isDeleted(known.group));
+  const newestOf = new Map(living.map(({ known: { group } }) => [names.of(group), group]));
+  const all = checked.logs.map((log) => {
+    const { group } = log.known;
+    const name = names.of(group);
+    // If the catalogue is corrupt, two kinds of log are orphans: a nameless log, which a rebuilt catalogue can't list,
+    // and the older of two logs with the same name, because its stream was deleted.
+    const isNamed = name !== undefined && newestOf.get(name) === group;
+    const isOrphan = isCatalogueCorrupt && group !== metaGroup && !isNamed;
+    return planLog(log, isOrphan);
+  });
+  const kept = new Set(all.filter(({ end }) => end !== undefined).map(({ log }) => log.known.group));
+  const there = new Set(checked.logs.map(({ known }) => known.group));
+  // A listed stream with no log here is recreated empty only if the folder gets a new journal and is the only voter.
+  // If the journal is intact and doesn't mention the stream, the stream was deleted, or never created on this node.
+  const emptied = [...listed.keys()].filter((group) => {
+    // If a newer stream has its name, this stream was deleted.
+    const newest = newestOf.get(names.of(group)) ?? group;
+    if (newest > group && kept.has(newest)) return false;
+    return !kept.has(group) && !deleted.has(group) && ((isNewDisk && (alone || !isShared)) || there.has(group));
+  });
+  const metaPlan = all.find(({ log }) => log === meta);
+  const losesBatches = isCatalogueCorrupt && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
+  const hasOthers = isCatalogueCorrupt && [...kept].some((group) => group !== metaGroup && !listed.has(group));
+  if (isShared && !alone && losesBatches && (!isNewDisk || metaPlan?.end === undefined))
+    throw repairedByOthers(checked);
+  const isRebuilt = alone || (!isShared && (losesBatches || hasOthers || (isNewDisk && emptied.length > 0)));
+  const made = isRebuilt ? newCatalogue(checked, meta, kept, emptied) : undefined;
+  const catalogue = made && alone ? forNewCluster(made) : made;
+  const logs = catalogue ? all.filter((plan) => plan !== metaPlan) : all;
+  const bare = alone ? living.filter((log) => isBare(log, journal)).map(({ known }) => known.group) : [];
+  return {
+    checked,
+    misplaced: checked.misplaced,
+    correctsId: id.finding !== undefined,
+    isNewDisk,
+    formerDisks,
+    takesOver,
+    isAlone: alone,
+    logs,
+    catalogue,
+    emptied,
+    bare,
+  };
+}
+
+/** Whether a log is a rebuilt replica with only batch 0: the stream had moved away, or was about to be copied here. */
+function isBare({ known, end }: CheckedLog, journal: CheckedJournal | undefined): boolean {
+  return known.group !== metaGroup && end?.index === 1 && (journal?.groups.get(known.group)?.state.generation ?? 0) > 0;
+}
+
+/** Adapts a catalogue for a new cluster: it gets a new cluster id, and the placements of its streams are cleared. */
+function forNewCluster(catalogue: NewCatalogue): NewCatalogue {
+  return {
+    ...catalogue,
+    clusterId: undefined,
+    streams: catalogue.streams.map((stream) => ({ ...stream, nodes: [] })),
+  };
+}
+
+/**
+ * A rebuilt catalogue skips this many indexes. A new stream's id is a catalogue index, and must not repeat the id of a
+ * stream that was lost without a trace.
+ */
+export const skippedIndexes = 1000;
+
+function newCatalogue(
+  { names, journal, logs }: CheckedFolder,
+  meta: CheckedLog | undefined,
+  kept: ReadonlySet<number>,
+  emptied: readonly number[],
+): NewCatalogue {
+  const ids = [...kept].filter((group) => group !== metaGroup);
+  const highest = [...names.catalogue.keys(), ...logs.map(({ known }) => known.group)].reduce(
+    (a, b) => Math.max(a, b),
+    metaGroup,
+  );
+  const index = Math.max(meta?.knownEnd.index ?? 0, highest + 1) + skippedIndexes;
+  const vote = journal?.groups.get(metaGroup)?.state.vote;
+  return {
+    old: meta,
+    index,
+    offset: meta?.knownEnd.offset ?? index,
+    emptied,
+    term: Math.max(meta?.end?.term ?? 0, vote?.term ?? 0),
+    sinceMicros: meta?.end?.appendTimeMicros ?? 0,
+    streams: [...ids, ...emptied].sort((a, b) => a - b).flatMap((group) => names.stream(group) ?? []),
+    clusterId: names.clusterId,
+    archiveId: names.archiveId,
+    settings: names.settings,
+    policy: names.policy,
+    defaults: names.defaults,
+    features: [...names.features],
+    creatorLevel: names.creatorLevel,
+    archiveClaimId: names.archiveClaimId,
+  };
+}
+
+/** Whether there is anything to do. */
+export function isNeeded({ misplaced, correctsId, isNewDisk, takesOver, logs, catalogue }: RepairPlan): boolean {
+  return (
+    misplaced.length > 0 || correctsId || isNewDisk || takesOver || catalogue !== undefined || logs.some(isChanged)
+  );
+}
+
+/** Whether the repair keeps all data and the folder's identity. */
+export function losesNothing({ isNewDisk, takesOver, logs, catalogue, emptied, bare }: RepairPlan): boolean {
+  const isKept = logs.every(
+    ({ lost, validLostBatches, isOrphan }) => lost === undefined && validLostBatches === 0 && !isOrphan,
+  );
+  return isKept && !isNewDisk && !takesOver && catalogue === undefined && emptied.length === 0 && bare.length === 0;
+}
+
+/** Whether the repair changes a log. */
+export function isChanged({ log, isOrphan }: LogPlan): boolean {
+  return isOrphan || isCorruptLog(log);
+}
+
+/**
+ * Whether the repair removes bytes from a log's files. A new journal has no record of unfinished truncations, so the
+ * repair must finish them first. Otherwise recovery would find the truncated batches, and keep them.
+ */
+export function dropsBytes({ isNewDisk }: RepairPlan, plan: LogPlan): boolean {
+  return isChanged(plan) || (isNewDisk && plan.log.known.hasOpenTruncation);
+}
+
+/** Describes a repair and its losses. */
+export function planLines(plan: RepairPlan): string[] {
+  const { checked, correctsId, isNewDisk, takesOver, isAlone, logs, catalogue, emptied, bare } = plan;
+  const lines = renameLines(plan);
+  if (isAlone) {
+    lines.push(
+      "cluster: this folder starts a new cluster with a new id, as the only voter of each of its streams. Data that only " +
+        "other nodes had is lost, and nodes of the old cluster are rejected",
+    );
+  }
+  if (correctsId) lines.push("id: the wrong byte is corrected. Nothing is lost");
+  if (checked.journal?.isCorrupt) {
+    lines.push(
+      "journal: rebuilt from the intact data. The content of the lost frames is gone: terms and votes, creations and " +
+        "deletions of streams, trims, and any batches that are not in segments",
+    );
+  }
+  if (isNewDisk) lines.push("disk id: replaced, so that no node mistakes this folder for the old one");
+  if (takesOver && !isAlone) lines.push("voters: a repair was interrupted. The new disk id replaces the old one");
+  if (catalogue) {
+    const { streams, index, old } = catalogue;
+    const isIntact = old !== undefined && !isCorruptLog(old) && checked.journal?.isCorrupt !== true;
+    lines.push(
+      `catalogue (_meta): rebuilt from the remaining streams (${streams.length}). New streams get ids above ${index}. ` +
+        "Access tokens are not kept" +
+        (isIntact ? "" : ". Deleted streams may reappear, and streams that have no log here may be missing"),
+    );
+    if (catalogue.policy) {
+      lines.push(
+        `access policy: version ${catalogue.policy.version} is the newest in this folder. Any later blocks are lifted: ` +
+          'check "tailrace acl show" before you let clients connect',
+      );
+    }
+  }
+  for (const { group, base, recordedBase } of logs.map(({ log }) => log.known)) {
+    if (recordedBase === undefined || recordedBase.offset === base.offset) continue;
+    const offsets = `offsets ${recordedBase.offset} to ${base.offset - 1}`;
+    const outcome = checked.names.archives.get(group)?.reaches(base.offset)
+      ? "are in the archive"
+      : "were trimmed, or are lost";
+    lines.push(`${describeStream(checked, group)}: ${offsets} ${outcome}`);
+  }
+  for (const log of logs.filter(isChanged)) lines.push(logLine(plan, log));
+  for (const group of [...emptied, ...bare].filter((id) => !isRefilled(plan, id)))
+    lines.push(`${describeStream(checked, group)}: will be empty when the node starts`);
+  return checked.names.features.has(archiveFeature) ? [...lines, ...archiveLines(plan)] : lines;
+}
+
+/** Describes what a repair means for archived records. Only a stream's log lists them. */
+function archiveLines({ checked, logs, catalogue, emptied, bare, isAlone }: RepairPlan): string[] {
+  const lines: string[] = [];
+  for (const plan of logs) {
+    const { group, base, recordedBase } = plan.log.known;
+    if (group === metaGroup || !(isChanged(plan) || isAlone || recordedBase !== undefined)) continue;
+    const seen = checked.names.archives.get(group);
+    const listedEnd = plan.end && seen?.offsets?.endOffset;
+    const firstOffset = listedEnd ?? seen?.logStart ?? 0;
+    const endOffset = Math.max(base.offset, plan.end ? 0 : (seen?.offsets?.endOffset ?? 0));
+    if (firstOffset >= endOffset) continue;
+    const next =
+      plan.end && seen?.list ? `, and reads fail there until you trim the stream to offset ${endOffset}` : "";
+    lines.push(
+      `${describeStream(checked, group)}: the repaired log doesn't list offsets ${firstOffset} to ${endOffset - 1}. If ` +
+        `they are archived, they become unreachable${next}. Prefer another replica, or a backup`,
+    );
+  }
+  if (catalogue !== undefined || emptied.length + bare.length > 0) {
+    lines.push(
+      "archive: archived records of a stream that is missing or empty after the repair become unreachable. " +
+        '"tailrace archive salvage" copies them into new streams',
+    );
+  }
+  if (catalogue !== undefined && catalogue.archiveId === undefined) {
+    lines.push(
+      'archive: its id is lost. To archive again, remove the object archive/owner, and run "tailrace archive adopt --force"',
+    );
+  } else if (isAlone) {
+    lines.push(
+      'archive: the new cluster only reads it. Once the old cluster is gone for good, run "tailrace archive adopt"',
+    );
+  }
+  return lines;
+}
+
+/** Describes the renames, which are the first step of a repair. */
+export function renameLines({ misplaced }: RepairPlan): string[] {
+  return misplaced.flatMap(({ file, rightFile, isNameTaken }) => [
+    ...(isNameTaken ? [`move ${rightFile} to quarantine: another file holds this segment`] : []),
+    `rename ${file} to ${rightFile}`,
+  ]);
+}
+
+/** Whether a log has other voters after the repair. They refill it, so its stream doesn't get shorter. */
+export function isRefilled({ checked, isAlone }: RepairPlan, group: number): boolean {
+  const note = checked.journal?.groups.get(group)?.state.note;
+  return !isAlone && note !== undefined && votersIn(note).length > 1;
+}
+
+function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan }: LogPlan): string {
+  const parts: string[] = [];
+  if (isOrphan) parts.push("the catalogue doesn't list this stream, so its whole log is moved to quarantine");
+  else if (end === undefined) parts.push("nothing is kept");
+  else parts.push(`batches ${log.known.base.index} to ${end.index - 1} are kept (offsets below ${end.offset})`);
+  if (lost === undefined) parts.push("nothing is lost");
+  else parts.push(`lost: ${describeLoss(lost)}`);
+  if (validLostBatches > 0)
+    parts.push(`moved to quarantine: ${counted(validLostBatches, "intact batch", "intact batches")}`);
+  if (lost !== undefined && !isOrphan && isRefilled(plan, log.known.group))
+    parts.push("the node copies the lost batches from the other replicas, and consumers keep their positions");
+  else if (end !== undefined && lost !== undefined)
+    parts.push(`offsets from ${end.offset} on will be reused for new records`);
+  return `${describeStream(plan.checked, log.known.group)}: ${parts.join("; ")}`;
+}
+
+/** The voters of the catalogue's log. */
+function votersOf({ journal, names }: CheckedFolder): readonly StoredReplica[] {
+  const note = journal?.groups.get(metaGroup)?.state.note;
+  return note && note.length > 0 ? votersIn(note) : names.voters;
+}
+
+/** Whether any log has one of these disks as its only voter. */
+function hasVoterOf(journal: CheckedJournal, disks: readonly Uint8Array[]): boolean {
+  return [...journal.groups.values()].some(({ state }) => isOnlyVoter(state.note, disks));
+}
+
+function repairedByOthers({ path }: CheckedFolder): DataFolderError {
+  return new DataFolderError(
+    `The catalogue in ${path} is corrupt, and only the other nodes of its cluster can repair it`,
+    "Start the node: it repairs itself from the others. If it doesn't start, move the folder away and start the node with an " +
+      "empty one. If a majority of the cluster is permanently lost, use --alone --accept-loss",
+  );
+}
+
+function planLog(log: CheckedLog, isOrphan: boolean): LogPlan {
+  const { known, knownEnd, batches } = log;
+  const end = isOrphan ? undefined : log.end;
+  const from = end ?? known.base;
+  const losesBatches = knownEnd.index > from.index;
+  return {
+    log,
+    end,
+    inSegments: isOrphan ? undefined : log.inSegments,
+    lost: losesBatches
+      ? { firstIndex: from.index, endIndex: knownEnd.index, firstOffset: from.offset, endOffset: knownEnd.offset }
+      : undefined,
+    validLostBatches: batches - (from.index - known.base.index),
+    isOrphan,
+  };
+}
+
+function isCorruptLog({ findings }: CheckedLog): boolean {
+  return findings.some(({ kind }) => kind === "damage");
+}

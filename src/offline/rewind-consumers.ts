@@ -1,0 +1,73 @@
+/**
+ * The step of a repair that moves consumers back to the ends of their streams. It precedes the truncations and the
+ * changes of voters, so a repair that is killed and run again doesn't miss it.
+ * @module
+ */
+import { present } from "../base/assert.ts";
+import { counted } from "../base/units.ts";
+import { concurrently } from "../cli/common/concurrently.ts";
+import { describeStream } from "../cli/offline/report.ts";
+import { ConsumersSeen, type NewEnds } from "../consumer/rewind.ts";
+import type { DataFolder } from "../log/state/types.ts";
+import { consumersName } from "../stream/consumer-settings.ts";
+import { metaGroup } from "./check/streams-seen.ts";
+import { isOnlyVoter } from "./check/voters.ts";
+import { isRefilled, type RepairPlan } from "./repair-plan.ts";
+
+const readMaxBytes = 1 << 20;
+/** Concurrent appends share a sync. */
+const appendsAtOnce = 100;
+
+/** The id of `_consumers`. Undefined if there never was a consumer. */
+export function consumersIdOf(plan: RepairPlan): number | undefined {
+  return streamIdsOf(plan).findLast((id) => plan.checked.names.of(id) === consumersName);
+}
+
+/** `_consumers` must be intact. Returns the lines to print. */
+export async function rewindConsumers(folder: DataFolder, plan: RepairPlan): Promise<string[]> {
+  const id = consumersIdOf(plan);
+  if (id === undefined) return [];
+  if (!isOwn(folder, plan, id)) return warnings(plan, id);
+  const log = folder.log(id);
+  if (log === undefined) return [];
+  const seen = new ConsumersSeen(endsOf(folder, plan));
+  const belowIndex = log.durableEnd.index;
+  for (let { index } = log.base; index < belowIndex; ) {
+    const batches = await log.read({ from: { index }, belowIndex, maxBytes: readMaxBytes });
+    for (const batch of batches) seen.visit(batch);
+    index = present(batches.at(-1), "durable batches can be read").index + 1;
+  }
+  const rewinds = seen.rewinds();
+  await concurrently(rewinds, appendsAtOnce, (batch) => log.append({ ...batch, freesSpace: true }));
+  if (rewinds.length === 0) return [];
+  return [`cursors, groups and subscriptions: ${counted(rewinds.length, "position")} moved back from lost offsets`];
+}
+
+function streamIdsOf({ checked, logs }: RepairPlan): number[] {
+  return [...new Set([...checked.names.catalogue.keys(), ...logs.map(({ log }) => log.known.group)])];
+}
+
+/** Whether no other node has a say in a stream after the repair. The catalogue decides for a stream without a log. */
+export function isOwn(folder: DataFolder, { isAlone, formerDisks }: RepairPlan, id: number): boolean {
+  const log = folder.log(id) ?? folder.log(metaGroup);
+  return isAlone || (log !== undefined && isOnlyVoter(log.note, [folder.diskId, ...formerDisks]));
+}
+
+function endsOf(folder: DataFolder, plan: RepairPlan): NewEnds {
+  const kept = new Map(plan.logs.map(({ log, end }) => [log.known.group, end?.offset]));
+  const endOf = (id: number) => kept.get(id) ?? plan.checked.names.stream(id)?.creation.startOffset ?? 0;
+  const own = streamIdsOf(plan).filter((id) => id !== metaGroup && isOwn(folder, plan, id));
+  return new Map(own.map((id) => [id, endOf(id)]));
+}
+
+/** Only a majority of its voters can change `_consumers`. */
+function warnings(plan: RepairPlan, consumersId: number): string[] {
+  const { checked, logs } = plan;
+  return logs.flatMap(({ log: { known }, lost, end }) =>
+    lost === undefined || known.group === metaGroup || known.group === consumersId || isRefilled(plan, known.group)
+      ? []
+      : `${describeStream(checked, known.group)}: other nodes store its consumers. Unless another replica has the lost records, ` +
+        `move those beyond offset ${end?.offset ?? 0} back once this node runs, or they skip new records: see "tailrace cursors set", ` +
+        '"tailrace groups set --to" and "tailrace push replay --from"',
+  );
+}

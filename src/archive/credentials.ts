@@ -4,8 +4,8 @@
  * @module
  */
 import { ArchiveError } from "./archive-error.ts";
+import { AbandonedError, BlockingCalls } from "./blocking-calls.ts";
 import { variableIn } from "./bucket-address.ts";
-import { AbandonedError, CallQueue } from "./call-queue.ts";
 
 export interface Credentials {
   readonly accessKeyId: string;
@@ -51,7 +51,7 @@ export class CredentialCache {
   readonly #source: CredentialSource;
   readonly #notify: (message: string) => void;
   readonly #nowMs: () => number;
-  readonly #loads = new CallQueue(loadLimits);
+  readonly #loads = new BlockingCalls(loadLimits);
   #held:
     | { readonly credentials: Credentials; readonly refreshAtMs: number; readonly usableUntilMs: number }
     | undefined;

@@ -10,7 +10,7 @@ import * as path from "node:path";
 import { codeOf } from "../host/system-errors.ts";
 import { isBadMedium } from "../model/disk-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
-import { AbandonedError, CallQueue } from "./call-queue.ts";
+import { AbandonedError, BlockingCalls } from "./blocking-calls.ts";
 import { joinPages, type Listed, type OpenStore, pageObjectsMax, type StoreOptions, thenRetry } from "./store.ts";
 import { defaultLimits } from "./store-limits.ts";
 import { tooLarge, UnreadableError } from "./unreadable-error.ts";
@@ -27,7 +27,7 @@ export class Folder implements OpenStore {
   readonly #root: string;
   readonly #usedBy: StoreOptions["usedBy"];
   readonly #responseMaxBytes: number;
-  readonly #calls: CallQueue;
+  readonly #calls: BlockingCalls;
 
   constructor(name: string, { usedBy, limits }: StoreOptions) {
     this.name = name;
@@ -36,7 +36,7 @@ export class Folder implements OpenStore {
     const { requestMaxMs, waitingCallsMax, responseMaxBytes } = { ...defaultLimits[usedBy], ...limits };
     this.#responseMaxBytes = responseMaxBytes;
     const runningMax = usedBy === "node" ? 1 : entriesAtOnce;
-    this.#calls = new CallQueue({ runningMax, waitingMax: waitingCallsMax, callMaxMs: requestMaxMs });
+    this.#calls = new BlockingCalls({ runningMax, waitingMax: waitingCallsMax, callMaxMs: requestMaxMs });
   }
 
   async *scan(folder: string): AsyncIterable<readonly Listed[]> {

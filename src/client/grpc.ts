@@ -5,7 +5,7 @@
  */
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { sendPipelined } from "./append/pipeline.ts";
+import { sendPipelined } from "./append/pipelined-sender.ts";
 import type { Token } from "./common/token.ts";
 import type { Http } from "./page-client.ts";
 import { type Certificates, renewable } from "./transport/certificates.ts";

@@ -6,7 +6,7 @@
 import { checkServerIdentity } from "node:tls";
 import { systemClock } from "../host/clock.ts";
 import { type ClientTls, Http2Client } from "../http/http2-client.ts";
-import { sendPipelined } from "./append/pipeline.ts";
+import { sendPipelined } from "./append/pipelined-sender.ts";
 import type { Http } from "./page-client.ts";
 import { type Certificates, renewable } from "./transport/certificates.ts";
 import { createFetchTransport, type Post } from "./transport/fetch-transport.ts";

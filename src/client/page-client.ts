@@ -3,7 +3,7 @@
 import type { Transport } from "@connectrpc/connect";
 import { isLoopback } from "../base/loopback.ts";
 import { RecentValues } from "../base/recent-values.ts";
-import { Outbox, type Pipeline } from "./append/outbox.ts";
+import { Outbox, type PipelinedSender } from "./append/outbox.ts";
 import { checkWhole } from "./common/arguments.ts";
 import { createClient, type NodeClient } from "./common/client.ts";
 import { bytes, type Codec } from "./common/codec.ts";
@@ -60,7 +60,7 @@ export interface ConnectOptions {
  */
 export interface Http {
   readonly transportTo: (address: string, token: Token | undefined) => Transport;
-  readonly pipeline: Pipeline;
+  readonly pipeline: PipelinedSender;
 }
 
 /** A client of a node or cluster, without the code for consumer groups and prefixes. */
@@ -68,7 +68,7 @@ export class PageClient {
   /** The services of the node, for RPCs that have no method in this class. */
   readonly services: NodeClient;
   readonly #token: Token | undefined;
-  readonly #pipeline: Pipeline | undefined;
+  readonly #pipeline: PipelinedSender | undefined;
   readonly #tails: SharedTails | undefined;
   #connection: Connection = { state: "connecting" };
   /** @internal */

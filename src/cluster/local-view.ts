@@ -6,7 +6,7 @@
 
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { isSystemName } from "../model/stream-name.ts";
-import type { Sweep } from "../placement/sweep.ts";
+import type { DormantSweep } from "../placement/sweep.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { ClusterArchives } from "../routing/archive-view.ts";
@@ -42,7 +42,7 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
-  readonly sweep: Pick<Sweep, "nextLeader" | "lacks">;
+  readonly sweep: Pick<DormantSweep, "nextLeader" | "lacks">;
   readonly votersWanted: number;
   /** The health of other nodes. */
   readonly healths: Pick<PeerHealthCache, "of">;

@@ -3,7 +3,7 @@
  * @module
  */
 import { type Member, mayBeUp } from "../model/member.ts";
-import type { Sweep } from "../placement/sweep.ts";
+import type { DormantSweep } from "../placement/sweep.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
@@ -18,7 +18,7 @@ export interface MetricsDependencies extends Pick<ClusterFacts, "votersWanted" |
   readonly streams: Pick<LocalStreams, "stored" | "loads">;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
-  readonly sweep: Pick<Sweep, "nextLeader" | "queue">;
+  readonly sweep: Pick<DormantSweep, "nextLeader" | "queue">;
   /** Names of the streams that this node leads and that have too few replicas. */
   readonly underReplicated: () => Promise<readonly string[]>;
   readonly members: () => readonly Member[];

@@ -4,7 +4,7 @@ import { pino } from "pino";
 import type { Clock } from "../host/clock.ts";
 import { type Group, openGroup } from "../raft/group.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { Readiness } from "./readiness.ts";
+import { ReadinessCheck } from "./readiness.ts";
 
 const [a, b, c] = ["a/01/0", "b/02/0", "c/03/0"];
 const leaderlessMaxMs = 5_000;
@@ -72,7 +72,7 @@ class Node {
   isCatalogueCurrent = true;
   /** Undefined until groups may be dormant. */
   sweep: { hasSwept: boolean; queue: Set<number> & { progressAtMs: number } } | undefined;
-  readonly #readiness: Readiness;
+  readonly #readiness: ReadinessCheck;
   #nowMs = 0;
   readonly #timers: { readonly atMs: number; readonly work: () => void }[] = [];
 
@@ -88,7 +88,7 @@ class Node {
         return { cancel: () => void this.#timers.splice(this.#timers.indexOf(timer), 1) };
       },
     };
-    this.#readiness = new Readiness({
+    this.#readiness = new ReadinessCheck({
       node: "a",
       clock,
       logger: pino({}, { write: (line) => this.logged.push(JSON.parse(line).msg) }),

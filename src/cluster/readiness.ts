@@ -13,15 +13,15 @@
 import type { Logger } from "pino";
 import type { Clock, Timer } from "../host/clock.ts";
 import { metaGroup } from "../model/stream-name.ts";
-import type { Sweep } from "../placement/sweep.ts";
+import type { DormantSweep } from "../placement/sweep.ts";
 import { type Group, hasUpstreamOrLeads, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { listed } from "./admin-context.ts";
 import { leaderOf } from "./group-status.ts";
 
-interface SweepProgress extends Pick<Sweep, "hasSwept"> {
-  readonly queue: Pick<Sweep["queue"], "has" | "progressAtMs">;
+interface SweepProgress extends Pick<DormantSweep, "hasSwept"> {
+  readonly queue: Pick<DormantSweep["queue"], "has" | "progressAtMs">;
 }
 
 export interface ReadinessOptions {
@@ -59,7 +59,7 @@ const transferMaxMs = 600_000;
 /** Maximum number of streams listed in `reason`. */
 const namesMax = 3;
 
-export class Readiness {
+export class ReadinessCheck {
   /** Resolves when the node is ready for the first time since startup. */
   readonly ready: Promise<void>;
   #becameReady: () => void = () => {};

@@ -157,7 +157,7 @@ export class Http2Client {
   #reconnectAtMs = 0;
   /** The server accepted the last connection, but didn't finish the handshake in time. */
   #wasLate = false;
-  readonly #waiting = new Set<Call>();
+  readonly #waiting = new Set<Http2Request>();
 
   /** @param authority `http://HOST:PORT` or `https://HOST:PORT`. */
   constructor(authority: string, options: Http2ClientOptions) {
@@ -193,7 +193,7 @@ export class Http2Client {
       [":authority", this.#host],
       ...headers,
     ];
-    const call = new Call(fields, reader, body);
+    const call = new Http2Request(fields, reader, body);
     const socket = this.#waiting.size === 0 ? this.#availableSocket() : undefined;
     if (socket === undefined) this.#wait(call);
     else call.send(socket);
@@ -206,7 +206,7 @@ export class Http2Client {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  #wait(call: Call): void {
+  #wait(call: Http2Request): void {
     if (this.#waiting.size >= waitingRequestsMax) {
       const message = `${waitingRequestsMax} requests are already waiting for ${this.authority} (waitingRequestsMax)`;
       queueMicrotask(() => call.fail(new NotReachedError(message, false)));
@@ -292,9 +292,9 @@ export class Http2Client {
   }
 }
 
-class Call implements ClientRequest, ResponseEvents {
+class Http2Request implements ClientRequest, ResponseEvents {
   /** The queue in which the call waits for a connection. */
-  waitsIn: Set<Call> | undefined;
+  waitsIn: Set<Http2Request> | undefined;
   readonly #fields: HeaderFields;
   readonly #reader: ResponseReader;
   readonly #body: Uint8Array | undefined;

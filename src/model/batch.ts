@@ -14,7 +14,7 @@ export const BatchKind = {
   trim: 5,
   fence: 6,
   /** The stream is being deleted, and its log accepts nothing more. */
-  closed: 7,
+  deleting: 7,
   /** Closes the stream to records, without adding any. */
   final: 8,
   /** Replaces the list of the stream's archived pieces. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Call } from "../raft/types.ts";
-import { CallQueue } from "./call-queue.ts";
+import type { RaftCall } from "../raft/types.ts";
+import { RaftCallQueue } from "./call-queue.ts";
 
 /** A queue whose requests the test completes. */
 function queue(): {
@@ -11,7 +11,7 @@ function queue(): {
 } {
   const sent: number[][] = [];
   const open: ((isLost: boolean) => void)[] = [];
-  const calls = new CallQueue((queued) => {
+  const calls = new RaftCallQueue((queued) => {
     sent.push(queued.map(({ group }) => group));
     return new Promise<void>((resolve, reject) => {
       open.push((isLost) => (isLost ? reject(new Error("lost")) : resolve()));
@@ -27,7 +27,7 @@ function queue(): {
   };
 }
 
-function lead(group: number): Call {
+function lead(group: number): RaftCall {
   return { kind: "lead", group, term: 1, from: "a/00/0", to: "b/00/0" };
 }
 

@@ -1,4 +1,4 @@
-import type { Call } from "../raft/types.ts";
+import type { RaftCall } from "../raft/types.ts";
 
 /** Maximum number of requests in flight to one node. */
 const inFlightMax = 2;
@@ -11,17 +11,17 @@ const waitingMax = 10_000;
  * the maximum number of requests is in flight, further calls are queued for the next request. So a node that becomes
  * the leader of thousands of groups in quick succession needs few requests to announce its leadership.
  */
-export class CallQueue {
-  readonly #send: (calls: readonly Call[]) => Promise<unknown>;
-  #waiting: Call[] = [];
+export class RaftCallQueue {
+  readonly #send: (calls: readonly RaftCall[]) => Promise<unknown>;
+  #waiting: RaftCall[] = [];
   #inFlight = 0;
 
   /** @param send Settles when the request has completed or failed. */
-  constructor(send: (calls: readonly Call[]) => Promise<unknown>) {
+  constructor(send: (calls: readonly RaftCall[]) => Promise<unknown>) {
     this.#send = send;
   }
 
-  add(calls: readonly Call[]): void {
+  add(calls: readonly RaftCall[]): void {
     this.#waiting.push(...calls);
     if (this.#waiting.length > waitingMax) this.#waiting = this.#waiting.slice(-waitingMax);
     this.#sendWaiting();

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { Message } from "../gossip/types.ts";
 import { BatchKind } from "../model/batch.ts";
-import type { Batch, Call, FollowerMessage, LeaderMessage } from "../raft/types.ts";
+import type { Batch, FollowerMessage, LeaderMessage, RaftCall } from "../raft/types.ts";
 import {
   CallSchema,
   FollowerMessageSchema,
@@ -77,7 +77,7 @@ const leaderMessages: readonly LeaderMessage[] = [
 ];
 
 const ends = { from: `a/${disk}/0`, to: `b/${disk}/1` };
-const calls: readonly Call[] = [
+const calls: readonly RaftCall[] = [
   { kind: "vote", ...about, ...ends, pre: true, last: { term: 1, end: 2 } },
   { kind: "voted", ...about, ...ends, pre: false, asked: 3, granted: true, leader: null },
   { kind: "voted", ...about, ...ends, pre: true, asked: 3, granted: false, leader: "c/f/0" },

@@ -7,7 +7,7 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { invalidField } from "../model/errors.ts";
 import type { FollowerTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
-import type { Batch, Call, FollowerMessage, LeaderMessage, PreviousBatch } from "../raft/types.ts";
+import type { Batch, FollowerMessage, LeaderMessage, PreviousBatch, RaftCall } from "../raft/types.ts";
 import {
   type Before as BeforeMessage,
   type CallSchema,
@@ -222,7 +222,7 @@ export function readLeaderMessage(
   }
 }
 
-export function callMessage(call: Call): MessageInitShape<typeof CallSchema> {
+export function callMessage(call: RaftCall): MessageInitShape<typeof CallSchema> {
   const { from, to } = call;
   const header = { group: fromPosition(call.group), term: fromPosition(call.term), from, to };
   switch (call.kind) {
@@ -246,7 +246,7 @@ export function callMessage(call: Call): MessageInitShape<typeof CallSchema> {
 }
 
 /** @throws {TailraceError} `invalid_field`. */
-export function readCall(call: WireCall): Call {
+export function readCall(call: WireCall): RaftCall {
   const { from, to, kind } = call;
   // A vote for `from` is stored, so the name must be valid. `to` is never stored, only compared, so it needs no check.
   checkReplica(from, "from");

@@ -9,12 +9,12 @@
 import { type Client, Code, ConnectError, createClient } from "@connectrpc/connect";
 import type { Hash } from "../host/hash.ts";
 import type { Hello } from "../raft/inputs.ts";
-import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
+import type { FollowerMessage, LeaderMessage, NodeId, RaftCall } from "../raft/types.ts";
 import type { PeerNet, StoredRange } from "../replica/peer-net.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
-import { CallQueue } from "./call-queue.ts";
+import { RaftCallQueue } from "./call-queue.ts";
 import { FollowerSession } from "./follower-session.ts";
 import { callMessage } from "./messages.ts";
 import { PeerClient, type PeerConnection } from "./peer-client.ts";
@@ -48,7 +48,7 @@ export class PeerNetwork implements PeerNet {
   readonly #driver: () => RaftDriver;
   readonly #peers = new Map<NodeId, Peer>();
   readonly #followerSessions = new Map<NodeId, FollowerSession>();
-  readonly #calls = new Map<NodeId, CallQueue>();
+  readonly #calls = new Map<NodeId, RaftCallQueue>();
   #isClosed = false;
 
   /** @param driver Returns the node's driver. It is not called until the driver is needed. */
@@ -98,13 +98,13 @@ export class PeerNetwork implements PeerNet {
     this.sessions.send(hello, messages);
   }
 
-  call(to: NodeId, calls: readonly Call[]): void {
-    const queue = this.#calls.get(to) ?? new CallQueue((queued) => this.#send(to, queued));
+  call(to: NodeId, calls: readonly RaftCall[]): void {
+    const queue = this.#calls.get(to) ?? new RaftCallQueue((queued) => this.#send(to, queued));
     this.#calls.set(to, queue);
     queue.add(calls);
   }
 
-  async #send(to: NodeId, calls: readonly Call[]): Promise<void> {
+  async #send(to: NodeId, calls: readonly RaftCall[]): Promise<void> {
     const { clusterId, node: nodeId } = this.#options;
     await this.#reach(to)?.service.call(
       { clusterId, nodeId, calls: calls.map(callMessage) },

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { group, oneBatch, ReplicaNode, second, third } from "../../test/support/replica-node.ts";
 import { type NodeId, replicaId } from "../raft/types.ts";
 import { reportEnds } from "../replica/log-ends.ts";
-import { Sweep } from "./sweep.ts";
+import { DormantSweep } from "./sweep.ts";
 
 /** The sweep of node 1, which has a dormant replica of a stream that is placed on the nodes 1, 2 and 3. */
 async function sweepOf(options: Parameters<typeof ReplicaNode.make>[1] = {}) {
@@ -12,7 +12,7 @@ async function sweepOf(options: Parameters<typeof ReplicaNode.make>[1] = {}) {
   /** The live nodes, and where their logs end. */
   const ends = new Map<NodeId, number>();
   const woken: number[] = [];
-  const sweep = new Sweep({
+  const sweep = new DormantSweep({
     driver: node.driver,
     isObserver: false,
     streams: {

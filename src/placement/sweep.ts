@@ -51,7 +51,7 @@ const firstAnswerMaxMs = 30_000;
 /** Streams that are visited without a pause. */
 const sliceStreams = 5_000;
 
-export class Sweep {
+export class DormantSweep {
   /** Whether this node has compared its logs with those of all live nodes, and has queued the work that it found. */
   hasSwept = false;
   readonly queue: WakeQueue;

@@ -6,8 +6,8 @@ import { timingSafeEqual } from "node:crypto";
 import { invalidField, TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
 import type { TokenCreator } from "../wire/catalogue.ts";
-import { type Endpoint, openEndpoint, sealEndpoint } from "./endpoint.ts";
 import type { Subscription } from "./subscriptions.ts";
+import { openEndpoint, type PushTarget, sealEndpoint } from "./target.ts";
 import type { PushKeys } from "./types.ts";
 
 /** How long the previous secret signs after a rotation. */
@@ -19,7 +19,7 @@ export interface SubscriptionSettings {
   readonly name: string;
   readonly streams: string | undefined;
   readonly url: string | undefined;
-  readonly headers: Endpoint["headers"] | undefined;
+  readonly headers: PushTarget["headers"] | undefined;
   readonly secret: Uint8Array | undefined;
   readonly fromMicros: number | undefined;
   readonly batch: number | undefined;
@@ -162,7 +162,7 @@ function targetOf(url: string): string {
   return origin + pathname.replace(/\/$/, "");
 }
 
-function bytesOf(headers: Endpoint["headers"]): Uint8Array {
+function bytesOf(headers: PushTarget["headers"]): Uint8Array {
   return Buffer.from(headers.map(({ name, value }) => `${name}: ${value}`).join("\n"));
 }
 

@@ -10,11 +10,11 @@ import { bytesOf } from "../consumer/group-reads.ts";
 import { type PushFailure, PushFailureSchema } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { fromPosition } from "../wire/position.ts";
 import { fromMicros } from "../wire/timestamp.ts";
-import type { Endpoint } from "./endpoint.ts";
 import type { Delivery, GroupWorker } from "./group-worker.ts";
 import { pushRequest } from "./request.ts";
 import { backoffMs, type Outage, outageAfter, requestLimitAfter, type Verdict, verdictOf } from "./retries.ts";
 import type { Subscription } from "./subscriptions.ts";
+import type { PushTarget } from "./target.ts";
 import type { Obstacle, Outbound, Post, PostOutcome, SenderContext } from "./types.ts";
 
 /** A request ends this long before its lease, so that it can't overlap with the next delivery of its records. */
@@ -48,7 +48,7 @@ export interface Counters {
 
 export interface Route {
   readonly subscription: Subscription;
-  readonly endpoint: Endpoint;
+  readonly endpoint: PushTarget;
   readonly outbound: Outbound;
 }
 

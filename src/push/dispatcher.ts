@@ -10,13 +10,13 @@ import type { Timer } from "../host/clock.ts";
 import { TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
 import { Courier, type Route } from "./courier.ts";
-import { openEndpoint } from "./endpoint.ts";
 import type { Allowance, Delivery, GroupWorker } from "./group-worker.ts";
 import type { Account, Claim } from "./memory.ts";
 import { denialOf } from "./owners.ts";
 import { Schedule } from "./schedule.ts";
 import { type Pool, Share } from "./share.ts";
 import type { Subscription } from "./subscriptions.ts";
+import { openEndpoint } from "./target.ts";
 import type { SenderContext } from "./types.ts";
 
 /** Limit on the open records of a subscription. Each of its streams could otherwise open `groupOpenMax`. */

@@ -4,7 +4,7 @@
  */
 import type { LogFloor } from "./group.ts";
 import type { Hello } from "./inputs.ts";
-import type { Batch, Call, ControlBatch, FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "./types.ts";
+import type { Batch, ControlBatch, FollowerMessage, LeaderMessage, NodeId, RaftCall, ReplicaId } from "./types.ts";
 
 /** Events of a replica: for logs, metrics, and the simulator's coverage counts. */
 export const raftEvents = [
@@ -129,6 +129,6 @@ export type Effect =
       readonly messages: readonly FollowerMessage[];
     }
   | { readonly kind: "toFollower"; readonly hello: Hello; readonly messages: readonly LeaderMessage[] }
-  | { readonly kind: "call"; readonly to: NodeId; readonly calls: readonly Call[] }
+  | { readonly kind: "call"; readonly to: NodeId; readonly calls: readonly RaftCall[] }
   /** The driver calls `step()` with a `tick` at this time. Infinity cancels the timer. */
   | { readonly kind: "wake"; readonly atMs: number };

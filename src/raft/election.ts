@@ -12,10 +12,10 @@ import { becomeLeader } from "./leader.ts";
 import { rankHash } from "./rank-hash.ts";
 import { between, electionTimeout, emitEvent, type StepContext, save, sendCall } from "./step-context.ts";
 import { adoptTerm, raiseTerm } from "./step-down.ts";
-import { type Call, endsBefore, type LogEnd, nodeOf, type ReplicaId } from "./types.ts";
+import { endsBefore, type LogEnd, nodeOf, type RaftCall, type ReplicaId } from "./types.ts";
 
-type VoteRequest = Extract<Call, { kind: "vote" }>;
-type VoteResponse = Extract<Call, { kind: "voted" }>;
+type VoteRequest = Extract<RaftCall, { kind: "vote" }>;
+type VoteResponse = Extract<RaftCall, { kind: "voted" }>;
 
 /**
  * Number of heartbeat intervals after which a pending pre-vote stops counting toward `campaigningMaxGroups`, and so
@@ -140,7 +140,7 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
 }
 
 /** The leader is transferring leadership to this replica, which campaigns at once, without pre-votes. */
-export function onStepUp(g: Group, call: Extract<Call, { kind: "stepUp" }>, context: StepContext): void {
+export function onStepUp(g: Group, call: Extract<RaftCall, { kind: "stepUp" }>, context: StepContext): void {
   if (call.to !== g.self || call.term !== g.term) return;
   if ((g.role.kind !== "follower" && g.role.kind !== "prospective") || !mayCampaign(g)) return;
   // The first voter of a new group tells itself to step up. If it is far from the others, it would only delay them.

@@ -26,11 +26,11 @@ import { adoptTerm, rejectAllFetches, stop, unfetch } from "./step-down.ts";
 import {
   type Batch,
   type BatchInfo,
-  type Call,
   type LeaderMessage,
   type NodeId,
   nodeOf,
   type PreviousBatch,
+  type RaftCall,
   type ReplicaId,
 } from "./types.ts";
 
@@ -70,7 +70,7 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void
 }
 
 /** A new leader announces itself. */
-export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context: StepContext): void {
+export function onLead(g: Group, call: Extract<RaftCall, { kind: "lead" }>, context: StepContext): void {
   // The leader doesn't know the name of a new replica, and a dormant one doesn't look for the leader.
   const isMeant = isOnDemand(g, context) ? nodeOf(call.to) === nodeOf(g.self) : call.to === g.self;
   if (!isMeant || g.role.kind === "stopped") return;

@@ -6,11 +6,11 @@ import type { OpenedGroup } from "./group.ts";
 import type {
   Batch,
   BatchInfo,
-  Call,
   FollowerMessage,
   LeaderMessage,
   NodeId,
   PreviousBatch,
+  RaftCall,
   ReplicaId,
 } from "./types.ts";
 
@@ -115,4 +115,4 @@ export type Input =
     }
   /** A part of a message from the upstream has arrived. That message began to arrive `forMs` ago. */
   | { readonly kind: "receiving"; readonly node: NodeId; readonly number: number; readonly forMs: number }
-  | { readonly kind: "called"; readonly from: NodeId; readonly calls: readonly Call[] };
+  | { readonly kind: "called"; readonly from: NodeId; readonly calls: readonly RaftCall[] };

@@ -16,7 +16,7 @@ import { checkQuorum } from "./quorum.ts";
 import { deadlineOf, stepCall, stepInput, stepTime } from "./step.ts";
 import { electionTimeout, type NodeContext } from "./step-context.ts";
 import { stop } from "./step-down.ts";
-import type { Call, NodeId, RaftSettings } from "./types.ts";
+import type { NodeId, RaftCall, RaftSettings } from "./types.ts";
 import type { OutgoingMessage } from "./unsent-messages.ts";
 import { UpstreamSessions } from "./upstream-sessions.ts";
 
@@ -44,7 +44,7 @@ export class RaftNode implements NodeContext {
   readonly #campaigning = new Set<number>();
   /** Groups whose lag may have changed since they last reported it. */
   readonly #mayLag = new Set<number>();
-  readonly #calls = new Map<NodeId, Call[]>();
+  readonly #calls = new Map<NodeId, RaftCall[]>();
   readonly #earlyCalls = new EarlyCalls();
   #effects: Effect[] = [];
   /** If a group has a lower number and isn't open, it was deleted or is placed on other nodes. */

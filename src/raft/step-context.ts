@@ -7,11 +7,11 @@
 import type { Effect, RaftEvent } from "./effects.ts";
 import type { Group, WindowName } from "./group.ts";
 import {
-  type Call,
   type FollowerMessage,
   type LeaderMessage,
   type NodeId,
   nodeOf,
+  type RaftCall,
   type RaftSettings,
 } from "./types.ts";
 import type { OutgoingMessage } from "./unsent-messages.ts";
@@ -94,7 +94,7 @@ export function sendToFollower(g: Group, context: StepContext, node: NodeId, mes
   send(g, context, { lane: "follower", node, message });
 }
 
-export function sendCall(g: Group, context: StepContext, message: Call): void {
+export function sendCall(g: Group, context: StepContext, message: RaftCall): void {
   send(g, context, { lane: "call", node: nodeOf(message.to), message });
 }
 

@@ -42,7 +42,7 @@ import { baseMoved, onRead } from "./send-batches.ts";
 import { electionTimeout, type StepContext, saved } from "./step-context.ts";
 import { adoptTerm, stepDown } from "./step-down.ts";
 import { onTransfer } from "./transfer.ts";
-import type { Call, FollowerMessage, LeaderMessage, NodeId } from "./types.ts";
+import type { FollowerMessage, LeaderMessage, NodeId, RaftCall } from "./types.ts";
 import { onChange } from "./voters.ts";
 
 /** Handles an input from the driver. */
@@ -184,7 +184,7 @@ export function stepLeaderMessage(
 }
 
 /** Handles a call: a message, such as a vote request, that is sent outside replication sessions. */
-export function stepCall(g: Group, call: Call, context: StepContext): void {
+export function stepCall(g: Group, call: RaftCall, context: StepContext): void {
   g.activeAtMs = context.nowMs;
   switch (call.kind) {
     case "vote":

@@ -147,7 +147,7 @@ interface CallHeader extends Header {
 }
 
 /** Messages outside sessions, batched per node. They may be lost, repeated or late. */
-export type Call =
+export type RaftCall =
   /** Requests a vote or a pre-vote. A request for a pre-vote carries the current term, and doesn't raise it. */
   | (CallHeader & { readonly kind: "vote"; readonly pre: boolean; readonly last: LogEnd })
   | (CallHeader & {

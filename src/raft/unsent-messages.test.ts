@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Call, FollowerMessage, LeaderMessage } from "./types.ts";
+import type { FollowerMessage, LeaderMessage, RaftCall } from "./types.ts";
 import { type OutgoingMessage, UnsentMessages } from "./unsent-messages.ts";
 
 const group = 1;
@@ -15,16 +15,16 @@ const following = (id: number): LeaderMessage => ({ kind: "following", group, te
 const batches = (id: number): LeaderMessage => ({ kind: "batches", group, term: 1, id, commit: 1, batches: [] });
 const commit = (end: number): LeaderMessage => ({ kind: "commit", group, term: 1, commit: end });
 const notLeader = (): LeaderMessage => ({ kind: "notLeader", group, term: 1, leader: null });
-const vote = (term: number, pre: boolean): Call => {
+const vote = (term: number, pre: boolean): RaftCall => {
   return { kind: "vote", group, term, from: self, to: other, pre, last: { term: 1, end: 1 } };
 };
-const lead = (to: string): Call => ({ kind: "lead", group, term: 1, from: self, to });
+const lead = (to: string): RaftCall => ({ kind: "lead", group, term: 1, from: self, to });
 
 const up = (node: string, ...messages: FollowerMessage[]): OutgoingMessage[] =>
   messages.map((message) => ({ lane: "leader", node, message }));
 const down = (node: string, ...messages: LeaderMessage[]): OutgoingMessage[] =>
   messages.map((message) => ({ lane: "follower", node, message }));
-const call = (node: string, ...messages: Call[]): OutgoingMessage[] =>
+const call = (node: string, ...messages: RaftCall[]): OutgoingMessage[] =>
   messages.map((message) => ({ lane: "call", node, message }));
 
 const cases: readonly { name: string; sent: readonly OutgoingMessage[]; kept: readonly OutgoingMessage[] }[] = [

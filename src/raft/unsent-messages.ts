@@ -5,13 +5,13 @@
  * the flow-control window limits.
  * @module
  */
-import type { Call, FollowerMessage, LeaderMessage, NodeId } from "./types.ts";
+import type { FollowerMessage, LeaderMessage, NodeId, RaftCall } from "./types.ts";
 
 /** A message to another node. */
 export type OutgoingMessage =
   | { readonly lane: "leader"; readonly node: NodeId; readonly message: FollowerMessage }
   | { readonly lane: "follower"; readonly node: NodeId; readonly message: LeaderMessage }
-  | { readonly lane: "call"; readonly node: NodeId; readonly message: Call };
+  | { readonly lane: "call"; readonly node: NodeId; readonly message: RaftCall };
 
 /** Messages that wait for a save, in order. */
 export class UnsentMessages {
@@ -80,7 +80,7 @@ function isSupersededToFollower(earlier: LeaderMessage, later: LeaderMessage): b
  * A call is a message outside any session, such as a vote request. Only the latest call of each kind is kept: it
  * carries the current state, and calls may be lost anyway.
  */
-function isSupersededCall(earlier: Call, later: Call): boolean {
+function isSupersededCall(earlier: RaftCall, later: RaftCall): boolean {
   if (earlier.kind !== later.kind || earlier.to !== later.to) return false;
   const isVote = earlier.kind === "vote" || earlier.kind === "voted";
   return !isVote || ("pre" in later && earlier.pre === later.pre);

@@ -212,7 +212,7 @@ export class MachineLoader {
     this.#next = index + 1;
     if (kind === BatchKind.leaderChange) this.termStarts = [...this.termStarts, { term, index }];
     if (kind === BatchKind.voters) this.voters = decodeVoters(payload);
-    if (kind === BatchKind.closed) this.closedAt = index;
+    if (kind === BatchKind.deleting) this.closedAt = index;
     this.#machine.apply(batch, payload);
   }
 }

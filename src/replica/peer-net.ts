@@ -3,7 +3,7 @@
  * @module
  */
 import type { Hello } from "../raft/inputs.ts";
-import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
+import type { FollowerMessage, LeaderMessage, NodeId, RaftCall } from "../raft/types.ts";
 
 /** Batches of another node's log. */
 export interface StoredRange {
@@ -25,7 +25,7 @@ export interface PeerNet {
   toLeader(to: NodeId, number: number, messages: readonly FollowerMessage[]): void;
   /** Batches arrive in the order in which they were sent. Other messages may overtake them. */
   toFollower(hello: Hello, messages: readonly LeaderMessage[]): void;
-  call(to: NodeId, calls: readonly Call[]): void;
+  call(to: NodeId, calls: readonly RaftCall[]): void;
   /**
    * Reads stored batches of another node's log, from index `from` on. The first batch may exceed `maxBytes`.
    * @throws {Error}

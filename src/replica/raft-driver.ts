@@ -17,7 +17,7 @@ import { wakes } from "../raft/early-calls.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
 import { RaftNode } from "../raft/node.ts";
-import type { BatchInfo, Call, FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "../raft/types.ts";
+import type { BatchInfo, FollowerMessage, LeaderMessage, NodeId, RaftCall, ReplicaId } from "../raft/types.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
 import { loadGroup, storedVoters } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
@@ -218,7 +218,7 @@ export class RaftDriver implements GroupDriver {
     }
   }
 
-  called(from: NodeId, calls: readonly Call[]): void {
+  called(from: NodeId, calls: readonly RaftCall[]): void {
     this.submit({ kind: "called", from, calls });
     // The core keeps these calls until the replicas are loaded.
     for (const call of calls) if (wakes(call)) this.#groups.get(call.group)?.wake();

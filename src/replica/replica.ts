@@ -263,7 +263,7 @@ export class Replica implements ReplicaMachine {
   /** Closes the stream's log, and resolves with its end offset. Nothing more can be appended, whichever node leads. */
   async end(): Promise<number> {
     try {
-      await this.append({ kind: BatchKind.closed, payload: new Uint8Array(0), recordCount: 0, freesSpace: true });
+      await this.append({ kind: BatchKind.deleting, payload: new Uint8Array(0), recordCount: 0, freesSpace: true });
     } catch (error) {
       if (!(error instanceof ClosedError)) throw error;
       await this.whenCommitted(error.end - 1);

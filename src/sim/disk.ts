@@ -289,7 +289,7 @@ function blocks(bytes: number): number {
 }
 
 /** A call that has not taken effect yet. */
-interface Call {
+interface DiskCall {
   /** Applies the call completely, partly or not at all when the process is killed. */
   readonly killed: () => void;
 }
@@ -302,7 +302,7 @@ const syncing: readonly [number, number] = [0.1, 8];
 /** The disk as one process uses it. The process may be killed at any time while a call is in flight. */
 export class ProcessDisk implements Disk {
   readonly #disk: SimDisk;
-  readonly #calls = new Set<Call>();
+  readonly #calls = new Set<DiskCall>();
   readonly #open = new Set<SimFile>();
   isAlive = true;
   /** Called before each call, with its name and path. */
@@ -415,7 +415,7 @@ export class ProcessDisk implements Disk {
     if (random.chance(faults.writeBackFails)) this.#disk.failWriteBack();
     const [least, most] = durationMs;
     const takesMs = this.#disk.slowness * least * (most / least) ** random.fraction();
-    const call: Call = { killed };
+    const call: DiskCall = { killed };
     this.#calls.add(call);
     return new Promise<T>((resolve, reject) => {
       timeline.after(takesMs, () => {

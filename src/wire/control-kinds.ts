@@ -131,7 +131,7 @@ export const controlKinds = {
     fromMessage: ({ token }) => token,
     change: (facts, fence) => ({ ...facts, fence }),
   }),
-  closed: { number: BatchKind.closed },
+  deleting: { number: BatchKind.deleting },
   final: { number: BatchKind.final, feature: "lifecycle" },
   archived: stateChange({
     number: BatchKind.archived,

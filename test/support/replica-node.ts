@@ -12,11 +12,11 @@ import type { DataFolder, GroupLog } from "../../src/log/state/types.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import type { Hello } from "../../src/raft/inputs.ts";
 import {
-  type Call,
   type FollowerMessage,
   type LeaderMessage,
   lanSettings,
   nodeOf,
+  type RaftCall,
   type ReplicaId,
   replicaId,
 } from "../../src/raft/types.ts";
@@ -101,7 +101,7 @@ export class SilentNet implements PeerNet {
   readonly opened: Hello[] = [];
   readonly said: FollowerMessage[] = [];
   readonly answered: LeaderMessage[] = [];
-  readonly calls: Call[] = [];
+  readonly calls: RaftCall[] = [];
 
   open(_to: string, hello: Hello): void {
     this.opened.push(hello);
@@ -111,7 +111,7 @@ export class SilentNet implements PeerNet {
     this.said.push(...messages);
   }
 
-  call(_to: string, calls: readonly Call[]): void {
+  call(_to: string, calls: readonly RaftCall[]): void {
     this.calls.push(...calls);
   }
 
@@ -194,7 +194,7 @@ export class ReplicaNode {
   }
 
   /** Delivers calls of other replicas, outside sessions. */
-  hears(...calls: readonly Call[]): void {
+  hears(...calls: readonly RaftCall[]): void {
     for (const call of calls) this.driver.called(nodeOf(call.from), [call]);
   }
 

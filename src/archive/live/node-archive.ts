@@ -22,7 +22,7 @@ import type { Activity, ArchiveContext, ArchiveCounts } from "./context.ts";
 import { ObjectCache } from "./object-cache.ts";
 import { Ownership } from "./ownership.ts";
 import { Survey } from "./survey.ts";
-import { Sweep } from "./sweep.ts";
+import { ObjectSweep } from "./sweep.ts";
 
 export interface NodeArchiveOptions extends Pick<ArchiveContext, "store" | "clock" | "time" | "pause" | "broken"> {
   readonly cacheBytes: number;
@@ -67,7 +67,7 @@ export class NodeArchive implements StreamArchive {
   readonly #problems = new Map<Activity, Problem & { readonly notifiedAtMs: number }>();
   #streams: LocalStreams | undefined;
   #survey: Survey | undefined;
-  #sweep: Sweep | undefined;
+  #sweep: ObjectSweep | undefined;
   #isStopped = false;
 
   constructor(options: NodeArchiveOptions) {
@@ -93,7 +93,7 @@ export class NodeArchive implements StreamArchive {
       logs.isServing() && streams.catalogue.archiveId !== undefined && catalogue.replica?.leadership.kind === "here";
     const shortenedIndex = () => streams.catalogue.shortenedIndex;
     this.#survey = new Survey(this.#context, streams, logs);
-    this.#sweep = new Sweep(
+    this.#sweep = new ObjectSweep(
       this.#context,
       { isSweeper, shortenedIndex, survey: this.#survey },
       this.#options.sweepIntervalMs,

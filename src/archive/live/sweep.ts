@@ -39,7 +39,7 @@ const checkMaxIntervalMs = 60_000;
 const checksPerInterval = 10;
 const removalsAtOnce = 4;
 
-export class Sweep {
+export class ObjectSweep {
   /** The end of the last sweep that this node knows of. */
   lastAtMicros: number | undefined;
   readonly #context: ArchiveContext;

@@ -7,7 +7,7 @@ import { metaGroup } from "../../offline/check/streams-seen.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import { metaChangesJson } from "../../wire/control-payload.ts";
 import { JsonPrinter } from "../read/json-printer.ts";
-import { hex, kindName, messageOf, timeOf } from "./stream-facts.ts";
+import { hex, kindName, messageOf, timeOf } from "./log-summary.ts";
 
 /** One batch as `inspect --batch` prints it. Its records are formatted as by `read --json`. */
 export function batchView(batch: StoredBatch, { file, position }: BatchPlace): object {

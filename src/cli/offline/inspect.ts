@@ -20,9 +20,9 @@ import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { batchView } from "./batch-view.ts";
 import { JournalFacts } from "./frame-facts.ts";
+import { hex, LogSummary, timeOf } from "./log-summary.ts";
 import { plainLines } from "./plain-text.ts";
 import { isCorrupt } from "./report.ts";
-import { hex, StreamFacts, timeOf } from "./stream-facts.ts";
 import { checkWithProgress } from "./verify.ts";
 
 export interface InspectOptions {
@@ -36,7 +36,7 @@ export interface InspectOptions {
 /** Facts collected during the check of the folder. */
 interface Collected {
   readonly journal: JournalFacts;
-  readonly streams: Map<number, StreamFacts>;
+  readonly streams: Map<number, LogSummary>;
   /** Batches with the requested index, by stream. */
   readonly batches: Map<number, object>;
 }
@@ -48,7 +48,7 @@ export async function inspectFolder(folder: string, options: InspectOptions): Pr
   }
   const collected: Collected = { journal: new JournalFacts(), streams: new Map(), batches: new Map() };
   const visit = (batch: StoredBatch, place: BatchPlace) => {
-    const facts = collected.streams.get(batch.group) ?? new StreamFacts();
+    const facts = collected.streams.get(batch.group) ?? new LogSummary();
     collected.streams.set(batch.group, facts);
     facts.visit(batch, place);
     if (batch.index === options.batch) collected.batches.set(batch.group, batchView(batch, place));
@@ -70,7 +70,7 @@ function viewOf(checked: CheckedFolder, collected: Collected, options: InspectOp
   if (options.stream === undefined) return folderView(checked, collected, options.frames === true);
   const log = chosen(checked, options.stream);
   const { group } = log.known;
-  if (options.batch === undefined) return streamView(checked, log, collected.streams.get(group) ?? new StreamFacts());
+  if (options.batch === undefined) return streamView(checked, log, collected.streams.get(group) ?? new LogSummary());
   const batch = collected.batches.get(group);
   if (batch) return batch;
   const { base } = log.known;
@@ -140,7 +140,7 @@ function journalView({ ring, isClean }: CheckedJournal, facts: JournalFacts, wit
   };
 }
 
-function streamView(checked: CheckedFolder, log: CheckedLog, facts: StreamFacts): object {
+function streamView(checked: CheckedFolder, log: CheckedLog, facts: LogSummary): object {
   const { known, segments, end, tailBatches, batches, records, bytes } = log;
   const { group, logNumber, base, flushed } = known;
   return {

@@ -20,7 +20,7 @@ import type { Token } from "../common/token.ts";
 import type { NewStreamSettings } from "./append.ts";
 import { appendBatch } from "./append.ts";
 import type { AppendBatch } from "./appender.ts";
-import type { AppendQueue, sendPipelined } from "./pipeline.ts";
+import type { AppendQueue, sendPipelined } from "./pipelined-sender.ts";
 import { type PooledProducer, releaseProducer, takeProducer } from "./producer-pool.ts";
 
 /** The position of appended records. */
@@ -58,7 +58,7 @@ interface Batch {
   unstored?: RequestError | undefined;
 }
 
-export type Pipeline = typeof sendPipelined;
+export type PipelinedSender = typeof sendPipelined;
 
 /** Limits of a batch. By default a node accepts 10,000 records and 3.9 MiB. */
 const batchMaxRecords = 5_000;
@@ -74,7 +74,7 @@ export interface OutboxOptions {
   /** Aborts when the client is closed. Later appends are rejected. */
   readonly closed: SharedAbort;
   readonly token: Token | undefined;
-  readonly pipeline: Pipeline | undefined;
+  readonly pipeline: PipelinedSender | undefined;
 }
 
 export class Outbox {
@@ -306,7 +306,7 @@ export class Outbox {
   }
 
   /** Never rejects. */
-  async #sendPipelined(pipeline: Pipeline, producer: PooledProducer, abandoned: AbortSignal): Promise<void> {
+  async #sendPipelined(pipeline: PipelinedSender, producer: PooledProducer, abandoned: AbortSignal): Promise<void> {
     const { client, stream, token } = this.#options;
     const queue: AppendQueue<Waiting> = {
       bytes: () => this.#waitingBytes,

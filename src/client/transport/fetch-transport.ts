@@ -56,7 +56,7 @@ export const messageMaxBytes = 16 << 20;
 const streamType = "application/connect+proto";
 const timedOut = "the response took too long";
 
-interface Call {
+interface FetchCall {
   readonly url: string;
   readonly type: string;
   readonly body: PostRequest["body"];
@@ -162,7 +162,7 @@ export class CallLimit {
 }
 
 /** @throws {ConnectError} The node or a proxy rejected the request. */
-async function open(call: Call, post: Post, token: Token | undefined): Promise<PostResponse> {
+async function open(call: FetchCall, post: Post, token: Token | undefined): Promise<PostResponse> {
   const { url, type, body, header, timeoutMs, signal, bearer } = call;
   const headers = new Headers(header);
   headers.set("content-type", type);

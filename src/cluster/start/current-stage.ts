@@ -8,7 +8,7 @@ import type { DataFolder } from "../../log/state/types.ts";
 import type { Membership } from "../../membership/membership.ts";
 import type { TokenChanges } from "../../peer/leader-rpcs.ts";
 import type { PeerSessions } from "../../peer/peer-service.ts";
-import type { Sweep } from "../../placement/sweep.ts";
+import type { DormantSweep } from "../../placement/sweep.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
@@ -40,7 +40,7 @@ interface Replicating extends Joining {
 interface Routing extends Replicating {
   readonly streams: LocalStreams;
   readonly routed: ClusterStreams;
-  readonly sweep: Sweep;
+  readonly sweep: DormantSweep;
 }
 
 interface Serving extends Routing {

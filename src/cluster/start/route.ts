@@ -7,14 +7,14 @@ import { systemClock } from "../../host/clock.ts";
 import { Forward } from "../../peer/forward.ts";
 import { askWhetherReads } from "../../peer/health.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
-import { Sweep } from "../../placement/sweep.ts";
+import { DormantSweep } from "../../placement/sweep.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
 import { ClusterStreams } from "../../routing/cluster-streams.ts";
 import { Contacts } from "../../routing/contacts.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
-import { Readiness } from "../readiness.ts";
+import { ReadinessCheck } from "../readiness.ts";
 import { recordFoundingLevel } from "./founding-level.ts";
 import type { Replicating } from "./replicate.ts";
 
@@ -24,8 +24,8 @@ export interface Routing extends Replicating {
   readonly routed: ClusterStreams;
   readonly forward: Forward;
   readonly reconciler: Reconciler;
-  readonly sweep: Sweep;
-  readonly readiness: Readiness;
+  readonly sweep: DormantSweep;
+  readonly readiness: ReadinessCheck;
 }
 
 /** A restarted node waits this long for a leader of `_meta`, then starts serving without one. */
@@ -56,7 +56,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     regained: (peer) => sweep.regained(peer),
   });
   disposal.defer("streams", () => contacts.stop());
-  let readiness: Readiness | undefined;
+  let readiness: ReadinessCheck | undefined;
   const routed = new ClusterStreams({
     local: streams,
     peers: forward,
@@ -92,7 +92,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
   // A node that can't read its catalogue never catches up, so its start would wait for ever.
   await fault.race(streams.caughtUp());
   await recordFoundingLevel(replicating, streams);
-  readiness = new Readiness({
+  readiness = new ReadinessCheck({
     node,
     meta: () => driver.core.group(metaGroup),
     clock: systemClock,
@@ -113,9 +113,9 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
   return { ...replicating, streams, routed, forward, reconciler, sweep, readiness };
 }
 
-function startSweep(replicating: Replicating, streams: LocalStreams, routed: ClusterStreams): Sweep {
+function startSweep(replicating: Replicating, streams: LocalStreams, routed: ClusterStreams): DormantSweep {
   const { options, clusterId, driver, logs, others } = replicating;
-  const sweep = new Sweep({
+  const sweep = new DormantSweep({
     driver,
     isObserver: options.cluster.role === "observer",
     streams: {

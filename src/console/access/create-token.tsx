@@ -5,7 +5,7 @@ import { checkStreamPattern } from "../../model/stream-pattern.ts";
 import type { CreateTokenResponse, GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { api } from "../core/api.ts";
 import { type May, type Operation, useMay } from "../core/caller.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { Button } from "../ui/button.tsx";
 import { Dialog, FormDialog } from "../ui/dialog.tsx";
 import { Checkbox, Field } from "../ui/field.tsx";
@@ -37,7 +37,7 @@ export function CreateToken({ caller, onCreated, onClose }: CreateTokenProps): V
   const offered = operations.filter((operation) => may(operation));
   const allow = offered.filter((operation) => chosen.includes(operation));
   const needsStreams = !allow.every(isOnCluster);
-  async function create(call: Call): Promise<void> {
+  async function create(call: RequestOptions): Promise<void> {
     const streams = needsStreams ? itemsIn(patterns.replace(/\s/g, ",")) : [];
     checkScope(may, allow, streams);
     const askedS = secondsIn(lifetime);

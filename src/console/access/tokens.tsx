@@ -8,7 +8,7 @@ import { useState } from "preact/hooks";
 import type { AccessToken, GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { api } from "../core/api.ts";
 import { useMay } from "../core/caller.ts";
-import { type Call, useQuery } from "../core/query.ts";
+import { type RequestOptions, useQuery } from "../core/query.ts";
 import { hrefWith, navigate, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
 import { Button } from "../ui/button.tsx";
@@ -133,7 +133,7 @@ interface RevokeTokenProps {
 
 function RevokeToken({ token, isOwn, onClose }: RevokeTokenProps): VNode {
   const { id, allow, streams, creator, expires } = token;
-  async function revoke(call: Call): Promise<void> {
+  async function revoke(call: RequestOptions): Promise<void> {
     await api.access.revokeToken({ id }, call);
     toast(`Revoked token ${id}`);
   }

@@ -10,7 +10,7 @@ import type { GetNodeReportsResponse, NodeReport } from "../../wire/gen/tailrace
 import { toMicros } from "../../wire/timestamp.ts";
 import { api } from "../core/api.ts";
 import { isOnline } from "../core/caller.ts";
-import { type Call, isVisible, liveMs, type Query, useQuery } from "../core/query.ts";
+import { isVisible, liveMs, type Query, type RequestOptions, useQuery } from "../core/query.ts";
 import { useStore } from "../core/store.ts";
 import { History, type Point } from "./history.ts";
 
@@ -53,7 +53,7 @@ export function useSnapshot(): Query<Snapshot> {
   return { data: data && { ...data, isStale, isLate: data.isLate || data === overdue }, error };
 }
 
-async function loadSnapshot(call: Call): Promise<Snapshot> {
+async function loadSnapshot(call: RequestOptions): Promise<Snapshot> {
   if (latest !== undefined && performance.now() - latest.atMs < sampleMinMs) return latest.snapshot;
   const askedAtMs = performance.now();
   const { reports, now } = await loadReports(call);
@@ -72,7 +72,7 @@ async function loadSnapshot(call: Call): Promise<Snapshot> {
 }
 
 /** Long lists of names make large responses. The findings need them only while streams lack a leader or replicas. */
-async function loadReports(call: Call): Promise<GetNodeReportsResponse> {
+async function loadReports(call: RequestOptions): Promise<GetNodeReportsResponse> {
   const hasAllNames = wantsAllNames;
   const response = await api.debug.getNodeReports({ namesMax: hasAllNames ? namesMax : shownNamesMax }, call);
   wantsAllNames = response.reports.some(

@@ -7,7 +7,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { counted } from "../../base/units.ts";
 import { useMay } from "../core/caller.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { Button } from "../ui/button.tsx";
 import { FormDialog } from "../ui/dialog.tsx";
 import { toast } from "../ui/toast.tsx";
@@ -60,7 +60,7 @@ const deletionEffects = {
 };
 
 function DeleteDialog<Item extends Consumer>({ kind, item, onClose }: ChangeProps<Item>): VNode {
-  async function remove(call: Call): Promise<void> {
+  async function remove(call: RequestOptions): Promise<void> {
     await kind.delete(item, call);
     toast(`Deleted ${kind.noun} ${item.name}`);
   }

@@ -2,7 +2,7 @@
  * Loads one page of cursors or groups. The API has no filter, so a search reads the list until its page is full.
  * @module
  */
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import type { Consumer, ConsumerKind } from "./consumer.ts";
 
 const pageRowsMax = 50;
@@ -20,7 +20,7 @@ export interface PageRequest {
 export async function loadPage<Item extends Consumer>(
   kind: ConsumerKind<Item>,
   { stream, pageToken: firstToken, filter }: PageRequest,
-  call: Call,
+  call: RequestOptions,
 ): Promise<{ items: Item[]; nextPageToken: string }> {
   if (filter === "") return await kind.list({ stream, pageToken: firstToken, pageSize: pageRowsMax }, call);
   const part = filter.toLowerCase();

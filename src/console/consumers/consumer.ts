@@ -4,7 +4,7 @@
  */
 import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { api } from "../core/api.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 
 export type Consumer = Cursor | Group;
 
@@ -17,11 +17,11 @@ export interface ListRequest {
 
 export interface ConsumerKind<Item extends Consumer> {
   readonly noun: "cursor" | "group";
-  list(request: ListRequest, call: Call): Promise<{ items: Item[]; nextPageToken: string }>;
+  list(request: ListRequest, call: RequestOptions): Promise<{ items: Item[]; nextPageToken: string }>;
   /** The three calls below are bound to the id of the item's stream. */
-  get(item: Item, call: Call): Promise<Item | undefined>;
-  set(item: Item, offset: bigint, call: Call): Promise<unknown>;
-  delete(item: Item, call: Call): Promise<unknown>;
+  get(item: Item, call: RequestOptions): Promise<Item | undefined>;
+  set(item: Item, offset: bigint, call: RequestOptions): Promise<unknown>;
+  delete(item: Item, call: RequestOptions): Promise<unknown>;
   progressOf(item: Item): Progress;
 }
 

@@ -13,7 +13,7 @@ import type { Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
 import { useMay } from "../core/caller.ts";
-import { type Call, liveMs, useQuery } from "../core/query.ts";
+import { liveMs, type RequestOptions, useQuery } from "../core/query.ts";
 import { href, hrefWith, route as url } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
 import { Preview } from "../records/preview.tsx";
@@ -137,7 +137,12 @@ export function LetterList({ group }: { readonly group: Group }): VNode {
   );
 }
 
-async function load(group: Group, before: string, previous: Listing | undefined, call: Call): Promise<Listing> {
+async function load(
+  group: Group,
+  before: string,
+  previous: Listing | undefined,
+  call: RequestOptions,
+): Promise<Listing> {
   if (!/^\d*$/.test(before)) {
     const message = `Cannot list the dead letters before "${before}": that is not an offset.`;
     throw new RequestError("refused", Code.InvalidArgument, message);

@@ -8,7 +8,7 @@ import { whenAnswered } from "../../client/common/retry.ts";
 import { atOffset } from "../../client/read/reader.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { utf8Of } from "../records/bytes.ts";
 import { readMaxBytes, readPage } from "../records/read-page.ts";
 import type { StreamRecord } from "../records/record.ts";
@@ -39,7 +39,7 @@ const pageReadsMax = 32;
 const readMaxRecords = 1_000;
 
 /** Searches backwards from `endOffset`, until the page is full or has used up its reads. */
-export async function findLetters(route: Route, endOffset: number, call: Call): Promise<LetterPage> {
+export async function findLetters(route: Route, endOffset: number, call: RequestOptions): Promise<LetterPage> {
   const logStart = Number(route.deadLetters.logStart);
   const letters: Letter[] = [];
   let startOffset = endOffset;
@@ -63,7 +63,7 @@ export async function findLetters(route: Route, endOffset: number, call: Call): 
 }
 
 /** The letters that `route` knows of, the oldest first. A letter that fails again meanwhile is not among them. */
-export async function* lettersFrom(route: Route, offset: number, call: Call): AsyncGenerator<Letter> {
+export async function* lettersFrom(route: Route, offset: number, call: RequestOptions): AsyncGenerator<Letter> {
   const endOffset = Number(route.deadLetters.highWatermark);
   let next = Math.max(offset, Number(route.deadLetters.logStart));
   while (next < endOffset) {
@@ -74,14 +74,14 @@ export async function* lettersFrom(route: Route, offset: number, call: Call): As
 }
 
 /** Undefined if there is no such record, or if it belongs to another group. */
-export async function letterAt(route: Route, offset: number, call: Call): Promise<Letter | undefined> {
+export async function letterAt(route: Route, offset: number, call: RequestOptions): Promise<Letter | undefined> {
   const { logStart, highWatermark } = route.deadLetters;
   if (!(Number.isInteger(offset) && offset >= logStart && offset < highWatermark)) return undefined;
   const [record] = (await read(route, offset, offset + 1, call)).records;
   return record && letterOf(route, record);
 }
 
-function read({ deadLetters }: Route, offset: number, endOffset: number, call: Call) {
+function read({ deadLetters }: Route, offset: number, endOffset: number, call: RequestOptions) {
   return readPage(deadLetters, { start: atOffset(offset), endOffset, maxRecords: readMaxRecords }, call);
 }
 

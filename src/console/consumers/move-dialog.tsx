@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { formatCount } from "../../base/units.ts";
 import { Consistency, type PositionSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { api } from "../core/api.ts";
-import { type Call, liveMs, useQuery } from "../core/query.ts";
+import { liveMs, type RequestOptions, useQuery } from "../core/query.ts";
 import { parseOffset, parsePosition } from "../records/position.ts";
 import { FormDialog } from "../ui/dialog.tsx";
 import { Choice, Field } from "../ui/field.tsx";
@@ -46,7 +46,7 @@ export function MoveDialog<Item extends Consumer>({ kind, item, onClose }: Chang
   );
   const gone = `Cannot move ${kind.noun} "${item.name}": it was deleted.`;
 
-  async function move(call: Call): Promise<void> {
+  async function move(call: RequestOptions): Promise<void> {
     const offset = plan.data?.target.offset;
     if (offset === undefined) return;
     // SetCursor and SetGroup would create a consumer that doesn't exist.
@@ -136,7 +136,7 @@ function positionOf(destination: Destination, texts: { offset: string; time: str
   }
 }
 
-async function resolve({ stream, streamId }: Consumer, start: Position, call: Call) {
+async function resolve({ stream, streamId }: Consumer, start: Position, call: RequestOptions) {
   const request = { stream, streamId, start, maxRecords: 1, consistency: Consistency.LINEARIZABLE };
   const { batches, nextOffset, logStart } = await api.log.read(request, call);
   return { offset: batches[0]?.startOffset ?? nextOffset, logStart, appendTime: batches[0]?.appendTime };

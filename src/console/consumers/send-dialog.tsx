@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { counted, formatCount } from "../../base/units.ts";
-import { type Call, useQuery } from "../core/query.ts";
+import { type RequestOptions, useQuery } from "../core/query.ts";
 import { readBounds } from "../records/read-page.ts";
 import { FormDialog } from "../ui/dialog.tsx";
 import { Checkbox } from "../ui/field.tsx";
@@ -32,7 +32,7 @@ export function SendDialog({ route, letters, obstacle, onClose }: SendDialogProp
   const plan = useQuery<Plan>(async (call, previous) => previous ?? (await planOf(route, letters, call)), []);
   const total = plan.data?.total;
 
-  async function send(call: Call): Promise<void> {
+  async function send(call: RequestOptions): Promise<void> {
     if (plan.data === undefined) return;
     let done = progress ?? { sent: 0, repeated: 0, letterOffset: 0, copyOffset: plan.data.copyOffset };
     const marks: string[] = [];
@@ -108,7 +108,7 @@ interface Plan {
   readonly copyOffset: bigint;
 }
 
-async function planOf(route: Route, letters: SendDialogProps["letters"], call: Call): Promise<Plan> {
+async function planOf(route: Route, letters: SendDialogProps["letters"], call: RequestOptions): Promise<Plan> {
   let [known, unknown] = [0, 0];
   for await (const { origin } of letters === "all" ? lettersFrom(route, 0, call) : letters) {
     if (origin) known++;

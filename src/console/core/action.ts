@@ -2,11 +2,11 @@ import { ConnectError } from "@connectrpc/connect";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { toRequestError } from "../../client/common/errors.ts";
 import { responseMaxMs } from "../../client/common/retry.ts";
-import { type Call, lastFailure, refresh } from "./query.ts";
+import { lastFailure, type RequestOptions, refresh } from "./query.ts";
 
 export interface Action {
   /** Resolves with whether the work succeeded. Does nothing while earlier work runs. */
-  run(work: (call: Call) => Promise<unknown>): Promise<boolean>;
+  run(work: (call: RequestOptions) => Promise<unknown>): Promise<boolean>;
   readonly isRunning: boolean;
   /** The failure of the latest work: a `RequestError`, or the `Error` that the work threw for invalid input. */
   readonly error: Error | undefined;
@@ -17,7 +17,7 @@ export function useAction(): Action {
   const [state, setState] = useState<Pick<Action, "isRunning" | "error">>({ isRunning: false, error: undefined });
   const own = useMemo(() => ({ stop: new AbortController(), isRunning: false }), []);
   useEffect(() => () => own.stop.abort(), []);
-  async function run(work: (call: Call) => Promise<unknown>): Promise<boolean> {
+  async function run(work: (call: RequestOptions) => Promise<unknown>): Promise<boolean> {
     if (own.isRunning) return false;
     own.isRunning = true;
     setState({ isRunning: true, error: undefined });

@@ -17,7 +17,7 @@ export const liveMs = 2_000;
 const retryMs = 1_000;
 
 /** Pass these options to each call of a query or an action. */
-export interface Call {
+export interface RequestOptions {
   readonly signal: AbortSignal;
   readonly timeoutMs: number;
 }
@@ -62,7 +62,7 @@ export function refresh(): void {
  * @param load Gets its previous result for the same inputs, from which it can compute rates.
  */
 export function useQuery<T>(
-  load: (call: Call, previous: T | undefined) => Promise<T>,
+  load: (call: RequestOptions, previous: T | undefined) => Promise<T>,
   inputs: readonly unknown[],
   options: QueryOptions = {},
 ): Query<T> {
@@ -78,7 +78,7 @@ export function useQuery<T>(
 
 /** Loads until the signal aborts, and retries transient failures. It rests while the view is hidden. */
 export async function poll<T>(
-  load: (call: Call, previous: T | undefined) => Promise<T>,
+  load: (call: RequestOptions, previous: T | undefined) => Promise<T>,
   report: (query: Query<T>) => void,
   { signal, everyMs, timeoutMs = responseMaxMs }: QueryOptions & { readonly signal: AbortSignal },
 ): Promise<void> {

@@ -6,7 +6,7 @@ import { isJsonType } from "../../model/content-type.ts";
 import { newThrowawayId } from "../../model/throwaway-id.ts";
 import { HeaderSchema, type Record, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { Button } from "../ui/button.tsx";
 import { FormDialog } from "../ui/dialog.tsx";
 import { Checkbox, Field } from "../ui/field.tsx";
@@ -49,7 +49,7 @@ export function AppendDialog({ stream, original, onClose }: AppendDialogProps): 
   const isFenced = stream.fence.length > 0;
   const reserved = original?.fields.headers.filter(isReserved).map(({ name }) => name) ?? [];
 
-  async function append({ signal }: Call): Promise<void> {
+  async function append({ signal }: RequestOptions): Promise<void> {
     const keyBytes = bytesOf(key, "The key");
     const record: Record = {
       ...base,

@@ -2,7 +2,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { formatBytes, formatRecords } from "../../base/units.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { FormDialog } from "../ui/dialog.tsx";
 import { Checkbox, Choice, Field } from "../ui/field.tsx";
 import { toast } from "../ui/toast.tsx";
@@ -28,7 +28,7 @@ export function DownloadDialog({ stream, matches, onClose, ...proposed }: Downlo
   const [isFiltered, setFiltered] = useState(true);
   const [progress, setProgress] = useState<Progress & { readonly share: number }>();
 
-  async function save(call: Call): Promise<void> {
+  async function save(call: RequestOptions): Promise<void> {
     const [first, last] = [parsePosition(from.trim() || "earliest"), parsePosition(until.trim() || "latest")];
     const bounds = await readBounds(stream, call);
     const start = await offsetOf(stream, first, bounds, call);

@@ -5,7 +5,7 @@
 import { noDigest, type StartPosition } from "../../client/read/reader.ts";
 import { Form } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { api } from "../core/api.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { recordsIn, type StreamRecord } from "./record.ts";
 
 export const pageMaxRecords = 50;
@@ -44,7 +44,7 @@ export interface RecordPage {
 }
 
 /** Makes one call. The page has fewer records than requested if they are large. */
-export async function readPage(stream: StreamName, request: PageRequest, call: Call): Promise<RecordPage> {
+export async function readPage(stream: StreamName, request: PageRequest, call: RequestOptions): Promise<RecordPage> {
   const { start, maxRecords = pageMaxRecords } = request;
   const endOffset = request.endOffset === undefined ? undefined : BigInt(request.endOffset);
   const response = await api.log.read(
@@ -76,7 +76,7 @@ export async function readPage(stream: StreamName, request: PageRequest, call: C
 }
 
 /** An empty page at the end of the stream. */
-export function readBounds(stream: StreamName, call: Call): Promise<RecordPage> {
+export function readBounds(stream: StreamName, call: RequestOptions): Promise<RecordPage> {
   return readPage(stream, { start: { case: "latest", value: true } }, call);
 }
 
@@ -85,7 +85,7 @@ export async function offsetOf(
   stream: StreamName,
   start: StartPosition,
   bounds: RecordPage,
-  call: Call,
+  call: RequestOptions,
 ): Promise<number> {
   const offset =
     start.case === "offset"

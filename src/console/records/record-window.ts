@@ -10,7 +10,7 @@ import { atOffset, type StartPosition } from "../../client/read/reader.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { totalBytesOf } from "../../wire/stream-size.ts";
 import { api } from "../core/api.ts";
-import { type Call, lastFailure } from "../core/query.ts";
+import { lastFailure, type RequestOptions } from "../core/query.ts";
 import { Store } from "../core/store.ts";
 import type { Matcher } from "./filter.ts";
 import { offsetOf, pageMaxRecords, readBounds, readMaxBytes, readPage, type StreamName } from "./read-page.ts";
@@ -87,7 +87,7 @@ export class RecordWindow {
   }
 
   /** Searches until the state says why it has ended. After a failure or an abort, the next call continues. */
-  async search(call: Call): Promise<void> {
+  async search(call: RequestOptions): Promise<void> {
     const isForward = this.anchor.kind === "from";
     let { contents, logStart, highWatermark } = await this.#begin(call);
     let stepRecords = this.#firstStepRecords;
@@ -178,7 +178,7 @@ export class RecordWindow {
   }
 
   /** Finds the bounds of the stream, and the offset of the anchor. */
-  async #begin(call: Call): Promise<{ contents: Contents; logStart: number; highWatermark: number }> {
+  async #begin(call: RequestOptions): Promise<{ contents: Contents; logStart: number; highWatermark: number }> {
     const { anchor } = this;
     const bounds = await readBounds(this.#stream, call);
     const { logStart, highWatermark } = bounds;

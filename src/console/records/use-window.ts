@@ -1,6 +1,6 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RequestError } from "../../client/common/errors.ts";
-import { type Call, isVisible, liveMs, poll } from "../core/query.ts";
+import { isVisible, liveMs, poll, type RequestOptions } from "../core/query.ts";
 import { useStore } from "../core/store.ts";
 import { pageMaxRecords } from "./read-page.ts";
 import type { RecordWindow, WindowState } from "./record-window.ts";
@@ -32,7 +32,7 @@ export function useWindow(window: RecordWindow, { wantsTail, highWatermark }: Wi
     setError(undefined);
     if (task === undefined) return;
     const stop = new AbortController();
-    const run = (call: Call) => (task === "search" ? window.search(call) : window.follow(call.signal));
+    const run = (call: RequestOptions) => (task === "search" ? window.search(call) : window.follow(call.signal));
     void poll(run, (query) => setError(query.error), { signal: stop.signal });
     return () => stop.abort();
   }, [window, task]);

@@ -7,7 +7,7 @@ import type { RequestError } from "../../client/common/errors.ts";
 import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { api, bearerToken, nodeUrl } from "../core/api.ts";
 import { caller, isOnline, isSuspended } from "../core/caller.ts";
-import { type Call, isRejection, lastFailure, poll, type Query, refresh } from "../core/query.ts";
+import { isRejection, lastFailure, poll, type Query, type RequestOptions, refresh } from "../core/query.ts";
 import { Store } from "../core/store.ts";
 
 const checkEveryMs = 5_000;
@@ -58,7 +58,7 @@ export function hasToken({ subject }: GetCallerResponse): boolean {
 }
 
 /** Turns a token into a session cookie, which scripts can't read. */
-export async function signIn(pasted: string, call: Call): Promise<void> {
+export async function signIn(pasted: string, call: RequestOptions): Promise<void> {
   const token = tokenIn(pasted);
   const headers = { authorization: `Bearer ${token}` };
   const data = await api.access.getCaller({}, { ...call, headers });
@@ -76,7 +76,7 @@ export async function signIn(pasted: string, call: Call): Promise<void> {
 }
 
 /** Forgets the token. The caller is then anonymous, or the subject of the browser's certificate. */
-export async function signOut({ signal }: Call): Promise<void> {
+export async function signOut({ signal }: RequestOptions): Promise<void> {
   const hasCookie = bearerToken.value === undefined;
   bearerToken.set(undefined);
   if (hasCookie && !(await changeCookie({ method: "DELETE", signal }))) {

@@ -8,7 +8,7 @@ import { useState } from "preact/hooks";
 import { counted, formatCount } from "../../base/units.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { href, navigate } from "../core/route.ts";
 import { parseOffset } from "../records/position.ts";
 import { FormDialog } from "../ui/dialog.tsx";
@@ -26,7 +26,7 @@ export interface ChangeProps {
 
 export function FenceDialog({ stream: { name, id, fence }, onClose }: ChangeProps): VNode {
   const [token, setToken] = useState("");
-  async function send(call: Call): Promise<void> {
+  async function send(call: RequestOptions): Promise<void> {
     await api.log.fence({ stream: name, streamId: id, token: new TextEncoder().encode(token) }, call);
     toast(`Fenced ${name}.`);
   }
@@ -43,7 +43,7 @@ export function FenceDialog({ stream: { name, id, fence }, onClose }: ChangeProp
 }
 
 export function UnfenceDialog({ stream: { name, id, fence }, onClose }: ChangeProps): VNode {
-  async function send(call: Call): Promise<void> {
+  async function send(call: RequestOptions): Promise<void> {
     await api.log.fence({ stream: name, streamId: id }, call);
     toast(`Removed the fence of ${name}.`);
   }
@@ -74,7 +74,7 @@ export function CloseDialog({ stream, onClose }: ChangeProps): VNode {
   const { name, id: streamId } = stream;
   // If another writer takes the stream over meanwhile, the node rejects the close.
   const [fence] = useState(stream.fence);
-  async function send(call: Call): Promise<void> {
+  async function send(call: RequestOptions): Promise<void> {
     await api.streams.closeStream({ name, streamId, ...(fence.length > 0 && { fence }) }, call);
     toast(`Closed ${name}.`);
   }
@@ -95,7 +95,7 @@ export function TrimDialog({ stream, onClose }: ChangeProps): VNode {
   const typed = BigInt(parseOffset(text) ?? -1);
   const isValid = typed > logStart && typed <= highWatermark;
   const range = `an offset from ${formatCount(logStart + 1n)} to ${formatCount(highWatermark)}`;
-  async function send(call: Call): Promise<void> {
+  async function send(call: RequestOptions): Promise<void> {
     if (!isValid) throw new Error(`Cannot trim to "${text}". Give ${range}.`);
     await api.streams.trimStream({ name, streamId, logStart: typed }, call);
     toast(`Trimmed ${name} to offset ${formatCount(typed)}.`);
@@ -121,7 +121,7 @@ export function TrimDialog({ stream, onClose }: ChangeProps): VNode {
 export function DeleteDialog({ stream, onClose }: ChangeProps): VNode {
   const { name, id: streamId, highWatermark } = stream;
   const consumers = useConsumers(stream);
-  async function send(call: Call): Promise<void> {
+  async function send(call: RequestOptions): Promise<void> {
     await api.streams.deleteStream({ name, streamId }, call);
     toast(`Deleted ${name}.`);
     navigate(href("streams"));

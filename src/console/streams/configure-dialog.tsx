@@ -8,7 +8,7 @@ import { givenSettings, settingsMessage } from "../../wire/settings.ts";
 import { totalBytesOf } from "../../wire/stream-size.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { api } from "../core/api.ts";
-import { type Call, useQuery } from "../core/query.ts";
+import { type RequestOptions, useQuery } from "../core/query.ts";
 import { FormDialog } from "../ui/dialog.tsx";
 import { Checkbox } from "../ui/field.tsx";
 import { Notice } from "../ui/notice.tsx";
@@ -34,7 +34,7 @@ export function ConfigureDialog({ stream, onClose }: ChangeProps): VNode {
   const lower = lowerRetention(before, texts);
   const isLower = lower.retentionAgeS + lower.retentionBytes > 0;
 
-  async function save(call: Call): Promise<void> {
+  async function save(call: RequestOptions): Promise<void> {
     const typed = parseSettings(Object.fromEntries(rows.map(({ name }) => [name, texts[name]?.trim() || "none"])));
     const changed = rows.filter(({ name }) => typed[name] !== before[name]).map(({ name }) => [name, typed[name]]);
     if (changed.length === 0) return;
@@ -49,7 +49,7 @@ export function ConfigureDialog({ stream, onClose }: ChangeProps): VNode {
   }
 
   /** Keeps the user's edits, and fails so that the user sees the other change before saving over it. */
-  async function takeNewerSettings(call: Call): Promise<never> {
+  async function takeNewerSettings(call: RequestOptions): Promise<never> {
     const newer = present((await api.streams.getStream({ name: seen.name }, call)).stream, "a stream");
     if (newer.id !== seen.id) throw new Error("The stream was deleted and created again. Open it again.");
     const [old, now] = [textsOf(seen), textsOf(newer)];

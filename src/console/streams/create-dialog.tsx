@@ -5,7 +5,7 @@ import { nameFault, streamNameHint } from "../../model/stream-name.ts";
 import { settingsMessage } from "../../wire/settings.ts";
 import { api } from "../core/api.ts";
 import { caller, useMay } from "../core/caller.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { href, navigate } from "../core/route.ts";
 import { Button } from "../ui/button.tsx";
 import { FormDialog } from "../ui/dialog.tsx";
@@ -34,7 +34,7 @@ function CreateDialog({ proposed, onClose }: { readonly proposed: string; readon
   const may = useMay();
   const [typed, setTyped] = useState(proposed);
   const [texts, setTexts] = useState<SettingTexts>({});
-  async function create(call: Call): Promise<void> {
+  async function create(call: RequestOptions): Promise<void> {
     const name = typed.trim();
     const fault = nameFault(name);
     if (fault !== undefined) throw new Error(`Cannot create the stream: ${fault}. ${streamNameHint}.`);

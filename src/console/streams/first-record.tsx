@@ -11,7 +11,7 @@ import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api, nodeUrl } from "../core/api.ts";
 import { caller, type May } from "../core/caller.ts";
-import { type Call, useQuery } from "../core/query.ts";
+import { type RequestOptions, useQuery } from "../core/query.ts";
 import { href } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
 import { Preview } from "../records/preview.tsx";
@@ -130,7 +130,7 @@ function Arrivals(): VNode {
 }
 
 /** The last records of a stream that has some. The user may have changed the name in the command. */
-async function loadArrived(call: Call, previous: Arrived | null | undefined): Promise<Arrived | null> {
+async function loadArrived(call: RequestOptions, previous: Arrived | null | undefined): Promise<Arrived | null> {
   const { streams } = await api.streams.listStreams({ pageSize: watchedStreamsMax }, call);
   const filled = streams.filter((each) => recordCount(each) > 0n);
   const stream = filled.find(({ id }) => id === previous?.stream.id) ?? filled[0];

@@ -8,7 +8,7 @@ import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { totalBytesOf } from "../../wire/stream-size.ts";
 import { api } from "../core/api.ts";
 import { useMay } from "../core/caller.ts";
-import { type Call, liveMs, type Query, useQuery } from "../core/query.ts";
+import { liveMs, type Query, type RequestOptions, useQuery } from "../core/query.ts";
 import { recordCount } from "./stream-values.tsx";
 
 export interface Consumers {
@@ -93,7 +93,7 @@ export function RoutedGroups({ stream }: { readonly stream: string }): VNode | n
   );
 }
 
-async function routedTo(stream: string, call: Call): Promise<{ names: string[]; isComplete: boolean }> {
+async function routedTo(stream: string, call: RequestOptions): Promise<{ names: string[]; isComplete: boolean }> {
   const names: string[] = [];
   let pageToken = "";
   for (let pages = 0; pages < routePagesMax; pages++) {

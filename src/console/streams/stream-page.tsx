@@ -8,7 +8,7 @@ import { totalBytesOf } from "../../wire/stream-size.ts";
 import { StreamConsumers } from "../consumers/stream-consumers.tsx";
 import { api } from "../core/api.ts";
 import { useMay } from "../core/caller.ts";
-import { type Call, liveMs, useQuery } from "../core/query.ts";
+import { liveMs, type RequestOptions, useQuery } from "../core/query.ts";
 import { href, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
 import { StreamRecords } from "../records/stream-records.tsx";
@@ -85,7 +85,7 @@ function ViewedStream({ name }: { readonly name: string }): VNode {
   );
 }
 
-async function load(name: string, previous: Live | undefined, call: Call): Promise<Live | undefined> {
+async function load(name: string, previous: Live | undefined, call: RequestOptions): Promise<Live | undefined> {
   const { stream } = await api.streams.getStream({ name }, call);
   return stream && { stream, samples: sample([stream], previous?.samples) };
 }

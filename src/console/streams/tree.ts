@@ -5,7 +5,7 @@
  */
 import type { ListStreamsResponse, Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { type Samples, sample } from "./rate.ts";
 
 /** The part of the tree that the URL selects. */
@@ -44,7 +44,7 @@ const openRowsMax = 20;
 /** How many levels are skipped because they hold nothing but one prefix. */
 const descentsMax = 4;
 
-export async function loadTree(place: Place, earlier: Tree | undefined, call: Call): Promise<Tree> {
+export async function loadTree(place: Place, earlier: Tree | undefined, call: RequestOptions): Promise<Tree> {
   const { search: nameContains, pageToken } = place;
   const open = place.open.slice(-openMax);
   const list = (prefix: string) =>

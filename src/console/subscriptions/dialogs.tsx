@@ -7,7 +7,7 @@ import { useState } from "preact/hooks";
 import { counted } from "../../base/units.ts";
 import type { Subscription } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { api } from "../core/api.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { href, navigate } from "../core/route.ts";
 import { parseTime, timeHint } from "../records/position.ts";
 import { Button } from "../ui/button.tsx";
@@ -80,7 +80,7 @@ function SecretDialog({ name, secret, onClose }: NewSecret & { readonly onClose:
 }
 
 export function RotateDialog({ subscription: { name, previousSecretUntil }, onSecret, onClose }: ChangeProps): VNode {
-  async function rotate(call: Call): Promise<void> {
+  async function rotate(call: RequestOptions): Promise<void> {
     const { secret } = await api.push.rotateSecret({ name }, call);
     onSecret({ name, secret });
   }
@@ -100,7 +100,7 @@ export function ReplayDialog({ subscription, onClose }: ChangeProps): VNode {
   const { name, deadLetterStream, deadLetterStreamHidden } = subscription;
   const [source, setSource] = useState<"time" | "letters">("time");
   const [time, setTime] = useState("");
-  async function replay(call: Call): Promise<void> {
+  async function replay(call: RequestOptions): Promise<void> {
     const records = source === "time" ? { from: parseTime(time) } : { deadLetters: true };
     await api.push.replaySubscription({ name, ...records }, call);
     toast(`Replaying ${name}`);
@@ -129,7 +129,7 @@ export function ReplayDialog({ subscription, onClose }: ChangeProps): VNode {
 }
 
 export function DeleteDialog({ subscription: { name, lag, delayed }, onClose }: ChangeProps): VNode {
-  async function remove(call: Call): Promise<void> {
+  async function remove(call: RequestOptions): Promise<void> {
     await api.push.deleteSubscription({ name }, call);
     toast(`Deleted subscription ${name}`);
     navigate(href("subscriptions"));

@@ -5,7 +5,7 @@ import { checkStreamPattern } from "../../model/stream-pattern.ts";
 import type { Subscription } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { api } from "../core/api.ts";
 import { type May, useMay } from "../core/caller.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { timeHint } from "../records/position.ts";
 import { FormDialog } from "../ui/dialog.tsx";
 import { Checkbox, Field, type FieldProps } from "../ui/field.tsx";
@@ -29,7 +29,7 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
   const [dropsHeaders, setDropsHeaders] = useState(false);
   const [takeOver, setTakeOver] = useState(false);
   const texts = { ...(subscription && textsOf(subscription)), ...edits };
-  async function save(call: Call): Promise<void> {
+  async function save(call: RequestOptions): Promise<void> {
     const request = requestOf({ ...edits, ...(subscription && { name: subscription.name }) }, { dropsHeaders });
     const { name } = request;
     if (subscription === undefined) await checkNew(request, may, call);
@@ -100,7 +100,11 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
 }
 
 /** SetSubscription would change a subscription that has this name. */
-async function checkNew({ name, streams }: { name: string; streams: string }, may: May, call: Call): Promise<void> {
+async function checkNew(
+  { name, streams }: { name: string; streams: string },
+  may: May,
+  call: RequestOptions,
+): Promise<void> {
   checkStreamPattern(streams, "streams");
   // The node would deny it too, but each denial is audited.
   const missing = (["read", "configure"] as const).find((operation) => !may(operation, streams));

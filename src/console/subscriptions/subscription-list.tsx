@@ -7,7 +7,7 @@ import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { Lag, type LagHistory, withLag } from "../consumers/lag.tsx";
 import { api } from "../core/api.ts";
 import { useIsAccessToken, useMay } from "../core/caller.ts";
-import { type Call, liveMs, useQuery } from "../core/query.ts";
+import { liveMs, type RequestOptions, useQuery } from "../core/query.ts";
 import { href, hrefWith, navigate, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
 import { Button } from "../ui/button.tsx";
@@ -79,7 +79,7 @@ export function SubscriptionList({ stream }: { readonly stream?: Stream }): VNod
   );
 }
 
-async function load(stream: string | undefined, previous: Listing | undefined, call: Call): Promise<Listing> {
+async function load(stream: string | undefined, previous: Listing | undefined, call: RequestOptions): Promise<Listing> {
   const { subscriptions, enabled } = await api.push.listSubscriptions({ pageSize }, call);
   const histories = new Map(previous?.rows.map(({ subscription, history }) => [subscription.name, history]));
   const rows = subscriptions

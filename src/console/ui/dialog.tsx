@@ -4,7 +4,7 @@ import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hook
 import { RequestError } from "../../client/common/errors.ts";
 import { useAction } from "../core/action.ts";
 import { isSuspended } from "../core/caller.ts";
-import type { Call } from "../core/query.ts";
+import type { RequestOptions } from "../core/query.ts";
 import { useStore } from "../core/store.ts";
 import { Button } from "./button.tsx";
 import { ErrorNotice, Notice } from "./notice.tsx";
@@ -49,7 +49,7 @@ export interface FormDialogProps extends DialogProps {
   /** The content shows how far the work is, and reports a cancellation. */
   readonly reportsProgress?: boolean;
   /** The dialog closes if this resolves, and shows the error if it throws. */
-  readonly onSubmit: (call: Call) => Promise<unknown>;
+  readonly onSubmit: (call: RequestOptions) => Promise<unknown>;
 }
 
 export function FormDialog(props: FormDialogProps): VNode {

@@ -6,7 +6,7 @@ import { setNewest } from "../../base/bounded-map.ts";
 import { type IpRange, readIpAddress, readIpRange } from "../../base/ip-address.ts";
 import { plainAddress } from "../../base/plain-address.ts";
 import type { Clock } from "../../host/clock.ts";
-import { type EndpointUrl, RejectedError } from "./endpoint.ts";
+import { type EndpointUrl, ForbiddenRequestError } from "./endpoint.ts";
 import { type GuardRules, judgeAddress, type Verdict } from "./guard.ts";
 
 export interface DestinationOptions {
@@ -115,20 +115,20 @@ function rejection(
   { host, port }: EndpointUrl,
   address: string,
   nodeId: string,
-): RejectedError {
+): ForbiddenRequestError {
   const allowed = `the --push-allow of node "${nodeId}"`;
   // With the address, a subscriber could map the private network through the node's name servers.
   const subject = host === address ? host : `an address of ${host}`;
   const never = (what: string) =>
-    new RejectedError(`${subject} is ${what}, which not even --push-allow permits`, "Use another URL");
+    new ForbiddenRequestError(`${subject} is ${what}, which not even --push-allow permits`, "Use another URL");
   switch (verdict) {
     case "private":
-      return new RejectedError(
+      return new ForbiddenRequestError(
         `${subject} is not public, and is not in ${allowed}`,
         'Use a public address, or have the operator add this one to --push-allow. On your own machine, run "tailrace dev --push"',
       );
     case "withoutTls":
-      return new RejectedError(
+      return new ForbiddenRequestError(
         `${subject} is not in ${allowed}, which plain HTTP requires`,
         "Use https://, or have the operator add the address to --push-allow",
       );

@@ -15,8 +15,8 @@ export interface EndpointUrl {
 }
 
 /** The node never sends this request. The message continues a sentence. */
-export class RejectedError extends HintedError {
-  override readonly name = "RejectedError";
+export class ForbiddenRequestError extends HintedError {
+  override readonly name = "ForbiddenRequestError";
 }
 
 const urlMaxCharacters = 8 << 10;
@@ -25,12 +25,17 @@ const urlHint = "Give a URL such as https://example.com/hook";
 /** @throws {RejectedError} */
 export function readEndpoint(text: string): EndpointUrl {
   if (text.length > urlMaxCharacters) {
-    throw new RejectedError(`the URL is longer than the limit of ${urlMaxCharacters} characters`, "Use a shorter URL");
+    throw new ForbiddenRequestError(
+      `the URL is longer than the limit of ${urlMaxCharacters} characters`,
+      "Use a shorter URL",
+    );
   }
-  if (!/^\s*https?:\/\//i.test(text)) throw new RejectedError("the URL must begin with https:// or http://", urlHint);
-  if (!URL.canParse(text)) throw new RejectedError("the URL has an invalid host or port", urlHint);
+  if (!/^\s*https?:\/\//i.test(text))
+    throw new ForbiddenRequestError("the URL must begin with https:// or http://", urlHint);
+  if (!URL.canParse(text)) throw new ForbiddenRequestError("the URL has an invalid host or port", urlHint);
   const url = new URL(text);
-  if (url.port === "0") throw new RejectedError("the URL has port 0", "Give the port on which the endpoint listens");
+  if (url.port === "0")
+    throw new ForbiddenRequestError("the URL has port 0", "Give the port on which the endpoint listens");
   const isTls = url.protocol === "https:";
   return { url, host: hostOf(url), port: Number(url.port || (isTls ? 443 : 80)), isTls };
 }
@@ -53,7 +58,7 @@ export function requestHead(
   const names = new Set<string>();
   for (const [name, value] of Object.entries(headers)) {
     if (!isHeaderName(name) || !isHeaderValue(value)) {
-      throw new RejectedError("a header is invalid", "Set the subscription's headers again");
+      throw new ForbiddenRequestError("a header is invalid", "Set the subscription's headers again");
     }
     names.add(name.toLowerCase());
     head += `${name}: ${value}\r\n`;

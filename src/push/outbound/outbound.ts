@@ -12,7 +12,7 @@ import type { Outbound, Post, PostOutcome } from "../types.ts";
 import { Connection, type Request, type Result } from "./connection.ts";
 import { type DestinationOptions, Destinations } from "./destinations.ts";
 import { type Dialled, dial } from "./dial.ts";
-import { RejectedError, readEndpoint, requestHead } from "./endpoint.ts";
+import { ForbiddenRequestError, readEndpoint, requestHead } from "./endpoint.ts";
 import { Pool } from "./pool.ts";
 
 /** A name that takes longer to resolve passes `check`. */
@@ -54,7 +54,7 @@ export class GuardedOutbound implements Outbound {
       const lookup = this.#destinations.addressesOf(endpoint).finally(() => this.#checks--);
       await waitAtMost(this.#clock, lookup, checkMaxMs);
     } catch (error) {
-      if (error instanceof RejectedError) throw invalidField("url", error.message, error.todo);
+      if (error instanceof ForbiddenRequestError) throw invalidField("url", error.message, error.todo);
     }
   }
 

@@ -4,11 +4,11 @@
  */
 import { unreachable } from "../../base/assert.ts";
 import { type Group, upstreamOf } from "../group.ts";
-import type { Call, FollowerMessage, LeaderMessage } from "../types.ts";
+import type { FollowerMessage, LeaderMessage, RaftCall } from "../types.ts";
 import { describeBatch, leaderName, shortName } from "./batches.ts";
 
 /** Describes a message without its sender. */
-export function describeMessage(message: FollowerMessage | LeaderMessage | Call): string {
+export function describeMessage(message: FollowerMessage | LeaderMessage | RaftCall): string {
   const { kind } = message;
   switch (kind) {
     case "fetch": {

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { type Group, isMajority } from "../group.ts";
-import type { Batch, Call, ReplicaId } from "../types.ts";
+import type { Batch, RaftCall, ReplicaId } from "../types.ts";
 
 /** A running replica. */
 export interface Seen {
@@ -30,7 +30,7 @@ export class Invariants {
   }
 
   /** Checks that a replica votes once in a term. A vote request counts as the sender's vote for itself. */
-  called(call: Call): void {
+  called(call: RaftCall): void {
     const isVote = (call.kind === "voted" && call.granted && !call.pre) || (call.kind === "vote" && !call.pre);
     if (!isVote) return;
     const { group, from } = call;

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Hello } from "../inputs.ts";
-import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../types.ts";
+import type { FollowerMessage, LeaderMessage, NodeId, RaftCall } from "../types.ts";
 
 /** A session. `up` is the direction from the follower to the leader. */
 export interface Session {
@@ -24,7 +24,7 @@ export type Cargo =
   | { readonly lane: "up"; readonly session: Session; readonly control: "open" | "close" }
   | { readonly lane: "down"; readonly session: Session; readonly message: LeaderMessage }
   | { readonly lane: "down"; readonly session: Session; readonly control: "opened" | "close" }
-  | { readonly lane: "call"; readonly message: Call };
+  | { readonly lane: "call"; readonly message: RaftCall };
 
 /** A message in flight. */
 export interface Parcel {

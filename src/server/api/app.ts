@@ -20,8 +20,8 @@ import { createRpcFront } from "../front/rpc/rpc.ts";
 import { WebRequest } from "../front/web-request.ts";
 import { type AnyResponse, WebResponse } from "../front/web-response.ts";
 import { traceIdOf } from "../service/call/call.ts";
-import { Gate, type GateOptions } from "./gate.ts";
 import { Mounting } from "./mounting.ts";
+import { type OriginCheckOptions, OriginChecks } from "./origin-checks.ts";
 import { createHono } from "./router.ts";
 
 export interface App {
@@ -32,7 +32,7 @@ export interface App {
   close(maxMs: number): Promise<void>;
 }
 
-export interface AppOptions extends GateOptions {
+export interface AppOptions extends OriginCheckOptions {
   readonly registry: Registry;
   readonly version: string;
   readonly proxies: TrustedProxies | undefined;
@@ -45,7 +45,7 @@ type Serve = (request: WebRequest) => Response | Promise<AnyResponse> | undefine
 export function createApp(api: FrontContext, options: AppOptions): App {
   const rpcs = createRpcFront(api);
   const pages = createPages(options.registry, options.version);
-  const gate = new Gate(api, options);
+  const origins = new OriginChecks(api, options);
   const mounting = new Mounting(api, options.proxies);
   const hono = createHono();
 
@@ -106,7 +106,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
   }
 
   function serveRpc(request: WebRequest): Response | undefined {
-    const early = gate.responseTo(request, "rpc");
+    const early = origins.responseTo(request, "rpc");
     if (early !== undefined) return early;
     request.isAnswered = true;
     rpcs.serve(request.exchange);
@@ -114,7 +114,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
   }
 
   function serveOther(request: WebRequest, serve: () => ReturnType<Serve>): ReturnType<Serve> {
-    return gate.responseTo(request, "other") ?? serve();
+    return origins.responseTo(request, "other") ?? serve();
   }
 
   /** Sends the response that `serve` returns, unless a front has answered the request itself. */
@@ -125,7 +125,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     try {
       result = serve();
     } catch (error) {
-      result = gate.errorResponse(request, error);
+      result = origins.errorResponse(request, error);
     }
     if (result instanceof Promise || !request.isAnswered) void send(request, result);
   }
@@ -137,7 +137,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     try {
       response = await result;
     } catch (error) {
-      response = gate.errorResponse(request, error);
+      response = origins.errorResponse(request, error);
     }
     if (request.isAnswered) return;
     try {

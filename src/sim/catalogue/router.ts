@@ -8,7 +8,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { AssertionError } from "../../base/assert.ts";
 import { sleep } from "../../base/sleep.ts";
 import { defaultLimits as limits } from "../../model/limits.ts";
-import { Sweep } from "../../placement/sweep.ts";
+import { DormantSweep } from "../../placement/sweep.ts";
 import { nodeOf } from "../../raft/types.ts";
 import { reportEnds } from "../../replica/log-ends.ts";
 import { ClusterStreams } from "../../routing/cluster-streams.ts";
@@ -74,10 +74,10 @@ export class Router {
     });
   }
 
-  #startSweep(): Sweep {
+  #startSweep(): DormantSweep {
     const { node: self, streams, logs, driver } = this.#process;
     const { nodes } = this.#world;
-    const sweep = new Sweep({
+    const sweep = new DormantSweep({
       driver,
       isObserver: nodes.some(({ id, isObserver }) => id === self && isObserver),
       streams: {

@@ -10,11 +10,11 @@ import type { Group } from "../../raft/group.ts";
 import type { GroupInput, Input } from "../../raft/inputs.ts";
 import {
   type BatchInfo,
-  type Call,
   type FollowerMessage,
   type LeaderMessage,
   type NodeId,
   nodeOf,
+  type RaftCall,
   type RaftSettings,
   type ReplicaId,
 } from "../../raft/types.ts";
@@ -337,7 +337,7 @@ export class Invariants {
     if (g && "term" in message) this.#factsOf(g.group).promises.term(g.self, message.term);
   }
 
-  #called(call: Call, groupOf: GroupOf): void {
+  #called(call: RaftCall, groupOf: GroupOf): void {
     const g = groupOf(call.group);
     if (!g) return;
     const { promises } = this.#factsOf(call.group);
@@ -455,7 +455,7 @@ export class Invariants {
  * Checks that no replica grants a pre-vote to a candidate whose log is behind its own (Ongaro's thesis, section 9.6).
  * Otherwise terms would be wasted on elections that can't succeed. Only immediate responses are checked.
  */
-function checkPreVotes(node: NodeId, calls: readonly Call[], effects: readonly Effect[], groupOf: GroupOf): void {
+function checkPreVotes(node: NodeId, calls: readonly RaftCall[], effects: readonly Effect[], groupOf: GroupOf): void {
   const sent = effects.flatMap((effect) => (effect.kind === "call" ? effect.calls : []));
   for (const call of calls) {
     const own = groupOf(call.group)?.log.last;

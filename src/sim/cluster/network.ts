@@ -6,7 +6,7 @@
  * @module
  */
 import type { Hello } from "../../raft/inputs.ts";
-import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../../raft/types.ts";
+import type { FollowerMessage, LeaderMessage, NodeId, RaftCall } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import type { PeerNet, StoredRange } from "../../replica/peer-net.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
@@ -82,7 +82,7 @@ interface Session {
 }
 
 /** The event that is counted for each kind of message. */
-export const messageNames: Readonly<Record<(FollowerMessage | LeaderMessage | Call)["kind"], string>> = {
+export const messageNames: Readonly<Record<(FollowerMessage | LeaderMessage | RaftCall)["kind"], string>> = {
   fetch: "message: fetch",
   ack: "message: ack",
   unfetch: "message: unfetch",
@@ -296,7 +296,7 @@ export class SimNetwork {
     }
   }
 
-  #call(from: Peer, to: NodeId, calls: readonly Call[]): void {
+  #call(from: Peer, to: NodeId, calls: readonly RaftCall[]): void {
     for (const call of calls) {
       this.#count(messageNames[call.kind]);
       this.trace?.(`${from.node} -> ${to} ${textOf(call)}`);
@@ -445,7 +445,7 @@ function linkOf(from: NodeId, to: NodeId): string {
 }
 
 /** One line about a message, for the trace. */
-function textOf(message: FollowerMessage | LeaderMessage | Call): string {
+function textOf(message: FollowerMessage | LeaderMessage | RaftCall): string {
   const { kind, ...fields } = message;
   const words = Object.entries(fields).map(([name, value]) => `${name}=${valueText(value)}`);
   return [kind, ...words].join(" ");

@@ -3,7 +3,7 @@
  * @module
  */
 import type { DataFolder } from "../../log/state/types.ts";
-import type { Sweep } from "../../placement/sweep.ts";
+import type { DormantSweep } from "../../placement/sweep.ts";
 import type { Peer } from "./network.ts";
 import type { ProcessClock } from "./process-clock.ts";
 import type { ProcessServices, SimStream } from "./stream.ts";
@@ -17,7 +17,7 @@ export interface Process extends Peer, ProcessServices {
   /** Groups that the process has learned of. */
   readonly known: Set<number>;
   /** Undefined in runs without dormancy, and while the process is starting. */
-  sweep?: Sweep | undefined;
+  sweep?: DormantSweep | undefined;
   /** Resolves when all earlier creations and deletions of groups are handled. */
   learning: Promise<void>;
 }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { Sweep, type SweptStream } from "../../placement/sweep.ts";
+import { DormantSweep, type SweptStream } from "../../placement/sweep.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
 import { reportEnds } from "../../replica/log-ends.ts";
 import type { Peer } from "./network.ts";
@@ -19,7 +19,7 @@ const wakeTriesMax = 25;
 /** Few, so that a comparison has several pages. */
 const endsPerPage = 2;
 
-export function sweepOf(world: World, process: Process, { sweepIntervalMs }: DormancyPlan): Sweep {
+export function sweepOf(world: World, process: Process, { sweepIntervalMs }: DormancyPlan): DormantSweep {
   const { groups, network } = world;
   const { driver, node: self } = process;
   const others = () => [...network.peers.values()].filter(({ node, isAlive }) => node !== self && isAlive);
@@ -30,7 +30,7 @@ export function sweepOf(world: World, process: Process, { sweepIntervalMs }: Dor
     if (!record || record.isDeleted) return undefined;
     return { id, nodes: placementOf(world, id), isDeleting: record.isDeleting };
   };
-  return new Sweep({
+  return new DormantSweep({
     driver,
     intervalMs: sweepIntervalMs,
     isObserver: true,

@@ -29,13 +29,13 @@ export function isSameBatchId(one: BatchId | undefined, other: BatchId | undefin
 }
 
 /** A call of a client. */
-interface Call {
+interface ClientCall {
   readonly client: number;
   readonly stream: string;
   readonly invoked: Moment;
 }
 
-export interface AppendOperation extends Call {
+export interface AppendOperation extends ClientCall {
   readonly kind: "append";
   readonly value: string;
   /** Number of records, at least 1. */
@@ -101,7 +101,7 @@ interface Unknown {
 }
 
 /** Sets the fence token. After an empty token is set, only appends without a token are accepted. */
-export interface FenceOperation extends Call {
+export interface FenceOperation extends ClientCall {
   readonly kind: "fence";
   /** Identifies the control batch that this operation writes. */
   readonly value: string;
@@ -109,7 +109,7 @@ export interface FenceOperation extends Call {
   readonly outcome: { readonly kind: "ok"; readonly returned: Moment; readonly nextOffset: number } | Failed | Unknown;
 }
 
-export interface ReadOperation extends Call {
+export interface ReadOperation extends ClientCall {
   readonly kind: "read";
   /** First offset to read. If it falls inside a batch, the whole batch is returned. */
   readonly from: number;

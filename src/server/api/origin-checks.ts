@@ -23,19 +23,19 @@ const loggedOriginsMax = 20;
 /** Stands for all calls that are rejected because of their origin. */
 const foreignPage: Endpoint = { name: "unknown", pattern: "page of another origin", needs: { of: "admission" } };
 
-export interface GateOptions {
+export interface OriginCheckOptions {
   readonly origins: PageOrigins;
   /** If set, only these proxies and this machine may send requests. */
   readonly onlyFrom: TrustedProxies | undefined;
   readonly logger: Logger;
 }
 
-export class Gate {
+export class OriginChecks {
   readonly #api: FrontContext;
-  readonly #options: GateOptions;
+  readonly #options: OriginCheckOptions;
   readonly #logged = new Set<string>();
 
-  constructor(api: FrontContext, options: GateOptions) {
+  constructor(api: FrontContext, options: OriginCheckOptions) {
     this.#api = api;
     this.#options = options;
   }

@@ -7,7 +7,7 @@ import { PushEndpointSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.t
 import type { Subscription } from "./subscriptions.ts";
 import type { PushKeys } from "./types.ts";
 
-export interface Endpoint {
+export interface PushTarget {
   readonly url: string;
   readonly headers: readonly { readonly name: string; readonly value: string }[];
   readonly secret: Uint8Array;
@@ -21,7 +21,7 @@ type Identity = Pick<Subscription, "name" | "id">;
 export function sealEndpoint(
   keys: PushKeys,
   subscription: Identity,
-  { url, headers, secret, previousSecret }: Endpoint,
+  { url, headers, secret, previousSecret }: PushTarget,
 ): Pick<Subscription, "sealed" | "origin" | "headerNames"> {
   const message = create(PushEndpointSchema, { url, headers: [...headers], secret, previousSecret });
   return {
@@ -32,7 +32,7 @@ export function sealEndpoint(
 }
 
 /** Undefined if the node lacks the key that has sealed it. */
-export function openEndpoint(keys: PushKeys, subscription: Subscription): Endpoint | undefined {
+export function openEndpoint(keys: PushKeys, subscription: Subscription): PushTarget | undefined {
   const plain = keys.open(subscription.sealed, contextOf(subscription));
   return plain && fromBinary(PushEndpointSchema, plain);
 }

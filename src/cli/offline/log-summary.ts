@@ -7,6 +7,8 @@ import { fromMicros } from "../../wire/timestamp.ts";
 import { isoOf } from "../common/iso-of.ts";
 
 export function kindName(kind: BatchKind): string {
+  // Scripts know this kind by its name in the protocol.
+  if (kind === BatchKind.deleting) return "closed";
   return Object.entries(BatchKind).find(([, value]) => value === kind)?.[0] ?? String(kind);
 }
 
@@ -35,7 +37,7 @@ export interface ProducerPlace {
 }
 
 /** Collects a log's state from its batches, which must come in order. */
-export class StreamFacts {
+export class LogSummary {
   readonly checkpoints: CheckpointPlace[] = [];
   /** The number of batches of each kind. */
   readonly kinds: Record<string, number> = {};

@@ -19,7 +19,7 @@ export class AbandonedError extends Error {
   override readonly name = "AbandonedError";
 }
 
-export class CallQueue {
+export class BlockingCalls {
   readonly #limits: CallQueueLimits;
   /** Starts each call that waits for a slot, oldest first. */
   readonly #waiting = new Set<() => void>();

@@ -6,7 +6,7 @@
 import { RecentValues } from "../base/recent-values.ts";
 import { Semaphore } from "../base/semaphore.ts";
 import { Waker } from "../base/waker.ts";
-import type { CatalogueEvent } from "../stream/catalogue.ts";
+import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 
 /**
  * Limit on a group's concurrent lease requests. With a higher limit, most workers would read records that are then

@@ -4,13 +4,13 @@
  * @module
  */
 
+import type { CatalogueView } from "../catalogue/catalogue.ts";
 import type { Clock } from "../host/clock.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import type { CatalogueView } from "../stream/catalogue.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { StoredStream } from "../wire/catalogue.ts";

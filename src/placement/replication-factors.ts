@@ -9,9 +9,9 @@
  */
 
 import { Deadlines } from "../base/deadlines.ts";
+import type { CatalogueView } from "../catalogue/catalogue.ts";
 import type { Clock } from "../host/clock.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
-import type { CatalogueView } from "../stream/catalogue.ts";
 import { initialFactorOf, type StoredStream } from "../wire/catalogue.ts";
 
 export interface ReplicationFactorsOptions {

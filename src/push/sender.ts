@@ -3,9 +3,10 @@
  * a deposed sender gets none, and its successor waits for the leases that remain.
  * @module
  */
+
+import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 import type { ConsumerName } from "../consumer/consumer-log.ts";
 import { PatternSet } from "../model/stream-pattern.ts";
-import type { CatalogueEvent } from "../stream/catalogue.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import type { Subscription as SubscriptionMessage } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { resealed } from "./changes.ts";

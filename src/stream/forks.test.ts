@@ -1,6 +1,7 @@
 /** Forks in the catalogue. Each change and checkpoint goes through its encoding. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Catalogue } from "../catalogue/catalogue.ts";
 import { ancestorsOf, draftLifetime, type Fork } from "../model/fork.ts";
 import {
   decodeCatalogue,
@@ -10,7 +11,6 @@ import {
   type MetaChange,
   noneChosen,
 } from "../wire/catalogue.ts";
-import { Catalogue } from "./catalogue.ts";
 
 const id = 1;
 const fork: Fork = {

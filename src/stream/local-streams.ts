@@ -10,6 +10,8 @@
  */
 
 import { present } from "../base/assert.ts";
+import type { Catalogue, CatalogueView } from "../catalogue/catalogue.ts";
+import { type CatalogueEvent, catalogueMaxBytes } from "../catalogue/catalogue.ts";
 import type { Clock } from "../host/clock.ts";
 import { limitExceeded } from "../model/errors.ts";
 import { draftLifetime } from "../model/fork.ts";
@@ -26,8 +28,6 @@ import { featuresOf, fewStreamsMax, type GatedFeature, type UseFeature } from ".
 import { CatalogueTokens, type TokenChanges } from "./access-tokens.ts";
 import { AgreedClock } from "./agreed-clock.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
-import type { Catalogue, CatalogueView } from "./catalogue.ts";
-import { type CatalogueEvent, catalogueMaxBytes } from "./catalogue.ts";
 import { consumerSettings, consumersName } from "./consumer-settings.ts";
 import { CreationRate } from "./creation-rate.ts";
 import { Expiry } from "./expiry.ts";

@@ -5,6 +5,7 @@
  */
 
 import { present } from "../base/assert.ts";
+import { Catalogue, type CatalogueEvent, differences, unreadable } from "../catalogue/catalogue.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { metaGroup, metaName } from "../model/stream-name.ts";
@@ -21,7 +22,6 @@ import {
 } from "../wire/catalogue.ts";
 import type { CheckpointState } from "../wire/checkpoint.ts";
 import { factsIn } from "../wire/control-kinds.ts";
-import { Catalogue, type CatalogueEvent, differences, unreadable } from "./catalogue.ts";
 import { builtInSettings } from "./settings.ts";
 
 export { metaGroup, metaName };

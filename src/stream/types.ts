@@ -7,6 +7,7 @@
  * @module
  */
 
+import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 import type { ArchiveList, ArchivePage } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
 import type { Fork } from "../model/fork.ts";
@@ -14,7 +15,6 @@ import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model
 import type { Span, WriteTrace } from "../model/trace.ts";
 import type { SegmentSize } from "../replica/types.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
-import type { CatalogueEvent } from "./catalogue.ts";
 
 /** The response to a committed append. */
 export interface Receipt {

@@ -1,4 +1,4 @@
-import { Catalogue } from "../../src/stream/catalogue.ts";
+import { Catalogue } from "../../src/catalogue/catalogue.ts";
 import { noneChosen, type StoredStream } from "../../src/wire/catalogue.ts";
 import type { GatedFeature } from "../../src/wire/features.ts";
 

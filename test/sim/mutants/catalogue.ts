@@ -41,7 +41,7 @@ export const catalogue: Mutants = {
       broken: "checkpoints are compact before the gate is set",
       rule: "compact-needs-the-gate",
       instead: "const isCompact = true;",
-      fails: "src/stream/catalogue-entries.test.ts > is compact only once",
+      fails: "src/catalogue/entries.test.ts > is compact only once",
     },
     {
       broken: "a replication factor changes without a mark",

@@ -13,10 +13,10 @@
  */
 
 import { settlesWithin, sleep } from "../../../base/sleep.ts";
+import type { CatalogueEvent } from "../../../catalogue/catalogue.ts";
 import type { Timer } from "../../../host/clock.ts";
 import { atField, TailraceError } from "../../../model/errors.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
-import type { CatalogueEvent } from "../../../stream/catalogue.ts";
 import type { BatchSlice, ReadRequest, ReadResult } from "../../../stream/types.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";

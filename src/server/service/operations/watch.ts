@@ -11,9 +11,9 @@
 import { create } from "@bufbuild/protobuf";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
+import type { CatalogueEvent } from "../../../catalogue/catalogue.ts";
 import { limitExceeded } from "../../../model/errors.ts";
 import { coversStream } from "../../../model/stream-pattern.ts";
-import type { CatalogueEvent } from "../../../stream/catalogue.ts";
 import {
   type StreamChange,
   StreamChangeSchema,

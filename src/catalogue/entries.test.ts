@@ -5,6 +5,7 @@ import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import fc from "../../test/support/properties.ts";
 import { creationOf } from "../replica/checkpoints.ts";
 import { emptyState } from "../replica/types.ts";
+import { builtInSettings } from "../stream/settings.ts";
 import {
   decodeCatalogue,
   encodeCatalogue,
@@ -18,7 +19,6 @@ import { decodeCompactStreams, encodeCompactStreams } from "../wire/compact-stre
 import { CatalogueSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";
 import { SplitCreation, splitCreation } from "../wire/split-creation.ts";
 import { type Catalogue, catalogueMaxBytes } from "./catalogue.ts";
-import { builtInSettings } from "./settings.ts";
 
 function creation(name: string, nodes: readonly string[], given = { disk: 1, factor: 0, start: 0, expiresAt: 0 }) {
   const voters = nodes.map((nodeId) => ({ nodeId, diskId: new Uint8Array(16).fill(given.disk), generation: 0 }));

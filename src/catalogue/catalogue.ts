@@ -21,7 +21,7 @@ import type {
 import { marked } from "../wire/catalogue.ts";
 import { archiveFeature, type GatedFeature } from "../wire/features.ts";
 import { withNewLifetimes } from "../wire/lifetime-changes.ts";
-import { CatalogueEntries } from "./catalogue-entries.ts";
+import { CatalogueEntries } from "./entries.ts";
 
 /**
  * Maximum size of all stream entries in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy

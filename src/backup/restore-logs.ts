@@ -22,7 +22,7 @@ import type { LogPosition } from "../log/state/types.ts";
 import type { ArchiveList } from "../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import type { PrefixDefaults, VersionedSettings } from "../model/stream-settings.ts";
-import { ArchiveSeen } from "../offline/check/archive-seen.ts";
+import { FactsSeen } from "../offline/check/facts-seen.ts";
 import { metaGroup, type StreamsSeen } from "../offline/check/streams-seen.ts";
 import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes, createdStateBytes, decodeCheckpoint, encodeCheckpoint } from "../wire/checkpoint.ts";
@@ -184,7 +184,7 @@ async function writePart(
 ): Promise<RestoredLog | undefined> {
   const { disk, folder, store, seen, tally } = context;
   const expiry = new ExpirySeen(log.archived?.first?.offset);
-  const [consumers, archive] = [new ConsumersSeen(ends), new ArchiveSeen()];
+  const [consumers, archive] = [new ConsumersSeen(ends), new FactsSeen()];
   let restored = log;
   const placed = await writeLog(disk, folder, {
     store,
@@ -222,7 +222,7 @@ function learn(seen: StreamsSeen, batches: readonly StoredBatch[]): void {
 }
 
 /** If a log has lost the batch with its last list, the manifest's list replaces it. So the archived records stay. */
-function withList({ list, logStart }: ArchiveSeen, archived: ArchiveList | undefined): NewBatch[] {
+function withList({ list, logStart }: FactsSeen, archived: ArchiveList | undefined): NewBatch[] {
   if (archived?.first === undefined || list?.version === archived.version) return [];
   const trim = controlKinds.trim.encode({ logStart: Math.max(logStart, archived.first.offset), baseIndex: 0 });
   const next = controlKinds.archived.encode({ ...archived, version: (list?.version ?? 0) + 1 });

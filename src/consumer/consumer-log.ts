@@ -8,10 +8,10 @@
 import { hash } from "node:crypto";
 import type { Clock } from "../host/clock.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
+import { shareOf, shareUsed } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
 import type { AgreedClock } from "../stream/agreed-clock.ts";
-import { shareOf, shareUsed } from "../stream/client-share.ts";
 import type { Stream } from "../stream/types.ts";
 import { idOf, kindOf } from "./key-index.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";

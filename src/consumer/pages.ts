@@ -13,8 +13,8 @@ import { present } from "../base/assert.ts";
 import { Deadlines } from "../base/deadlines.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
+import { shareOf } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
-import { shareOf } from "../stream/client-share.ts";
 import { decodePagesOwner, type StoredConsumerGroup } from "../wire/consumer-group.ts";
 import {
   type DelayedRecord,

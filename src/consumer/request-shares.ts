@@ -1,5 +1,5 @@
+import { shareOf, shareUsed } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
-import { shareOf, shareUsed } from "../stream/client-share.ts";
 import { retryAfterMs, waitingMax } from "./keyed-log.ts";
 
 /** Keeps each client within its share of the requests that wait at the leader of `_consumers`. */

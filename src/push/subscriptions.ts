@@ -6,9 +6,9 @@ import { type ConsumerLog, type ConsumerName, keyOf } from "../consumer/consumer
 import type { KeyedValues } from "../consumer/keyed-log.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
+import { shareOf, shareUsed } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
 import { coversStream, PatternSet } from "../model/stream-pattern.ts";
-import { shareOf, shareUsed } from "../stream/client-share.ts";
 import type { Stream } from "../stream/types.ts";
 import { decodeSubscription, encodeSubscription, type StoredSubscription } from "../wire/subscription.ts";
 

@@ -9,6 +9,7 @@ import { idleMachine } from "../../test/support/replica-node.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { policyLimits } from "../access/policy.ts";
 import { Catalogue, catalogueMaxBytes } from "../catalogue/catalogue.ts";
+import { tokenLimits } from "../catalogue/token-limits.ts";
 import { batchHeader, batchMaxBytes } from "../log/format/format.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { DataFolderError, NoSpaceError } from "../model/disk-errors.ts";
@@ -22,7 +23,6 @@ import { emptyState } from "../replica/types.ts";
 import { decodeMetaChange, noneChosen, type StoredPolicy, type StoredStream } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeCheckpoint } from "../wire/checkpoint.ts";
 import { CheckpointSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";
-import { tokenLimits } from "./access-tokens.ts";
 import type { LocalStreams } from "./local-streams.ts";
 import { builtInSettings } from "./settings.ts";
 

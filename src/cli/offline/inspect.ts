@@ -8,7 +8,7 @@ import { formatVersion } from "../../log/format/format.ts";
 import type { ReplayedGroup } from "../../log/journal/journal-replay.ts";
 import { keptBytesOf } from "../../model/archive-list.ts";
 import type { StoredBatch } from "../../model/batch.ts";
-import type { ArchiveSeen } from "../../offline/check/archive-seen.ts";
+import type { FactsSeen } from "../../offline/check/facts-seen.ts";
 import type { CheckedFolder } from "../../offline/check/folder-check.ts";
 import type { CheckedJournal } from "../../offline/check/journal-check.ts";
 import type { PlacedFrame } from "../../offline/check/journal-frames.ts";
@@ -181,7 +181,7 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: LogSummary):
 }
 
 /** The archived records, as the log lists them. */
-function archiveView(seen: ArchiveSeen | undefined): object {
+function archiveView(seen: FactsSeen | undefined): object {
   if (seen?.list === undefined) return {};
   const { list, logStart, offsets } = seen;
   return { logStart, archive: { version: list.version, ...offsets, bytes: keptBytesOf(list) } };

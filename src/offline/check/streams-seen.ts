@@ -8,7 +8,7 @@ import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredRepli
 import type { GatedFeature } from "../../wire/features.ts";
 import { archiveFeature, featuresOf, lifecycle } from "../../wire/features.ts";
 import { withNewLifetimes } from "../../wire/lifetime-changes.ts";
-import { ArchiveSeen } from "./archive-seen.ts";
+import { FactsSeen } from "./facts-seen.ts";
 
 export { metaGroup };
 
@@ -43,7 +43,7 @@ export class StreamsSeen {
   /** The gated features that the catalogue lists, or that a batch needs. */
   readonly features = new Set<GatedFeature>();
   /** The archive of each stream, according to the intact prefix of its log. */
-  readonly archives = new Map<number, ArchiveSeen>();
+  readonly archives = new Map<number, FactsSeen>();
   #archiveId: Uint8Array | undefined;
 
   /** Undefined if the cluster has never used an archive, or if its id is lost. */
@@ -82,8 +82,8 @@ export class StreamsSeen {
     return this.stream(group)?.creation.name;
   }
 
-  #archiveOf(group: number): ArchiveSeen {
-    const seen = this.archives.get(group) ?? new ArchiveSeen();
+  #archiveOf(group: number): FactsSeen {
+    const seen = this.archives.get(group) ?? new FactsSeen();
     this.archives.set(group, seen);
     return seen;
   }

@@ -3,11 +3,12 @@
  * it has forks.
  * @module
  */
+
+import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { type StreamSettings, settingsInUse } from "../../../model/stream-settings.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
-import { withDefaults } from "../../../stream/prefix-defaults.ts";
 import { featuresOf } from "../../../wire/features.ts";
 import type { ForkStreamRequest } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { Call } from "../call/call.ts";

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import { hasDueTimes } from "../../../model/due-time.ts";
 import { TailraceError } from "../../../model/errors.ts";
@@ -13,7 +14,6 @@ import { settingsInUse } from "../../../model/stream-settings.ts";
 import { emptyState } from "../../../replica/types.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { checkedRecords } from "../../../stream/append-records.ts";
-import { withDefaults } from "../../../stream/prefix-defaults.ts";
 import { RecordsProposal } from "../../../stream/records-proposal.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";

@@ -4,12 +4,12 @@
  */
 
 import { create, fromBinary } from "@bufbuild/protobuf";
+import { checkedPrefix } from "../../../catalogue/prefix-defaults.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
 import { describe, describeWithStaleness, streamMessage } from "../../../routing/describe.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
-import { checkedPrefix } from "../../../stream/prefix-defaults.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
 import type { Requester } from "../../../stream/types.ts";

@@ -9,10 +9,10 @@ import { type Caller, grantsEndMicros } from "../../../access/caller.ts";
 import { isClusterOperation, type Operation } from "../../../access/operations.ts";
 import { checkOperation } from "../../../access/policy.ts";
 import type { Subject } from "../../../access/subject.ts";
+import { checkTokenStreams, noSuchToken } from "../../../catalogue/token-limits.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { holderOf } from "../../../model/holder.ts";
 import { checkStreamPattern } from "../../../model/stream-pattern.ts";
-import { checkTokenStreams, noSuchToken } from "../../../stream/access-tokens.ts";
 import type { StoredToken } from "../../../wire/catalogue.ts";
 import {
   type AccessToken,

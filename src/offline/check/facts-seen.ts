@@ -4,7 +4,7 @@ import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.t
 import { controlKinds } from "../../wire/control-kinds.ts";
 
 /** Follows the list of archived pieces and the log start of one log. */
-export class ArchiveSeen {
+export class FactsSeen {
   /** Undefined if the stream was never archived. */
   list: ArchiveList | undefined;
   logStart = 0;

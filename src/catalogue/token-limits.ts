@@ -4,11 +4,11 @@
  */
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
+import { shareOf, shareUsed } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
+import type { MetaLog } from "../stream/meta-log.ts";
+import { orDiskFull } from "../stream/stream-errors.ts";
 import { type StoredToken, type StoredTokens, tokenBytes } from "../wire/catalogue.ts";
-import { shareOf, shareUsed } from "./client-share.ts";
-import type { MetaLog } from "./meta-log.ts";
-import { orDiskFull } from "./stream-errors.ts";
 
 /**
  * Limits on access tokens, keyed by the names that errors quote. All tokens must fit into one checkpoint of the

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { Catalogue } from "../catalogue/catalogue.ts";
-import { catalogueMaxBytes } from "../catalogue/catalogue.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import { checkNoSecret, checkStreamName, isSystemName, streamNameMaxBytes } from "../model/stream-name.ts";
 import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
+import type { Catalogue } from "./catalogue.ts";
+import { catalogueMaxBytes } from "./catalogue.ts";
 
 /** Limit on the prefixes that have defaults. */
 const prefixDefaultsMax = 1_000;

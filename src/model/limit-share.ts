@@ -2,8 +2,8 @@
  * A client's share of the cluster's cursors, groups and access tokens, so that one client can't use them all up.
  * @module
  */
-import { type ErrorFacts, TailraceError } from "../model/errors.ts";
-import { type Limits, limitName } from "../model/limits.ts";
+import { type ErrorFacts, TailraceError } from "./errors.ts";
+import { type Limits, limitName } from "./limits.ts";
 
 type Share = Pick<Limits, "clientShareMaxPercent">;
 

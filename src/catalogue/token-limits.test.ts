@@ -5,11 +5,11 @@ import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../model/batch.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
 import type { StoredToken } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes } from "../wire/checkpoint.ts";
 import { CheckpointSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";
-import { tokenLimits } from "./access-tokens.ts";
-import type { LocalStreams } from "./local-streams.ts";
+import { tokenLimits } from "./token-limits.ts";
 
 function tokenOf(id: string, given: Partial<StoredToken> = {}): StoredToken {
   return {

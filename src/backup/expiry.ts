@@ -7,10 +7,8 @@
 import { counted, formatDuration } from "../base/units.ts";
 import type { ArchiveObject } from "../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
-import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { checkpointPrefixBytes, decodeCheckpoint } from "../wire/checkpoint.ts";
-import { controlKinds } from "../wire/control-kinds.ts";
+import type { StreamFacts } from "../wire/control-kinds.ts";
 
 /** Records that expire within this time are reported too: it takes a while to start a cluster and to read from it. */
 const warningMicros = 3_600e6;
@@ -25,10 +23,8 @@ export interface Expiring {
   readonly endOffset: number;
 }
 
-/** Follows the settings and the segments of one log. */
+/** Follows the segments of one log. */
 export class ExpirySeen {
-  settings: VersionedSettings | undefined;
-  #logStart = 0;
   /** The first offset of the log, or of its archived part. */
   #firstOffset: number | undefined;
   /** The newest record of each segment that has one, by the segment's first index. */
@@ -43,21 +39,14 @@ export class ExpirySeen {
   }
 
   /** The batches must be visited in order. */
-  visit({ kind, index, payload, baseOffset, recordCount, appendTimeMicros }: StoredBatch): void {
+  visit({ kind, index, baseOffset, recordCount, appendTimeMicros }: StoredBatch): void {
     if (kind === BatchKind.records) {
       this.#newest.set(this.#segment, { endOffset: baseOffset + recordCount, micros: appendTimeMicros });
     } else if (kind === BatchKind.checkpoint) {
-      const { settings, logStart } = decodeCheckpoint(payload.subarray(checkpointPrefixBytes));
       this.#firstOffset ??= baseOffset;
-      this.#logStart = Math.max(this.#logStart, logStart, this.#firstOffset);
-      this.settings = settings;
       this.#segment = index;
       this.#baseOffset = baseOffset;
-    } else if (kind === BatchKind.settings) {
-      const settings = controlKinds.settings.decode(payload);
-      if (settings.version > (this.settings?.version ?? 0)) this.settings = settings;
-    } else if (kind === BatchKind.trim)
-      this.#logStart = Math.max(this.#logStart, controlKinds.trim.decode(payload).logStart);
+    }
   }
 
   /**
@@ -66,15 +55,16 @@ export class ExpirySeen {
    */
   async expiring(
     name: string,
+    { settings, logStart }: Pick<StreamFacts, "settings" | "logStart">,
     nowMicros: number,
     archived: AsyncIterable<ArchiveObject>,
   ): Promise<Expiring | undefined> {
-    const retentionAgeS = this.settings?.retentionAgeS ?? 0;
-    const expiresAtMicros = this.settings?.expiresAt ?? 0;
+    const { retentionAgeS, expiresAt: expiresAtMicros } = settings;
+    const firstOffset = Math.max(logStart, this.#firstOffset ?? 0);
     if (expiresAtMicros > 0 && expiresAtMicros < nowMicros + warningMicros) {
       const endOffset = [...this.#newest.values()].at(-1)?.endOffset ?? this.#baseOffset;
       const expiresAt = new Date(expiresAtMicros / 1000).toISOString();
-      return { name, retentionAgeS, expiresAt, firstOffset: this.#logStart, endOffset };
+      return { name, retentionAgeS, expiresAt, firstOffset, endOffset };
     }
     const cutoffMicros = nowMicros + warningMicros - retentionAgeS * 1e6;
     if (retentionAgeS === 0) return undefined;
@@ -83,7 +73,7 @@ export class ExpirySeen {
       if (end.appendTimeMicros >= cutoffMicros) break;
       endOffset = end.offset;
     }
-    return endOffset > this.#logStart ? { name, retentionAgeS, firstOffset: this.#logStart, endOffset } : undefined;
+    return endOffset > firstOffset ? { name, retentionAgeS, firstOffset, endOffset } : undefined;
   }
 }
 

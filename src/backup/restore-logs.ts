@@ -21,13 +21,13 @@ import type { SnapshotLog } from "../log/recovery/new-journal.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import type { ArchiveList } from "../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
-import type { PrefixDefaults, VersionedSettings } from "../model/stream-settings.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import { FactsSeen } from "../offline/check/facts-seen.ts";
 import { metaGroup, type StreamsSeen } from "../offline/check/streams-seen.ts";
-import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
+import type { CatalogueFacts, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes, createdStateBytes, decodeCheckpoint, encodeCheckpoint } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
-import { archiveFeature, type GatedFeature } from "../wire/features.ts";
+import { archiveFeature } from "../wire/features.ts";
 import { SplitCreation, splitCreation } from "../wire/split-creation.ts";
 import type { StoredCreation } from "../wire/stored-stream.ts";
 import { archivedRangesOf, ListedPieces, missingObjectsOf, piecesOf } from "./archived-part.ts";
@@ -59,11 +59,7 @@ export interface RestoredLogs {
   /** Ids of the streams that have no log. The node creates it. */
   readonly emptied: readonly number[];
   readonly settings: VersionedSettings | undefined;
-  readonly policy: StoredPolicy | undefined;
-  readonly defaults: PrefixDefaults;
-  readonly features: readonly GatedFeature[];
-  readonly creatorLevel: string | undefined;
-  readonly archiveId: Uint8Array | undefined;
+  readonly facts: CatalogueFacts;
   readonly catalogueEnd: Omit<LogPosition, "digest">;
   readonly damaged: readonly Survey[];
   readonly expiring: readonly Expiring[];
@@ -103,7 +99,7 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
   const endIndex = present(meta.pieces.at(-1), "the catalogue has no batch").endIndex;
   // Each checkpoint has the whole catalogue, so only damage after the last one loses anything.
   const isCatalogueWhole = last?.index === endIndex;
-  const policy = isCatalogueWhole ? seen.policy : policyOf(manifest, seen);
+  const policy = isCatalogueWhole ? seen.facts.policy : policyOf(manifest, seen);
   const logs = manifest.logs.filter(({ id }) => id !== metaGroup && (!isCatalogueWhole || seen.catalogue.has(id)));
   await removeOtherLogs(
     disk,
@@ -136,11 +132,12 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
     streams,
     emptied: listed.filter((result) => result.placed === undefined).map(({ log }) => log.id),
     settings: seen.settings,
-    policy,
-    defaults: seen.defaults,
-    features: [...seen.features],
-    creatorLevel: seen.creatorLevel,
-    archiveId: manifest.archiveId === undefined ? seen.archiveId : Buffer.from(manifest.archiveId, "hex"),
+    facts: {
+      ...seen.salvaged,
+      policy,
+      archiveId: manifest.archiveId === undefined ? seen.archiveId : Buffer.from(manifest.archiveId, "hex"),
+      archiveClaimId: undefined,
+    },
     catalogueEnd: { term: 0, appendTimeMicros: 0, ...last, index: endIndex, offset: meta.nextOffset },
     damaged,
     expiring: results.flatMap((result) => result.expiring ?? []),
@@ -184,7 +181,7 @@ async function writePart(
 ): Promise<RestoredLog | undefined> {
   const { disk, folder, store, seen, tally } = context;
   const expiry = new ExpirySeen(log.archived?.first?.offset);
-  const [consumers, archive] = [new ConsumersSeen(ends), new FactsSeen()];
+  const [consumers, replayed] = [new ConsumersSeen(ends), new FactsSeen()];
   let restored = log;
   const placed = await writeLog(disk, folder, {
     store,
@@ -196,7 +193,7 @@ async function writePart(
       for (const batch of run.batches) {
         expiry.visit(batch);
         consumers.visit(batch);
-        archive.visit(batch);
+        replayed.visit(batch);
       }
       const { start, end, bytes } = run;
       restored = { ...log, nextOffset: end.offset, pieces: [pieceBetween(log.id, start, end, bytes.length)] };
@@ -204,13 +201,15 @@ async function writePart(
     },
     additions: () => [
       ...consumers.rewinds(),
-      ...withList(archive, log.archived),
-      ...settingsChange(expiry.settings, context),
+      ...withList(replayed, log.archived),
+      ...settingsChange(replayed.facts?.settings, context),
     ],
   });
-  expiry.settings &&= keptSettings(expiry.settings, context);
-  const expiring = await expiry.expiring(log.name, systemClock.nowMicros(), piecesOf(store, log));
-  return placed && { log: restored, placed, expiring, factor: expiry.settings?.replicationFactor };
+  if (placed === undefined) return undefined;
+  const facts = present(replayed.facts, "a log begins with a checkpoint");
+  const kept = { ...facts, settings: keptSettings(facts.settings, context) };
+  const expiring = await expiry.expiring(log.name, kept, systemClock.nowMicros(), piecesOf(store, log));
+  return { log: restored, placed, expiring, factor: facts.settings.replicationFactor };
 }
 
 /** Takes from a stream's batches what the copy of the catalogue lacks, because it is damaged or older. */
@@ -287,11 +286,12 @@ function entryOf(
 /** The access policy of a backup whose catalogue has lost its last changes. */
 function policyOf({ policy, name }: Manifest, seen: StreamsSeen): StoredPolicy | undefined {
   if (policy !== undefined) return policy ?? undefined;
-  const found = seen.policy === undefined ? "without a policy" : `with version ${seen.policy.version} of the policy`;
+  const found =
+    seen.facts.policy === undefined ? "without a policy" : `with version ${seen.facts.policy.version} of the policy`;
   const hint =
     'Before you let clients connect, check it with "tailrace acl show", and set your own with "tailrace acl set"';
   notice(`Backup ${name} may have lost changes of the access policy, and is restored ${found}. ${hint}.`);
-  return seen.policy;
+  return seen.facts.policy;
 }
 
 /** Removes what an earlier run or attempt has written for other streams. */

@@ -7,6 +7,6 @@ test("a new leader knows the last choice of voters before it is committed", () =
   const catalogue = new Catalogue({ clusterId: new Uint8Array(16), streams: [], chosen: noneChosen }, 1);
   const chosen = { added: [], removed: [], lostDisks: ["c/disk"] };
   catalogue.add({ index: 1, micros: 1, change: { kind: "chosen", ...chosen } });
-  const { added, removed, lostDisks } = catalogue.lastChosen;
-  assert.deepEqual([catalogue.chosen, { added, removed, lostDisks }], [noneChosen, chosen]);
+  const { added, removed, lostDisks } = catalogue.latestFacts("chosen").chosen;
+  assert.deepEqual([catalogue.facts.chosen, { added, removed, lostDisks }], [noneChosen, chosen]);
 });

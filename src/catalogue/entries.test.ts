@@ -3,14 +3,10 @@ import { describe, test } from "node:test";
 import { toBinary } from "@bufbuild/protobuf";
 import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import fc from "../../test/support/properties.ts";
-import { creationOf } from "../replica/checkpoints.ts";
-import { emptyState } from "../replica/types.ts";
-import { builtInSettings } from "../stream/settings.ts";
 import {
   decodeCatalogue,
   encodeCatalogue,
   initialFactorOf,
-  type MetaChange,
   type StoredCatalogue,
   type StoredCreation,
   type StoredStream,
@@ -18,13 +14,10 @@ import {
 import { decodeCompactStreams, encodeCompactStreams } from "../wire/compact-streams.ts";
 import { CatalogueSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";
 import { SplitCreation, splitCreation } from "../wire/split-creation.ts";
-import { type Catalogue, catalogueMaxBytes } from "./catalogue.ts";
-
-function creation(name: string, nodes: readonly string[], given = { disk: 1, factor: 0, start: 0, expiresAt: 0 }) {
-  const voters = nodes.map((nodeId) => ({ nodeId, diskId: new Uint8Array(16).fill(given.disk), generation: 0 }));
-  const settings = { ...builtInSettings, version: 1, replicationFactor: given.factor, expiresAt: given.expiresAt };
-  return creationOf({ name, settings, ...emptyState, logStart: given.start }, given.start, voters);
-}
+import type { Catalogue } from "./catalogue.ts";
+import type { MetaChange } from "./change.ts";
+import { catalogueMaxBytes } from "./entries.ts";
+import { change, creation, time } from "./testdata/random-changes.ts";
 
 function bytesOf(catalogue: StoredCatalogue): number {
   const size = (of: StoredCatalogue) => toBinary(CatalogueSchema, encodeCatalogue(of)).length;
@@ -35,51 +28,6 @@ function plain({ name, startOffset, checkpoint }: StoredCreation): StoredCreatio
   return { name, startOffset, checkpoint };
 }
 
-const large = fc.oneof(fc.nat(200), fc.maxSafeNat());
-const time = fc.oneof(fc.constant(0), fc.integer({ min: 1.7e15, max: 1.8e15 }));
-const name = fc.oneof(fc.stringMatching(/^[a-f]{1,2}$/), fc.constant("x".repeat(255)));
-const nodes = fc.shuffledSubarray(["a", "0123456789abcdef", "n".repeat(63), "d"]);
-const id = fc.integer({ min: 1, max: 12 });
-const lifetime = fc
-  .record({
-    expiresAtMicros: time,
-    idleTtlS: fc.nat(1e9),
-    renewedMicros: time,
-    hasExpired: fc.constant(false),
-  })
-  .map((drawn) => ({ ...drawn, idleTtlS: drawn.expiresAtMicros > 0 ? 0 : drawn.idleTtlS }));
-const fork = fc
-  .record({
-    ancestors: fc.array(fc.oneof(name, fc.constant("")), { minLength: 1, maxLength: 16 }),
-    sourceId: id,
-    startOffset: large,
-    endOffset: large,
-    partialBytes: fc.nat(),
-    isAtEnd: fc.boolean(),
-    isDraft: fc.boolean(),
-  })
-  .map((drawn) => ({ ...drawn }));
-const parts = fc.record({ disk: fc.nat(3), factor: fc.nat(7), start: large, expiresAt: time });
-const created = fc
-  .tuple(name, nodes, parts, fc.option(lifetime), fc.option(fork, { freq: 2 }), fc.nat(9))
-  .map(([name, nodes, parts, lifetime, fork, odd]): MetaChange => {
-    const made = creation(name, nodes, parts);
-    // Not the layout that a node writes.
-    if (odd === 0) made.checkpoint[0] = 1;
-    return { kind: "created", creation: made, nodes, ...(lifetime && { lifetime }), ...(fork && { fork }) };
-  });
-const soleVoter = fc.record({ replica: fc.constantFrom("", "a/00ff/1"), endIndex: large, number: fc.nat(2) });
-const change = fc.oneof(
-  { arbitrary: created, weight: 5 },
-  fc.record({ kind: fc.constantFrom("deleting", "deleted", "factorMarked", "forkCompleted", "forkAbandoned"), id }),
-  fc.record({ kind: fc.constant("renewed"), ids: fc.array(id), nowMicros: time }),
-  fc.record({ kind: fc.constant("expired"), streams: fc.array(fc.record({ id, renewedMicros: fc.constant(0) })) }),
-  fc.record({
-    kind: fc.constant("placed"),
-    placements: fc.array(fc.record({ id, nodes, soleVoter: soleVoter.map((drawn) => ({ ...drawn })) })),
-  }),
-  fc.constant({ kind: "featureUsed", feature: "many_streams" }),
-) as fc.Arbitrary<MetaChange>;
 const history = fc.array(fc.record({ change, micros: time }), { maxLength: 40, size: "max" });
 
 describe("the catalogue in a checkpoint", () => {
@@ -185,6 +133,6 @@ describe("the entries in memory", () => {
     const changed = create(catalogue, "changed");
     apply(catalogue, { kind: "factorMarked", id: changed });
     assert.deepEqual([...catalogue.streams()].map(initialFactorOf), [undefined, 2, undefined]);
-    assert.deepEqual([...catalogue.marks.keys()], [old, changed]);
+    assert.deepEqual([...catalogue.placement.marks.keys()], [old, changed]);
   });
 });

@@ -8,6 +8,13 @@ import type { StoredStream } from "../wire/catalogue.ts";
 import { ownBytesOf, placementText, textBytes } from "../wire/compact-streams.ts";
 import { SplitCreation, splitCreation } from "../wire/split-creation.ts";
 
+/**
+ * Maximum size of all stream entries in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy
+ * and the tokens have their own limits, and 32 KB are left for `Catalogue.chosen` and for streams that move to nodes
+ * with longer names.
+ */
+export const catalogueMaxBytes = 7_700_000;
+
 /** The tags and lengths of `Catalogue.compact_streams` and of its `entries`, and the time of the first entry. */
 const compactFixedBytes = 18;
 /** The default number of replicas of a stream in a cluster. */

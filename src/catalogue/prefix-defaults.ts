@@ -7,8 +7,7 @@
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import { checkNoSecret, checkStreamName, isSystemName, streamNameMaxBytes } from "../model/stream-name.ts";
 import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
-import type { Catalogue } from "./catalogue.ts";
-import { catalogueMaxBytes } from "./catalogue.ts";
+import { catalogueMaxBytes } from "./entries.ts";
 
 /** Limit on the prefixes that have defaults. */
 const prefixDefaultsMax = 1_000;
@@ -45,7 +44,7 @@ export function checkedPrefix(pattern: string): string {
 }
 
 /** @throws {TailraceError} `limit`: no further prefix fits. */
-export function checkRoomFor(prefix: string, { defaults, streamBytes }: Catalogue): void {
+export function checkRoomFor(prefix: string, defaults: PrefixDefaults, streamBytes: number): void {
   if (defaults.has(prefix)) return;
   const what = `Cannot set defaults for "${prefix}"`;
   const hint = "Remove defaults that you don't need, or use shorter prefixes that cover more streams";

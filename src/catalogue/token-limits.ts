@@ -1,14 +1,12 @@
 /**
- * The access tokens in the catalogue, and their creation and revocation.
+ * The limits on the access tokens in the catalogue.
  * @module
  */
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
 import { shareOf, shareUsed } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
-import type { MetaLog } from "../stream/meta-log.ts";
-import { orDiskFull } from "../stream/stream-errors.ts";
-import { type StoredToken, type StoredTokens, tokenBytes } from "../wire/catalogue.ts";
+import { type StoredToken, tokenBytes } from "../wire/catalogue.ts";
 
 /**
  * Limits on access tokens, keyed by the names that errors quote. All tokens must fit into one checkpoint of the
@@ -28,66 +26,24 @@ export const tokenLimits = {
   tokens_of_creator_max: 1000,
 } as const;
 
-const creating = "Cannot create an access token";
+export const creatingToken = "Cannot create an access token";
 const fewerStreams = "List fewer streams, for example by using a pattern such as orders/*";
 
-/** Creates and revokes tokens. Both methods throw `NotLeaderError` unless this node leads the catalogue. */
-export interface TokenChanges {
-  /** The committed tokens. */
-  readonly all: StoredTokens | undefined;
-  /** @throws {TailraceError} `limit`. */
-  create(token: StoredToken): Promise<void>;
-  /** @throws {TailraceError} `invalid_field`: there is no such token. */
-  revoke(id: string): Promise<void>;
-}
-
-export class CatalogueTokens implements TokenChanges {
-  readonly #meta: MetaLog;
-  /** Tokens being created. They count towards the limits before they are committed. */
-  readonly #creations = new Set<StoredToken>();
-
-  readonly #limits: Limits;
-
-  constructor(meta: MetaLog, limits: Limits) {
-    this.#limits = limits;
-    this.#meta = meta;
-  }
-
-  get all(): StoredTokens | undefined {
-    return this.#meta.catalogue.tokens;
-  }
-
-  async create(token: StoredToken): Promise<void> {
-    this.#checkLimits(token);
-    this.#creations.add(token);
-    try {
-      await orDiskFull(this.#meta.append({ kind: "tokenCreated", token }), creating);
-    } finally {
-      this.#creations.delete(token);
-    }
-  }
-
-  async revoke(id: string): Promise<void> {
-    if (this.all?.has(id) !== true) throw noSuchToken(id);
-    await orDiskFull(this.#meta.append({ kind: "tokenRevoked", id }), "Cannot revoke the access token");
-  }
-
-  #checkLimits(token: StoredToken): void {
-    const ownBytes = tokenBytes({ ...token, creator: { ...token.creator, roles: [], signers: [] } });
-    check("token_max_bytes", ownBytes, fewerStreams);
-    // Expired tokens don't count, because this creation removes them.
-    const valid = [...(this.all?.values() ?? [])].filter(({ expiresMicros }) => expiresMicros > token.createdMicros);
-    const others = [...valid, ...this.#creations];
-    const own = others.filter(({ creator }) => holderOf(creator) === holderOf(token.creator));
-    const todo = "Revoke tokens that are no longer needed, or give new tokens a shorter lifetime";
-    check("tokens_of_creator_max", own.length + 1, todo);
-    const allBytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
-    check("tokens_max_bytes", allBytes, todo);
-    const all = { name: "tokens_max_bytes", value: tokenLimits.tokens_max_bytes };
-    const creatorBytes = own.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
-    if (creatorBytes > shareOf(all.value, this.#limits)) {
-      throw shareUsed(creating, all, this.#limits, "Revoke tokens that are no longer needed");
-    }
+/** @param stored Includes the tokens that are being created. @throws {TailraceError} `limit`. */
+export function checkTokenLimits(token: StoredToken, stored: readonly StoredToken[], limits: Limits): void {
+  const ownBytes = tokenBytes({ ...token, creator: { ...token.creator, roles: [], signers: [] } });
+  check("token_max_bytes", ownBytes, fewerStreams);
+  // Expired tokens don't count, because this creation removes them.
+  const others = stored.filter(({ expiresMicros }) => expiresMicros > token.createdMicros);
+  const own = others.filter(({ creator }) => holderOf(creator) === holderOf(token.creator));
+  const todo = "Revoke tokens that are no longer needed, or give new tokens a shorter lifetime";
+  check("tokens_of_creator_max", own.length + 1, todo);
+  const allBytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
+  check("tokens_max_bytes", allBytes, todo);
+  const all = { name: "tokens_max_bytes", value: tokenLimits.tokens_max_bytes };
+  const creatorBytes = own.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
+  if (creatorBytes > shareOf(all.value, limits)) {
+    throw shareUsed(creatingToken, all, limits, "Revoke tokens that are no longer needed");
   }
 }
 
@@ -107,7 +63,7 @@ function sizeOf(token: StoredToken): number {
 
 function check(name: keyof typeof tokenLimits, actual: number, todo: string): void {
   const value = tokenLimits[name];
-  if (actual > value) throw limitExceeded(creating, { name, value, actual }, todo);
+  if (actual > value) throw limitExceeded(creatingToken, { name, value, actual }, todo);
 }
 
 /** The error for an unknown token, and also for an existing token that the caller may not see. */

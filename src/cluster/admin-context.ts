@@ -26,20 +26,7 @@ export type RewindConsumers = (ends: ReadonlyMap<number, number>) => Promise<voi
 
 export interface AdminDependencies {
   readonly driver: RaftDriver;
-  readonly streams: Pick<
-    LocalStreams,
-    | "stored"
-    | "loads"
-    | "place"
-    | "endDeletion"
-    | "chosenVoters"
-    | "chooseVoters"
-    | "policy"
-    | "setPolicy"
-    | "tokens"
-    | "features"
-    | "useFeature"
-  >;
+  readonly streams: Pick<LocalStreams, "catalogue" | "meta" | "endDeletion">;
   readonly nodes: MemberList;
   /** Undefined if this node has no archive. */
   readonly archive?: ArchiveView | undefined;
@@ -134,7 +121,7 @@ export class AdminContext {
   }
 
   /** Waits for a write to `_meta`, and converts replication errors into errors for the client. */
-  async committed(what: string, change: Promise<void>): Promise<void> {
+  async committed(what: string, change: Promise<unknown>): Promise<void> {
     try {
       await change;
     } catch (error) {

@@ -1,18 +1,19 @@
 /**
- * The changes that an operator makes to a cluster: voters, leaders, recovery, the access policy and tokens. The leader
- * of `_meta` makes each change, and other nodes forward the request to it. The response is sent when the change is
- * complete.
+ * The changes that clients make to a cluster: of its catalogue, voters and leaders, and recovery. The leader of `_meta`
+ * makes each change, and other nodes forward the request to it. The response is sent when the change is complete.
  * @module
  */
 
-import { TailraceError } from "../model/errors.ts";
+import { type MetaChange, requestOf } from "../catalogue/change.ts";
+import type { TailraceError } from "../model/errors.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { LeaderChanges } from "../routing/cluster-changes.ts";
 import type { ClusterChanges, LeadershipMoved, LeadershipRequest, RecoveredStream } from "../routing/cluster-view.ts";
-import { Features, featuresOfPolicy, featuresOfToken } from "../routing/first-use.ts";
-import { NoResponseError, UnreachableError } from "../routing/peers.ts";
+import { Features, type FirstUse } from "../routing/first-use.ts";
+import type { LeaderRoute } from "../routing/leader-route.ts";
+import { NoResponseError, type PeerCallOptions } from "../routing/peers.ts";
+import { hasReason } from "../routing/rejections.ts";
 import type { Requester } from "../stream/types.ts";
-import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
 import { ClusterGatePeers, otherReaders } from "./feature-gate.ts";
 import { leaderOf } from "./group-status.ts";
@@ -21,28 +22,34 @@ import { checkCanRewind, recoverStreams } from "./stream-recovery.ts";
 import { addVoter, removeVoter } from "./voter-changes.ts";
 
 export interface ClusterAdminOptions extends AdminDependencies {
-  /**
-   * Returns a client for another node. That node either makes the change or responds with `not_leader`. The client's
-   * methods throw `UnreachableError` if the request was not sent, and `NoResponseError` if no response arrived.
-   */
-  readonly at: (node: NodeId) => LeaderChanges;
+  /** The route to the leader of `_meta`. */
+  readonly route: (requester: Requester) => LeaderRoute;
+  /** Returns a client for another node. That node either makes the change or responds with `not_leader`. */
+  readonly at: (node: NodeId, callOptions: PeerCallOptions) => LeaderChanges;
 }
+
+/** A change as this node makes it if it leads, and as it asks another leader for it. */
+interface AdminWork<T> {
+  readonly here: () => Promise<T>;
+  readonly there: (leader: LeaderChanges) => Promise<T>;
+  readonly maxMs?: number;
+}
+
+const what = "Cannot change the cluster";
+/** The leader responds when the change is complete, which may take seconds. */
+const changeMaxMs = 15_000;
+/** A recovery gets more time, because it makes several changes. */
+const recoveryMaxMs = 60_000;
 
 export class ClusterAdmin implements ClusterChanges {
   readonly features: Features;
   readonly #context: AdminContext;
-  readonly #at: ClusterAdminOptions["at"];
+  readonly #options: ClusterAdminOptions;
 
   constructor(options: ClusterAdminOptions) {
     this.#context = new AdminContext(options);
-    this.#at = options.at;
-    const nodes = new ClusterGatePeers(this.#context, ({ feature, action, requester }, record) =>
-      this.#onNextLeader(
-        requester,
-        () => this.#context.committed(action, record()),
-        (leader, forwarded) => leader.useFeature(feature, forwarded),
-      ),
-    );
+    this.#options = options;
+    const nodes = new ClusterGatePeers(this.#context, (use, record) => this.#recordFirstUse(use, record));
     this.features = new Features({ id: this.#context.self, streams: options.streams, archive: options.archive }, nodes);
   }
 
@@ -50,19 +57,48 @@ export class ClusterAdmin implements ClusterChanges {
     return otherReaders(this.#context);
   }
 
+  async propose(change: MetaChange, requester: Requester): Promise<void> {
+    const { streams, route, at } = this.#options;
+    const { action, delivery, isVisible } = requestOf(change);
+    const label = { what: action(change), stream: "", isLookup: true };
+    await this.features.useFor(change, requester);
+    if (delivery === "administration") {
+      await this.#administer<unknown>(requester, {
+        here: () => this.#context.committed(label.what, streams.meta.append(change)),
+        there: (leader) => leader.propose(change),
+      });
+    } else {
+      const toLeader = route(requester);
+      toLeader.checkAcceptsChanges(label);
+      await toLeader.lead<unknown>({
+        label,
+        here: () => streams.meta.append(change),
+        there: (node, callOptions) => at(node, callOptions).propose(change),
+        repeats: delivery === "idempotent",
+      });
+    }
+    if (isVisible) await this.#context.until(() => isVisible(change, streams.catalogue.facts));
+  }
+
   addVoter(node: string, requester: Requester): Promise<readonly string[]> {
-    const remote: Remote<readonly string[]> = (leader, forwarded) => leader.addVoter(node, forwarded);
-    return this.#onLeader(requester, () => addVoter(this.#context, node), remote);
+    return this.#administer(requester, {
+      here: () => addVoter(this.#context, node),
+      there: (leader) => leader.addVoter(node),
+    });
   }
 
   removeVoter(node: string, force: boolean, requester: Requester): Promise<readonly string[]> {
-    const remote: Remote<readonly string[]> = (leader, forwarded) => leader.removeVoter(node, force, forwarded);
-    return this.#onLeader(requester, () => removeVoter(this.#context, node, force), remote);
+    return this.#administer(requester, {
+      here: () => removeVoter(this.#context, node, force),
+      there: (leader) => leader.removeVoter(node, force),
+    });
   }
 
   transferLeadership(request: LeadershipRequest, requester: Requester): Promise<LeadershipMoved> {
-    const remote: Remote<LeadershipMoved> = (leader, forwarded) => leader.transferLeadership(request, forwarded);
-    return this.#onLeader(requester, () => transfer(this.#context, request), remote);
+    return this.#administer(requester, {
+      here: () => transfer(this.#context, request),
+      there: (leader) => leader.transferLeadership(request),
+    });
   }
 
   async recoverStreams(
@@ -70,67 +106,30 @@ export class ClusterAdmin implements ClusterChanges {
     acceptLoss: boolean,
     requester: Requester,
   ): Promise<readonly RecoveredStream[]> {
-    const remote: Remote<readonly RecoveredStream[]> = (leader, forwarded) =>
-      leader.recoverStreams(lostNodes, acceptLoss, forwarded);
     // The node that the client called checks this, because the leader may be one of the older nodes.
     if (acceptLoss) await checkCanRewind(this.#context);
-    return await this.#onLeader(requester, () => recoverStreams(this.#context, lostNodes, acceptLoss), remote);
+    return await this.#administer(requester, {
+      here: () => recoverStreams(this.#context, lostNodes, acceptLoss),
+      there: (leader) => leader.recoverStreams(lostNodes, acceptLoss),
+      maxMs: recoveryMaxMs,
+    });
   }
 
-  async setPolicy(policy: StoredPolicy, requester: Requester): Promise<void> {
-    const context = this.#context;
-    const set = "Cannot set the access policy";
-    const { streams } = context;
-    await this.features.use(featuresOfPolicy(policy), set, requester);
-    await this.#onLeader(
-      requester,
-      () => context.committed(set, streams.setPolicy(policy)),
-      (leader, forwarded) => leader.setPolicy(policy, forwarded),
-    );
-    // Wait, so that the next request to this node sees the new policy.
-    await context.until(() => (streams.policy?.version ?? 0) >= policy.version);
-  }
-
-  async createToken(token: StoredToken, requester: Requester): Promise<void> {
-    const context = this.#context;
-    const create = "Cannot create an access token";
-    const { tokens } = context.streams;
-    await this.features.use(featuresOfToken(token), create, requester);
-    await this.#onLeader(
-      requester,
-      () => context.committed(create, tokens.create(token)),
-      (leader, forwarded) => leader.createToken(token, forwarded),
-    );
-  }
-
-  async revokeToken(id: string, requester: Requester): Promise<void> {
-    const context = this.#context;
-    const { tokens } = context.streams;
-    await this.#onLeader(
-      requester,
-      () => context.committed("Cannot revoke the access token", tokens.revoke(id)),
-      (leader, forwarded) => leader.revokeToken(id, forwarded),
-    );
-    // Wait, so that this node rejects the token from now on.
-    await context.until(() => tokens.all?.has(id) !== true);
-  }
-
-  /**
-   * Like `#onLeader`, but waits for an election, as the append or creation that needs the change would. The change must
-   * be safe to repeat.
-   */
-  async #onNextLeader(requester: Requester, local: () => Promise<void>, remote: Remote<void>): Promise<void> {
+  /** Retries while an election is possible, as the append or creation that needs the feature would. */
+  async #recordFirstUse({ feature, action, requester }: FirstUse, record: () => Promise<void>): Promise<void> {
     const context = this.#context;
     let failure: unknown;
     const isDone = await context.until(async () => {
       try {
-        await this.#onLeader(requester, local, remote);
+        await this.#administer<unknown>(requester, {
+          here: () => context.committed(action, record()),
+          there: (leader) => leader.propose({ kind: "featureUsed", feature }),
+        });
         return true;
       } catch (error) {
         const voters = context.voters();
         const mayElect = 2 * context.maybeUp().filter((node) => voters.includes(node)).length > voters.length;
-        const isNotReady = error instanceof TailraceError && error.reason === "not_ready";
-        if (!isNotReady || !mayElect || requester.routing === "forwarded") throw error;
+        if (!hasReason(error, "not_ready") || !mayElect || requester.routing === "forwarded") throw error;
         failure = error;
         return false;
       }
@@ -138,45 +137,23 @@ export class ClusterAdmin implements ClusterChanges {
     if (!isDone) throw failure;
   }
 
-  /**
-   * Runs a change on the leader of `_meta`, locally or remotely. A node that answers `not_leader` has changed nothing,
-   * so the next voter is tried.
-   */
-  async #onLeader<T>(requester: Requester, local: () => Promise<T>, remote: Remote<T>): Promise<T> {
-    const context = this.#context;
-    const leader = leaderOf(context.meta(what));
-    const { self } = context;
-    requester.authorize?.();
-    if (leader === self) return await local();
-    if (requester.routing === "forwarded") throw notLeader(leader);
-    const voters = context.voters().filter((node) => context.isUp(node));
-    const candidates = [...new Set([...(leader === undefined ? [] : [leader]), ...voters])];
-    for (const node of candidates.filter((candidate) => candidate !== self)) {
-      requester.authorize?.();
-      try {
-        const { address, identity, trace, remainingMs } = requester;
-        return await remote(this.#at(node), { address, identity, trace, remainingMs, routing: "forwarded" });
-      } catch (error) {
-        if (error instanceof NoResponseError) {
-          const hint = "Check with tailrace cluster status whether the change was made, then try again";
-          throw notReady(what, `node "${node}" did not answer (${error.message})`, hint);
-        }
-        const isNotLeader = error instanceof TailraceError && error.reason === "not_leader";
-        if (!isNotLeader && !(error instanceof UnreachableError)) throw error;
-      }
-    }
-    throw noLeader(voters.length, context.voters().length);
+  /** Runs the work at the leader, or tells the operator at once why there is none. */
+  async #administer<T>(requester: Requester, work: AdminWork<T>): Promise<T> {
+    const { route, at } = this.#options;
+    const { here, maxMs = changeMaxMs } = work;
+    const there = (node: NodeId, callOptions: PeerCallOptions) =>
+      work.there(at(node, callOptions)).catch((error: unknown) => {
+        if (!(error instanceof NoResponseError)) throw error;
+        const hint = "Check with tailrace cluster status whether the change was made, then try again";
+        throw notReady(what, `node "${node}" did not answer (${error.message})`, hint);
+      });
+    const voters = this.#context.voters();
+    const up = voters.filter((node) => this.#context.isUp(node));
+    const leader = leaderOf(this.#context.meta(what));
+    const led = await route(requester).leadNow({ label: { what, stream: "" }, here, there, maxMs }, leader, up);
+    if (led === undefined) throw noLeader(up.length, voters.length);
+    return led.result;
   }
-}
-
-/** Forwards a client's change to another node. */
-type Remote<T> = (leader: LeaderChanges, forwarded: Requester) => Promise<T>;
-
-const what = "Cannot change the cluster";
-
-function notLeader(leader: NodeId | undefined): TailraceError {
-  const why = `this node is not the leader (${leader === undefined ? "no leader is known" : `the leader is ${leader}`})`;
-  return new TailraceError("not_leader", { what, why, todo: "Ask another node" });
 }
 
 function noLeader(upCount: number, voterCount: number): TailraceError {

@@ -49,7 +49,7 @@ export class ClusterGatePeers implements GatePeers {
    */
   async checkSupport(feature: StoredFeature, action: string): Promise<void> {
     const context = this.#context;
-    if (isGuaranteed(feature, context.streams)) return;
+    if (isGuaranteed(feature, context.streams.catalogue.facts)) return;
     const versions = new Map(context.members().map(({ id, version }) => [id, version]));
     const obstacleAt = async (node: NodeId) => {
       const isSupported = await context.dependencies.askWhetherReads(node, feature);
@@ -72,7 +72,7 @@ export class ClusterGatePeers implements GatePeers {
       areEnough(nodes) {
         const voters = context.voters();
         const isMajority = 2 * voters.filter((voter) => nodes.includes(voter)).length > voters.length;
-        return isMajority && context.streams.features.includes(currentLevel);
+        return isMajority && context.streams.catalogue.uses(currentLevel);
       },
     };
   }
@@ -82,7 +82,7 @@ export class ClusterGatePeers implements GatePeers {
   }
 
   async untilListed(feature: GatedFeature): Promise<void> {
-    await this.#context.until(() => this.#context.streams.features.includes(feature));
+    await this.#context.until(() => this.#context.streams.catalogue.uses(feature));
   }
 
   async checkPushKey(fingerprint: string, action: string): Promise<void> {
@@ -119,7 +119,7 @@ class TrackedSupport implements ClusterSupport {
   }
 
   isOnAllNodes(): boolean | undefined {
-    if (isGuaranteed(this.#feature, this.#context.streams)) return true;
+    if (isGuaranteed(this.#feature, this.#context.streams.catalogue.facts)) return true;
     const ageMs = this.#ageMs;
     if (ageMs >= askAgainMs) this.#round ??= this.#askAll();
     return ageMs < verdictMaxAgeMs ? this.#verdict : undefined;
@@ -166,8 +166,8 @@ class TrackedSupport implements ClusterSupport {
 /** The other nodes that replicate the catalogue, including those that are down and may start again. Sorted by id. */
 export function otherReaders(context: AdminContext): readonly NodeId[] {
   const { streams } = context;
-  const needed = new Set([...context.voters(), ...streams.loads.keys()]);
-  const removed = new Set(streams.chosenVoters.removed);
+  const needed = new Set([...context.voters(), ...streams.catalogue.placement.loads.keys()]);
+  const removed = new Set(streams.catalogue.facts.chosen.removed);
   const isGone = (node: NodeId) => removed.has(node) && !needed.has(node) && !context.isUp(node);
   const members = context.members().map(({ id }) => id);
   return [...new Set([...members, ...needed])].filter((node) => node !== context.self && !isGone(node)).sort();

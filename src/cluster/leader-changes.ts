@@ -115,7 +115,7 @@ async function applyPlacements(context: AdminContext, placements: readonly Place
   if (placements.length === 0) return nothingMoved;
   const { streams, driver } = context;
   context.dependencies.leadersChosen();
-  await context.committed(what, streams.place(placements));
+  await context.committed(what, streams.meta.append({ kind: "placed", placements }));
   const isDone = ({ id, nodes: [first] }: Placement) => {
     const g = driver.core.group(id);
     // Without a local replica, this node can't check the result, so the transfer counts as done.
@@ -143,7 +143,7 @@ function streamOf(context: AdminContext, name: string): StoredStream {
 }
 
 function liveStreams(context: AdminContext): readonly StoredStream[] {
-  return [...context.streams.stored()].filter(({ isDeleting }) => !isDeleting);
+  return [...context.streams.catalogue.streams()].filter(({ isDeleting }) => !isDeleting);
 }
 
 /** The leader of a stream, or its preferred leader if this node doesn't know the current leader. */

@@ -37,7 +37,7 @@ import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
 export interface LocalViewOptions extends ClusterAdminOptions {
   readonly clusterId: string;
-  readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "nodesOf" | "onChange">;
+  readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "onChange">;
   /** The stream with this id. Undefined if it is deleted. */
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
@@ -75,7 +75,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     this.peers = options.peers;
     this.tokens = {
       get all() {
-        return streams.tokens.all;
+        return streams.catalogue.facts.tokens;
       },
       caughtUp: () => caughtUp(internalClient, "Cannot read the access tokens"),
       onChange: (listener) => streams.onChange(listener),
@@ -95,13 +95,13 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     if (isResting(replica)) {
       return {
         voters: nodesOf(replica.voters),
-        leader: this.#options.sweep.nextLeader(replica.voters, streams.nodesOf(streamId)),
+        leader: this.#options.sweep.nextLeader(replica.voters, streams.catalogue.nodesOf(streamId)),
       };
     }
     const g = driver.core.group(streamId);
     const voters = nodesOf(g?.log.voters ?? []);
     return {
-      voters: voters.length > 0 ? voters : streams.nodesOf(streamId).toSorted(),
+      voters: voters.length > 0 ? voters : streams.catalogue.nodesOf(streamId).toSorted(),
       leader: g && likelyLeaderOf(g),
     };
   }
@@ -110,7 +110,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { clusterId, driver, streams, nodes, archive, peers } = this.#options;
     const readers = this.otherReaders();
     const others = nodes.members().filter(({ id }) => readers.includes(id));
-    const isUsed = streams.features.includes(archiveFeature);
+    const isUsed = streams.catalogue.uses(archiveFeature);
     return { clusterId, self: driver.options.node, isUsed, archive, others, peers };
   }
 
@@ -118,7 +118,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { clusterId, driver, streams, nodes, votersWanted, healths, clock } = this.#options;
     const { blockedSerialNumberOf, sweep } = this.#options;
     const meta = driver.core.group(metaGroup);
-    const stored = [...streams.stored()].filter(({ isDeleting }) => !isDeleting);
+    const stored = [...streams.catalogue.streams()].filter(({ isDeleting }) => !isDeleting);
     const systemStreams = stored.filter(({ creation }) => isSystemName(creation.name)).length;
     // The commit index is stored lazily, so a restart can take the catalogue back to an earlier state.
     const streamsUnknown = meta?.commitIsCurrent !== true;
@@ -148,7 +148,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       lag: member.isSelf ? this.#ownLag(stored, member) : lags.get(member.id),
       blockedSerialNumber: blockedSerialNumberOf(member.id),
     });
-    const downgrade = downgradeOf(streams);
+    const downgrade = downgradeOf(streams.catalogue.facts);
     return {
       id: clusterId,
       leader: meta && leaderOf(meta),
@@ -175,7 +175,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const voters = nodesOf(driver.core.group(metaGroup)?.log.voters ?? []).length;
     const awake: StoredStream[] = [];
     const lacking: string[] = [];
-    for (const stream of streams.stored()) {
+    for (const stream of streams.catalogue.streams()) {
       if (stream.isDeleting) continue;
       const replica = driver.group(stream.id);
       if (!isResting(replica)) awake.push(stream);
@@ -196,12 +196,12 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 
   async policy(requester: Requester): Promise<StoredPolicy | undefined> {
     await this.#options.caughtUp(requester, "Cannot read the access policy");
-    return this.#options.streams.policy;
+    return this.#options.streams.catalogue.facts.policy;
   }
 
   #ownHealth(others: ReadonlyMap<NodeId, ServerHealth>): ServerHealth {
     const own = this.#options.health();
-    const mismatches = mismatchNotices(own, others, this.#options.streams.features);
+    const mismatches = mismatchNotices(own, others, this.#options.streams.catalogue.facts.features);
     return mismatches.length === 0 ? own : { ...own, notices: [...(own.notices ?? []), ...mismatches] };
   }
 
@@ -354,20 +354,20 @@ export class Tally {
  */
 export function withDeparted(
   nodes: MemberList,
-  streams: Pick<LocalStreams, "chosenVoters" | "loads">,
+  streams: Pick<LocalStreams, "catalogue">,
   meta: () => Group | undefined,
 ): MemberList {
   return {
     onChange: (listener) => nodes.onChange(listener),
     members() {
       const members = nodes.members();
-      const { removed } = streams.chosenVoters;
+      const { removed } = streams.catalogue.facts.chosen;
       const departed = new Set(
         members.flatMap(({ id, state }) => (state === "dead" && removed.includes(id) ? id : [])),
       );
       if (departed.size === 0) return members;
       for (const voter of meta()?.log.voters ?? []) departed.delete(nodeOf(voter));
-      for (const node of streams.loads.keys()) departed.delete(node);
+      for (const node of streams.catalogue.placement.loads.keys()) departed.delete(node);
       return members.map((member) => (departed.has(member.id) ? { ...member, state: "left" as const } : member));
     },
   };

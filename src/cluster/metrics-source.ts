@@ -15,7 +15,7 @@ import type { ReplicationWatch } from "./replication-watch.ts";
 
 export interface MetricsDependencies extends Pick<ClusterFacts, "votersWanted" | "foreignSeeds"> {
   readonly driver: RaftDriver;
-  readonly streams: Pick<LocalStreams, "stored" | "loads">;
+  readonly streams: Pick<LocalStreams, "catalogue">;
   readonly watch: ReplicationWatch;
   /** Used only for groups that may be dormant. */
   readonly sweep: Pick<DormantSweep, "nextLeader" | "queue">;
@@ -33,7 +33,7 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
     *groups() {
       const meta = metricsOf(driver, metaGroup, metaName);
       if (meta) yield meta;
-      for (const { id, creation, nodes } of streams.stored()) {
+      for (const { id, creation, nodes } of streams.catalogue.streams()) {
         const found = metricsOf(driver, id, creation.name);
         if (!found) continue;
         const replica = driver.group(id);
@@ -45,7 +45,7 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
     unreachable() {
       const up = new Set(members().flatMap((member) => (mayBeUp(member) ? member.id : [])));
       let count = 0;
-      for (const { id, nodes } of streams.stored()) {
+      for (const { id, nodes } of streams.catalogue.streams()) {
         if (driver.core.group(id)) continue;
         const replica = driver.group(id);
         const isDown = isResting(replica)
@@ -63,7 +63,7 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
     nodes() {
       const needed = new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf));
       const states = new Map<NodeId, NodeState>([...needed].map((id) => [id, "dead"]));
-      for (const id of streams.loads.keys()) needed.add(id);
+      for (const id of streams.catalogue.placement.loads.keys()) needed.add(id);
       for (const { id, state } of members()) {
         if (state !== "left") states.set(id, state);
         else if (needed.has(id)) states.set(id, "stopped");

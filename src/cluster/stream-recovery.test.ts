@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import { systemClock } from "../host/clock.ts";
 import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
-import type { SoleVoter, StoredStream } from "../wire/catalogue.ts";
+import type { Placement, SoleVoter, StoredStream } from "../wire/catalogue.ts";
 import { AdminContext } from "./admin-context.ts";
 import { recoverStreams } from "./stream-recovery.ts";
 
@@ -44,21 +45,23 @@ function clusterWith(
     return { group, replica, voters, term: 3, endIndex: 10, endOffset: 9, isLed: isSoleVoter };
   };
   const answer = (node: string): NodeCopies => ({ disk: `${node}/disk`, copies: [copyOn(node)] });
-  const chosenVoters = { number: 0, added: [], removed: [], lostDisks: [] };
   const rewinds: unknown[] = [];
   const context = new AdminContext({
     driver: { options: { node: "a" }, core: { group: () => undefined } } as never,
     streams: {
-      chosenVoters,
-      chooseVoters: async () => {},
-      stored: () => streams.values(),
-      async place(placements: readonly { readonly id: number; readonly soleVoter?: SoleVoter }[]) {
-        for (const { id, soleVoter } of placements) {
-          if (soleVoter === undefined) continue;
-          decided.set(id, soleVoter);
-          soleVoters.add(soleVoter.replica);
-          streams = streams.map((stream) => (stream.id === id ? { ...stream, soleVoter } : stream));
-        }
+      get catalogue() {
+        return catalogueOf(streams);
+      },
+      meta: {
+        chooseVoters: async () => {},
+        async append({ placements }: { readonly placements: readonly Placement[] }) {
+          for (const { id, soleVoter } of placements) {
+            if (soleVoter === undefined) continue;
+            decided.set(id, soleVoter);
+            soleVoters.add(soleVoter.replica);
+            streams = streams.map((stream) => (stream.id === id ? { ...stream, soleVoter } : stream));
+          }
+        },
       },
       async endDeletion(id: number) {
         streams = streams.filter((stream) => stream.id !== id);

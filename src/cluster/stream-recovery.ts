@@ -43,7 +43,10 @@ export async function recoverStreams(
 ): Promise<readonly RecoveredStream[]> {
   const scan = async () => {
     const { answers, unsure } = await askAll(context, lostNodes);
-    return { answers, found: lostMajorities({ streams: context.streams.stored(), lostNodes, answers, unsure }) };
+    return {
+      answers,
+      found: lostMajorities({ streams: context.streams.catalogue.streams(), lostNodes, answers, unsure }),
+    };
   };
   // Right after startup, gossip doesn't know all nodes yet. Wait for it, so that a live node isn't taken for lost.
   const isKnown = (node: NodeId) => context.members().some(({ id, state }) => id === node && state !== "suspect");
@@ -68,7 +71,7 @@ export async function recoverStreams(
 
 /** Rejects a recovery if the cluster has consumers, and a running node is too old to move them back. */
 export async function checkCanRewind(context: AdminContext): Promise<void> {
-  if (consumersIdOf(context) === undefined || isGuaranteed(currentLevel, context.streams)) return;
+  if (consumersIdOf(context) === undefined || isGuaranteed(currentLevel, context.streams.catalogue.facts)) return;
   const others = context.maybeUp().filter((node) => node !== context.self);
   const answers = await Promise.all(others.map((node) => context.dependencies.askWhetherReads(node, currentLevel)));
   const older = others.filter((_, at) => answers[at] === false);
@@ -78,7 +81,7 @@ export async function checkCanRewind(context: AdminContext): Promise<void> {
 }
 
 function consumersIdOf({ streams }: AdminContext): number | undefined {
-  return [...streams.stored()].find(({ creation }) => creation.name === consumersName)?.id;
+  return [...streams.catalogue.streams()].find(({ creation }) => creation.name === consumersName)?.id;
 }
 
 /** Chooses the copy that each stream continues with, and waits until the stream has a leader there. */
@@ -97,7 +100,7 @@ async function resumeStreams(
   const resumed = new Set<number>();
   let obstacle: TailraceError | undefined;
   await context.until(async () => {
-    const streams = [...context.streams.stored()];
+    const streams = [...context.streams.catalogue.streams()];
     const { answers, unsure } = await askAll(context, lostNodes);
     const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) if (!losses.has(id)) losses.set(id, loss);
@@ -122,7 +125,9 @@ async function resumeStreams(
     const why = `their consumers must be moved back first, but "${consumersName}" is unavailable (${obstacle.why})`;
     throw notReady(what, why, "Start the nodes that hold it, or name them as lost too. Then run the command again");
   }
-  const kept = new Set([...context.streams.stored()].flatMap(({ id, isDeleting }) => (isDeleting ? [] : id)));
+  const kept = new Set(
+    [...context.streams.catalogue.streams()].flatMap(({ id, isDeleting }) => (isDeleting ? [] : id)),
+  );
   return [...losses.values()]
     .filter(({ stream }) => kept.has(stream.id))
     .map((loss) => recovered(loss, !open.has(loss.stream.id)));
@@ -152,7 +157,7 @@ async function askAll(
 }
 
 function wasDeclaredLost(context: AdminContext, node: NodeId): boolean {
-  return context.streams.chosenVoters.lostDisks.some((disk) => disk.startsWith(`${node}/`));
+  return context.streams.catalogue.facts.chosen.lostDisks.some((disk) => disk.startsWith(`${node}/`));
 }
 
 /** Rejects the request if one of `lostNodes` is unknown or still has its data. */
@@ -212,13 +217,13 @@ async function declareLost(
   const disks = replicasKnown(context, answers)
     .filter((replica) => isLostReplica(seen, replica))
     .map(diskOf);
-  const { lostDisks: known } = context.streams.chosenVoters;
+  const { lostDisks: known } = context.streams.catalogue.facts.chosen;
   if (disks.some((disk) => !known.includes(disk))) {
     const change = (chosen: ChosenVoters): ChosenVoters => ({
       ...chosen,
       lostDisks: [...new Set([...chosen.lostDisks, ...disks])],
     });
-    await context.committed(what, context.streams.chooseVoters(change));
+    await context.committed(what, context.streams.meta.chooseVoters(change));
   }
   // A node that came back with an empty folder stays a voter, and copies its data from the other nodes again.
   const gone = lostNodes.filter((node) => !answers.has(node));
@@ -275,7 +280,10 @@ async function completeDecisions(context: AdminContext, streams: readonly Stored
 
 async function place(context: AdminContext, placements: readonly Placement[]): Promise<void> {
   for (let at = 0; at < placements.length; at += decisionsMax) {
-    await context.committed(what, context.streams.place(placements.slice(at, at + decisionsMax)));
+    await context.committed(
+      what,
+      context.streams.meta.append({ kind: "placed", placements: placements.slice(at, at + decisionsMax) }),
+    );
   }
 }
 
@@ -285,7 +293,9 @@ async function place(context: AdminContext, placements: readonly Placement[]): P
  */
 async function completeDeletions(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
   const stuck = losses.filter(({ stream, missing }) => stream.isDeleting && missing.length === 0);
-  const unplaced = [...context.streams.stored()].filter(({ isDeleting, nodes }) => isDeleting && nodes.length === 0);
+  const unplaced = [...context.streams.catalogue.streams()].filter(
+    ({ isDeleting, nodes }) => isDeleting && nodes.length === 0,
+  );
   const ids = new Set([...stuck.map(({ stream }) => stream), ...unplaced].map(({ id }) => id));
   await Promise.all([...ids].map((id) => context.committed(what, context.streams.endDeletion(id))));
 }

@@ -9,13 +9,13 @@ test("adding a voter keeps changes that were made while it waited for the node",
   const streams = await streamsOf(new MemoryFolder());
   const context = {
     streams,
-    voters: () => ["a", ...streams.chosenVoters.added],
+    voters: () => ["a", ...streams.catalogue.facts.chosen.added],
     // A recovery ends meanwhile.
-    waitUntilUp: () => streams.chooseVoters((chosen) => ({ ...chosen, lostDisks: ["c/disk"] })),
+    waitUntilUp: () => streams.meta.chooseVoters((chosen) => ({ ...chosen, lostDisks: ["c/disk"] })),
     member: () => ({ role: "voter", state: "alive" }),
     committed: (_what: string, change: Promise<void>) => change,
     until: async (holds: () => boolean) => holds(),
   };
   assert.deepEqual(await addVoter(context as unknown as AdminContext, "d"), ["a", "d"]);
-  assert.deepEqual(streams.chosenVoters, { added: ["d"], removed: [], lostDisks: ["c/disk"] });
+  assert.deepEqual(streams.catalogue.facts.chosen, { added: ["d"], removed: [], lostDisks: ["c/disk"] });
 });

@@ -27,13 +27,13 @@ export async function addVoter(context: AdminContext, node: NodeId): Promise<rea
     }
     if (known.state !== "alive") throw rejected(what, `its state is "${known.state}"`, "Start it, then add it");
   }
-  if (!isVoter || streams.chosenVoters.removed.includes(node)) {
+  if (!isVoter || streams.catalogue.facts.chosen.removed.includes(node)) {
     const change = ({ added, removed, lostDisks }: ChosenVoters): ChosenVoters => ({
       added: [...added.filter((other) => other !== node), node],
       removed: removed.filter((other) => other !== node),
       lostDisks,
     });
-    await context.committed(what, streams.chooseVoters(change));
+    await context.committed(what, streams.meta.chooseVoters(change));
   }
   const isDone = await context.until(() => context.voters().includes(node));
   if (isDone) return context.voters();
@@ -64,7 +64,7 @@ export async function revokeVote(context: AdminContext, node: NodeId, force: boo
     removed: [...removed.filter((other) => other !== node), node],
     lostDisks,
   });
-  await context.committed(what, streams.chooseVoters(change));
+  await context.committed(what, streams.meta.chooseVoters(change));
   if (force && node !== self) await context.committed(what, forceRemove(context, node));
   const isDone = await context.until(() => !context.voters().includes(node));
   if (isDone) return context.voters();
@@ -84,7 +84,9 @@ function cannotRemove(node: NodeId): string {
  * other nodes that have nothing to copy from, and the catalogue would no longer say where its records are.
  */
 async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
-  const placed = [...context.streams.stored()].filter(({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting);
+  const placed = [...context.streams.catalogue.streams()].filter(
+    ({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting,
+  );
   const holders = [...new Set(placed.flatMap(({ nodes }) => nodes))];
   // Ask each node directly, because gossip needs a few seconds to notice that a node is down.
   const healths = await Promise.all(holders.map((holder) => context.healthOf(holder)));

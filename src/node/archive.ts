@@ -117,7 +117,7 @@ export class ServedArchive implements ArchiveView {
   /** The same for each attempt, because the write of a failed one may still arrive. */
   readonly #claimId = hex(systemRandom.bytes(16));
   readonly #claim = shared(() =>
-    this.live.ownership.claim(this.#streams.features.includes(currentLevel) ? this.#claimId : undefined),
+    this.live.ownership.claim(this.#streams.catalogue.uses(currentLevel) ? this.#claimId : undefined),
   );
   /** The result of the last read of the owner object. Undefined before the first. */
   #known: { readonly obstacle: string; readonly atMs: number } | undefined;
@@ -155,7 +155,7 @@ export class ServedArchive implements ArchiveView {
 
   /** Must be called as soon as the streams are open. */
   follow(streams: LocalStreams): void {
-    if (streams.catalogue.archiveId === undefined) this.#created = this.#createFolder();
+    if (streams.catalogue.facts.archiveId === undefined) this.#created = this.#createFolder();
     this.live.follow(streams, clusterLogs(this.#dependencies.status));
   }
 
@@ -304,14 +304,14 @@ export class ServedArchive implements ArchiveView {
   }
 
   get #isInUse(): boolean {
-    return this.#streams.catalogue.archiveId !== undefined;
+    return this.#streams.catalogue.facts.archiveId !== undefined;
   }
 
   /** The streams whose preferred leader is this node. So each stream counts on one node. */
   *#countedStreams(): Generator<LocalStream> {
     const { options, status } = this.#dependencies;
     if (!this.#isInUse) return;
-    for (const { id, nodes } of this.#streams.stored()) {
+    for (const { id, nodes } of this.#streams.catalogue.streams()) {
       if (options.cluster !== undefined && nodes.length > 0 && nodes[0] !== status.nodeId) continue;
       const stream = this.#streams.byId(id);
       if (stream?.log.replica !== undefined) yield stream;

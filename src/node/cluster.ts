@@ -13,8 +13,8 @@ import type { DataFolder } from "../log/state/types.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
 import { Features } from "../routing/first-use.ts";
-import type { CatalogueCluster } from "../stream/local-streams.ts";
-import { type LocalStreams, openStreams } from "../stream/local-streams.ts";
+import { itself } from "../routing/peers.ts";
+import { type CatalogueCluster, type LocalStreams, openStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import { currentLevel, type UseFeature } from "../wire/features.ts";
 import type { NodeContext } from "./context.ts";
@@ -63,7 +63,8 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
 
 function catalogueCluster({ current }: Replicating): CatalogueCluster {
   return {
-    markAtLeader: (id) => current.routing?.routed.markFactor(id) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
+    propose: (change) =>
+      current.serving?.proposals.propose(change, itself) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     renewAtLeader: (ids) => current.routing?.routed.renew(ids) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     mayTrimCatalogue: () => current.isOnAllNodes("short_lived_streams"),
   };

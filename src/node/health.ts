@@ -61,7 +61,7 @@ export function nearLimit({ storedBytes }: LocalStreams, { storedMaxBytes }: Lim
 
 /** The node's problems with the archive. Empty until it serves. */
 export function archiveNotices({ archive, status }: Pick<NodeContext, "archive" | "status">): Notice[] {
-  if (status.state.kind !== "serving" || status.streams?.catalogue.archiveId === undefined) return [];
+  if (status.state.kind !== "serving" || status.streams?.catalogue.facts.archiveId === undefined) return [];
   if (archive !== undefined) return archive.notices();
   const what = "archived records can't be read or uploaded, because there is no --archive";
   return [{ kind: "no_archive", severity: "problem", what, todo: "Restart with the same --archive on all nodes" }];

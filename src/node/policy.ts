@@ -37,7 +37,7 @@ export async function enforcePolicy(ports: Ports, { streams, replicating }: Cata
 /** A node that was cut off, or has started without a leader, learns of the first policy while it runs. */
 function watchPeerPort(ports: Ports, { streams, options }: Routing): void {
   const stop = streams.onChange(() => {
-    if (!ports.permissions.hasPolicy || !streams.features.includes(currentLevel)) return;
+    if (!ports.permissions.hasPolicy || !streams.catalogue.uses(currentLevel)) return;
     stop();
     try {
       checkPeerPort(ports, streams);
@@ -53,7 +53,7 @@ function checkPeerPort({ permissions, security }: Ports, streams: LocalStreams):
   const what = "enforce the access policy";
   if (exposures.includes("peers_without_certificates")) throw openPeerPortError(what);
   // With a level, the first policy may have been set while this node was down, and so could not object.
-  if (exposures.includes("peer_certificates_optional") && streams.features.includes(currentLevel)) {
+  if (exposures.includes("peer_certificates_optional") && streams.catalogue.uses(currentLevel)) {
     throw openPeerPortError(what, "Remove --tls-mode optional");
   }
 }

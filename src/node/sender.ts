@@ -27,7 +27,7 @@ export function startPush(
   push.start({
     local: streams,
     streams: routing?.routed ?? streams,
-    clusterId: Buffer.from(streams.clusterId).toString("hex"),
+    clusterId: Buffer.from(streams.catalogue.facts.clusterId).toString("hex"),
     nodeId: context.status.nodeId,
     access: context.push,
     watchEnds: watchEndsOf(context, guarded, storage),

@@ -129,7 +129,7 @@ function startWatches({ logger, disposal }: NodeContext, folder: DataFolder, str
 
 /** The time of the last append to each local stream. */
 function* lastTimes(folder: DataFolder, streams: LocalStreams): Generator<LastTime> {
-  for (const { id, creation } of streams.stored()) {
+  for (const { id, creation } of streams.catalogue.streams()) {
     const log = folder.log(id);
     if (log) yield { name: creation.name, micros: log.durableEnd.appendTimeMicros };
   }
@@ -141,7 +141,7 @@ function standaloneView(
   folder: DataFolder,
   streams: LocalStreams,
 ): ClusterView {
-  const clusterId = Buffer.from(streams.clusterId).toString("hex");
+  const clusterId = Buffer.from(streams.catalogue.facts.clusterId).toString("hex");
   return new StandaloneCluster({
     id: folder.nodeId,
     clusterId,

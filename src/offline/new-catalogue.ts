@@ -1,9 +1,8 @@
 import { grantsView } from "../access/policy.ts";
 import type { Hash } from "../host/hash.ts";
 import { firstCheckpoint } from "../log/format/batch-writer.ts";
-import { renewed } from "../model/lifetime.ts";
 import { builtInSettings, type VersionedSettings } from "../model/stream-settings.ts";
-import { noneChosen, type StoredStream } from "../wire/catalogue.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeCheckpoint, type StoredReplica } from "../wire/checkpoint.ts";
 import { initialFacts } from "../wire/control-kinds.ts";
 import { archiveFeature } from "../wire/features.ts";
@@ -22,7 +21,7 @@ export function catalogueCheckpoint(
   voter: StoredReplica,
   options: { hash: Hash; nowMicros: number; clusterId: Uint8Array },
 ): Uint8Array {
-  const { index, offset, term } = plan;
+  const { index, offset, term, facts } = plan;
   const made = new Set(plan.emptied);
   const clusterId = plan.clusterId ?? options.clusterId;
   const state = encodeCheckpoint({
@@ -34,29 +33,19 @@ export function catalogueCheckpoint(
     termStarts: [],
     producers: [],
     catalogue: {
+      ...facts,
       clusterId,
-      archiveId: plan.archiveId ?? (plan.features.includes(archiveFeature) ? clusterId : undefined),
-      streams: plan.streams
-        .map(withoutRenewal)
-        .map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),
-      chosen: noneChosen,
-      policy: plan.policy,
-      defaults: plan.defaults,
-      archiveClaimId: plan.archiveClaimId,
-      ...(plan.features.includes(archiveFeature) && { shortenedIndex: index }),
-      ...(plan.creatorLevel && { creatorLevel: plan.creatorLevel }),
+      streams: plan.streams.map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),
+      ...(facts.features.includes(archiveFeature) && {
+        archiveId: facts.archiveId ?? clusterId,
+        shortenedIndex: index,
+      }),
       // The policy may come from elsewhere than the list of features.
-      features: plan.policy && grantsView(plan.policy.text) ? [...plan.features, "view"] : plan.features,
+      features: facts.policy && grantsView(facts.policy.text) ? [...facts.features, "view"] : facts.features,
     },
   });
   const appendTimeMicros = Math.max(options.nowMicros, plan.sinceMicros);
   return firstCheckpoint({ group: metaGroup, index, baseOffset: offset, term, appendTimeMicros }, state, options.hash);
-}
-
-/** An idle lifetime starts again when a node serves the stream. */
-function withoutRenewal(stream: StoredStream): StoredStream {
-  // rule restore-renews: the last renewal may be long ago, and the stream would expire at once
-  return stream.lifetime ? { ...stream, lifetime: renewed(stream.lifetime, 0) } : stream;
 }
 
 /**

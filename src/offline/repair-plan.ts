@@ -4,10 +4,10 @@ import { describeStream } from "../cli/offline/report.ts";
 import type { SegmentPosition } from "../log/state/group-state.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
-import type { PrefixDefaults, VersionedSettings } from "../model/stream-settings.ts";
-import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
+import type { CatalogueFacts, StoredStream } from "../wire/catalogue.ts";
 import type { StoredReplica } from "../wire/checkpoint.ts";
-import { archiveFeature, type GatedFeature } from "../wire/features.ts";
+import { archiveFeature } from "../wire/features.ts";
 import { describeLoss, type Lost } from "./check/finding.ts";
 import type { CheckedFolder } from "./check/folder-check.ts";
 import type { CheckedJournal } from "./check/journal-check.ts";
@@ -45,14 +45,9 @@ export interface NewCatalogue {
   /** Ids of the streams whose logs are lost completely. */
   readonly emptied: readonly number[];
   readonly clusterId: Uint8Array | undefined;
-  /** It stays when the cluster gets a new id, so that the new cluster can adopt the archive. */
-  readonly archiveId?: Uint8Array | undefined;
   readonly settings: VersionedSettings | undefined;
-  readonly policy: StoredPolicy | undefined;
-  readonly defaults: PrefixDefaults;
-  readonly features: readonly GatedFeature[];
-  readonly creatorLevel?: string | undefined;
-  readonly archiveClaimId?: string | undefined;
+  /** The archive's id stays when the cluster gets a new id, so that the new cluster can adopt the archive. */
+  readonly facts: Omit<CatalogueFacts, "clusterId">;
 }
 
 /** The plan of a repair. */
@@ -205,13 +200,8 @@ function newCatalogue(
     sinceMicros: meta?.end?.appendTimeMicros ?? 0,
     streams: [...ids, ...emptied].sort((a, b) => a - b).flatMap((group) => names.stream(group) ?? []),
     clusterId: names.clusterId,
-    archiveId: names.archiveId,
     settings: names.settings,
-    policy: names.policy,
-    defaults: names.defaults,
-    features: [...names.features],
-    creatorLevel: names.creatorLevel,
-    archiveClaimId: names.archiveClaimId,
+    facts: names.salvaged,
   };
 }
 
@@ -270,9 +260,9 @@ export function planLines(plan: RepairPlan): string[] {
         "Access tokens are not kept" +
         (isIntact ? "" : ". Deleted streams may reappear, and streams that have no log here may be missing"),
     );
-    if (catalogue.policy) {
+    if (catalogue.facts.policy) {
       lines.push(
-        `access policy: version ${catalogue.policy.version} is the newest in this folder. Any later blocks are lifted: ` +
+        `access policy: version ${catalogue.facts.policy.version} is the newest in this folder. Any later blocks are lifted: ` +
           'check "tailrace acl show" before you let clients connect',
       );
     }
@@ -315,7 +305,7 @@ function archiveLines({ checked, logs, catalogue, emptied, bare, isAlone }: Repa
         '"tailrace archive salvage" copies them into new streams',
     );
   }
-  if (catalogue !== undefined && catalogue.archiveId === undefined) {
+  if (catalogue !== undefined && catalogue.facts.archiveId === undefined) {
     lines.push(
       'archive: its id is lost. To archive again, remove the object archive/owner, and run "tailrace archive adopt --force"',
     );

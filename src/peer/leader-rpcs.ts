@@ -2,26 +2,25 @@
  * The RPCs that other nodes use to ask a leader for changes that the public API doesn't offer:
  * - creating system streams, and appending to `_audit`;
  * - renewing streams that have an idle lifetime;
- * - storing and revoking access tokens. The node that the client called generates the secret, and sends only its hash;
- * - recording the first use of a gated feature;
- * - marking a stream whose replication factor is about to change.
+ * - appending a change to the catalogue.
  * @module
  */
 
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
+import { decodeMetaChange, kindOf, requestOf } from "../catalogue/change.ts";
 import { TailraceError } from "../model/errors.ts";
 import { type ErrorMapper, rejectionOf } from "../protocol/errors.ts";
+import { hasPublicRpc } from "../routing/cluster-changes.ts";
 import type { ClusterView } from "../routing/cluster-view.ts";
 import { auditName } from "../stream/audit-settings.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import type { Requester } from "../stream/types.ts";
-import { decodeMetaChange } from "../wire/catalogue.ts";
 import type { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { asLeader, inCluster } from "./peer-call.ts";
 
-export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get" | "renew" | "markFactor">;
-export type TokenChanges = Pick<ClusterView, "createToken" | "revokeToken" | "features">;
+export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get" | "renew">;
+export type Proposals = Pick<ClusterView, "propose" | "features">;
 
 /** @param own Returns undefined unless this node belongs to the given cluster. */
 export function systemStreamsService(
@@ -59,9 +58,8 @@ async function leading<T>(
 const forwarded: Requester = { address: "", routing: "forwarded" };
 
 /** @param own Returns undefined until this node serves requests, or if it belongs to another cluster. */
-export function tokenChangesService(
-  own: (clusterId: string) => TokenChanges | undefined,
-  ownStreams: (clusterId: string) => SystemStreams | undefined,
+export function proposalsService(
+  own: (clusterId: string) => Proposals | undefined,
   mapError: ErrorMapper,
 ): Pick<ServiceImpl<typeof PeerService>, "changeTokens"> {
   return {
@@ -69,17 +67,12 @@ export function tokenChangesService(
       const cluster = inCluster(own(clusterId));
       try {
         const change = decodeMetaChange(payload);
-        if (change?.kind === "tokenCreated") await cluster.createToken(change.token, forwarded);
-        else if (change?.kind === "tokenRevoked") await cluster.revokeToken(change.id, forwarded);
-        else if (change?.kind === "factorMarked")
-          await leading(ownStreams(clusterId), (streams) => streams.markFactor(change.id));
-        else if (change?.kind === "featureUsed") {
-          await cluster.features.use([change.feature], `Cannot use the feature "${change.feature}"`, forwarded);
-        } else
-          throw new ConnectError(
-            "The change is not about an access token, a feature or a replication factor",
-            Code.InvalidArgument,
-          );
+        if (change === undefined || kindOf(change).request === undefined || hasPublicRpc(change))
+          throw new ConnectError("This node accepts no such change of the catalogue from a peer", Code.InvalidArgument);
+        // The leader passes the gate itself, which then records the feature.
+        if (change.kind === "featureUsed")
+          await cluster.features.use([change.feature], requestOf(change).action(change), forwarded);
+        else await cluster.propose(change, forwarded);
         return {};
       } catch (error) {
         throw mapError(error, { callId: "", rpc: "PeerService/ChangeTokens" });

@@ -11,8 +11,7 @@ import type { UniversalHandler } from "@connectrpc/connect/protocol";
 import type { Logger } from "pino";
 import type { Caller } from "../access/caller.ts";
 import type { Clock } from "../host/clock.ts";
-import type { Exchange } from "../http/exchange.ts";
-import { requestHeadersOf } from "../http/exchange.ts";
+import { type Exchange, requestHeadersOf } from "../http/exchange.ts";
 import { type Address, Port, type PortOptions, type PortSettings } from "../http/port.ts";
 import type { ThrottledLog } from "../membership/throttled-log.ts";
 import type { MemberService } from "../membership/types.ts";
@@ -27,7 +26,7 @@ import { copiesService } from "./copies.ts";
 import { gossipService } from "./gossip-network.ts";
 import { healthService, type NodeHealth } from "./health.ts";
 import { latestCallersService } from "./latest-callers.ts";
-import { type SystemStreams, systemStreamsService, type TokenChanges, tokenChangesService } from "./leader-rpcs.ts";
+import { type Proposals, proposalsService, type SystemStreams, systemStreamsService } from "./leader-rpcs.ts";
 import { logEndsService } from "./log-ends.ts";
 import { memberService } from "./member-network.ts";
 import { type PeerCall, peerCallKey } from "./peer-call.ts";
@@ -52,10 +51,10 @@ export interface PeerPortOptions {
   /** The system streams. If absent, other nodes can't create them or append audit entries. */
   readonly systemStreams?: (clusterId: string) => SystemStreams | undefined;
   /**
-   * Changes access tokens in the given cluster. Undefined until this node serves requests, or if it belongs to another
+   * Changes the catalogue of the given cluster. Undefined until this node serves requests, or if it belongs to another
    * cluster.
    */
-  readonly tokens?: (clusterId: string) => TokenChanges | undefined;
+  readonly proposals?: (clusterId: string) => Proposals | undefined;
   /** Where this node's logs end. Undefined until the streams of the given cluster are open. */
   readonly logEnds?: (clusterId: string, request: EndsRequest) => EndsPage | undefined;
   /** The logs whose ends other nodes may watch. Undefined until the streams of the given cluster are open. */
@@ -210,7 +209,7 @@ const markRead: Interceptor = (next) => async (request) => {
 
 function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
   const { members, health, copies, ends = () => undefined, logEnds = () => undefined, logger } = options;
-  const { systemStreams = () => undefined, tokens = () => undefined, latestCallers = () => [] } = options;
+  const { systemStreams = () => undefined, proposals = () => undefined, latestCallers = () => [] } = options;
   const router = createConnectRouter({
     acceptCompression: [],
     readMaxBytes: messageMaxBytes,
@@ -225,7 +224,7 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     ...healthService(health),
     ...copiesService(copies),
     ...systemStreamsService(systemStreams),
-    ...tokenChangesService(tokens, systemStreams, errorMapper(logger, messageMaxBytes)),
+    ...proposalsService(proposals, errorMapper(logger, messageMaxBytes)),
     ...latestCallersService(latestCallers),
     ...endsService(ends),
     ...logEndsService(logEnds),

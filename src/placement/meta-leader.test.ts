@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
+import type { MetaChange } from "../catalogue/change.ts";
 import type { Member } from "../model/member.ts";
-import type { MetaChange } from "../wire/catalogue.ts";
 import { MetaLeader } from "./meta-leader.ts";
 
 /** The leader of a catalogue with unmarked streams that are all on the same nodes. */
@@ -41,7 +41,7 @@ function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
       ...options,
       streams: {
         catalogue,
-        place: async (placements) => apply({ kind: "placed", placements }),
+        meta: { append: async (change) => apply(change) },
         delete: async (_name, id = 0) => {
           await Promise.resolve();
           apply({ kind: "deleted", id });
@@ -65,13 +65,13 @@ describe("the leader of _meta", () => {
   test("spreads the leaders of many streams, then visits none until something changes", async () => {
     const { catalogue, voters, seen, rounds } = leaderOf(12_000, ["a", "b", "c"]);
     await rounds(20);
-    assert.deepEqual([...catalogue.loads.values()], Array(3).fill({ replicas: 12_000, leaders: 4_000 }));
+    assert.deepEqual([...catalogue.placement.loads.values()], Array(3).fill({ replicas: 12_000, leaders: 4_000 }));
     seen.visits = 0;
     await rounds(100);
     assert.deepEqual(seen, { visits: 0, polls: 0 });
     voters.push("d");
     await rounds(20);
-    assert.equal(catalogue.loads.get("d")?.replicas, 9_000);
+    assert.equal(catalogue.placement.loads.get("d")?.replicas, 9_000);
   });
 
   test("checks the placements of many streams only now and then while streams are deleted", async () => {

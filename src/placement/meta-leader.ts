@@ -5,6 +5,7 @@
  */
 
 import type { CatalogueView } from "../catalogue/catalogue.ts";
+import type { MetaChange } from "../catalogue/change.ts";
 import type { Clock } from "../host/clock.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
@@ -22,7 +23,9 @@ import { ReplicationFactors } from "./replication-factors.ts";
 
 export interface MetaLeaderOptions {
   readonly driver: RaftDriver;
-  readonly streams: Pick<LocalStreams, "catalogue" | "place" | "delete">;
+  readonly streams: Pick<LocalStreams, "catalogue" | "delete"> & {
+    readonly meta: { append(change: MetaChange): Promise<unknown> };
+  };
   readonly membership: MemberList;
   readonly clock: Clock;
   /**
@@ -127,7 +130,7 @@ export class MetaLeader {
     const check = {
       atMs,
       catalogue,
-      placementsVersion: catalogue.placementsVersion,
+      placementsVersion: catalogue.placement.version,
       factorsVersion: this.#factors.version,
       cluster: JSON.stringify([meta.log.voters, voters.map((node) => [regions.get(node), alive(node)]), isBalancing]),
     };
@@ -136,12 +139,12 @@ export class MetaLeader {
     const moved = rebalance(this.#groups(), cluster, placementsMax);
     const placements = moved.length === 0 && isBalancing ? evenLeaders(this.#groups(), cluster, placementsMax) : moved;
     if (moved.length === 0)
-      this.#hasMoreLeaders = placements.length === placementsMax && catalogue.features.includes("many_streams");
+      this.#hasMoreLeaders = placements.length === placementsMax && catalogue.uses("many_streams");
     this.#lastCheck = placements.length === 0 ? check : undefined;
     if (placements.length === 0) return;
     this.#isPlacing = true;
-    streams
-      .place(placements)
+    streams.meta
+      .append({ kind: "placed", placements })
       .catch((error: unknown) => this.#failed("placing streams", error))
       .finally(() => {
         this.#isPlacing = false;
@@ -174,10 +177,10 @@ export class MetaLeader {
   #completeDeletions(): void {
     const { streams } = this.#options;
     const { catalogue } = streams;
-    for (let left = catalogue.deleting.size; left > 0 && this.#deletions.size < deletionsMax; left--) {
+    for (let left = catalogue.placement.deleting.size; left > 0 && this.#deletions.size < deletionsMax; left--) {
       let id = this.#rotation?.next().value;
       if (id === undefined) {
-        this.#rotation = catalogue.deleting.values();
+        this.#rotation = catalogue.placement.deleting.values();
         id = this.#rotation.next().value;
       }
       const stream = id === undefined ? undefined : catalogue.stream(id);

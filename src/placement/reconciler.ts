@@ -34,8 +34,7 @@ import { nodesOf } from "./nodes-of.ts";
 
 export interface ReconcilerOptions extends MetaLeaderOptions {
   readonly driver: RaftDriver;
-  readonly streams: MetaLeaderOptions["streams"] &
-    Pick<LocalStreams, "reconcile" | "byId" | "leave" | "forceSoleVoter" | "chosenVoters" | "caughtUp">;
+  readonly streams: MetaLeaderOptions["streams"] & Pick<LocalStreams, "reconcile" | "byId" | "caughtUp">;
   readonly membership: MemberList;
   readonly votersWanted: number;
   /** Whether the node was started with seeds. */
@@ -218,7 +217,7 @@ export class Reconciler {
     // ago.
     if (isQuiet && this.#hasCaughtUp) {
       this.#start(id, async () => {
-        await streams.forceSoleVoter(id);
+        await streams.byId(id)?.log.forceSoleVoter();
         const what = `The stream "${creation.name}" continues with the copy on this node: most of its other replicas were declared lost`;
         logger.warn({ streamId: id, endIndex: log.end }, what);
       });
@@ -258,7 +257,7 @@ export class Reconciler {
     }
     if (nowMs < away.sinceMs + keepMovedForMs || this.#busy.size >= stepsMax) return;
     if (driver.group(group)?.changing !== 0 || !mayLeave(g, away.commit)) return;
-    if (isLeaving(g)) this.#start(group, () => streams.leave(group));
+    if (isLeaving(g)) this.#start(group, async () => await streams.byId(group)?.log.leave());
     else driver.submit({ kind: "group", group, input: { kind: "leave" } });
   }
 
@@ -306,7 +305,7 @@ export class Reconciler {
 
   #metaPlacement(meta: Group, members: readonly Member[]): readonly NodeId[] {
     const { driver, streams, votersWanted: wanted } = this.#options;
-    const { added, removed } = streams.chosenVoters;
+    const { added, removed } = streams.catalogue.facts.chosen;
     return metaPlacement({
       self: driver.options.node,
       voters: meta.log.voters.map(nodeOf),
@@ -325,7 +324,7 @@ export class Reconciler {
     // only voters that are permanently gone.
     if (g.group === metaGroup) for (const node of this.#upVoters) nodes.add(node);
     // Also ask live nodes that an operator removed: such a node may hold a stream's only copy until the stream moves.
-    for (const node of streams.chosenVoters.removed) if (this.#upNodes.has(node)) nodes.add(node);
+    for (const node of streams.catalogue.facts.chosen.removed) if (this.#upNodes.has(node)) nodes.add(node);
     const input = this.#hints.next(g, nodes, clock.monotonicMs());
     if (input) driver.submit({ kind: "group", group: g.group, input });
   }

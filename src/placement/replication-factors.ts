@@ -69,15 +69,16 @@ export class ReplicationFactors {
   /** Polls the streams that are due. */
   poll(catalogue: CatalogueView): void {
     if (catalogue !== this.#catalogue) this.forget();
-    if (this.#catalogue === undefined || catalogue.marksVersion !== this.#marksVersion) this.#readMarks(catalogue);
+    if (this.#catalogue === undefined || catalogue.placement.marksVersion !== this.#marksVersion)
+      this.#readMarks(catalogue);
     this.#askNext(true);
   }
 
   #readMarks(catalogue: CatalogueView): void {
     this.#catalogue = catalogue;
-    this.#marksVersion = catalogue.marksVersion;
-    for (const id of this.#polled.keys()) if (!catalogue.marks.has(id)) this.#polled.delete(id);
-    for (const [id, mark] of catalogue.marks) {
+    this.#marksVersion = catalogue.placement.marksVersion;
+    for (const id of this.#polled.keys()) if (!catalogue.placement.marks.has(id)) this.#polled.delete(id);
+    for (const [id, mark] of catalogue.placement.marks) {
       const before = this.#polled.get(id);
       if (before?.mark === mark) continue;
       this.#polled.set(id, { mark, settings: before?.settings, pauseMs: pollIntervalMs });
@@ -111,7 +112,7 @@ export class ReplicationFactors {
       polled.settings = settings;
     }
     this.#due.set(stream.id, clock.monotonicMs() + Math.min(polled.pauseMs, settings ? pauseMaxMs : retryMaxMs));
-    const backsOff = this.#catalogue?.features.includes("many_streams") === true;
+    const backsOff = this.#catalogue?.uses("many_streams") === true;
     if (backsOff) polled.pauseMs = Math.min(polled.pauseMs * backOffFactor, pauseMaxMs);
     if (settings !== undefined) this.#askNext(backsOff);
   }

@@ -43,7 +43,7 @@ export class DeletedStreams {
     const all = dispatchers.map((dispatcher) => ({ dispatcher, orphans: new Map(dispatcher.orphans) }));
     const counted = dispatchers.map(({ subscription }) => subscription.countedIndex ?? 0);
     const startIndex = this.#readIndex ?? Math.min(this.#firstIndex, ...counted);
-    const deletions = all.length === 0 ? [] : await local.deletions(startIndex);
+    const deletions = all.length === 0 ? [] : await local.meta.deletions(startIndex);
     const results = await Promise.allSettled(
       all.map(({ dispatcher, orphans }) => {
         const losses: Loss[] = [];

@@ -33,7 +33,7 @@ export type PushOptions = Pick<SenderContext, "groups" | "owners" | "clock" | "n
 
 /** The other dependencies. */
 export type PushHost = Omit<SenderContext, keyof PushOptions | "log" | "maySend" | "memory"> & {
-  readonly local: Pick<LocalStreams, "list" | "features">;
+  readonly local: Pick<LocalStreams, "list" | "catalogue">;
   /** See `MemoryOptions`. */
   readonly collect: () => void;
 };
@@ -87,7 +87,7 @@ export class Push {
 
   /** Whether the cluster may have subscriptions, as far as this node knows. */
   get isUsed(): boolean {
-    return this.#host?.local.features.includes("push") ?? false;
+    return this.#host?.local.catalogue.uses("push") ?? false;
   }
 
   start(host: PushHost): void {

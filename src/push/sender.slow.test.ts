@@ -215,7 +215,7 @@ describe("a subscription", () => {
       await world.streams.delete("orders/a");
       for (const sender of ["next", "later"]) {
         // As if an older node had deleted the stream.
-        await world.takeOver({ local: { catalogue: world.streams.catalogue, deletions: async () => [] } });
+        await world.takeOver({ local: { catalogue: world.streams.catalogue, meta: { deletions: async () => [] } } });
         assert.deepEqual([world.status("s").deleted, await world.groups()], [3n, []], sender);
       }
     });
@@ -223,7 +223,7 @@ describe("a subscription", () => {
 
   test("counts once the records that come and go while no node sends", async () => {
     const world = await World.start();
-    await world.streams.useFeature("push");
+    await world.streams.meta.append({ kind: "featureUsed", feature: "push" });
     await world.append("orders/earlier", "not missed");
     await world.streams.delete("orders/earlier");
     await world.set("s");

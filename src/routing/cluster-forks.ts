@@ -9,7 +9,7 @@ import { toFork } from "../wire/catalogue.ts";
 import { ForkService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { settingsMessage } from "../wire/settings.ts";
-import { type LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
+import type { LeaderRoute, LeaderWork, RouteContext } from "./leader-route.ts";
 import { callPeer, itself } from "./peers.ts";
 import type { ServedStream } from "./served-stream.ts";
 
@@ -69,10 +69,9 @@ export class ClusterForks implements Forks<ServedStream> {
   }
 
   async #atLeader<T>(name: string, requester: Requester, work: Pick<LeaderWork<T>, "here" | "there">): Promise<T> {
-    const { context, metaRoute } = this.#options;
+    const route = this.#options.metaRoute(requester);
     const label = { what: `Cannot create stream "${name}"`, stream: name };
-    const rejection = rejectionOfChange(context, label);
-    if (rejection) throw rejection;
-    return await metaRoute(requester).lead({ label, ...work, repeats: true });
+    route.checkAcceptsChanges(label);
+    return await route.lead({ label, ...work, repeats: true });
   }
 }

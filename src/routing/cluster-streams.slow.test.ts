@@ -36,9 +36,7 @@ async function lateStreams(
   const local = {
     ...methodsOf(all),
     defaults: all.defaults,
-    setDefaults: all.setDefaults.bind(all),
     renew: all.renew,
-    markFactor: all.markFactor,
     forks: all.forks,
     hasForks: all.hasForks.bind(all),
     get: (name: string, id?: number) => {

@@ -19,7 +19,6 @@ import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaName } from "../stream/meta-log.ts";
 import { nameReserved, streamNotFound } from "../stream/stream-errors.ts";
 import type { CatalogueListener, Forks, Requester, StreamPage, Streams } from "../stream/types.ts";
-import { encodeMetaChange } from "../wire/catalogue.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
@@ -39,7 +38,6 @@ export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
   audit: LocalStreams["audit"];
   renew: LocalStreams["renew"];
-  markFactor: LocalStreams["markFactor"];
   /** Resolves once this node has applied all changes of the catalogue that it knows to be committed. */
   caughtUp(): Promise<void>;
 }
@@ -70,7 +68,7 @@ export class ClusterStreams implements Streams<ServedStream> {
       context: this.#context,
       local: local.forks,
       served: (stream, requester) => this.#served(stream, requester),
-      metaRoute: (requester) => this.#metaRoute(requester),
+      metaRoute: (requester) => this.metaRoute(requester),
       caughtUp: (requester, name) => this.caughtUp(requester, name),
     });
   }
@@ -152,44 +150,17 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.#local.defaults;
   }
 
-  async setDefaults(prefix: string, settings: Partial<StreamSettings>, requester: Requester = itself): Promise<void> {
-    const label = { what: `Cannot set defaults for "${prefix}"`, stream: "" };
-    const rejection = rejectionOfChange(this.#context, label);
-    if (rejection) throw rejection;
-    await this.#metaRoute(requester).lead<unknown>({
-      label,
-      here: () => this.#local.setDefaults(prefix, settings),
-      there: this.#rpc(StreamService.method.setDefaults, { prefix, settings: settingsMessage(settings) }),
-      // A retry could undo a change that another client made in between.
-      repeats: false,
-    });
-  }
-
   /** Renews streams at the leader of `_meta`. Resolves with the ids of those that have expired or were deleted. */
   async renew(ids: readonly number[]): Promise<readonly number[]> {
     const { peers } = this.#context;
     const request = { clusterId: peers.clusterId, ids: ids.map(fromPosition) };
-    return await this.#metaRoute(itself).lead({
+    return await this.metaRoute(itself).lead({
       label: { what: "Cannot renew streams", stream: "", isLookup: true },
       here: () => this.#local.renew(ids),
       there: async (node, callOptions) => {
         const { goneIds } = await callPeer(peers, node, PeerService.method.renewStreams, request, callOptions);
         return goneIds.map((id) => toPosition(id, "gone_ids"));
       },
-      repeats: true,
-    });
-  }
-
-  /** Announces a change of a stream's replication factor to the leader of `_meta`. */
-  async markFactor(id: number): Promise<void> {
-    const request = {
-      clusterId: this.#context.peers.clusterId,
-      change: encodeMetaChange({ kind: "factorMarked", id }),
-    };
-    await this.#metaRoute(itself).lead<unknown>({
-      label: { what: `Cannot change the replication factor of the stream with id ${id}`, stream: "", isLookup: true },
-      here: () => this.#local.markFactor(id),
-      there: this.#rpc(PeerService.method.changeTokens, request),
       repeats: true,
     });
   }
@@ -295,7 +266,7 @@ export class ClusterStreams implements Streams<ServedStream> {
   async #createSystem(name: string, creation: Pick<LeaderWork<unknown>, "here" | "there">): Promise<void> {
     if (this.#isKnown(name)) return;
     const label = { what: `Cannot create stream "${name}"`, stream: name };
-    await this.#metaRoute(itself).lead({ label, ...creation, repeats: true });
+    await this.metaRoute(itself).lead({ label, ...creation, repeats: true });
     if (!(await this.#untilChanged(() => this.#isKnown(name)))) throw notKnownYet(label, this.#context.limits);
   }
 
@@ -305,7 +276,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     const rejection = rejectionOfChange(this.#context, label);
     if (rejection) throw rejection;
     try {
-      await this.#metaRoute(requester).lead<unknown>({
+      await this.metaRoute(requester).lead<unknown>({
         label,
         here: () => this.#local.delete(name, id, requester),
         there: this.#rpc(StreamService.method.deleteStream, { name, streamId: fromPosition(id) }),
@@ -330,7 +301,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     const label = { what: `Cannot create stream "${name}"`, stream: name };
     const rejection = rejectionOfChange(this.#context, label);
     if (rejection && !this.#isKnown(name)) throw rejection;
-    const creation = this.#metaRoute(requester).lead({
+    const creation = this.metaRoute(requester).lead({
       label,
       here: async () => {
         const { stream, created: isNew } = await here();
@@ -386,7 +357,8 @@ export class ClusterStreams implements Streams<ServedStream> {
     }
   }
 
-  #metaRoute(requester: Requester): LeaderRoute {
+  /** The route to the leader of `_meta`. */
+  metaRoute(requester: Requester): LeaderRoute {
     return new LeaderRoute(this.#context, groupOf(this.#local.get(metaName)), requester);
   }
 

@@ -4,11 +4,12 @@
  * @module
  */
 
+import type { MetaChange } from "../catalogue/change.ts";
 import type { Exposure } from "../model/exposure.ts";
 import type { Member } from "../model/member.ts";
 import type { Notice } from "../model/notice.ts";
 import type { Requester } from "../stream/types.ts";
-import type { StoredPolicy, StoredToken, StoredTokens } from "../wire/catalogue.ts";
+import type { StoredPolicy, StoredTokens } from "../wire/catalogue.ts";
 import type { Downgrade } from "../wire/downgrade.ts";
 import type { ClusterArchives } from "./archive-view.ts";
 import type { Features } from "./first-use.ts";
@@ -185,13 +186,10 @@ export interface ClusterChanges {
     requester: Requester,
   ): Promise<readonly RecoveredStream[]>;
   /**
-   * Replaces the access policy. Fails with `policy_changed` unless the new version directly follows the current
-   * version. The cluster's first policy is rejected until every node supports policies.
+   * Changes the catalogue: passes the gate for the change's features, and has the leader append it. The change's row in
+   * `changeKinds` must have a `request`, which may add errors of its own.
    */
-  setPolicy(policy: StoredPolicy, requester: Requester): Promise<void>;
-  /** Stores an access token. The cluster's first token is rejected until every node supports access tokens. */
-  createToken(token: StoredToken, requester: Requester): Promise<void>;
-  revokeToken(id: string, requester: Requester): Promise<void>;
+  propose(change: MetaChange, requester: Requester): Promise<void>;
 }
 
 /** The nodes that replicate a stream. */

@@ -2,14 +2,14 @@
  * The gate that each use of a feature passes (`wire/features.ts`), and the preconditions of each feature.
  * @module
  */
-import { grantsView } from "../access/policy.ts";
-import type { LocalStreams } from "../stream/local-streams.ts";
+
+import type { CatalogueView } from "../catalogue/catalogue.ts";
+import { kindOf, type MetaChange, requestOf } from "../catalogue/change.ts";
+import type { MetaLog } from "../stream/meta-log.ts";
 import type { Requester } from "../stream/types.ts";
-import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
 import {
   archiveFeature,
   currentLevel,
-  type FeatureUses,
   type GatedFeature,
   gatedFeature,
   type StoredFeature,
@@ -22,7 +22,7 @@ import { hasReason } from "./rejections.ts";
 
 export interface GatedNode {
   readonly id: string;
-  readonly streams: FeatureUses & Pick<LocalStreams, "useFeature">;
+  readonly streams: { readonly catalogue: CatalogueView; readonly meta: Pick<MetaLog, "append"> };
   /** Undefined if the node has no archive. */
   readonly archive?: ArchiveView | undefined;
 }
@@ -57,7 +57,7 @@ const rows: Partial<Record<StoredFeature, FeatureRow>> = {
   } satisfies FeatureRow,
   [currentLevel]: {
     // With a level and a policy, a node whose peer port is open would exit.
-    beforeFirstUse: ({ streams, nodes, action }) => streams.policy && nodes.checkPeerPorts(action),
+    beforeFirstUse: ({ streams, nodes, action }) => streams.catalogue.facts.policy && nodes.checkPeerPorts(action),
     isAwaited: true,
   },
 };
@@ -79,7 +79,7 @@ export class Features {
   async use(features: readonly StoredFeature[], action: string, requester = itself): Promise<void> {
     const { nodes } = this;
     const { id, streams, archive } = this.#node;
-    const used = usedFeatures(streams);
+    const used = usedFeatures(streams.catalogue.facts);
     const firstUses = features.flatMap((feature) => {
       const row = rows[feature] ?? {};
       const use = { id, streams, archive, nodes, action: action + (row.words ?? "") };
@@ -97,10 +97,17 @@ export class Features {
       // A policy or a token is its own record.
       if (feature === undefined) continue;
       await nodes.onLeader({ feature, action: use.action, requester }, async () => {
-        await streams.useFeature(feature, await row.prepare?.(use));
+        const archiveClaimId = await row.prepare?.(use);
+        if (!streams.catalogue.uses(feature))
+          await streams.meta.append({ kind: "featureUsed", feature, archiveClaimId });
       });
       if (row.isAwaited) await nodes.untilListed(feature);
     }
+  }
+
+  /** Like `use`, for the features of a change of the catalogue. */
+  useFor(change: MetaChange, requester = itself): Promise<void> {
+    return this.use(kindOf(change).features?.(change) ?? [], requestOf(change).action(change), requester);
   }
 
   /** Like `use`, for a write that can do without the feature. Resolves with false if it must. */
@@ -118,14 +125,6 @@ export class Features {
   async check(features: readonly StoredFeature[], action: string): Promise<void> {
     await Promise.all(features.map((feature) => this.nodes.checkSupport(feature, action)));
   }
-}
-
-export function featuresOfPolicy({ text }: StoredPolicy): StoredFeature[] {
-  return grantsView(text) ? ["policy", "view"] : ["policy"];
-}
-
-export function featuresOfToken({ operations }: StoredToken): StoredFeature[] {
-  return operations.includes("view") ? ["view", "tokens"] : ["tokens"];
 }
 
 /** What the gate needs from the other nodes. Each check throws `cluster_refused`, naming the nodes that fail it. */

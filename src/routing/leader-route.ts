@@ -27,6 +27,7 @@ import { type Contacts, staleAfterMs } from "./contacts.ts";
 import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
 import {
   afterUnknownOutcome,
+  hasReason,
   isArchiveFailure,
   noIntactCopy,
   noLeader,
@@ -73,6 +74,11 @@ export interface LeaderWork<T> {
   readonly there: (node: string, callOptions: PeerCallOptions) => Promise<T>;
   /** Whether the work is idempotent, so that it can be retried after an unknown outcome. */
   readonly repeats: boolean;
+}
+
+export interface ImmediateWork<T> extends Omit<LeaderWork<T>, "repeats"> {
+  /** How long another node may take to respond. */
+  readonly maxMs: number;
 }
 
 /** The outcome of a failed attempt. */
@@ -147,6 +153,41 @@ export class LeaderRoute {
       case "pass_on":
         return await this.#anywhere(work);
     }
+  }
+
+  /**
+   * Like `lead`, but waits for no election, and retries no attempt that reached a leader. It asks `leader`, then
+   * each of `voters`. Errors of the work are thrown as they are.
+   * @param leader May be this node even if it takes no appends now, as during a transfer: the work may need none.
+   * @returns Undefined if none of these nodes leads.
+   */
+  async leadNow<T>(
+    work: ImmediateWork<T>,
+    leader: string | undefined,
+    voters: readonly string[],
+  ): Promise<{ result: T } | undefined> {
+    const { peers, waits } = this.#context;
+    const requester = this.#requester;
+    requester.authorize?.();
+    if (leader === peers.self) return { result: await work.here() };
+    if (requester.routing === "forwarded") throw this.#notLeader(work.label, undefined);
+    for (const node of new Set([leader, ...voters])) {
+      if (node === undefined || node === peers.self) continue;
+      requester.authorize?.();
+      const timeoutMs = withinDeadline(requester, work.maxMs);
+      try {
+        return { result: await work.there(node, { requester, timeoutMs, signal: waits.ended }) };
+      } catch (error) {
+        if (!hasReason(error, "not_leader") && !(error instanceof UnreachableError)) throw error;
+      }
+    }
+    return undefined;
+  }
+
+  /** @throws {TailraceError} `not_ready`: this node accepts no changes of streams now. */
+  checkAcceptsChanges(label: RequestLabel): void {
+    const rejection = rejectionOfChange(this.#context, label);
+    if (rejection) throw rejection;
   }
 
   /** Runs the work on this node. The caller should pass any error to `explain` before the client sees it. */

@@ -21,7 +21,7 @@ async function restarted(t: TestContext, { hasGate }: { hasGate: boolean }) {
   const first = await openFolder(path);
   const standalone = await streamsOf(first);
   await (await standalone.create("s", { retentionAgeS })).stream.append(payloadOf("a"));
-  if (hasGate) await standalone.useFeature("many_streams");
+  if (hasGate) await standalone.meta.append({ kind: "featureUsed", feature: "many_streams" });
   standalone.stop();
   await first.close();
 

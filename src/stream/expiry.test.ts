@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { Catalogue } from "../catalogue/catalogue.ts";
+import type { MetaChange } from "../catalogue/change.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { lifetimeOf } from "../model/lifetime.ts";
 import { builtInSettings, type StreamSettings } from "../model/stream-settings.ts";
-import { type MetaChange, noneChosen } from "../wire/catalogue.ts";
+import { noneChosen } from "../wire/catalogue.ts";
 import { Expiry, type ExpiryOptions } from "./expiry.ts";
 import { StreamRenewals } from "./renewals.ts";
 

@@ -9,10 +9,10 @@
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
 import { Deadlines } from "../base/deadlines.ts";
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
+import type { ExpiredStream } from "../catalogue/change-kinds.ts";
 import type { Clock, Timer } from "../host/clock.ts";
-import type { Lifetime } from "../model/lifetime.ts";
-import { deadlineOf } from "../model/lifetime.ts";
-import type { ExpiredStream, StoredStream } from "../wire/catalogue.ts";
+import { deadlineOf, type Lifetime } from "../model/lifetime.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import type { AgreedClock, AgreedTime } from "./agreed-clock.ts";
 import type { MetaLog } from "./meta-log.ts";
 import type { StreamRenewals } from "./renewals.ts";

@@ -2,15 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Catalogue } from "../catalogue/catalogue.ts";
+import { decodeMetaChange, encodeMetaChange, type MetaChange } from "../catalogue/change.ts";
 import { ancestorsOf, draftLifetime, type Fork } from "../model/fork.ts";
-import {
-  decodeCatalogue,
-  decodeMetaChange,
-  encodeCatalogue,
-  encodeMetaChange,
-  type MetaChange,
-  noneChosen,
-} from "../wire/catalogue.ts";
+import { decodeCatalogue, encodeCatalogue, noneChosen } from "../wire/catalogue.ts";
 
 const id = 1;
 const fork: Fork = {

@@ -29,7 +29,7 @@ test("the first batch of a gated kind records its feature in the catalogue", asy
   const { stream } = await (await streamsOf(folder)).create("a", {});
   await stream.change(gatedKind, token);
   const reopened = await streamsOf(folder.reopen());
-  assert.deepEqual([reopened.features, (await reopened.get("a").describe()).fence], [["view"], token]);
+  assert.deepEqual([reopened.catalogue.facts.features, (await reopened.get("a").describe()).fence], [["view"], token]);
 });
 
 test("while the gate is closed, a gated setting gets no value, and other settings do", () =>
@@ -55,7 +55,7 @@ test("only an accepted value of a gated setting records its feature", () =>
     const { stream } = await streams.create("a", {});
     await assertRejectsWith(stream.update({ retentionAgeS: 2 ** 40 }), { reason: "invalid_field" });
     await assertRejectsWith(stream.update({ retentionAgeS: 60 }, 9), { reason: "settings_changed" });
-    assert.deepEqual(streams.features, []);
+    assert.deepEqual(streams.catalogue.facts.features, []);
     await stream.update({ retentionAgeS: 60 });
-    assert.deepEqual([streams.features, stream.settings.retentionAgeS], [["view"], 60]);
+    assert.deepEqual([streams.catalogue.facts.features, stream.settings.retentionAgeS], [["view"], 60]);
   }));

@@ -8,7 +8,9 @@ import { assertRejectsWith, assertThrowsWith } from "../../test/support/rejectio
 import { idleMachine } from "../../test/support/replica-node.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { policyLimits } from "../access/policy.ts";
-import { Catalogue, catalogueMaxBytes } from "../catalogue/catalogue.ts";
+import { Catalogue } from "../catalogue/catalogue.ts";
+import { decodeMetaChange } from "../catalogue/change.ts";
+import { catalogueMaxBytes } from "../catalogue/entries.ts";
 import { tokenLimits } from "../catalogue/token-limits.ts";
 import { batchHeader, batchMaxBytes } from "../log/format/format.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
@@ -20,7 +22,7 @@ import { NotLeaderError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
 import { emptyState } from "../replica/types.ts";
-import { decodeMetaChange, noneChosen, type StoredPolicy, type StoredStream } from "../wire/catalogue.ts";
+import { noneChosen, type StoredPolicy, type StoredStream } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeCheckpoint } from "../wire/checkpoint.ts";
 import { CheckpointSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";
 import type { LocalStreams } from "./local-streams.ts";
@@ -37,13 +39,13 @@ describe("a first start", () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);
     assert.deepEqual(folder.frames, [["made 0"]]);
-    assert.deepEqual(streams.clusterId, new Uint8Array(16).fill(9));
+    assert.deepEqual(streams.catalogue.facts.clusterId, new Uint8Array(16).fill(9));
     const [first] = folder.log(0)?.batches ?? [];
     assert.ok(first);
     const checkpoint = decodeCheckpoint(first.payload.subarray(checkpointPrefixBytes));
     assert.equal(checkpoint.name, "_meta");
     assert.deepEqual(checkpoint.catalogue, {
-      clusterId: streams.clusterId,
+      clusterId: streams.catalogue.facts.clusterId,
       streams: [],
       chosen: { added: [], removed: [], lostDisks: [] },
     });
@@ -406,32 +408,38 @@ describe("setPolicy()", () => {
   test("replaces the policy and calls listeners", async () => {
     const streams = await streamsOf(new MemoryFolder());
     const seen: unknown[] = [];
-    streams.onChange(() => seen.push(streams.policy));
-    assert.equal(streams.policy, undefined);
-    await streams.setPolicy(first);
+    streams.onChange(() => seen.push(streams.catalogue.facts.policy));
+    assert.equal(streams.catalogue.facts.policy, undefined);
+    await streams.meta.append({ kind: "policySet", policy: first });
     await streams.create("a", {});
-    await streams.setPolicy(second);
+    await streams.meta.append({ kind: "policySet", policy: second });
     // Listeners are also called when a policy is logged, before it is committed.
     assert.deepEqual([...new Set(seen)], [undefined, first, second]);
   });
 
   test("rejects any other version than the next one", async () => {
     const streams = await streamsOf(new MemoryFolder());
-    await assertRejectsWith(streams.setPolicy(second), { reason: "policy_changed" });
-    await streams.setPolicy(first);
-    await assertRejectsWith(streams.setPolicy({ version: 1, text: "other" }), { reason: "policy_changed" });
-    await assertRejectsWith(streams.setPolicy({ version: 3, text: "other" }), { reason: "policy_changed" });
-    assert.deepEqual(streams.policy, first);
+    await assertRejectsWith(streams.meta.append({ kind: "policySet", policy: second }), { reason: "policy_changed" });
+    await streams.meta.append({ kind: "policySet", policy: first });
+    await assertRejectsWith(streams.meta.append({ kind: "policySet", policy: { version: 1, text: "other" } }), {
+      reason: "policy_changed",
+    });
+    await assertRejectsWith(streams.meta.append({ kind: "policySet", policy: { version: 3, text: "other" } }), {
+      reason: "policy_changed",
+    });
+    assert.deepEqual(streams.catalogue.facts.policy, first);
   });
 
   test("accepts one of two concurrent changes", async () => {
     const streams = await streamsOf(new MemoryFolder());
-    const results = await Promise.allSettled(["a", "b"].map((text) => streams.setPolicy({ version: 1, text })));
+    const results = await Promise.allSettled(
+      ["a", "b"].map((text) => streams.meta.append({ kind: "policySet", policy: { version: 1, text } })),
+    );
     assert.deepEqual(
       results.map(({ status }) => status),
       ["fulfilled", "rejected"],
     );
-    assert.deepEqual(streams.policy, { version: 1, text: "a" });
+    assert.deepEqual(streams.catalogue.facts.policy, { version: 1, text: "a" });
   });
 
   test("moves the catalogue to a field that released versions don't read, so that they can't drop the policy", async () => {
@@ -439,7 +447,7 @@ describe("setPolicy()", () => {
     folder.rollAfterBatches = 1;
     const streams = await streamsOf(folder);
     await streams.create("a", {});
-    await streams.setPolicy(first);
+    await streams.meta.append({ kind: "policySet", policy: first });
     await streams.create("b", {});
     const catalogues = (folder.log(0)?.batches ?? [])
       .filter(({ kind }) => kind === BatchKind.checkpoint)
@@ -506,10 +514,10 @@ describe("chooseVoters()", () => {
   test("keeps each of two concurrent changes", async () => {
     const streams = await streamsOf(new MemoryFolder());
     await Promise.all([
-      streams.chooseVoters((chosen) => ({ ...chosen, added: [...chosen.added, "d"] })),
-      streams.chooseVoters((chosen) => ({ ...chosen, lostDisks: [...chosen.lostDisks, "c/disk"] })),
+      streams.meta.chooseVoters((chosen) => ({ ...chosen, added: [...chosen.added, "d"] })),
+      streams.meta.chooseVoters((chosen) => ({ ...chosen, lostDisks: [...chosen.lostDisks, "c/disk"] })),
     ]);
-    assert.deepEqual(streams.chosenVoters, { added: ["d"], removed: [], lostDisks: ["c/disk"] });
+    assert.deepEqual(streams.catalogue.facts.chosen, { added: ["d"], removed: [], lostDisks: ["c/disk"] });
   });
 });
 
@@ -582,18 +590,21 @@ describe("a start", () => {
             if (step.kind === "delete") return streams.delete(step.name);
             if (step.kind === "refuse") folder.refuse = 1;
             if (step.kind === "setPolicy") {
-              const { version = 0 } = streams.policy ?? {};
-              return streams.setPolicy({ version: version + 1, text: String(texts++) });
+              const { version = 0 } = streams.catalogue.facts.policy ?? {};
+              return streams.meta.append({
+                kind: "policySet",
+                policy: { version: version + 1, text: String(texts++) },
+              });
             }
             return undefined;
           });
           await Promise.allSettled(working);
           folder.refuse = 0;
           if (!round.some(({ kind }) => kind === "restart")) continue;
-          const before = [await describeAll(streams), streams.policy];
+          const before = [await describeAll(streams), streams.catalogue.facts.policy];
           folder = folder.reopen();
           streams = await streamsOf(folder);
-          assert.deepEqual([await describeAll(streams), streams.policy], before);
+          assert.deepEqual([await describeAll(streams), streams.catalogue.facts.policy], before);
         }
         const batches = folder.log(0)?.batches ?? [];
         for (const batch of batches.filter(({ kind }) => kind === BatchKind.checkpoint)) {

@@ -1,54 +1,33 @@
-/**
- * The streams of a node by name, kept in sync with the catalogue.
- * - A creation or deletion takes effect when its record in `_meta` is committed, whichever node appended it. The logs
- *   are created and removed afterwards: `reconcile`, which also runs at startup, removes logs that are not in the
- *   catalogue, and creates the missing ones. In a cluster, no log is created until the catalogue has caught up.
- * - A stream whose lifetime is over can't be found, and its name is free as soon as its deletion is complete.
- * - The draft of a fork holds its name, but only `forks` finds it.
- * - Concurrent requests to create or delete the same stream share one record in `_meta`.
- * @module
- */
-
-import { present } from "../base/assert.ts";
-import type { Catalogue, CatalogueView } from "../catalogue/catalogue.ts";
-import { type CatalogueEvent, catalogueMaxBytes } from "../catalogue/catalogue.ts";
-import { checkRoomFor, withDefaults } from "../catalogue/prefix-defaults.ts";
-import { CatalogueTokens, type TokenChanges } from "../catalogue/token-limits.ts";
+import type { CatalogueEvent, CatalogueView } from "../catalogue/catalogue.ts";
+import type { MetaChange } from "../catalogue/change.ts";
+import { withDefaults } from "../catalogue/prefix-defaults.ts";
 import type { Clock } from "../host/clock.ts";
-import { limitExceeded } from "../model/errors.ts";
-import { draftLifetime } from "../model/fork.ts";
-import { lifetimeOf } from "../model/lifetime.ts";
-import { type Limits, limitName, streamsMaxHint } from "../model/limits.ts";
+import type { Limits } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../model/stream-name.ts";
-import type { PrefixDefaults } from "../model/stream-settings.ts";
-import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
+import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
 import { isExpectedError } from "../replica/replica-errors.ts";
-import type { NewStream, Replicas } from "../replica/replicas.ts";
-import { emptyState } from "../replica/types.ts";
-import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
-import { featuresOf, fewStreamsMax, type GatedFeature, type UseFeature } from "../wire/features.ts";
+import type { Replicas } from "../replica/replicas.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
+import type { UseFeature } from "../wire/features.ts";
 import { AgreedClock } from "./agreed-clock.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
 import { consumerSettings, consumersName } from "./consumer-settings.ts";
-import { CreationRate } from "./creation-rate.ts";
+import { Creations, cannotCreate } from "./creations.ts";
 import { Expiry } from "./expiry.ts";
 import { LocalForks } from "./local-forks.ts";
 import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream, type StreamArchive } from "./local-stream.ts";
-import { type Deletion, type FirstStart, type MetaListener, MetaLog, metaGroup } from "./meta-log.ts";
+import { type FirstStart, MetaLog, metaGroup } from "./meta-log.ts";
 import { RecentBatches } from "./producers.ts";
-import type { Renew } from "./renewals.ts";
-import { StreamRenewals } from "./renewals.ts";
+import { type Renew, StreamRenewals } from "./renewals.ts";
 import { RetentionSchedule } from "./retention-schedule.ts";
 import { fillSettings, sameSettings } from "./settings.ts";
 import { SortedNames } from "./sorted-names.ts";
 import {
-  expiresInThePast,
   explainNoSpace,
   nameReserved,
   nodeStopping,
   orDiskFull,
-  policyChanged,
   streamExists,
   streamExpired,
   streamNotFound,
@@ -86,22 +65,20 @@ export interface StreamsOptions extends FirstStart {
 export interface CatalogueCluster {
   /** Calls `renew` on the leader of the catalogue. */
   readonly renewAtLeader: Renew;
-  /** Calls `markFactor` on the leader of the catalogue. */
-  readonly markAtLeader: (id: number) => Promise<void>;
+  /** See `ClusterView.propose`. */
+  readonly propose: (change: MetaChange) => Promise<unknown>;
   /** Whether all nodes can follow a `_meta` that is trimmed. */
   readonly mayTrimCatalogue: () => boolean;
 }
-
-export type LocalStreams = Omit<CatalogueStreams, keyof MetaListener>;
 
 /**
  * Opens the catalogue, and the log of every stream in it.
  * @throws {DataFolderError} The catalogue can't be read.
  */
 export async function openStreams(options: StreamsOptions): Promise<LocalStreams> {
-  const meta = await MetaLog.open(options.logs, options);
+  const meta = await MetaLog.open(options.logs, options, options.limits);
   await options.logs.prepare(meta.catalogue.streams());
-  const streams = new CatalogueStreams(options, meta);
+  const streams = new LocalStreams(options, meta);
   try {
     await streams.reconcile();
   } catch (error) {
@@ -113,37 +90,22 @@ export async function openStreams(options: StreamsOptions): Promise<LocalStreams
 
 /** Delay before retrying to read the catalogue after running out of file handles. */
 const readRetryMs = 100;
-/** The usual size of a compact entry without its name. An estimate for creations that are not in the catalogue yet. */
-const usualEntryBytes = 16;
-const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
 
-interface Creation {
-  readonly settings: StreamSettings;
-  readonly stream: Promise<LocalStream>;
-}
-
-class CatalogueStreams implements Streams<LocalStream>, MetaListener {
+export class LocalStreams implements Streams<LocalStream> {
   readonly #options: StreamsOptions;
   readonly #meta: MetaLog;
   readonly #context: StreamContext;
   readonly #byName = new Map<string, LocalStream>();
   readonly #names: SortedNames;
-  readonly #creations = new Map<string, Creation>();
-  /** The placements of the creations that are not committed yet. */
-  readonly #placed = new Set<NewStream>();
-  readonly #creationRate: CreationRate;
+  readonly #creations: Creations;
   readonly #retention: RetentionSchedule;
   readonly #expiry: Expiry;
   readonly #renewals: StreamRenewals;
   readonly #deletions = new Map<number, Promise<void>>();
-  /** Resolves when the latest `chooseVoters` call has finished. */
-  #lastChoice: Promise<void> = Promise.resolve();
   readonly #logs: LocalLogs;
   /** Running removals of logs, by stream id. */
   readonly #removals = new Map<number, Promise<void>>();
   readonly #changeListeners = new Set<CatalogueListener>();
-  /** The access tokens of the cluster. `onChange` reports changes. */
-  readonly tokens: TokenChanges;
   readonly forks: LocalForks;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
@@ -155,8 +117,6 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     this.#meta = meta;
     this.#renewals = renewals;
     this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
-    this.tokens = new CatalogueTokens(meta, limits);
-    this.#creationRate = new CreationRate(limits.streamCreationsMaxPerS, clock);
     this.#context = {
       logs,
       limits,
@@ -166,7 +126,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       segmentStarted: (log) => this.#segmentStarted(log),
       replicaLost: (log) => this.#logs.check(log),
       markFactor: async (id) => {
-        if (this.features.includes("many_streams")) await (cluster?.markAtLeader ?? this.markFactor)(id);
+        const change = { kind: "factorMarked", id } as const;
+        if (this.catalogue.uses("many_streams")) await (cluster ? cluster.propose(change) : meta.append(change));
       },
       useFeature: options.useFeature,
       renewals,
@@ -174,10 +135,12 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       mayTrimCatalogue: cluster?.mayTrimCatalogue ?? (() => logs.isStandalone),
       archive,
       // The catalogue alone is not enough: this node's copy may lag behind its copy of a stream.
-      mayBeArchived: () => archive !== undefined || meta.catalogue.archiveId !== undefined,
+      mayBeArchived: () => archive !== undefined || meta.catalogue.facts.archiveId !== undefined,
       closedCount: 0,
       isStopped: false,
     };
+    const named = (name: string) => this.#byName.get(name);
+    this.#creations = new Creations(meta, this.#context, clock, { count: () => this.count, named });
     // rule retention-uses-agreed-time: otherwise a leader whose clock is ahead would delete records early
     const nowMicros = () => time.now()?.earliestMicros;
     const streams = () => this.#byName.values();
@@ -187,7 +150,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     this.forks = new LocalForks({
       meta,
       time,
-      named: (name) => this.#byName.get(name),
+      named,
       reserve: (draft, requester) => this.#reserve(draft, requester),
       remove,
     });
@@ -195,12 +158,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     this.#allowDormancy();
     for (const stored of meta.catalogue.streams()) this.#add(stored);
     this.#names = new SortedNames([...this.#byName.values()].flatMap(({ name, log }) => (log.isDraft ? [] : name)));
-    meta.follow(this);
-  }
-
-  /** The cluster's id: 16 bytes. */
-  get clusterId(): Uint8Array {
-    return this.#meta.catalogue.clusterId;
+    meta.follow({
+      changed: (events) => this.#changed(events),
+      delayed: (retry) => clock.after(readRetryMs, retry),
+      broken: options.broken,
+    });
   }
 
   /** Bytes of all batches, including headers and system streams. */
@@ -219,67 +181,21 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return { closed: this.#context.closedCount, expired: this.#expiry.count, renewed: this.#renewals.count };
   }
 
-  /** The replicas and the preferred leaders that the placements give to each node. */
-  get loads(): Catalogue["loads"] {
-    return this.#meta.catalogue.loads;
-  }
-
   get defaults(): PrefixDefaults {
-    return this.#meta.catalogue.defaults;
-  }
-
-  /** @throws {NotLeaderError} This node doesn't lead the catalogue. */
-  async setDefaults(prefix: string, settings: Partial<StreamSettings>): Promise<void> {
-    const what = `Cannot set defaults for "${prefix}"`;
-    if (Object.keys(settings).length > 0) checkRoomFor(prefix, this.#meta.catalogue);
-    await orDiskFull(this.#meta.append({ kind: "defaultsSet", prefix, settings }), what);
+    return this.#meta.catalogue.facts.defaults;
   }
 
   /** Renews streams for another node. @throws {NotLeaderError} This node doesn't lead the catalogue. */
   readonly renew: Renew = (ids) => this.#renewals.renewHere(ids);
 
-  /**
-   * Announces a change of a stream's replication factor. Needs the feature `many_streams`.
-   * @throws {NotLeaderError} This node doesn't lead the catalogue.
-   */
-  readonly markFactor = async (id: number): Promise<void> => {
-    const what = `Cannot change the replication factor of the stream with id ${id}`;
-    await this.#context.useFeature("many_streams", what);
-    await orDiskFull(this.#meta.append({ kind: "factorMarked", id }), what);
-  };
+  /** The log of the catalogue, for its leader's changes. */
+  get meta(): Pick<MetaLog, "append" | "chooseVoters" | "deletions"> {
+    return this.#meta;
+  }
 
   /** The committed catalogue. A checkpoint from another node replaces the object, so don't keep it. */
   get catalogue(): CatalogueView {
     return this.#meta.catalogue;
-  }
-
-  /** Entries of the catalogue. */
-  stored(): Iterable<StoredStream> {
-    return this.#meta.catalogue.streams();
-  }
-
-  /**
-   * The nodes that hold a group, with the preferred leader first. Empty if the group is unknown or was created by a
-   * standalone node.
-   */
-  nodesOf(group: number): readonly string[] {
-    return this.#meta.catalogue.stream(group)?.nodes ?? [];
-  }
-
-  /**
-   * Removes this node's replica of a stream that has moved to other nodes.
-   * @throws {NoSpaceError} Nothing was done.
-   */
-  async leave(group: number): Promise<void> {
-    await this.byId(group)?.log.leave();
-  }
-
-  /**
-   * Makes this node's replica the only voter of a stream whose other replicas are lost.
-   * @throws {NoSpaceError} Nothing was done.
-   */
-  async forceSoleVoter(group: number): Promise<void> {
-    await this.byId(group)?.log.forceSoleVoter();
   }
 
   /**
@@ -290,7 +206,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   async endDeletion(id: number, closedEnd = 0): Promise<void> {
     const log = this.byId(id)?.log;
     // A new leader may repeat a deletion. Subscriptions must count it once.
-    const isCounted = this.features.includes("push") && !this.#meta.catalogue.hasUncommittedDeletion(id);
+    const isCounted = this.catalogue.uses("push") && !this.#meta.catalogue.hasUncommittedDeletion(id);
     const extent = isCounted && log && !log.isDraft && extentOf(log, closedEnd);
     await this.#meta.append({ kind: "deleted", id, ...(extent && { extent }) });
   }
@@ -299,68 +215,6 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const name = this.#meta.catalogue.stream(group)?.creation.name;
     const stream = name === undefined ? undefined : this.#byName.get(name);
     return stream?.id === group ? stream : undefined;
-  }
-
-  /** Changes which nodes hold the streams. @throws {NotLeaderError} This node doesn't lead the catalogue. */
-  async place(placements: readonly Placement[]): Promise<void> {
-    await this.#meta.append({ kind: "placed", placements });
-  }
-
-  /** Voters of the cluster that an operator added or removed. */
-  get chosenVoters(): ChosenVoters {
-    return this.#meta.catalogue.chosen;
-  }
-
-  /**
-   * Changes the chosen voters, after all earlier changes.
-   * @throws {NotLeaderError} This node doesn't lead the catalogue.
-   */
-  async chooseVoters(change: (chosen: ChosenVoters) => ChosenVoters): Promise<void> {
-    const chosen = this.#lastChoice.then(async () => {
-      await this.#meta.append({ kind: "chosen", ...change(this.#meta.catalogue.lastChosen) });
-    });
-    this.#lastChoice = chosen.catch(() => {});
-    await chosen;
-  }
-
-  /** The access policy in effect on this node. Undefined until the first one is set. `onChange` reports changes. */
-  get policy(): StoredPolicy | undefined {
-    return this.#meta.catalogue.policy;
-  }
-
-  /** The newest access policy in this node's log, whether or not it is known to be committed. */
-  get lastPolicy(): StoredPolicy | undefined {
-    return this.#meta.catalogue.lastPolicy;
-  }
-
-  /**
-   * Replaces the access policy.
-   * @throws {TailraceError} `policy_changed`: the new version is not the next one.
-   * @throws {NotLeaderError} This node doesn't lead the catalogue.
-   */
-  async setPolicy(policy: StoredPolicy): Promise<void> {
-    const replaced = policy.version - 1;
-    const { version = 0 } = this.policy ?? {};
-    if (version !== replaced) throw policyChanged(replaced, version);
-    await orDiskFull(this.#meta.append({ kind: "policySet", policy }), "Cannot set the access policy");
-    // Another policy with the same version number may have been committed first.
-    const now = present(this.policy, "a policy is never removed");
-    if (now.version !== policy.version || now.text !== policy.text) throw policyChanged(replaced, now.version);
-  }
-
-  /** The gated features that the cluster has used. */
-  get features(): readonly GatedFeature[] {
-    return this.#meta.catalogue.features;
-  }
-
-  /**
-   * Records the first use of a feature, unchecked: this is the last step of the gate.
-   * @throws {NotLeaderError} This node doesn't lead the catalogue.
-   */
-  async useFeature(feature: GatedFeature, archiveClaimId = ""): Promise<void> {
-    if (this.features.includes(feature)) return;
-    const recording = this.#meta.append({ kind: "featureUsed", feature, archiveClaimId });
-    await orDiskFull(recording, `Cannot use the feature "${feature}"`);
   }
 
   /** Resolves once all committed changes of the catalogue are applied on this node. */
@@ -373,7 +227,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return this.#logs.reconcile();
   }
 
-  changed(events: readonly CatalogueEvent[]): void {
+  #changed(events: readonly CatalogueEvent[]): void {
     this.#allowDormancy();
     const visible: CatalogueEvent[] = [];
     for (const event of events) {
@@ -395,14 +249,6 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   onChange(listener: CatalogueListener): () => void {
     this.#changeListeners.add(listener);
     return () => this.#changeListeners.delete(listener);
-  }
-
-  delayed(retry: () => void): void {
-    this.#options.clock.after(readRetryMs, retry);
-  }
-
-  broken(error: unknown): void {
-    this.#options.broken(error);
   }
 
   get(name: string, streamId?: number): LocalStream {
@@ -428,7 +274,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     if (!mayCreate || this.#byName.has(name)) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
     checkNoSecret(name, "stream");
-    const creation = this.#creations.get(name) ?? this.#startCreation(name, this.#settingsOf(name, given), requester);
+    const creation = this.#creations.get(name) ?? this.#creations.start(name, this.#settingsOf(name, given), requester);
     const stream = await creation.stream;
     checkNoDraft(stream);
     return stream;
@@ -463,7 +309,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       checkNoDraft(await pending.stream);
       throw streamExists(name, pending.settings, settings);
     }
-    const stream = existing ?? (await (pending ?? this.#startCreation(name, settings, requester)).stream);
+    const stream = existing ?? (await (pending ?? this.#creations.start(name, settings, requester)).stream);
     checkNoDraft(stream);
     await this.#createLog(stream);
     return { stream, created: isNew };
@@ -477,7 +323,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     if (old?.log.hasExpired || old?.log.isDeleting) await this.#deleteOnce(old);
     const stream =
       this.#byName.get(name) ??
-      (await (this.#creations.get(name) ?? this.#startCreation(name, settings, requester, draft)).stream);
+      (await (this.#creations.get(name) ?? this.#creations.start(name, settings, requester, draft)).stream);
     await this.#createLog(stream);
     return stream;
   }
@@ -519,16 +365,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return id !== metaGroup && id < catalogue.end && catalogue.stream(id) === undefined;
   }
 
-  /** See `MetaLog.deletions`. */
-  deletions(startIndex: number): Promise<Deletion[]> {
-    return this.#meta.deletions(startIndex);
-  }
-
   /** Returns a system stream, and creates it if it doesn't exist. */
   async #system(name: string, settings: StreamSettings): Promise<LocalStream> {
     this.#checkServed();
     const known = this.#byName.get(name);
-    const stream = known ?? (await (this.#creations.get(name) ?? this.#begin(name, settings)).stream);
+    const stream = known ?? (await (this.#creations.get(name) ?? this.#creations.begin(name, settings)).stream);
     if (this.#options.logs.holds(stream.log.stored)) await stream.log.createLog();
     return stream;
   }
@@ -555,7 +396,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   #allowDormancy(): void {
     // rule dormancy-follows-the-gate: an older node would wait for a leader of every group, and keep campaigning
-    if (this.features.includes("many_streams")) this.#options.logs.allowDormancy?.();
+    if (this.catalogue.uses("many_streams")) this.#options.logs.allowDormancy?.();
   }
 
   #add(stored: StoredStream): LocalStream {
@@ -586,67 +427,6 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   #settingsOf(name: string, given: Partial<StreamSettings>): StreamSettings {
     const { defaults, limits } = this.#options;
     return fillSettings(withDefaults(this.defaults, name, given), defaults, limits);
-  }
-
-  /** Checks the limits, then begins the creation. System streams are exempt, and call `#begin` directly. */
-  #startCreation(name: string, settings: StreamSettings, requester: Requester | undefined, draft?: NewDraft): Creation {
-    const { streamsMax } = this.#options.limits;
-    const what = cannotCreate(name);
-    const facts = { stream: name, fate: "nothing_written" } as const;
-    const { expiresAt } = settings;
-    const nowMicros = this.#context.time.now()?.earliestMicros ?? 0;
-    if (expiresAt > 0 && expiresAt <= nowMicros) throw expiresInThePast(name, expiresAt);
-    if (this.count + this.#creations.size >= streamsMax) {
-      const todo = streamsMaxHint(streamsMax);
-      throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, todo, facts);
-    }
-    const pendingBytes = this.#creations.size * (name.length + usualEntryBytes);
-    if (this.#meta.catalogue.streamBytes + pendingBytes >= catalogueMaxBytes) {
-      const todo = "Delete streams that you don't need. More streams fit if stream names and node ids are shorter";
-      throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
-    }
-    this.#context.usage.check(0, "create", name);
-    if (requester !== undefined) this.#creationRate.take(requester.subject ?? requester.address, name);
-    return this.#begin(name, settings, draft);
-  }
-
-  #begin(name: string, settings: StreamSettings, draft?: NewDraft): Creation {
-    const stream = this.#create(name, settings, draft).finally(() => this.#creations.delete(name));
-    const creation = { settings, stream };
-    this.#creations.set(name, creation);
-    return creation;
-  }
-
-  async #create(name: string, settings: StreamSettings, draft: NewDraft | undefined): Promise<LocalStream> {
-    const isOneOfMany = !isSystemName(name) && this.count + this.#creations.size >= fewStreamsMax;
-    const needsGate = isOneOfMany && !this.features.includes("many_streams");
-    for (const feature of featuresOf(settingsInUse(settings)))
-      await this.#context.useFeature(feature, cannotCreate(name));
-    if (draft) await this.#context.useFeature("forks", cannotCreate(name));
-    // rule many-streams-needs-the-gate: an older node can't follow that many streams
-    if (needsGate) await this.#context.useFeature("many_streams", `${cannotCreate(name)}${asOneOfMany}`);
-    const logStart = draft?.fork.startOffset ?? 0;
-    const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
-    const placed = this.#options.logs.describeNew(state, logStart, [...this.#placed]);
-    this.#placed.add(placed);
-    try {
-      const nowMicros = this.#context.time.now()?.latestMicros;
-      const lifetime = draft ? draftLifetime(nowMicros) : lifetimeOf(settings, nowMicros);
-      const id = await this.#meta.append({
-        kind: "created",
-        ...placed,
-        ...(lifetime && { lifetime }),
-        ...(draft && { fork: draft.fork }),
-      });
-      // Find the stream by name, not by `id`: another leader may have created a stream of that name first.
-      const stream = this.#byName.get(name);
-      if (stream === undefined) throw streamNotFound(name, `it was deleted (its id was ${id})`);
-      return stream;
-    } catch (error) {
-      throw explainNoSpace(error, cannotCreate(name), { stream: name });
-    } finally {
-      this.#placed.delete(placed);
-    }
   }
 
   /** Joins a deletion that is running. @param stream Undefined if it is deleted already. */
@@ -716,7 +496,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   /** Receives the errors of background work that no caller awaits. */
   #unexpected(error: unknown): void {
-    if (!this.#context.isStopped && !isExpectedError(error)) this.broken(error);
+    if (!this.#context.isStopped && !isExpectedError(error)) this.#options.broken(error);
   }
 
   #checkServed(): void {
@@ -740,10 +520,6 @@ function extentOf({ name, stored, replica }: StreamLog, closedEnd: number) {
 
 function checkNoDraft(stream: LocalStream | undefined): void {
   if (stream?.log.isDraft) throw nameReserved(stream.name);
-}
-
-function cannotCreate(name: string): string {
-  return `Cannot create stream "${name}"`;
 }
 
 async function localSettings(existing: LocalStream): Promise<StreamSettings> {

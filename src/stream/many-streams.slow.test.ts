@@ -23,21 +23,21 @@ test("stream 10,001 passes the gate many_streams first, which stays set", { time
   const message = 'Cannot create stream "beyond", which would make more than 10000 streams: a node lacks many_streams';
   await Promise.all([last, assert.rejects(beyond, { message })]);
   await cluster.audit();
-  assert.deepEqual([cluster.count, cluster.features], [fewStreamsMax, []]);
+  assert.deepEqual([cluster.count, cluster.catalogue.facts.features], [fewStreamsMax, []]);
   cluster.stop();
 
   const reopened = folder.reopen();
   const standalone = await streamsOf(reopened, { limits });
   await standalone.create("beyond", {});
   for (const name of ["beyond", "last"]) await standalone.delete(name);
-  assert.deepEqual(standalone.features, ["many_streams"]);
+  assert.deepEqual(standalone.catalogue.facts.features, ["many_streams"]);
   standalone.stop();
 });
 
 describe("a change of the replication factor", () => {
   test("reaches the leader of the catalogue, which polls no other stream", async () => {
     const streams = await streamsOf(new MemoryFolder());
-    await streams.useFeature("many_streams");
+    await streams.meta.append({ kind: "featureUsed", feature: "many_streams" });
     for (const name of ["changed", "other"]) await streams.create(name, { replicationFactor: 1 });
     await streams.get("other").update({ retentionBytes: 1 << 30 }, undefined);
     await streams.get("changed").update({ replicationFactor: 3 }, undefined);
@@ -51,14 +51,17 @@ describe("a change of the replication factor", () => {
     });
     factors.poll(streams.catalogue);
     await new Promise(setImmediate);
-    assert.deepEqual([asked, [...streams.stored()].map((stored) => factors.factorOf(stored))], [["changed"], [3, 1]]);
+    assert.deepEqual(
+      [asked, [...streams.catalogue.streams()].map((stored) => factors.factorOf(stored))],
+      [["changed"], [3, 1]],
+    );
     streams.stop();
   });
 
   test("is not made if its mark can't be recorded", async () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);
-    await streams.useFeature("many_streams");
+    await streams.meta.append({ kind: "featureUsed", feature: "many_streams" });
     const { stream } = await streams.create("s", { replicationFactor: 1 });
     folder.refuse = 1;
     await assert.rejects(stream.update({ replicationFactor: 3 }, undefined), /Cannot change the replication factor/);
@@ -80,7 +83,7 @@ test("missing logs are created in batches once the catalogue is current, and the
   const folder = new MemoryFolder();
   const first = await streamsOf(folder);
   await createStreams(first, 1_000);
-  for (const { id } of first.stored()) await folder.remove(id);
+  for (const { id } of first.catalogue.streams()) await folder.remove(id);
   first.stop();
 
   const wiped = folder.reopen();

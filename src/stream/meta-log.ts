@@ -6,23 +6,21 @@
 
 import { present } from "../base/assert.ts";
 import { Catalogue, type CatalogueEvent, differences, unreadable } from "../catalogue/catalogue.ts";
+import { decodeMetaChange, encodeMetaChange, kindOf, type MetaChange } from "../catalogue/change.ts";
+import type { DeletedExtent } from "../catalogue/change-kinds.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
+import type { Limits } from "../model/limits.ts";
 import { metaGroup, metaName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { emptyState, type GroupMachine, type GroupState } from "../replica/types.ts";
-import {
-  type DeletedExtent,
-  decodeMetaChange,
-  encodeMetaChange,
-  type MetaChange,
-  noneChosen,
-} from "../wire/catalogue.ts";
+import { type ChosenVoters, noneChosen } from "../wire/catalogue.ts";
 import type { CheckpointState } from "../wire/checkpoint.ts";
 import { factsIn } from "../wire/control-kinds.ts";
 import { builtInSettings } from "./settings.ts";
+import { orDiskFull } from "./stream-errors.ts";
 
 export { metaGroup, metaName };
 
@@ -30,15 +28,6 @@ export { metaGroup, metaName };
 const segmentStepBytes = 4 << 20;
 const readMaxBytes = 256 << 10;
 const catalogueCopiesPerSegment = 3;
-/** These changes may use the disk's reserve: deletions free space, and access must always be revocable. */
-const acceptedWhenFull: readonly MetaChange["kind"][] = [
-  "deleted",
-  "deleting",
-  "expired",
-  "forkAbandoned",
-  "tokenRevoked",
-  "policySet",
-];
 
 /** Supplies the values that are needed to create `_meta`, when a node starts for the first time. */
 export interface FirstStart {
@@ -57,7 +46,7 @@ export interface Deletion extends DeletedExtent {
 
 /** Receives the changes of the catalogue. */
 export interface MetaListener {
-  /** Changes were committed, in this order. Also called, without events, when `lastPolicy` may have changed. */
+  /** Changes were committed, in this order. Also called, without events, when the latest policy may have changed. */
   changed(events: readonly CatalogueEvent[]): void;
   /** The catalogue can't be read now, because the process is out of file handles. Call `retry` after a delay. */
   delayed(retry: () => void): void;
@@ -70,11 +59,17 @@ export class MetaLog {
   /** Append time of the oldest stored batch. */
   readonly createdMicros: number;
   readonly #machine: MetaMachine;
+  readonly #limits: Limits;
+  /** Admitted requests that are not committed yet. */
+  readonly #pending = new Set<MetaChange>();
+  /** Resolves when the latest `chooseVoters` call has finished. */
+  #lastChoice: Promise<unknown> = Promise.resolve();
   #listener: MetaListener | undefined;
   readonly #waiting = new Set<() => void>();
   #stop: () => void = () => {};
 
-  private constructor(replica: Replica, machine: MetaMachine, createdMicros: number) {
+  private constructor(replica: Replica, machine: MetaMachine, createdMicros: number, limits: Limits) {
+    this.#limits = limits;
     this.replica = replica;
     this.createdMicros = createdMicros;
     this.#machine = machine;
@@ -84,14 +79,14 @@ export class MetaLog {
    * Opens `_meta`; creates it if the folder has no groups.
    * @throws {DataFolderError} `_meta` is missing, or was written by a newer version.
    */
-  static async open(replicas: Replicas, first: FirstStart): Promise<MetaLog> {
+  static async open(replicas: Replicas, first: FirstStart, limits: Limits): Promise<MetaLog> {
     const machine = new MetaMachine();
     const replica =
       replicas.open({ id: metaGroup, nodes: [] }, machine) ?? (await createMeta(replicas, machine, first));
     await replica.ready();
     const { index } = replica.base;
     const [base] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-    return new MetaLog(replica, machine, base?.appendTimeMicros ?? 0);
+    return new MetaLog(replica, machine, base?.appendTimeMicros ?? 0, limits);
   }
 
   /** The committed catalogue. */
@@ -124,13 +119,39 @@ export class MetaLog {
   /**
    * Appends a change; resolves with its index when it is committed. A change that is invalid at its position in the
    * log, such as creating a name that exists, is committed but has no effect.
+   * @throws {NotLeaderError} This node doesn't lead the catalogue. `ClusterView.propose` finds the node that does.
    */
   async append(change: MetaChange): Promise<number> {
+    const { request } = kindOf(change);
+    if (request === undefined) return await this.#append(change);
+    const { facts, streamBytes } = this.catalogue;
+    const pending = [...this.#pending].filter(({ kind }) => kind === change.kind);
+    request.admit?.(change, { facts, streamBytes, pending, limits: this.#limits });
+    this.#pending.add(change);
+    try {
+      const index = await orDiskFull(this.#append(change), request.action(change));
+      request.confirm?.(change, this.catalogue.facts);
+      return index;
+    } finally {
+      this.#pending.delete(change);
+    }
+  }
+
+  /** Changes the chosen voters, after all earlier changes. Throws like `append`. */
+  async chooseVoters(change: (chosen: ChosenVoters) => ChosenVoters): Promise<void> {
+    const choice = this.#lastChoice.then(() =>
+      this.append({ kind: "chosen", ...change(this.catalogue.latestFacts("chosen").chosen) }),
+    );
+    this.#lastChoice = choice.catch(() => {});
+    await choice;
+  }
+
+  async #append(change: MetaChange): Promise<number> {
     const { index } = await this.replica.append({
       kind: BatchKind.records,
       payload: encodeMetaChange(change),
       recordCount: 1,
-      freesSpace: acceptedWhenFull.includes(change.kind),
+      freesSpace: kindOf(change).isAcceptedWhenFull === true,
     });
     await this.reached(index + 1);
     return index;

@@ -95,7 +95,7 @@ test("the catalogue keeps only its last two segments, and loses no stream across
   assert.equal(nextOffset, meta.highWatermark);
 
   const again = await streamsOf(folder.reopen());
-  assert.deepEqual([...again.stored()], [...streams.stored()]);
+  assert.deepEqual([...again.catalogue.streams()], [...streams.catalogue.streams()]);
   const { stream, created } = await again.create("new", {});
   assert.deepEqual([created, stream.id > streams.get("kept").id], [true, true]);
 });

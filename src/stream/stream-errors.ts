@@ -148,16 +148,6 @@ export function settingsChanged(name: string, expected: number, has: VersionedSe
   return new TailraceError("settings_changed", words, { stream: name, settings: has });
 }
 
-/** Another administrator changed the access policy first. */
-export function policyChanged(expected: number, version: number): TailraceError {
-  const words = {
-    what: "Cannot set the access policy",
-    why: `its version is ${version}, not ${expected}`,
-    todo: `Read the current policy, then send the change again with the expected version ${version}`,
-  };
-  return new TailraceError("policy_changed", words);
-}
-
 /** The stream's next offset is not the one that the append expects. */
 export function offsetTaken(name: string, expected: number, nextOffset: number): TailraceError {
   const words = {

@@ -320,8 +320,6 @@ export interface Streams<S = Stream> {
   getForAppend(name: string, streamId?: number, requester?: Requester, settings?: Partial<StreamSettings>): Promise<S>;
   /** The defaults of prefixes, as far as this node knows. */
   readonly defaults: PrefixDefaults;
-  /** Replaces the defaults of a prefix with valid settings. Needs the feature `lifecycle`. Throws `limit`. */
-  setDefaults(prefix: string, settings: Partial<StreamSettings>, requester?: Requester): Promise<void>;
   /**
    * Resolves once this node knows all creations and deletions that any node acknowledged before the call.
    * @param name The stream that is looked up, for errors.

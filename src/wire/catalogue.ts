@@ -1,16 +1,15 @@
 /**
- * The contents of `_meta`, the internal stream that stores the cluster's catalogue of streams. Each batch holds one
- * change of the catalogue, and each checkpoint holds the whole catalogue. These types mirror `tailrace.storage.v1`,
- * with numbers instead of 64-bit integers.
+ * The cluster's catalogue of streams, as each checkpoint of `_meta` holds it. These types mirror `tailrace.storage.v1`,
+ * with numbers instead of 64-bit integers. The changes between checkpoints are in `catalogue/change-kinds.ts`.
  * @module
  */
 
-import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import type { Fork } from "../model/fork.ts";
 import type { Lifetime } from "../model/lifetime.ts";
-import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
+import type { PrefixDefaults } from "../model/stream-settings.ts";
 import { decodeCompactStreams, encodeCompactStreams } from "./compact-streams.ts";
-import { type GatedFeature, gatedFeature, gatedFeatures, storedFeatures, usedFeatures } from "./features.ts";
+import { type GatedFeature, gatedFeatures, storedFeatures, usedFeatures } from "./features.ts";
 import {
   type AccessPolicy,
   type AccessPolicySchema,
@@ -20,7 +19,6 @@ import {
   CatalogueSchema,
   type ForkSchema,
   type LifetimeSchema,
-  MetaChangeSchema,
   type SoleVoterSchema,
   type TokenCreator as StoredCreator,
   type Fork as StoredFork,
@@ -34,7 +32,6 @@ import {
   type VotersChosen,
   type VotersChosenSchema,
 } from "./gen/tailrace/storage/v1/storage_pb.ts";
-import { RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 import { givenSettings, settingsMessage } from "./settings.ts";
 import { splitCreation } from "./split-creation.ts";
@@ -74,6 +71,21 @@ export interface StoredCatalogue {
   readonly archiveClaimId?: string | undefined;
   /** The index of the last recovery or repair that may have left a log older than its archive. */
   readonly shortenedIndex?: number;
+}
+
+/** All of the catalogue but its streams. Immutable: a change creates a new object. */
+export interface CatalogueFacts extends Omit<StoredCatalogue, "streams"> {
+  readonly features: readonly GatedFeature[];
+  readonly defaults: PrefixDefaults;
+}
+
+export function catalogueFacts({
+  streams: _,
+  features = [],
+  defaults = new Map(),
+  ...facts
+}: StoredCatalogue): CatalogueFacts {
+  return { ...facts, features, defaults };
 }
 
 /** Access tokens by id. Immutable: a change creates a new map. */
@@ -125,178 +137,12 @@ export interface ChosenVoters {
 
 export const noneChosen: ChosenVoters = { added: [], removed: [], lostDisks: [] };
 
-/** One change of the catalogue. */
-export type MetaChange =
-  | ({ readonly kind: "created" } & Pick<StoredStream, "creation" | "nodes" | "lifetime" | "fork">)
-  | { readonly kind: "forkCompleted"; readonly id: number; readonly lifetime?: Lifetime }
-  | { readonly kind: "forkAbandoned"; readonly id: number }
-  | { readonly kind: "factorMarked"; readonly id: number }
-  /** @see `renewed` in model/lifetime.ts */
-  | { readonly kind: "renewed"; readonly ids: readonly number[]; readonly nowMicros: number }
-  | { readonly kind: "expired"; readonly streams: readonly ExpiredStream[] }
-  /** Empty settings remove the prefix. */
-  | { readonly kind: "defaultsSet"; readonly prefix: string; readonly settings: Partial<StreamSettings> }
-  | { readonly kind: "deleting"; readonly id: number }
-  | { readonly kind: "deleted"; readonly id: number; readonly extent?: DeletedExtent }
-  | { readonly kind: "placed"; readonly placements: readonly Placement[] }
-  | ({ readonly kind: "chosen" } & ChosenVoters)
-  | { readonly kind: "featureUsed"; readonly feature: GatedFeature; readonly archiveClaimId?: string }
-  /** Takes effect only if the new policy's version is one higher than the current version. */
-  | { readonly kind: "policySet"; readonly policy: StoredPolicy }
-  | { readonly kind: "tokenCreated"; readonly token: StoredToken }
-  | { readonly kind: "tokenRevoked"; readonly id: string };
-
-/** The records that a deleted stream has had. */
-export interface DeletedExtent {
-  readonly name: string;
-  readonly createdMicros: number;
-  readonly startOffset: number;
-  readonly endOffset: number;
-}
-
-/** A stream whose deadline has passed. It expires only if `renewedMicros` is still the time of its last renewal. */
-export interface ExpiredStream {
-  readonly id: number;
-  readonly renewedMicros: number;
-}
-
 /** The nodes that hold a stream, the preferred leader first. */
 export interface Placement {
   readonly id: number;
   readonly nodes: readonly string[];
   /** If absent, the stream keeps its previous `soleVoter`. */
   readonly soleVoter?: SoleVoter;
-}
-
-/** The payload of a batch of `_meta`: one record, whose value is the change. */
-export function encodeMetaChange(change: MetaChange): Uint8Array {
-  const archiveClaimId = (change.kind === "featureUsed" && change.archiveClaimId) || "";
-  const message = create(MetaChangeSchema, { change: changeMessage(change), archiveClaimId });
-  const value = toBinary(MetaChangeSchema, message);
-  return toBinary(RecordsSchema, create(RecordsSchema, { records: [{ value }] }));
-}
-
-/** Decodes a batch of `_meta`. Returns undefined for a kind of change that this version does not know. */
-export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
-  const { records } = fromBinary(RecordsSchema, payload);
-  const [only] = records;
-  if (only === undefined || records.length > 1) return undefined;
-  const { change, archiveClaimId } = fromBinary(MetaChangeSchema, only.value);
-  switch (change.case) {
-    case "streamCreated": {
-      const { nodeIds: nodes, lifetime, fork } = change.value;
-      const creation = fromCreated(change.value);
-      return { kind: "created", creation, nodes, ...fromLifetime(lifetime), ...(fork && { fork: fromFork(fork) }) };
-    }
-    case "forkCompleted": {
-      const { id, lifetime } = change.value;
-      return { kind: "forkCompleted", id: toPosition(id, "fork_completed.id"), ...fromLifetime(lifetime) };
-    }
-    case "forkAbandoned":
-      return { kind: "forkAbandoned", id: toPosition(change.value, "fork_abandoned") };
-    case "factorMarked":
-      return { kind: "factorMarked", id: toPosition(change.value, "factor_marked") };
-    case "streamsRenewed": {
-      const ids = change.value.ids.map((id) => toPosition(id, "streams_renewed.ids"));
-      return { kind: "renewed", ids, nowMicros: toPosition(change.value.renewedUs, "streams_renewed.renewed_us") };
-    }
-    case "streamsExpired": {
-      const streams = change.value.ids.map((id, at) => ({
-        id: toPosition(id, "streams_expired.ids"),
-        renewedMicros: toPosition(change.value.renewedUs[at] ?? 0n, "streams_expired.renewed_us"),
-      }));
-      return { kind: "expired", streams };
-    }
-    case "defaultsSet":
-      return { kind: "defaultsSet", prefix: change.value.prefix, settings: givenSettings(change.value.settings) };
-    case "streamDeleting":
-      return { kind: "deleting", id: toPosition(change.value.id, "stream_deleting.id") };
-    case "streamDeleted": {
-      const { id, name, createdUs, startOffset, endOffset } = change.value;
-      const extent = {
-        name,
-        createdMicros: toPosition(createdUs, "stream_deleted.created_us"),
-        startOffset: toPosition(startOffset, "stream_deleted.start_offset"),
-        endOffset: toPosition(endOffset, "stream_deleted.end_offset"),
-      };
-      return { kind: "deleted", id: toPosition(id, "stream_deleted.id"), ...(name && { extent }) };
-    }
-    case "streamsPlaced": {
-      const placements = change.value.placements.map(({ id, nodeIds: nodes, soleVoter }) => {
-        return { id: toPosition(id, "placements.id"), nodes, ...fromSoleVoter(soleVoter) };
-      });
-      return { kind: "placed", placements };
-    }
-    case "featureUsed": {
-      const feature = gatedFeature(change.value);
-      return feature && { kind: "featureUsed", feature, ...(archiveClaimId && { archiveClaimId }) };
-    }
-    case "votersChosen":
-      return { kind: "chosen", ...fromChosen(change.value) };
-    case "policySet":
-      return { kind: "policySet", policy: fromPolicy(change.value) };
-    case "tokenCreated":
-      return { kind: "tokenCreated", token: fromToken(change.value) };
-    case "tokenRevoked":
-      return { kind: "tokenRevoked", id: change.value };
-    case undefined:
-      return undefined;
-  }
-}
-
-function changeMessage(change: MetaChange): NonNullable<MessageInitShape<typeof MetaChangeSchema>["change"]> {
-  switch (change.kind) {
-    case "created":
-      return { case: "streamCreated", value: toCreated(change) };
-    case "forkCompleted": {
-      const { id, lifetime } = change;
-      return { case: "forkCompleted", value: { id: fromPosition(id), lifetime: lifetime && toLifetime(lifetime) } };
-    }
-    case "forkAbandoned":
-      return { case: "forkAbandoned", value: fromPosition(change.id) };
-    case "factorMarked":
-      return { case: "factorMarked", value: fromPosition(change.id) };
-    case "renewed": {
-      const value = { ids: change.ids.map(fromPosition), renewedUs: fromPosition(change.nowMicros) };
-      return { case: "streamsRenewed", value };
-    }
-    case "expired": {
-      const ids = change.streams.map(({ id }) => fromPosition(id));
-      const renewedUs = change.streams.map(({ renewedMicros }) => fromPosition(renewedMicros));
-      return { case: "streamsExpired", value: { ids, renewedUs } };
-    }
-    case "defaultsSet":
-      return { case: "defaultsSet", value: { prefix: change.prefix, settings: settingsMessage(change.settings) } };
-    case "deleting":
-      return { case: "streamDeleting", value: { id: fromPosition(change.id) } };
-    case "deleted": {
-      const { name = "", createdMicros = 0, startOffset = 0, endOffset = 0 } = change.extent ?? {};
-      const value = {
-        id: fromPosition(change.id),
-        name,
-        createdUs: fromPosition(createdMicros),
-        startOffset: fromPosition(startOffset),
-        endOffset: fromPosition(endOffset),
-      };
-      return { case: "streamDeleted", value };
-    }
-    case "placed": {
-      const placements = change.placements.map(({ id, nodes, soleVoter }) => {
-        return { id: fromPosition(id), nodeIds: [...nodes], soleVoter: soleVoter && toSoleVoter(soleVoter) };
-      });
-      return { case: "streamsPlaced", value: { placements } };
-    }
-    case "featureUsed":
-      return { case: "featureUsed", value: change.feature };
-    case "chosen":
-      return { case: "votersChosen", value: toChosen(change) };
-    case "policySet":
-      return { case: "policySet", value: toPolicy(change.policy) };
-    case "tokenCreated":
-      return { case: "tokenCreated", value: toToken(change.token) };
-    case "tokenRevoked":
-      return { case: "tokenRevoked", value: change.id };
-  }
 }
 
 /** The catalogue as a part of a checkpoint. */
@@ -314,7 +160,7 @@ export function encodeCatalogue({
   creatorLevel = "",
 }: StoredCatalogue): Catalogue {
   const isUsed = (feature: GatedFeature) => features.includes(feature);
-  const needs = usedFeatures({ policy, tokens: { all: tokens }, features: gatedFeatures.filter(isUsed) });
+  const needs = usedFeatures({ policy, tokens, features: gatedFeatures.filter(isUsed) });
   const isNoneChosen = chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0;
   // rule compact-needs-the-gate: an older node would find no streams in the checkpoint, and remove their logs
   const isCompact = features.includes("many_streams");
@@ -353,7 +199,8 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
   const features = gatedFeatures.filter((feature) => needs.includes(feature));
   const defaults = new Map(catalogue.defaults.map(({ prefix, settings }) => [prefix, givenSettings(settings)]));
   return {
-    clusterId,
+    // A copy, because a view would retain the whole read buffer.
+    clusterId: new Uint8Array(clusterId),
     ...(catalogue.creatorLevel === "" ? {} : { creatorLevel: catalogue.creatorLevel }),
     ...(features.length === 0 ? {} : { features }),
     ...(policy === undefined ? {} : { policy: fromPolicy(policy) }),
@@ -389,12 +236,12 @@ function fromEntry({
   };
 }
 
-function toCreated({
+export function toCreated({
   creation,
   nodes,
   lifetime,
   fork,
-}: Omit<Extract<MetaChange, { kind: "created" }>, "kind">): StreamCreated {
+}: Pick<StoredStream, "creation" | "nodes" | "lifetime" | "fork">): StreamCreated {
   return create(StreamCreatedSchema, {
     name: creation.name,
     startOffset: fromPosition(creation.startOffset),
@@ -405,13 +252,13 @@ function toCreated({
   });
 }
 
-function fromCreated({ name, startOffset, checkpoint }: StreamCreated): StoredCreation {
+export function fromCreated({ name, startOffset, checkpoint }: StreamCreated): StoredCreation {
   const offset = toPosition(startOffset, "stream_created.start_offset");
   // A copy, because a view would retain the whole read buffer.
   return { name, startOffset: offset, checkpoint: new Uint8Array(checkpoint) };
 }
 
-function toLifetime(lifetime: Lifetime): MessageInitShape<typeof LifetimeSchema> {
+export function toLifetime(lifetime: Lifetime): MessageInitShape<typeof LifetimeSchema> {
   return {
     expiresAtUs: fromPosition(lifetime.expiresAtMicros),
     idleTtlS: fromPosition(lifetime.idleTtlS),
@@ -420,7 +267,7 @@ function toLifetime(lifetime: Lifetime): MessageInitShape<typeof LifetimeSchema>
   };
 }
 
-function fromLifetime(stored: StoredLifetime | undefined): { lifetime?: Lifetime } {
+export function fromLifetime(stored: StoredLifetime | undefined): { lifetime?: Lifetime } {
   if (stored === undefined) return {};
   const lifetime = {
     expiresAtMicros: toPosition(stored.expiresAtUs, "lifetime.expires_at_us"),
@@ -455,21 +302,21 @@ export function fromFork(stored: StoredFork): Fork {
   };
 }
 
-function toSoleVoter({ replica, endIndex, number }: SoleVoter): MessageInitShape<typeof SoleVoterSchema> {
+export function toSoleVoter({ replica, endIndex, number }: SoleVoter): MessageInitShape<typeof SoleVoterSchema> {
   return { replica, endIndex: fromPosition(endIndex), number: fromPosition(number) };
 }
 
-function fromSoleVoter(stored: StoredSoleVoter | undefined): { soleVoter?: SoleVoter } {
+export function fromSoleVoter(stored: StoredSoleVoter | undefined): { soleVoter?: SoleVoter } {
   if (stored === undefined) return {};
   const endIndex = toPosition(stored.endIndex, "sole_voter.end_index");
   return { soleVoter: { replica: stored.replica, endIndex, number: toPosition(stored.number, "sole_voter.number") } };
 }
 
-function toPolicy({ version, text }: StoredPolicy): MessageInitShape<typeof AccessPolicySchema> {
+export function toPolicy({ version, text }: StoredPolicy): MessageInitShape<typeof AccessPolicySchema> {
   return { version: fromPosition(version), text };
 }
 
-function fromPolicy({ version, text }: AccessPolicy): StoredPolicy {
+export function fromPolicy({ version, text }: AccessPolicy): StoredPolicy {
   return { version: toPosition(version, "policy.version"), text };
 }
 
@@ -478,7 +325,7 @@ export function tokenBytes(token: StoredToken): number {
   return toBinary(AccessTokenSchema, toToken(token)).length;
 }
 
-function toToken({ id, secretHash, operations, streams, creator, ...times }: StoredToken): AccessToken {
+export function toToken({ id, secretHash, operations, streams, creator, ...times }: StoredToken): AccessToken {
   return create(AccessTokenSchema, {
     id,
     secretHash,
@@ -490,7 +337,15 @@ function toToken({ id, secretHash, operations, streams, creator, ...times }: Sto
   });
 }
 
-function fromToken({ id, secretHash, operations, streams, creator, createdUs, expiresUs }: AccessToken): StoredToken {
+export function fromToken({
+  id,
+  secretHash,
+  operations,
+  streams,
+  creator,
+  createdUs,
+  expiresUs,
+}: AccessToken): StoredToken {
   return {
     id,
     secretHash: secretHash.slice(),
@@ -524,10 +379,10 @@ export function fromCreator(creator: StoredCreator | undefined): TokenCreator {
   };
 }
 
-function toChosen({ added, removed, lostDisks }: ChosenVoters): MessageInitShape<typeof VotersChosenSchema> {
+export function toChosen({ added, removed, lostDisks }: ChosenVoters): MessageInitShape<typeof VotersChosenSchema> {
   return { addedNodeIds: [...added], removedNodeIds: [...removed], lostDisks: [...lostDisks] };
 }
 
-function fromChosen({ addedNodeIds: added, removedNodeIds: removed, lostDisks }: VotersChosen): ChosenVoters {
+export function fromChosen({ addedNodeIds: added, removedNodeIds: removed, lostDisks }: VotersChosen): ChosenVoters {
   return { added, removed, lostDisks };
 }

@@ -19,13 +19,13 @@ export type DowngradeBlocker = StoredFeature | "recover";
 
 /** The parts of a catalogue that the previous release doesn't know. */
 export interface NewerContents extends FeatureUses {
-  readonly chosenVoters: ChosenVoters;
+  readonly chosen: ChosenVoters;
 }
 
-export function downgradeOf({ policy, tokens, chosenVoters, features }: NewerContents): Downgrade {
+export function downgradeOf({ policy, tokens, chosen, features }: NewerContents): Downgrade {
   const blockedBy: DowngradeBlocker[] = usedFeatures({ policy, tokens, features: [] });
   // The previous release can start with a catalogue that has `lostDisks`, but ignores that field, so it would let the
   // lost disks rejoin.
-  if (chosenVoters.lostDisks.length > 0) blockedBy.push("recover");
+  if (chosen.lostDisks.length > 0) blockedBy.push("recover");
   return { version: previousRelease, blockedBy: [...blockedBy, ...features] };
 }

@@ -122,13 +122,13 @@ export function gatedFeature(name: string): GatedFeature | undefined {
 
 /** The parts of a catalogue that show which features were used. */
 export interface FeatureUses {
-  readonly policy: object | undefined;
-  readonly tokens: { readonly all: object | undefined };
+  readonly policy?: object | undefined;
+  readonly tokens?: object | undefined;
   readonly features: readonly GatedFeature[];
 }
 
 export function usedFeatures({ policy, tokens, features }: FeatureUses): StoredFeature[] {
-  const contents = { policy, tokens: tokens.all };
+  const contents = { policy, tokens };
   return [...catalogueContents.filter((name) => contents[name] !== undefined), ...features];
 }
 

@@ -13,6 +13,7 @@ import type {
 } from "../../src/routing/cluster-view.ts";
 import { Features } from "../../src/routing/first-use.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
+import { catalogueOf } from "../support/catalogue-of.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { noTokens } from "../support/no-tokens.ts";
 import { startNode } from "../support/node-process.ts";
@@ -61,18 +62,14 @@ class FakeCluster implements ClusterView {
 
   async policy(): Promise<undefined> {}
 
-  async setPolicy(): Promise<void> {}
+  async propose(): Promise<void> {}
 
   readonly tokens = noTokens;
 
-  async createToken(): Promise<void> {}
-
   readonly features = new Features({
     id: "a",
-    streams: { policy: undefined, tokens: { all: undefined }, features: [], useFeature: async () => {} },
+    streams: { catalogue: catalogueOf([]), meta: { append: async () => 0 } },
   });
-
-  async revokeToken(): Promise<void> {}
 
   async addVoter(node: string): Promise<readonly string[]> {
     this.asked.push(["add", node]);

@@ -106,8 +106,10 @@ test("readers at the only full node continue at another copy, and the policy can
   await full.kill();
   nodes = await Promise.all(ids.map((id) => ServedNode.start(cluster, id, 3)));
   await until(() => nodes.some((node) => node.leads("_meta")));
-  await nodes.find((node) => node.leads("_meta"))?.local.setPolicy({ version: 1, text: "{}" });
-  await until(() => nodes.every(({ local }) => local.policy?.version === 1));
+  await nodes
+    .find((node) => node.leads("_meta"))
+    ?.local.meta.append({ kind: "policySet", policy: { version: 1, text: "{}" } });
+  await until(() => nodes.every(({ local }) => local.catalogue.facts.policy?.version === 1));
   for (const node of nodes) await node.kill();
   await fs.rm(cluster.path, { recursive: true });
 });

@@ -381,8 +381,8 @@ describe("a stream that this node does not have", () => {
     const placed = async (...placement: string[]) => {
       const meta = await leaderOf(metaName);
       const { id } = c.local.get("moving");
-      await meta.local.place([{ id, nodes: placement }]);
-      await until(() => c.local.nodesOf(id).join() === placement.join());
+      await meta.local.meta.append({ kind: "placed", placements: [{ id, nodes: placement }] });
+      await until(() => c.local.catalogue.nodesOf(id).join() === placement.join());
     };
     const values: string[] = [];
     const append = async () => {
@@ -418,7 +418,7 @@ describe("a stream that this node does not have", () => {
     const tail = followed(c.url, "moving", follow.signal);
     await until(() => tail.values.length === values.length);
     await placed("a", "b");
-    await Promise.all([c.local.leave(id), readsAll()]);
+    await Promise.all([c.local.byId(id)?.log.leave(), readsAll()]);
     assert.equal(c.has("moving"), false);
     assert.equal(c.driver.group(id), undefined);
     await readsAll();
@@ -439,7 +439,7 @@ describe("a stream that this node does not have", () => {
 
     // Deleting the stream leaves nothing on the node, even if the stream had moved away before.
     await placed("a", "b");
-    await c.local.leave(id);
+    await c.local.byId(id)?.log.leave();
     await answer(first(0), "StreamService/DeleteStream", { name: "moving" });
     await until(() => !c.holds(id));
   });

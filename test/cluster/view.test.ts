@@ -8,7 +8,8 @@ import * as fs from "node:fs/promises";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { Registry } from "prom-client";
 import { present } from "../../src/base/assert.ts";
-import { LocalView } from "../../src/cluster/local-view.ts";
+import type { MetaChange } from "../../src/catalogue/change.ts";
+import { LocalView, type LocalViewOptions } from "../../src/cluster/local-view.ts";
 import { metricsSource } from "../../src/cluster/metrics-source.ts";
 import { ReplicationWatch } from "../../src/cluster/replication-watch.ts";
 import { systemClock } from "../../src/host/clock.ts";
@@ -16,27 +17,22 @@ import { BatchKind } from "../../src/model/batch.ts";
 import { TailraceError } from "../../src/model/errors.ts";
 import type { Exposure } from "../../src/model/exposure.ts";
 import type { Member } from "../../src/model/member.ts";
-import { loadsOf } from "../../src/placement/place.ts";
 import { WakeQueue } from "../../src/placement/wake-queue.ts";
 import { nodeOf } from "../../src/raft/types.ts";
 import { replicaOf } from "../../src/replica/core-batch.ts";
 import { NotLeaderError } from "../../src/replica/replica-errors.ts";
 import { emptyState } from "../../src/replica/types.ts";
 import { clusterAt } from "../../src/routing/cluster-changes.ts";
-import type { ClusterChanges, ServerHealth, ServerStatus } from "../../src/routing/cluster-view.ts";
+import type { ServerHealth, ServerStatus } from "../../src/routing/cluster-view.ts";
+import { LeaderRoute } from "../../src/routing/leader-route.ts";
 import { type PeerCallOptions, type Peers, UnreachableError } from "../../src/routing/peers.ts";
+import { routeContext } from "../../src/routing/testdata/scripted-route.ts";
 import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 import type { Requester } from "../../src/stream/types.ts";
-import {
-  type ChosenVoters,
-  noneChosen,
-  type Placement,
-  type StoredPolicy,
-  type StoredToken,
-  type StoredTokens,
-} from "../../src/wire/catalogue.ts";
+import { type ChosenVoters, noneChosen, type StoredPolicy, type StoredTokens } from "../../src/wire/catalogue.ts";
 import { encodeCheckpoint, encodeVoters } from "../../src/wire/checkpoint.ts";
+import { catalogueOf } from "../support/catalogue-of.ts";
 import { until } from "../support/until.ts";
 import { TestNode, temporaryFolder } from "./support/node.ts";
 
@@ -96,12 +92,7 @@ class ViewedNode {
   readonly #catalogue: Catalogue;
   readonly #timer: ReturnType<typeof setInterval>;
 
-  private constructor(
-    node: TestNode,
-    watch: ReplicationWatch,
-    catalogue: Catalogue,
-    at: (id: string) => ClusterChanges,
-  ) {
+  private constructor(node: TestNode, watch: ReplicationWatch, catalogue: Catalogue, at: LocalViewOptions["at"]) {
     this.node = node;
     this.watch = watch;
     this.#catalogue = catalogue;
@@ -127,45 +118,32 @@ class ViewedNode {
       },
     };
     const leads = () => driver.core.group(0)?.role.kind === "leader";
-    const streams = {
-      stored: () => catalogue.stored(),
-      place: async (placements: readonly Placement[]) => {
-        if (!leads()) throw new NotLeaderError(0, null);
-        for (const { id, nodes: placed } of placements) catalogue.placements.set(id, placed);
-      },
-      endDeletion: async () => {},
-      get chosenVoters() {
-        return catalogue.chosen;
-      },
-      chooseVoters: async (change: (chosen: ChosenVoters) => ChosenVoters) => {
-        if (!leads()) throw new NotLeaderError(0, null);
-        catalogue.chosen = change(catalogue.chosen);
-      },
-      tokens: {
-        get all() {
-          return catalogue.tokens;
-        },
-        create: async (token: StoredToken) => {
-          if (!leads()) throw new NotLeaderError(0, null);
-          catalogue.tokens = new Map(catalogue.tokens).set(token.id, token);
-        },
-        revoke: async () => {},
-      },
-      onChange: () => () => {},
-      get policy() {
-        return catalogue.policy;
-      },
-      features: [],
-      useFeature: async () => {},
-      setPolicy: async (policy: StoredPolicy) => {
-        if (!leads()) throw new NotLeaderError(0, null);
-        catalogue.policy = policy;
-      },
-      nodesOf: () => [],
-      get loads() {
-        return new Map(loadsOf(catalogue.stored()));
-      },
+    const append = async (change: MetaChange) => {
+      if (!leads()) throw new NotLeaderError(0, null);
+      if (change.kind === "placed") for (const { id, nodes } of change.placements) catalogue.placements.set(id, nodes);
+      if (change.kind === "policySet") catalogue.policy = change.policy;
+      if (change.kind === "tokenCreated")
+        catalogue.tokens = new Map(catalogue.tokens).set(change.token.id, change.token);
+      return 0;
     };
+    const chooseVoters = async (change: (chosen: ChosenVoters) => ChosenVoters) => {
+      if (!leads()) throw new NotLeaderError(0, null);
+      catalogue.chosen = change(catalogue.chosen);
+    };
+    const streams = {
+      get catalogue() {
+        const known = catalogueOf([...catalogue.stored()], [], catalogue.chosen);
+        known.facts = { ...known.facts, policy: catalogue.policy, tokens: catalogue.tokens };
+        return known;
+      },
+      meta: { append, chooseVoters, deletions: () => assert.fail("no test asks for it") },
+      endDeletion: async () => {},
+      onChange: () => () => {},
+    };
+    const context = routeContext({});
+    const meta = { id: 0, replica: undefined, gone: () => assert.fail("_meta is never deleted") };
+    const route = (asking: Requester) =>
+      new LeaderRoute({ ...context, peers: { ...context.peers, self: id } }, meta, asking);
     const queue = new WakeQueue({ driver, hasWork: () => false, canWake: () => false, wake: async () => {} });
     const sweep = { nextLeader: () => undefined, lacks: () => false, queue };
     this.cluster = new LocalView({
@@ -175,7 +153,8 @@ class ViewedNode {
       nodes,
       clock: systemClock,
       leadersChosen: () => {},
-      at: (other) => Object.assign(at(other), { useFeature: async () => {} }),
+      at,
+      route,
       copiesOf: async () => undefined,
       askPushKeys: async () => [],
       askWhetherReads: async (other) =>
@@ -214,7 +193,7 @@ class ViewedNode {
     folder: string,
     addresses: Map<string, string>,
     catalogue: Catalogue,
-    at: (id: string) => ClusterChanges,
+    at: LocalViewOptions["at"],
   ): Promise<ViewedNode> {
     const watch: ReplicationWatch = new ReplicationWatch({
       ...{ missedAfterMs: 200, nowMs: () => performance.now() },
@@ -283,11 +262,18 @@ describe("a cluster of three", () => {
   const addresses = new Map<string, string>();
   /** If set, nodes forward changes through these peers instead of calling each other directly. */
   let peers: Peers | undefined;
-  const at = (id: string) => {
-    if (peers) return clusterAt(peers, id);
+  const at: LocalViewOptions["at"] = (id, callOptions) => {
+    if (peers) return clusterAt(peers, id, callOptions);
     const node = nodes.get(id);
     if (!node) throw new UnreachableError(`node ${id} is not there`);
-    return node.cluster;
+    const { cluster } = node;
+    return {
+      propose: (change) => cluster.propose(change, forwarded),
+      addVoter: (voter) => cluster.addVoter(voter, forwarded),
+      removeVoter: (voter, force) => cluster.removeVoter(voter, force, forwarded),
+      transferLeadership: (request) => cluster.transferLeadership(request, forwarded),
+      recoverStreams: (lost, acceptLoss) => cluster.recoverStreams(lost, acceptLoss, forwarded),
+    };
   };
   const get = (id: string) => present(nodes.get(id), `node ${id} is there`);
   const leaderOf = (group: number) => [...nodes.values()].find((node) => node.leads(group));
@@ -538,7 +524,9 @@ describe("a cluster of three", () => {
     catalogue.become("d", "dead");
     catalogue.become("o", "left");
     for (const asked of founders) {
-      const { reason, message } = await rejectionOf(get(asked).cluster.setPolicy(first, requester));
+      const { reason, message } = await rejectionOf(
+        get(asked).cluster.propose({ kind: "policySet", policy: first }, requester),
+      );
       assert.equal(reason, "cluster_refused");
       const others = ["b (version 1)", "d (doesn't answer)", "o (doesn't answer)"];
       // The node that is asked never lists itself, because it knows that it can read policies.
@@ -550,24 +538,26 @@ describe("a cluster of three", () => {
     catalogue.chosen = { added: [], removed: ["d"], lostDisks: [] };
     catalogue.placements.set(1, ["a", "b", "d"]);
     assert.match(
-      (await rejectionOf(get("a").cluster.setPolicy(first, requester))).message,
+      (await rejectionOf(get("a").cluster.propose({ kind: "policySet", policy: first }, requester))).message,
       /can't: d \(doesn't answer\)$/,
     );
     catalogue.placements.set(1, founders);
     catalogue.open.set("b", "peers_without_certificates").set("c", "peer_certificates_optional");
     for (const asked of founders) {
-      const { reason, message, todo } = await rejectionOf(get(asked).cluster.setPolicy(first, requester));
+      const { reason, message, todo } = await rejectionOf(
+        get(asked).cluster.propose({ kind: "policySet", policy: first }, requester),
+      );
       assert.equal(reason, "cluster_refused");
       assert.match(message, /anyone who reaches the peer port of b, c can impersonate any caller$/);
       const flags = "b with --peer-cert, --peer-key and --peer-ca, and c without --tls-mode optional";
       assert.ok(String(todo).startsWith(`Start ${flags}. If open peer ports are intended, add --insecure-no-tls`));
     }
     catalogue.open.clear();
-    await get("a").cluster.setPolicy(first, requester);
+    await get("a").cluster.propose({ kind: "policySet", policy: first }, requester);
     catalogue.open.set("a", "peers_without_certificates");
     catalogue.become("b", "dead");
     for (const [at, asked] of founders.entries()) {
-      await get(asked).cluster.setPolicy({ version: 2 + at, text: "later" }, requester);
+      await get(asked).cluster.propose({ kind: "policySet", policy: { version: 2 + at, text: "later" } }, requester);
     }
     assert.deepEqual(catalogue.policy, { version: 4, text: "later" });
   });
@@ -580,13 +570,15 @@ describe("a cluster of three", () => {
     const token = (id: string) => ({ id, secretHash: new Uint8Array(32), ...rights });
     catalogue.older.add("c");
     catalogue.become("b", "alive");
-    const { reason, message } = await rejectionOf(get("a").cluster.createToken(token("1"), requester));
+    const { reason, message } = await rejectionOf(
+      get("a").cluster.propose({ kind: "tokenCreated", token: token("1") }, requester),
+    );
     assert.equal(reason, "cluster_refused");
     assert.match(message, /^Cannot create an access token: .*these nodes can't: c \(version 1\)$/);
     catalogue.older.delete("c");
-    await get("b").cluster.createToken(token("1"), requester);
+    await get("b").cluster.propose({ kind: "tokenCreated", token: token("1") }, requester);
     catalogue.become("c", "dead");
-    await get("a").cluster.createToken(token("2"), requester);
+    await get("a").cluster.propose({ kind: "tokenCreated", token: token("2") }, requester);
     assert.deepEqual([...(catalogue.tokens?.keys() ?? [])], ["1", "2"]);
     catalogue.become("c", "alive");
   });

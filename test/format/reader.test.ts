@@ -82,13 +82,14 @@ describe("reader.py", () => {
     const folder = await openFolder(data);
     const streams = await streamsOf(folder);
     await streams.create("old", {});
-    await streams.useFeature("many_streams");
+    await streams.meta.append({ kind: "featureUsed", feature: "many_streams" });
     for (const name of ["gone", "x".repeat(255)]) await streams.create(name, { replicationFactor: 1 });
     await streams.create("idle", { idleTtlS: 3_600 });
     await streams.create("last", {});
     await streams.delete("gone");
     // Fill a segment of `_meta`.
-    for (let version = 1; version <= 20; version++) await streams.setPolicy({ version, text: " ".repeat(250_000) });
+    for (let version = 1; version <= 20; version++)
+      await streams.meta.append({ kind: "policySet", policy: { version, text: " ".repeat(250_000) } });
     streams.stop();
     await folder.close();
     const read = readByPage(data);

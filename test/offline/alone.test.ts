@@ -92,12 +92,12 @@ describe("a folder whose cluster is lost", () => {
     const data = temporaryFolder();
     const policies = [1, 2].map((version) => ({ version, text: `policy ${version}` }));
     await withStreams(data, async (streams) => {
-      for (const policy of policies) await streams.setPolicy(policy);
+      for (const policy of policies) await streams.meta.append({ kind: "policySet", policy: policy });
     });
     const { code, stdout } = await runCli(nowhere, ["repair", data, "--alone"]);
     assert.equal(code, 0);
     assert.match(stdout.toString(), /access policy: version 2 .* later blocks are lifted/);
-    assert.deepEqual(await withStreams(data, async ({ policy }) => policy), policies[1]);
+    assert.deepEqual(await withStreams(data, async ({ catalogue }) => catalogue.facts.policy), policies[1]);
   });
 
   test("is not changed by a plain repair, which finds no corruption", { timeout }, async () => {
@@ -128,7 +128,7 @@ async function removeReplica(data: string, stream: string): Promise<void> {
 
 /** Reads the cluster id. This opens the folder, which changes its files. */
 function clusterIdOf(data: string): Promise<Uint8Array> {
-  return withStreams(data, async ({ clusterId }) => clusterId.slice());
+  return withStreams(data, async ({ catalogue }) => catalogue.facts.clusterId.slice());
 }
 
 async function withStreams<T>(data: string, work: (streams: LocalStreams) => Promise<T>): Promise<T> {

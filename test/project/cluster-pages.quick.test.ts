@@ -34,8 +34,8 @@ test("docs/guide/fly.md has the same steps as fly.toml", () => {
 test("docs/reference/upgrades.md has each feature that rules out a downgrade", () => {
   const { version, blockedBy } = downgradeOf({
     policy: { version: 1, text: "{}" },
-    tokens: { all: new Map() },
-    chosenVoters: { ...noneChosen, lostDisks: ["a/00"] },
+    tokens: new Map(),
+    chosen: { ...noneChosen, lostDisks: ["a/00"] },
     features: gatedFeatures,
   });
   const page = read("docs/reference/upgrades.md");

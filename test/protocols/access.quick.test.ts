@@ -201,18 +201,21 @@ const kinds: readonly { name: string; gets: Verdict; make: () => Credential | Pr
 async function issued(given: Partial<StoredToken> = {}): Promise<string> {
   const { id, text, secretHash } = createAccessToken();
   assert.ok(node.state.kind === "serving");
-  await node.state.cluster.createToken(
+  await node.state.cluster.propose(
     {
-      ...{
-        id,
-        secretHash,
-        operations,
-        streams: ["*"],
-        createdMicros: past() * 1e6,
-        expiresMicros: (past() + 3600) * 1e6,
+      kind: "tokenCreated",
+      token: {
+        ...{
+          id,
+          secretHash,
+          operations,
+          streams: ["*"],
+          createdMicros: past() * 1e6,
+          expiresMicros: (past() + 3600) * 1e6,
+        },
+        creator: { name: "cert:right", roles: [], isAdministrator: false },
+        ...given,
       },
-      creator: { name: "cert:right", roles: [], isAdministrator: false },
-      ...given,
     },
     { address: "" },
   );
@@ -223,7 +226,7 @@ async function revoked(): Promise<Credential> {
   const credential = bearer(known.none, await issued());
   const { id } = parseAccessToken(credential.headers["authorization"]?.split(" ")[1] ?? "");
   assert.ok(node.state.kind === "serving");
-  await node.state.cluster.revokeToken(id, { address: "" });
+  await node.state.cluster.propose({ kind: "tokenRevoked", id }, { address: "" });
   return credential;
 }
 

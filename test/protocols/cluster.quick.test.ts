@@ -16,6 +16,7 @@ import type {
 import { Features } from "../../src/routing/first-use.ts";
 import { GetServersResponseSchema, type WatchServersResponse } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
+import { catalogueOf } from "../support/catalogue-of.ts";
 import { Http2Session } from "../support/http2-session.ts";
 import { noTokens } from "../support/no-tokens.ts";
 import { until } from "../support/until.ts";
@@ -89,18 +90,14 @@ class FakeCluster implements ClusterView {
 
   async policy(): Promise<undefined> {}
 
-  async setPolicy(): Promise<void> {}
+  async propose(): Promise<void> {}
 
   readonly tokens = noTokens;
 
-  async createToken(): Promise<void> {}
-
   readonly features = new Features({
     id: "a",
-    streams: { policy: undefined, tokens: { all: undefined }, features: [], useFeature: async () => {} },
+    streams: { catalogue: catalogueOf([]), meta: { append: async () => 0 } },
   });
-
-  async revokeToken(): Promise<void> {}
 
   async addVoter(node: string): Promise<readonly string[]> {
     if (node === "z") {

@@ -44,7 +44,6 @@ function lagging(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
-    setDefaults: (prefix, settings) => streams.setDefaults(prefix, settings),
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),
     onChange: (listener) => streams.onChange(listener),

@@ -42,7 +42,6 @@ function lagging(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
-    setDefaults: (prefix, settings) => streams.setDefaults(prefix, settings),
     caughtUp: async () => {
       known.clear();
       await streams.caughtUp();

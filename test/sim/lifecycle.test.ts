@@ -70,7 +70,7 @@ class Directed {
   async streamElsewhere(): Promise<{ id: number; name: string; holder: CatalogueNode }> {
     for (let count = 0; ; count++) {
       const { id, name } = (await this.leader.streams.create(`s${count}`, { replicationFactor: 1 })).stream;
-      const holder = this.world.nodes.find((node) => this.leader.streams.nodesOf(id).includes(node.id));
+      const holder = this.world.nodes.find((node) => this.leader.streams.catalogue.nodesOf(id).includes(node.id));
       if (holder === undefined || holder.leads(metaGroup)) continue;
       await wait(this.world, 200);
       assert.equal(await this.accepts(holder, id), true);
@@ -81,7 +81,11 @@ class Directed {
   /** Appends changes of about 400 bytes to `_meta`. */
   async fillMeta(changes: number): Promise<void> {
     for (let count = 0; count < changes; count++) {
-      const change = this.leader.streams.setDefaults("a/", { contentType: `a/${"b".repeat(250)}${count}` });
+      const change = this.leader.streams.meta.append({
+        kind: "defaultsSet",
+        prefix: "a/",
+        settings: { contentType: `a/${"b".repeat(250)}${count}` },
+      });
       assert.equal(
         await outcomeOf(
           this.world,

@@ -1,5 +1,5 @@
+import { encodeMetaChange } from "../../src/catalogue/change.ts";
 import type { LocalStreams } from "../../src/stream/local-streams.ts";
-import { encodeMetaChange } from "../../src/wire/catalogue.ts";
 import { rawRequest } from "../protocols/support/raw-call.ts";
 import { until } from "./until.ts";
 

@@ -34,7 +34,11 @@ export async function streamsOf(folder: DataFolder, options: StreamsTestOptions 
     createOnAppend: options.createOnAppend ?? true,
     clock: options.clock ?? systemClock,
     retentionIntervalMs: options.retentionIntervalMs ?? 2 ** 31 - 1,
-    useFeature: options.useFeature ?? ((feature) => streams.useFeature(feature)),
+    useFeature:
+      options.useFeature ??
+      (async (feature) => {
+        if (!streams.catalogue.uses(feature)) await streams.meta.append({ kind: "featureUsed", feature });
+      }),
     ...(options.time && { time: options.time }),
     nearLimit: options.nearLimit ?? (() => {}),
     broken: (error) => {

@@ -4,6 +4,7 @@
  */
 import { present } from "../../base/assert.ts";
 import { hex } from "../../base/units.ts";
+import { decodeMetaChange } from "../../catalogue/change.ts";
 import { predecessorOf } from "../../log/format/batch-chain.ts";
 import type { ArchiveList } from "../../model/archive-list.ts";
 import { BatchKind } from "../../model/batch.ts";
@@ -12,7 +13,6 @@ import type { LocalStream } from "../../stream/local-stream.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaName } from "../../stream/meta-log.ts";
 import type { ArchivedPart } from "../../stream/types.ts";
-import { decodeMetaChange } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 
 /** The questions reject if no suitable node answers. */

@@ -73,8 +73,9 @@ export class NodeArchive implements StreamArchive {
   constructor(options: NodeArchiveOptions) {
     const { store, clock, time, pause, broken, sizes = defaultSizes } = options;
     const ownership = new Ownership(store, clock, () => {
-      const { clusterId, catalogue } = present(this.#streams, "the archive follows the streams before they are used");
-      return { clusterId, archiveId: catalogue.archiveId, claimId: catalogue.archiveClaimId };
+      const { catalogue } = present(this.#streams, "the archive follows the streams before they are used");
+      const { clusterId, archiveId, archiveClaimId: claimId } = catalogue.facts;
+      return { clusterId, archiveId, claimId };
     });
     const report = this.#report.bind(this);
     this.ownership = ownership;
@@ -90,8 +91,10 @@ export class NodeArchive implements StreamArchive {
     this.#streams = streams;
     const catalogue = streams.get(metaName).log;
     const isSweeper = () =>
-      logs.isServing() && streams.catalogue.archiveId !== undefined && catalogue.replica?.leadership.kind === "here";
-    const shortenedIndex = () => streams.catalogue.shortenedIndex;
+      logs.isServing() &&
+      streams.catalogue.facts.archiveId !== undefined &&
+      catalogue.replica?.leadership.kind === "here";
+    const shortenedIndex = () => streams.catalogue.facts.shortenedIndex ?? 0;
     this.#survey = new Survey(this.#context, streams, logs);
     this.#sweep = new ObjectSweep(
       this.#context,

@@ -91,7 +91,7 @@ export class Survey {
     });
     const isInherited = ownership.isInherited(note);
     const isInDoubt = (streamId: number) => {
-      const { shortenedIndex } = this.#streams.catalogue;
+      const { shortenedIndex = 0 } = this.#streams.catalogue.facts;
       return isInherited || shortenedIndex > Math.max(streamId, note?.shortenedIndex ?? 0);
     };
     const isLost = lostStreams(this.#streams);

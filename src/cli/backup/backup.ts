@@ -216,7 +216,7 @@ async function copyLogs(
   if (!(await hold.set(copies, ids))) return undefined;
   const logs = [meta, consumers, ...copies].filter((log) => log !== undefined);
   const archiveId = seen.archiveId || logs.some(({ archived }) => archived) ? ids.archiveId : undefined;
-  const manifest = { name, clusterId, archiveId, logs, selection, policy: seen.policy ?? null };
+  const manifest = { name, clusterId, archiveId, logs, selection, policy: seen.facts.policy ?? null };
   return { manifest, streamIds: new Set(seen.catalogue.keys()) };
 }
 

@@ -68,11 +68,10 @@ export async function restore(place: string, dataFolder: string, options: Restor
   const [disk, folder] = [nodeDisk(), path.resolve(dataFolder)];
   const {
     manifest: restored,
-    policy,
+    facts: { policy, archiveId },
     damaged,
     expiring,
     streams: entries,
-    archiveId,
   } = await withDiskHints(async () => {
     await checkEmpty(disk, folder);
     await disk.makeFolder(folder, { isPrivate: true });
@@ -180,7 +179,7 @@ async function writeFolder(
   nodeId: string | undefined,
 ): Promise<RestoredLogs> {
   const restored = await withProgress((tally) => restoreLogs(disk, folder, source, tally));
-  const { placed, streams, emptied, settings, policy, defaults, features, archiveId, catalogueEnd } = restored;
+  const { placed, streams, emptied, settings, facts, catalogueEnd } = restored;
   const id = makeId(systemRandom, nodeId);
   const catalogue = {
     old: undefined,
@@ -193,12 +192,8 @@ async function writeFolder(
     streams,
     emptied,
     clusterId: undefined,
-    archiveId,
     settings,
-    policy,
-    defaults,
-    features,
-    creatorLevel: restored.creatorLevel,
+    facts,
   };
   const nowMicros = systemClock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
@@ -211,7 +206,7 @@ async function writeFolder(
   await writeDraft(disk, folder, systemHash, { id, logs: [first, ...placed] });
   await exchange(disk, folder, async () => {});
   // The empty file `policy` makes the node reject unknown callers even before it has read the access policy.
-  if (policy !== undefined) await touch(disk, `${folder}/policy`);
+  if (facts.policy !== undefined) await touch(disk, `${folder}/policy`);
 
   const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
   try {

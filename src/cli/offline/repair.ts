@@ -18,6 +18,7 @@
 import * as path from "node:path";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
+import { encodeMetaChange } from "../../catalogue/change.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk, DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -54,7 +55,6 @@ import {
 import { consumersIdOf, isOwn, rewindConsumers } from "../../offline/rewind-consumers.ts";
 import { newGroup } from "../../replica/cluster-replicas.ts";
 import { becomeSoleVoter } from "../../replica/sole-voter.ts";
-import { encodeMetaChange } from "../../wire/catalogue.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { printResult, standardOutput } from "../common/output.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";

@@ -6,7 +6,7 @@
 
 import type { DataFolder } from "../../log/state/types.ts";
 import type { Membership } from "../../membership/membership.ts";
-import type { TokenChanges } from "../../peer/leader-rpcs.ts";
+import type { Proposals } from "../../peer/leader-rpcs.ts";
 import type { PeerSessions } from "../../peer/peer-service.ts";
 import type { DormantSweep } from "../../placement/sweep.ts";
 import type { NodeId } from "../../raft/types.ts";
@@ -14,7 +14,6 @@ import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import type { Replicas } from "../../replica/replicas.ts";
 import type { ClusterStreams } from "../../routing/cluster-streams.ts";
-import type { Features } from "../../routing/first-use.ts";
 import type { ClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
@@ -44,8 +43,7 @@ interface Routing extends Replicating {
 }
 
 interface Serving extends Routing {
-  readonly tokens: TokenChanges;
-  readonly features: Features;
+  readonly proposals: Proposals;
   readonly metrics: ClusterMetrics;
 }
 
@@ -79,7 +77,7 @@ export class CurrentStage {
 
   /** False until all nodes have confirmed that they support the feature. */
   isOnAllNodes(feature: TransientFeature): boolean {
-    return this.serving?.features.nodes.transient[feature].isOnAllNodes() === true;
+    return this.serving?.proposals.features.nodes.transient[feature].isOnAllNodes() === true;
   }
 
   /**
@@ -87,13 +85,13 @@ export class CurrentStage {
    * @throws {NotLeaderError} A first use must wait until the node serves.
    */
   readonly useFeature: UseFeature = async (feature, action) => {
-    if (this.serving) return await this.serving.features.use([feature], action);
-    if (!this.routing?.streams.features.includes(feature)) throw new NotLeaderError(metaGroup, null);
+    if (this.serving) return await this.serving.proposals.features.use([feature], action);
+    if (!this.routing?.streams.catalogue.uses(feature)) throw new NotLeaderError(metaGroup, null);
   };
 
   /** Whether an operator has declared a disk lost. `disk` has the form `NODE/DISK`. */
   isLost(disk: string): boolean {
-    return this.routing?.streams.chosenVoters.lostDisks.includes(disk) ?? false;
+    return this.routing?.streams.catalogue.facts.chosen.lostDisks.includes(disk) ?? false;
   }
 
   /** Describes a stream for a log line. */

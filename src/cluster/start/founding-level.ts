@@ -34,12 +34,12 @@ async function recordAsLeader(
   options.disposal.defer("streams", () => {
     isStopped = true;
   });
-  while (!isStopped && !streams.features.includes(currentLevel)) {
+  while (!isStopped && !streams.catalogue.uses(currentLevel)) {
     // An older node has joined meanwhile, or a founder was downgraded.
     if (membership.members().some(({ id }) => membership.supportsLevel(id, currentLevel) === false)) return;
     const meta = driver.core.group(metaGroup);
     try {
-      if (meta && leaderOf(meta) === node) await streams.useFeature(currentLevel);
+      if (meta && leaderOf(meta) === node) await streams.meta.append({ kind: "featureUsed", feature: currentLevel });
       else await sleep(systemClock, checkIntervalMs);
     } catch (error) {
       options.logger.debug({ err: error }, "Cannot record yet that the new cluster has no older node");

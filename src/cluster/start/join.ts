@@ -197,7 +197,7 @@ async function startMembership(
       const latestVoters = current.replicating?.driver.core.group(metaGroup)?.log.voters;
       return known && { firstBatch: known.firstBatch, voters: latestVoters ?? known.voters };
     },
-    requiredLevels: () => supportedLevels.filter((level) => current.routing?.streams.features.includes(level)),
+    requiredLevels: () => supportedLevels.filter((level) => current.routing?.streams.catalogue.uses(level)),
     throttledLog,
     clock: systemClock,
     isLost: (node, disk) => current.isLost(`${node}/${disk}`),

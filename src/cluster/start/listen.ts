@@ -95,7 +95,7 @@ function servicesOf(
   { health }: ClusterNodeOptions,
 ): Pick<
   PeerPortOptions,
-  "health" | "members" | "sessions" | "copies" | "systemStreams" | "tokens" | "ends" | "logEnds"
+  "health" | "members" | "sessions" | "copies" | "systemStreams" | "proposals" | "ends" | "logEnds"
 > {
   return {
     health: () =>
@@ -109,7 +109,7 @@ function servicesOf(
     copies(clusterId, nodes, page) {
       const { replicating, routing } = current;
       if (replicating?.clusterId !== clusterId) return undefined;
-      return localCopies(replicating.driver, routing?.streams.stored() ?? [], nodes, page);
+      return localCopies(replicating.driver, routing?.streams.catalogue.streams() ?? [], nodes, page);
     },
     systemStreams: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing.streams : undefined),
     ends: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing : undefined),
@@ -119,7 +119,7 @@ function servicesOf(
       const hasOpenedAll = routing?.clusterId === clusterId && routing.logs.isCatalogueCurrent;
       return hasOpenedAll ? reportEnds(routing.driver, request) : undefined;
     },
-    tokens: (clusterId) => (current.serving?.clusterId === clusterId ? current.serving.tokens : undefined),
+    proposals: (clusterId) => (current.serving?.clusterId === clusterId ? current.serving.proposals : undefined),
   };
 }
 

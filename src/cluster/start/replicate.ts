@@ -111,7 +111,7 @@ function replicasOf(
       const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
       return place({
         factor: replicationFactor,
-        load: loadsOf(pending, current.routing?.streams.loads),
+        load: loadsOf(pending, current.routing?.streams.catalogue.placement.loads),
         voters: [...new Set((driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf))],
         regions: new Map(members.map(({ id, region }) => [id, region])),
         alive: (node) => up.has(node),

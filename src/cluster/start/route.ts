@@ -99,7 +99,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     logger,
     group: (id) => driver.core.group(id),
     isCatalogueCurrent: () => replicating.logs.isCatalogueCurrent,
-    streams: () => streams.stored(),
+    streams: () => streams.catalogue.streams(),
     entry: (id) => streams.catalogue.stream(id),
     dormancy: () => (driver.hasDormancy ? sweep : undefined),
     isUp: (peer) => others.member(peer)?.state === "alive",
@@ -121,7 +121,7 @@ function startSweep(replicating: Replicating, streams: LocalStreams, routed: Clu
     streams: {
       isCurrent: () => logs.isCatalogueCurrent,
       voters: () => driver.group(metaGroup)?.voters.map(nodeOf) ?? [],
-      all: () => streams.stored(),
+      all: () => streams.catalogue.streams(),
       entry: (id) => streams.catalogue.stream(id),
       isDeleted: (id) => streams.isDeleted(id),
     },
@@ -168,7 +168,7 @@ function isSoleVoter({ driver }: Replicating): boolean {
 
 /** The nodes that hold a group, in the order in which to ask them: live nodes first. */
 function holdersOf(group: number, streams: LocalStreams, { driver, membership }: Replicating): readonly NodeId[] {
-  const named = streams.nodesOf(group);
+  const named = streams.catalogue.nodesOf(group);
   const voters = (driver.group(group)?.voters ?? []).map(nodeOf);
   const members = membership.members();
   // A stream that a standalone node created stays on that node until it gets a placement. The catalogue doesn't say

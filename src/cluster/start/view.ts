@@ -83,13 +83,14 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): ClusterVi
     clock: systemClock,
     peers: forward,
     archive: options.archive,
-    at: (node) => clusterAt(forward, node),
+    route: (requester) => routed.metaRoute(requester),
+    at: (node, callOptions) => clusterAt(forward, node, callOptions),
     leadersChosen: () => reconciler.leadersChosen(),
     askWhetherReads: (node, need) => others.ask(node, (transport) => askWhetherReads(transport, node, need)),
     askPushKeys: (node) => others.ask(node, (transport) => askPushKeys(transport, node)),
     copiesOf: async (node, voters) =>
       node === routing.node
-        ? localCopies(driver, streams.stored(), voters)
+        ? localCopies(driver, streams.catalogue.streams(), voters)
         : await others.ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
     votersWanted: cluster.votersWanted,
     watch,
@@ -113,8 +114,7 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): ClusterVi
   });
   current.reach({
     ...routing,
-    tokens: view,
-    features: view.features,
+    proposals: view,
     metrics: registerClusterMetrics(registry, source),
   });
   return view;

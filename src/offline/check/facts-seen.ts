@@ -1,25 +1,26 @@
 import { type ArchiveList, endOf } from "../../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
-import { controlKinds } from "../../wire/control-kinds.ts";
+import { controlKindOf, factsIn, type StreamFacts } from "../../wire/control-kinds.ts";
 
-/** Follows the list of archived pieces and the log start of one log. */
+/** Replays the control batches of one log by the rules of a node. */
 export class FactsSeen {
-  /** Undefined if the stream was never archived. */
-  list: ArchiveList | undefined;
-  logStart = 0;
+  /** Undefined before the first checkpoint. */
+  facts: StreamFacts | undefined;
 
   /** The batches must be visited in order. Throws if a payload can't be decoded. */
   visit({ kind, payload }: StoredBatch): void {
-    if (kind === BatchKind.checkpoint) {
-      const { archive, logStart } = decodeCheckpoint(payload.subarray(checkpointPrefixBytes));
-      this.list = archive;
-      this.logStart = Math.max(this.logStart, logStart);
-    } else if (kind === BatchKind.archived) {
-      const list = controlKinds.archived.decode(payload);
-      if (list.version > (this.list?.version ?? 0)) this.list = list;
-    } else if (kind === BatchKind.trim)
-      this.logStart = Math.max(this.logStart, controlKinds.trim.decode(payload).logStart);
+    if (kind === BatchKind.checkpoint) this.facts = factsIn(decodeCheckpoint(payload.subarray(checkpointPrefixBytes)));
+    else this.facts &&= controlKindOf(kind)?.apply?.(this.facts, payload) ?? this.facts;
+  }
+
+  /** Undefined if the stream was never archived. */
+  get list(): ArchiveList | undefined {
+    return this.facts?.archive;
+  }
+
+  get logStart(): number {
+    return this.facts?.logStart ?? 0;
   }
 
   /** Whether the list has all records below this offset that are not trimmed, and at least one. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { encodeMetaChange, type MetaChange } from "../../catalogue/change.ts";
 import { BatchKind } from "../../model/batch.ts";
-import { encodeMetaChange, type MetaChange } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes } from "../../wire/checkpoint.ts";
 import { metaGroup, StreamsSeen } from "./streams-seen.ts";
 

@@ -1,13 +1,12 @@
+import { applyChange, decodeMetaChange, kindOf, salvagedEntry, salvagedFacts } from "../../catalogue/change.ts";
+import type { Entries } from "../../catalogue/change-kind.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { lifetimeOf } from "../../model/lifetime.ts";
 import { metaGroup } from "../../model/stream-name.ts";
-import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
-import { settingsInUse, withPrefix } from "../../model/stream-settings.ts";
-import { decodeMetaChange, marked, type StoredPolicy, type StoredStream } from "../../wire/catalogue.ts";
+import { settingsInUse, type VersionedSettings } from "../../model/stream-settings.ts";
+import { type CatalogueFacts, catalogueFacts, noneChosen, type StoredStream } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
-import type { GatedFeature } from "../../wire/features.ts";
-import { archiveFeature, featuresOf, lifecycle } from "../../wire/features.ts";
-import { withNewLifetimes } from "../../wire/lifetime-changes.ts";
+import { archiveFeature, featuresOf, type GatedFeature, gatedFeature, lifecycle } from "../../wire/features.ts";
 import { FactsSeen } from "./facts-seen.ts";
 
 export { metaGroup };
@@ -17,7 +16,7 @@ const catalogueOnly = { nodes: [], isDeleting: false } as const;
 
 /** Collects the streams of a folder from the batches that it visits. */
 export class StreamsSeen {
-  /** The catalogue's state after replaying the intact prefix of its log. */
+  /** The entries that a node has after the intact prefix of the catalogue's log. */
   readonly catalogue = new Map<number, StoredStream>();
   /**
    * All streams found so far: in their own checkpoints, or in any valid batch of the catalogue's log, even after a gap.
@@ -27,29 +26,32 @@ export class StreamsSeen {
   readonly #lastIdOf = new Map<string, number>();
   /** Streams whose deletion was seen. Ids are never reused. */
   readonly deleted = new Set<number>();
-  /** From the last checkpoint of the catalogue's log. */
-  clusterId: Uint8Array | undefined;
+  /** After all valid batches of the catalogue's log. The ids are empty until a checkpoint is found. */
+  facts: CatalogueFacts = catalogueFacts({ clusterId: new Uint8Array(0), streams: [], chosen: noneChosen });
   /** The catalogue's own stream settings, from the last checkpoint of its log. */
   settings: VersionedSettings | undefined;
   /** The last voters of the catalogue's log. */
   voters: readonly StoredReplica[] = [];
-  /** See `StoredCatalogue`. */
-  creatorLevel: string | undefined;
-  archiveClaimId: string | undefined;
-  /** The newest access policy. */
-  policy: StoredPolicy | undefined;
-  /** The newest defaults of prefixes. */
-  defaults: PrefixDefaults = new Map();
   /** The gated features that the catalogue lists, or that a batch needs. */
   readonly features = new Set<GatedFeature>();
   /** The archive of each stream, according to the intact prefix of its log. */
   readonly archives = new Map<number, FactsSeen>();
-  #archiveId: Uint8Array | undefined;
+
+  /** Undefined if it is lost. */
+  get clusterId(): Uint8Array | undefined {
+    return this.facts.clusterId.length === 0 ? undefined : this.facts.clusterId;
+  }
 
   /** Undefined if the cluster has never used an archive, or if its id is lost. */
   get archiveId(): Uint8Array | undefined {
-    // If no checkpoint has an id, the first use came later, and gave the archive the cluster's id.
-    return this.#archiveId ?? (this.features.has(archiveFeature) ? this.clusterId : undefined);
+    if (this.facts.archiveId?.length) return this.facts.archiveId;
+    // The first use is lost. It gave the archive the cluster's id.
+    return this.features.has(archiveFeature) ? this.clusterId : undefined;
+  }
+
+  /** The facts of a rebuilt catalogue. */
+  get salvaged(): CatalogueFacts {
+    return salvagedFacts({ ...this.facts, archiveId: this.archiveId, features: [...this.features] });
   }
 
   /**
@@ -72,14 +74,15 @@ export class StreamsSeen {
     }
   }
 
-  /** The state of a stream. Undefined if no batch so far mentions it. */
+  /** A stream's entry in a rebuilt catalogue. Undefined if no batch so far mentions it. */
   stream(group: number): StoredStream | undefined {
-    return this.catalogue.get(group) ?? this.#seen.get(group);
+    const stream = this.#seen.get(group);
+    return stream && salvagedEntry(stream);
   }
 
   /** The name of a stream. */
   of(group: number): string | undefined {
-    return this.stream(group)?.creation.name;
+    return this.#seen.get(group)?.creation.name;
   }
 
   #archiveOf(group: number): FactsSeen {
@@ -112,88 +115,35 @@ export class StreamsSeen {
     }
     if (group === metaGroup) this.voters = voters;
     if (group !== metaGroup || catalogue === undefined) return;
-    this.clusterId = catalogue.clusterId.slice();
-    this.#archiveId = catalogue.archiveId ?? this.#archiveId;
-    this.archiveClaimId = catalogue.archiveClaimId;
-    this.creatorLevel = catalogue.creatorLevel;
+    this.facts = catalogueFacts(catalogue);
     this.settings = settings;
-    this.defaults = catalogue.defaults ?? new Map();
-    this.#notePolicy(catalogue.policy);
     if (isConnected) this.catalogue.clear();
     for (const stream of catalogue.streams) this.#note(stream, isConnected);
   }
 
   #change(batch: StoredBatch, isConnected: boolean): void {
     const change = decodeMetaChange(batch.payload);
-    switch (change?.kind) {
-      case "created": {
-        const { creation, nodes, lifetime, fork } = change;
-        // Around a leader change, a name can be created twice. As in a node, only the first creation counts.
-        if (isConnected && this.catalogue.has(this.#lastIdOf.get(creation.name) ?? -1)) return;
-        const { index: id, appendTimeMicros: createdMicros } = batch;
-        this.#note(
-          {
-            id,
-            createdMicros,
-            creation,
-            nodes,
-            isDeleting: false,
-            ...(lifetime && { lifetime }),
-            ...(fork && { fork }),
-          },
-          isConnected,
-        );
-        return;
-      }
-      case "deleting": {
-        const stream = this.stream(change.id);
-        if (stream) this.#note({ ...stream, isDeleting: true }, isConnected);
-        return;
-      }
-      case "renewed":
-      case "expired":
-      case "forkCompleted":
-      case "forkAbandoned":
-        for (const stream of withNewLifetimes(change, (id) => this.stream(id))) this.#note(stream, isConnected);
-        return;
-      case "defaultsSet":
-        this.defaults = withPrefix(this.defaults, change);
-        return;
-      case "featureUsed":
-        this.features.add(change.feature);
-        this.archiveClaimId ??= change.archiveClaimId;
-        return;
-      case "deleted":
-        this.deleted.add(change.id);
-        if (isConnected) this.catalogue.delete(change.id);
-        return;
-      case "placed":
-        for (const { id, nodes } of change.placements) {
-          const stream = this.stream(id);
-          if (stream) this.#note({ ...stream, nodes }, isConnected);
-        }
-        return;
-      case "policySet":
-        this.#notePolicy(change.policy);
-        return;
-      case "factorMarked":
-      case "chosen":
-      // The record of a token's revocation may be lost, so a rebuilt catalogue keeps no tokens.
-      case "tokenCreated":
-      case "tokenRevoked":
-      case undefined:
-        return;
-    }
+    if (change === undefined) return;
+    const entries: Entries = {
+      get: (id) => (isConnected ? this.catalogue : this.#seen).get(id),
+      // After a gap, the deletion of the name's earlier stream may be lost.
+      hasName: (name) => isConnected && this.catalogue.has(this.#lastIdOf.get(name) ?? -1),
+      put: (stream) => this.#note(stream, isConnected),
+      remove: (id) => {
+        this.deleted.add(id);
+        if (isConnected) this.catalogue.delete(id);
+      },
+    };
+    const { index, appendTimeMicros: micros } = batch;
+    this.facts = applyChange(change, { facts: this.facts, entries, index, micros }, !isConnected);
+    // After a gap, the first use of a feature may be lost too.
+    const needed = isConnected ? [] : (kindOf(change).features?.(change) ?? []);
+    for (const feature of [...this.facts.features, ...needed.flatMap((name) => gatedFeature(name) ?? [])])
+      this.features.add(feature);
   }
 
-  #notePolicy(policy: StoredPolicy | undefined): void {
-    if (policy !== undefined && policy.version > (this.policy?.version ?? 0)) this.policy = policy;
-  }
-
-  #note(found: StoredStream, isConnected: boolean): void {
-    const { id, creation } = found;
-    // The record that marked the entry may be lost, or newer than a backup's copy of the catalogue.
-    const stream = marked(found);
+  #note(stream: StoredStream, isConnected: boolean): void {
+    const { id, creation } = stream;
     this.#seen.set(id, stream);
     if (isConnected) this.#lastIdOf.set(creation.name, id);
     if (isConnected) this.catalogue.set(id, stream);

@@ -1,3 +1,4 @@
+import type { MetaChange } from "../../catalogue/change.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { ArchiveView, ClusterArchives } from "../../routing/archive-view.ts";
 import type {
@@ -8,10 +9,10 @@ import type {
   ServerStatus,
   StreamNodes,
 } from "../../routing/cluster-view.ts";
-import { Features, featuresOfPolicy, featuresOfToken } from "../../routing/first-use.ts";
+import { Features } from "../../routing/first-use.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
-import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
+import type { StoredPolicy } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
 import { archiveFeature } from "../../wire/features.ts";
 
@@ -22,11 +23,7 @@ export interface StandaloneNode {
   /** URL of its API port. */
   readonly apiUrl: string;
   readonly version: string;
-  readonly streams: Streams &
-    Pick<
-      LocalStreams,
-      "count" | "policy" | "setPolicy" | "tokens" | "chosenVoters" | "onChange" | "features" | "useFeature"
-    >;
+  readonly streams: Streams & Pick<LocalStreams, "count" | "catalogue" | "meta">;
   readonly health: () => ServerHealth;
   /** Undefined if the node has no archive. */
   readonly archive?: ArchiveView | undefined;
@@ -44,7 +41,7 @@ export class StandaloneCluster implements ClusterView {
     this.features = new Features(node);
     this.tokens = {
       get all() {
-        return streams.tokens.all;
+        return streams.catalogue.facts.tokens;
       },
       caughtUp: () => streams.caughtUp(),
       onChange: (listener) => streams.onChange(listener),
@@ -77,7 +74,7 @@ export class StandaloneCluster implements ClusterView {
       votersWanted: 1,
       streams: streams.count,
       leaderless: { count: 0, first: [] },
-      downgrade: downgradeOf(streams),
+      downgrade: downgradeOf(streams.catalogue.facts),
       servers: [self],
     };
   }
@@ -91,27 +88,18 @@ export class StandaloneCluster implements ClusterView {
   }
 
   async policy(): Promise<StoredPolicy | undefined> {
-    return this.#node.streams.policy;
+    return this.#node.streams.catalogue.facts.policy;
   }
 
-  async setPolicy(policy: StoredPolicy): Promise<void> {
-    await this.features.use(featuresOfPolicy(policy), "Cannot set the access policy");
-    await this.#node.streams.setPolicy(policy);
+  async propose(change: MetaChange): Promise<void> {
+    await this.features.useFor(change);
+    await this.#node.streams.meta.append(change);
   }
 
   archives(): ClusterArchives {
     const { id, clusterId, streams, archive } = this.#node;
-    const isUsed = streams.features.includes(archiveFeature);
+    const isUsed = streams.catalogue.uses(archiveFeature);
     return { clusterId, self: id, isUsed, archive, others: [], peers: undefined };
-  }
-
-  async createToken(token: StoredToken): Promise<void> {
-    await this.features.use(featuresOfToken(token), "Cannot create an access token");
-    await this.#node.streams.tokens.create(token);
-  }
-
-  revokeToken(id: string): Promise<void> {
-    return this.#node.streams.tokens.revoke(id);
   }
 
   async addVoter(node: string): Promise<readonly string[]> {

@@ -49,10 +49,10 @@ export class ArchiveCluster {
     this.#keepChecking();
     await this.atLeader(metaGroup, async ({ streams, archive }) => {
       await archive?.ownership.claim();
-      await streams.useFeature(archiveFeature);
+      await streams.meta.append({ kind: "featureUsed", feature: archiveFeature });
     });
     await this.until("all nodes know the archive", () =>
-      this.world.nodes.every(({ process }) => process?.streams.catalogue.archiveId),
+      this.world.nodes.every(({ process }) => process?.streams.catalogue.facts.archiveId),
     );
   }
 

@@ -20,8 +20,7 @@ import type { SimulationOptions, SimulationReport } from "../simulation.ts";
 import { founder } from "./founding.ts";
 import { Ledger } from "./ledger.ts";
 import { endFaults, faultEvents, injectFaults } from "./lifecycle-faults.ts";
-import type { CatalogueProcess, CatalogueWorld } from "./node.ts";
-import { startMicros } from "./node.ts";
+import { type CatalogueProcess, type CatalogueWorld, startMicros } from "./node.ts";
 import { type Episodes, outcomeOf, progressMs, runWorld, wait } from "./world.ts";
 
 export const lifecycleEvents = {
@@ -259,7 +258,7 @@ class Run {
         return `${node} is no voter of the catalogue`;
       }
       const { streams, folder } = process;
-      const lasting = [...streams.stored()].find(({ lifetime }) => lifetime !== undefined);
+      const lasting = [...streams.catalogue.streams()].find(({ lifetime }) => lifetime !== undefined);
       if (lasting !== undefined) return `${node} still lists stream ${lasting.id}`;
       const leftover = [...folder.groups()].find((group) => streams.isDeleted(group));
       if (leftover !== undefined) return `${node} still has a log of stream ${leftover}`;

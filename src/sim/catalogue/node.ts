@@ -237,12 +237,14 @@ export class CatalogueNode {
       limits: defaultLimits,
       defaults: builtInSettings,
       time,
-      useFeature: (feature): Promise<void> => streams.useFeature(feature),
+      useFeature: async (feature): Promise<void> => {
+        if (!streams.catalogue.uses(feature)) await streams.meta.append({ kind: "featureUsed", feature });
+      },
       cluster: {
         mayTrimCatalogue: () => true,
-        markAtLeader: (id) => {
+        propose: (change) => {
           const leader = nodes.find((node) => node.leads(metaGroup) && this.#reaches(node));
-          return this.#call(clock, leader, ({ streams }) => streams.markFactor(id));
+          return this.#call(clock, leader, ({ streams }) => streams.meta.append(change));
         },
         renewAtLeader: (ids) => {
           const leader = nodes.find((node) => node.leads(metaGroup) && this.#reaches(node));

@@ -58,7 +58,9 @@ export class Router {
       clock,
       contacts: new Contacts({ clock, ping, regained: (node) => sweep.regained(node) }),
       createOnAppend: false,
-      holders: (group) => [...new Set([...local.nodesOf(group), ...(driver.group(group)?.voters ?? []).map(nodeOf)])],
+      holders: (group) => [
+        ...new Set([...local.catalogue.nodesOf(group), ...(driver.group(group)?.voters ?? []).map(nodeOf)]),
+      ],
       // Gossip finds a way around a cut link.
       isAlive: (node) => this.#processOf(node) !== undefined,
       onMembers: () => () => {},
@@ -83,7 +85,7 @@ export class Router {
       streams: {
         isCurrent: () => logs.isCatalogueCurrent,
         voters: () => driver.group(metaGroup)?.voters.map(nodeOf) ?? [],
-        all: () => streams.stored(),
+        all: () => streams.catalogue.streams(),
         entry: (id) => streams.catalogue.stream(id),
         isDeleted: (id) => streams.isDeleted(id),
       },

@@ -130,7 +130,9 @@ class Episode {
   async play({ observer, hasDormancy }: { observer: CatalogueNode; hasDormancy: boolean }): Promise<void> {
     const [world, random] = [this.#world, this.#random];
     if (hasDormancy)
-      await this.#atLeader(metaGroup, "no dormancy", ({ streams }) => streams.useFeature("many_streams"));
+      await this.#atLeader(metaGroup, "no dormancy", ({ streams }) =>
+        streams.meta.append({ kind: "featureUsed", feature: "many_streams" }),
+      );
     const id = await this.#create();
     await this.#append({ isClosing: false });
     await this.#untilAllAgree();
@@ -251,7 +253,9 @@ class Episode {
   }
 
   #place(placement: Placement): Promise<void> {
-    return this.#atLeader(metaGroup, "the stream is not placed", ({ streams }) => streams.place([placement]));
+    return this.#atLeader(metaGroup, "the stream is not placed", ({ streams }) =>
+      streams.meta.append({ kind: "placed", placements: [placement] }),
+    );
   }
 
   /** Records the decision that `cluster recover` would make. */

@@ -107,7 +107,7 @@ class Run {
     const replicationFactor = Math.min(random.pick([1, 3, 3]), this.#world.nodes.length);
     let id = 0;
     const create = async ({ streams }: CatalogueProcess) => {
-      const known = [...streams.stored()].find(({ creation }) => creation.name === name);
+      const known = [...streams.catalogue.streams()].find(({ creation }) => creation.name === name);
       id = known?.id ?? (await streams.create(name, { replicationFactor })).stream.id;
     };
     await this.#until(() => this.#atLeader(create), `stream ${name} is not created`);
@@ -115,7 +115,7 @@ class Run {
     const hasOneReplica = this.#world.nodes.filter(({ process }) => process?.folder.log(id)).length === 1;
     if (replicationFactor === 1 && hasOneReplica && random.chance(0.5)) {
       // A stream that a standalone node created has no placement while it has one replica.
-      await this.#atLeader(({ streams }) => streams.place([{ id, nodes: [] }]));
+      await this.#atLeader(({ streams }) => streams.meta.append({ kind: "placed", placements: [{ id, nodes: [] }] }));
       count(this.#world, events.unplaced);
     }
     return id;
@@ -141,14 +141,14 @@ class Run {
       const meta = process?.driver.core.group(metaGroup);
       if (!process || !meta?.commitIsCurrent) return false;
       const voters = meta.log.committedVoters;
-      const streams = [...process.streams.stored()];
+      const streams = [...process.streams.catalogue.streams()];
       const hasLogs = streams.every(({ id, nodes }) => !nodes.includes(process.node) || process.folder.log(id));
       const hasDeleted = [...this.#deleted].some((id) => process.folder.log(id) || process.streams.byId(id));
       const isDeleting = streams.some((stream) => stream.isDeleting);
       return voters.includes(meta.self) && voters.length === nodes.length && hasLogs && !hasDeleted && !isDeleting;
     };
     await this.#until(async () => nodes.every(isRecovered), "the logs don't match the catalogue");
-    for (const { id } of [...(nodes[0]?.process?.streams.stored() ?? [])]) {
+    for (const { id } of [...(nodes[0]?.process?.streams.catalogue.streams() ?? [])]) {
       const isGone = () => nodes.some(({ process }) => process?.streams.byId(id)?.log.stored.isDeleting !== false);
       await this.#until(async () => isGone() || (await this.#append(id)), `stream ${id} accepts no append`);
     }

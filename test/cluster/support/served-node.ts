@@ -172,7 +172,7 @@ export class ServedNode {
     });
     const streams: ClusterStreams = new ClusterStreams({
       ...{ local, peers: forward, clock: systemClock, limits, createOnAppend: true },
-      holders: (group) => local.nodesOf(group),
+      holders: (group) => local.catalogue.nodesOf(group),
       ...{ isAlive: () => true, onMembers: () => () => {} },
     });
     // Requests about the cluster itself are not tested here.

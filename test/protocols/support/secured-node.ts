@@ -132,7 +132,7 @@ export async function storePolicy(dataFolder: string, policy: Policy, names: rea
   const data = await openFolder(dataFolder);
   const streams = await streamsOf(data);
   for (const name of names) await streams.getForAppend(name);
-  await streams.setPolicy({ version: 1, text: formatPolicy(policy) });
+  await streams.meta.append({ kind: "policySet", policy: { version: 1, text: formatPolicy(policy) } });
   streams.stop();
   await data.close();
   return data.nodeId;

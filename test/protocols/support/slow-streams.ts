@@ -58,7 +58,6 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       cursors: () => streams.cursors(),
       isDeleted: (id) => streams.isDeleted(id),
       defaults: streams.defaults,
-      setDefaults: (prefix, settings) => streams.setDefaults(prefix, settings),
       caughtUp: () => streams.caughtUp(),
       listable: () => streams.listable(),
       onChange: (listener) => streams.onChange(listener),

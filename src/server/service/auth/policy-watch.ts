@@ -22,7 +22,7 @@ export interface PolicyWatchOptions {
   readonly logger: Logger;
 }
 
-type Catalogue = Pick<LocalStreams, "policy" | "lastPolicy" | "onChange">;
+type Streams = Pick<LocalStreams, "catalogue" | "onChange">;
 
 /** Pause between two attempts to catch up with a leader. */
 const retryMs = 100;
@@ -59,9 +59,9 @@ export class PolicyWatch {
   }
 
   /** @param changed Called after each change of the enforced policy. */
-  follow(catalogue: Catalogue, changed: () => void): void {
-    this.#update = () => this.#enforce(catalogue, changed);
-    catalogue.onChange(this.#update);
+  follow(streams: Streams, changed: () => void): void {
+    this.#update = () => this.#enforce(streams, changed);
+    streams.onChange(this.#update);
     this.#update();
   }
 
@@ -89,7 +89,9 @@ export class PolicyWatch {
     this.#isStopped = true;
   }
 
-  #enforce({ policy, lastPolicy }: Catalogue, changed: () => void): void {
+  #enforce({ catalogue }: Streams, changed: () => void): void {
+    const { policy } = catalogue.facts;
+    const lastPolicy = catalogue.latestFacts("policySet").policy;
     const { permissions, isSecured } = this.#options;
     const isCurrent = this.#isConfirmed;
     const enforced = isCurrent ? policy : lastPolicy;

@@ -21,7 +21,7 @@ export function registerMissingArchive(
   streams: Pick<LocalStreams, "catalogue" | "onChange">,
 ): void {
   const registerIfUsed = () => {
-    if (streams.catalogue.archiveId === undefined) return;
+    if (streams.catalogue.facts.archiveId === undefined) return;
     stop();
     scrapedMetrics(registry).gauge(lagName, lagHelp, () => Math.round(process.uptime()));
   };

@@ -73,7 +73,7 @@ async function setPolicy(api: ApiContext, request: SetPolicyRequest, call: Call)
     if (parsed.blocked !== undefined) checkNodesNotBlocked(await call.race(openCluster(api).describe(0)), parsed);
   }
   call.target = `policy:${policy.version}`;
-  await call.race(openCluster(api).setPolicy(policy, call));
+  await call.race(openCluster(api).propose({ kind: "policySet", policy }, call));
   return create(SetPolicyResponseSchema, { policy: policyMessage(policy) });
 }
 

@@ -13,17 +13,11 @@ import type { ServedStream } from "../../../routing/served-stream.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
 import type { Requester } from "../../../stream/types.ts";
-import { featuresOf, type GatedFeature, lifecycle } from "../../../wire/features.ts";
+import { featuresOf, type GatedFeature } from "../../../wire/features.ts";
 import { AppendRequestSchema, AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import type {
-  CloseStreamRequest,
-  CloseStreamResponse,
-  ListDefaultsRequest,
-  ListDefaultsResponse,
-  SetDefaultsRequest,
-  SetDefaultsResponse,
-} from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import {
+  type CloseStreamRequest,
+  type CloseStreamResponse,
   CloseStreamResponseSchema,
   type CreateStreamRequest,
   type CreateStreamResponse,
@@ -34,10 +28,14 @@ import {
   type GetStreamRequest,
   type GetStreamResponse,
   GetStreamResponseSchema,
+  type ListDefaultsRequest,
+  type ListDefaultsResponse,
   ListDefaultsResponseSchema,
   type ListStreamsRequest,
   type ListStreamsResponse,
   ListStreamsResponseSchema,
+  type SetDefaultsRequest,
+  type SetDefaultsResponse,
   SetDefaultsResponseSchema,
   type Stream as StreamMessage,
   StreamReplicasSchema,
@@ -286,9 +284,7 @@ async function setDefaults(api: ApiContext, request: SetDefaultsRequest, call: C
   const isRemoval = Object.keys(settings).length === 0;
   if (isRemoval) await call.race(openStreams(api).caughtUp(call));
   if (!isRemoval || openStreams(api).defaults.has(prefix)) {
-    const features = new Set([...settingFeatures(request), lifecycle]);
-    await call.race(openCluster(api).features.use([...features], `Cannot set defaults for "${prefix}"`));
-    await call.race(openStreams(api).setDefaults(prefix, settings, call));
+    await call.race(openCluster(api).propose({ kind: "defaultsSet", prefix, settings }, call));
   }
   return create(SetDefaultsResponseSchema, { defaults: { prefix, settings: settingsMessage(settings) } });
 }

@@ -64,7 +64,7 @@ export async function createToken(
   };
   const on = rights.streams.length === 0 ? "" : ` on ${rights.streams.join(", ")}`;
   call.target = `token:${id} for ${rights.operations.join(", ")}${on}`;
-  await call.race(openCluster(api).createToken(token, call));
+  await call.race(openCluster(api).propose({ kind: "tokenCreated", token }, call));
   return create(CreateTokenResponseSchema, { token: text, accessToken: tokenMessage(api, token) });
 }
 
@@ -85,7 +85,7 @@ export async function revokeToken(
   call.target = `token:${id}`;
   await call.race(
     openCluster(api)
-      .revokeToken(id, call)
+      .propose({ kind: "tokenRevoked", id }, call)
       .then(() => endRoutesOf(api, id)),
   );
   return create(RevokeTokenResponseSchema);

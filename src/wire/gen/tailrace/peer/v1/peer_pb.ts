@@ -3487,7 +3487,8 @@ export const PeerService: GenService<{
     output: typeof RenewStreamsResponseSchema;
   },
   /**
-   * Sent to the leader of `_meta`. Creates or revokes an access token, and returns when that is committed.
+   * Sent to the leader of `_meta`. Makes a change of the catalogue, such as an access token's creation, and returns when
+   * it is committed.
    *
    * @generated from rpc tailrace.peer.v1.PeerService.ChangeTokens
    */

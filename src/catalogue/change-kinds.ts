@@ -1,0 +1,379 @@
+/**
+ * Every kind of change of the catalogue, one row each. Nodes, routing and the offline tools all work from this table.
+ *
+ * A new kind needs a field of `MetaChange` in storage.proto and a row here. If it sets a new fact, add that to the
+ * checkpoint in `wire/catalogue.ts`.
+ * @module
+ */
+import { grantsView } from "../access/policy.ts";
+import { TailraceError } from "../model/errors.ts";
+import { type Lifetime, renewed } from "../model/lifetime.ts";
+import { type StreamSettings, settingsInUse, withPrefix } from "../model/stream-settings.ts";
+import {
+  type ChosenVoters,
+  fromChosen,
+  fromCreated,
+  fromFork,
+  fromLifetime,
+  fromPolicy,
+  fromSoleVoter,
+  fromToken,
+  marked,
+  noneChosen,
+  type Placement,
+  type StoredPolicy,
+  type StoredToken,
+  toChosen,
+  toCreated,
+  toLifetime,
+  toPolicy,
+  toSoleVoter,
+  toToken,
+} from "../wire/catalogue.ts";
+import { archiveFeature, featuresOf, type GatedFeature, gatedFeature, lifecycle } from "../wire/features.ts";
+import { fromPosition, toPosition } from "../wire/position.ts";
+import { givenSettings, settingsMessage } from "../wire/settings.ts";
+import { changeKind } from "./change-kind.ts";
+import { checkRoomFor } from "./prefix-defaults.ts";
+import { checkTokenLimits, creatingToken, noSuchToken } from "./token-limits.ts";
+
+/** The records that a deleted stream has had. */
+export interface DeletedExtent {
+  readonly name: string;
+  readonly createdMicros: number;
+  readonly startOffset: number;
+  readonly endOffset: number;
+}
+
+/** A stream whose deadline has passed. It expires only if `renewedMicros` is still the time of its last renewal. */
+export interface ExpiredStream {
+  readonly id: number;
+  readonly renewedMicros: number;
+}
+
+interface OfStream {
+  readonly id: number;
+}
+
+const settingPolicy = "Cannot set the access policy";
+
+export const changeKinds = {
+  created: changeKind({
+    field: "streamCreated",
+    toMessage: toCreated,
+    fromMessage: (message) => ({
+      creation: fromCreated(message),
+      nodes: message.nodeIds,
+      ...fromLifetime(message.lifetime),
+      ...(message.fork && { fork: fromFork(message.fork) }),
+    }),
+    apply({ creation, nodes, lifetime, fork }, { facts, entries, index, micros }): undefined {
+      // Around a leader change, a name can be created twice.
+      if (entries.hasName(creation.name)) return;
+      entries.put({
+        id: index,
+        createdMicros: micros,
+        creation,
+        nodes,
+        isDeleting: false,
+        ...(lifetime && { lifetime }),
+        ...(facts.features.includes("many_streams") && { hasInitialFactor: true as const }),
+        ...(fork && { fork }),
+      });
+    },
+    features: ({ fork }) => (fork ? ["forks"] : []),
+  }),
+
+  deleting: changeKind({
+    field: "streamDeleting",
+    toMessage: ({ id }: OfStream) => ({ id: fromPosition(id) }),
+    fromMessage: ({ id }) => ({ id: toPosition(id, "stream_deleting.id") }),
+    apply({ id }, { entries }): undefined {
+      const stream = entries.get(id);
+      if (stream) entries.put({ ...stream, isDeleting: true });
+    },
+    isAcceptedWhenFull: true,
+  }),
+
+  deleted: changeKind({
+    field: "streamDeleted",
+    toMessage: ({ id, extent }: OfStream & { readonly extent?: DeletedExtent }) => ({
+      id: fromPosition(id),
+      name: extent?.name ?? "",
+      createdUs: fromPosition(extent?.createdMicros ?? 0),
+      startOffset: fromPosition(extent?.startOffset ?? 0),
+      endOffset: fromPosition(extent?.endOffset ?? 0),
+    }),
+    fromMessage({ id, name, createdUs, startOffset, endOffset }) {
+      const extent = {
+        name,
+        createdMicros: toPosition(createdUs, "stream_deleted.created_us"),
+        startOffset: toPosition(startOffset, "stream_deleted.start_offset"),
+        endOffset: toPosition(endOffset, "stream_deleted.end_offset"),
+      };
+      return { id: toPosition(id, "stream_deleted.id"), ...(name && { extent }) };
+    },
+    apply({ id }, { entries }): undefined {
+      entries.remove(id);
+    },
+    isAcceptedWhenFull: true,
+  }),
+
+  renewed: changeKind({
+    field: "streamsRenewed",
+    toMessage: ({ ids, nowMicros }: { readonly ids: readonly number[]; readonly nowMicros: number }) => ({
+      ids: ids.map(fromPosition),
+      renewedUs: fromPosition(nowMicros),
+    }),
+    fromMessage: ({ ids, renewedUs }) => ({
+      ids: ids.map((id) => toPosition(id, "streams_renewed.ids")),
+      nowMicros: toPosition(renewedUs, "streams_renewed.renewed_us"),
+    }),
+    apply({ ids, nowMicros }, { entries }): undefined {
+      for (const id of new Set(ids)) {
+        const stream = entries.get(id);
+        if (!stream?.lifetime?.idleTtlS || stream.isDeleting) continue;
+        entries.put({ ...stream, lifetime: renewed(stream.lifetime, nowMicros) });
+      }
+    },
+    salvage: {
+      entry(stream) {
+        // rule restore-renews: the last renewal may be long ago, and the stream would expire at once
+        return stream.lifetime ? { ...stream, lifetime: renewed(stream.lifetime, 0) } : stream;
+      },
+    },
+  }),
+
+  expired: changeKind({
+    field: "streamsExpired",
+    toMessage: ({ streams }: { readonly streams: readonly ExpiredStream[] }) => ({
+      ids: streams.map(({ id }) => fromPosition(id)),
+      renewedUs: streams.map(({ renewedMicros }) => fromPosition(renewedMicros)),
+    }),
+    fromMessage: ({ ids, renewedUs }) => ({
+      streams: ids.map((id, at) => ({
+        id: toPosition(id, "streams_expired.ids"),
+        renewedMicros: toPosition(renewedUs[at] ?? 0n, "streams_expired.renewed_us"),
+      })),
+    }),
+    apply({ streams }, { entries }): undefined {
+      for (const { id, renewedMicros } of streams) {
+        const stream = entries.get(id);
+        if (stream?.lifetime === undefined || stream.isDeleting) continue;
+        // rule renewal-voids-expiry: the leader decided without knowing of a renewal that was committed first
+        if (stream.lifetime.renewedMicros !== renewedMicros) continue;
+        entries.put({ ...stream, isDeleting: true, lifetime: { ...stream.lifetime, hasExpired: true } });
+      }
+    },
+    isAcceptedWhenFull: true,
+    // A lost renewal may have voided the expiry.
+    salvage: { afterGap: () => undefined },
+  }),
+
+  forkCompleted: changeKind({
+    field: "forkCompleted",
+    toMessage: ({ id, lifetime }: OfStream & { readonly lifetime?: Lifetime }) => ({
+      id: fromPosition(id),
+      lifetime: lifetime && toLifetime(lifetime),
+    }),
+    fromMessage: ({ id, lifetime }) => ({ id: toPosition(id, "fork_completed.id"), ...fromLifetime(lifetime) }),
+    apply({ id, lifetime }, { entries }): undefined {
+      const draft = entries.get(id);
+      if (!draft?.fork?.isDraft || draft.lifetime === undefined || draft.isDeleting) return;
+      const { lifetime: ofDraft, ...lasting } = draft;
+      // The completion counts as a renewal, so that an expiry that was decided for the draft can't delete the fork.
+      const own = lifetime && { ...lifetime, renewedMicros: renewed(ofDraft, lifetime.renewedMicros).renewedMicros };
+      entries.put({ ...lasting, fork: { ...draft.fork, isDraft: false }, ...(own && { lifetime: own }) });
+    },
+    features: () => ["forks"],
+  }),
+
+  forkAbandoned: changeKind({
+    field: "forkAbandoned",
+    toMessage: ({ id }: OfStream) => fromPosition(id),
+    fromMessage: (id) => ({ id: toPosition(id, "fork_abandoned") }),
+    apply({ id }, { entries }): undefined {
+      const draft = entries.get(id);
+      if (!draft?.fork?.isDraft || draft.lifetime === undefined || draft.isDeleting) return;
+      entries.put({ ...draft, isDeleting: true, lifetime: { ...draft.lifetime, hasExpired: true } });
+    },
+    features: () => ["forks"],
+    isAcceptedWhenFull: true,
+    // A lost completion may have come first.
+    salvage: { afterGap: () => undefined },
+  }),
+
+  placed: changeKind({
+    field: "streamsPlaced",
+    toMessage: ({ placements }: { readonly placements: readonly Placement[] }) => ({
+      placements: placements.map(({ id, nodes, soleVoter }) => ({
+        id: fromPosition(id),
+        nodeIds: [...nodes],
+        soleVoter: soleVoter && toSoleVoter(soleVoter),
+      })),
+    }),
+    fromMessage: ({ placements }) => ({
+      placements: placements.map(({ id, nodeIds, soleVoter }) => ({
+        id: toPosition(id, "placements.id"),
+        nodes: nodeIds,
+        ...fromSoleVoter(soleVoter),
+      })),
+    }),
+    apply({ placements }, { facts, entries, index }) {
+      for (const { id, nodes, soleVoter } of placements) {
+        const stream = entries.get(id);
+        if (!stream) continue;
+        // Of two concurrent recovery decisions, the first wins: two replicas must not both become the only voter.
+        const isNext = soleVoter?.number === (stream.soleVoter?.number ?? 0) + 1;
+        entries.put(isNext ? { ...stream, nodes, soleVoter } : { ...stream, nodes });
+      }
+      return facts.archiveId && placements.some(({ soleVoter }) => soleVoter) ? { shortenedIndex: index } : undefined;
+    },
+    // A recovery decision is about the replicas that the old catalogue knew.
+    salvage: { entry: ({ soleVoter: _, ...stream }) => stream },
+  }),
+
+  /** Announces a change of a stream's replication factor. */
+  factorMarked: changeKind({
+    field: "factorMarked",
+    toMessage: ({ id }: OfStream) => fromPosition(id),
+    fromMessage: (id) => ({ id: toPosition(id, "factor_marked") }),
+    apply({ id }, { entries }): undefined {
+      const stream = entries.get(id);
+      if (!stream) return;
+      entries.put(marked(stream));
+      entries.pollFactor?.(id);
+    },
+    features: () => ["many_streams"],
+    request: {
+      action: ({ id }) => `Cannot change the replication factor of the stream with id ${id}`,
+      delivery: "idempotent",
+    },
+    // The change that marked an entry may be lost, or newer than a backup's copy of the catalogue.
+    salvage: { entry: marked },
+  }),
+
+  chosen: changeKind({
+    field: "votersChosen",
+    toMessage: (chosen: ChosenVoters) => toChosen(chosen),
+    fromMessage: fromChosen,
+    apply: ({ added, removed, lostDisks }) => ({ chosen: { added, removed, lostDisks } }),
+    // A rebuilt catalogue has one voter.
+    salvage: { resets: { chosen: noneChosen } },
+  }),
+
+  /** Empty settings remove the prefix. */
+  defaultsSet: changeKind({
+    field: "defaultsSet",
+    toMessage: ({ prefix, settings }: { readonly prefix: string; readonly settings: Partial<StreamSettings> }) => ({
+      prefix,
+      settings: settingsMessage(settings),
+    }),
+    fromMessage: ({ prefix, settings }) => ({ prefix, settings: givenSettings(settings) }),
+    apply: (change, { facts }) => ({ defaults: withPrefix(facts.defaults, change) }),
+    features: ({ settings }) => [...new Set([...featuresOf(settingsInUse(settings)), lifecycle])],
+    request: {
+      action: ({ prefix }) => `Cannot set defaults for "${prefix}"`,
+      // A retry could undo a change that another client made in between.
+      delivery: "once",
+      admit({ prefix, settings }, { facts, streamBytes }) {
+        if (Object.keys(settings).length > 0) checkRoomFor(prefix, facts.defaults, streamBytes);
+      },
+    },
+  }),
+
+  featureUsed: changeKind({
+    field: "featureUsed",
+    toMessage: ({ feature }: { readonly feature: GatedFeature; readonly archiveClaimId?: string | undefined }) =>
+      feature,
+    outerFields: ({ archiveClaimId = "" }) => ({ archiveClaimId }),
+    fromMessage(name, { archiveClaimId }) {
+      const feature = gatedFeature(name);
+      return feature && { feature, ...(archiveClaimId && { archiveClaimId }) };
+    },
+    apply({ feature, archiveClaimId }, { facts }) {
+      const features = facts.features.includes(feature) ? facts.features : [...facts.features, feature];
+      if (feature !== archiveFeature || facts.archiveId !== undefined) return { features };
+      return { features, archiveId: new Uint8Array(facts.clusterId), ...(archiveClaimId && { archiveClaimId }) };
+    },
+    request: { action: ({ feature }) => `Cannot use the feature "${feature}"`, delivery: "administration" },
+  }),
+
+  policySet: changeKind({
+    field: "policySet",
+    toMessage: ({ policy }: { readonly policy: StoredPolicy }) => toPolicy(policy),
+    fromMessage: (message) => ({ policy: fromPolicy(message) }),
+    // Of two concurrent changes, the first wins, because the second was made without knowledge of the first.
+    apply: ({ policy }, { facts }) => (policy.version === versionOf(facts.policy) + 1 ? { policy } : undefined),
+    features: ({ policy }) => (grantsView(policy.text) ? ["policy", "view"] : ["policy"]),
+    isAcceptedWhenFull: true,
+    request: {
+      action: () => settingPolicy,
+      delivery: "administration",
+      admit({ policy }, { facts }) {
+        if (policy.version !== versionOf(facts.policy) + 1) throw policyChanged(policy, facts.policy);
+      },
+      confirm({ policy }, { policy: current }) {
+        if (current?.version !== policy.version || current.text !== policy.text) throw policyChanged(policy, current);
+      },
+      isVisible: ({ policy }, facts) => versionOf(facts.policy) >= policy.version,
+    },
+    // The versions in between may be lost.
+    salvage: {
+      afterGap: ({ policy }, { facts }) => (policy.version > versionOf(facts.policy) ? { policy } : undefined),
+    },
+  }),
+
+  tokenCreated: changeKind({
+    field: "tokenCreated",
+    toMessage: ({ token }: { readonly token: StoredToken }) => toToken(token),
+    fromMessage: (message) => ({ token: fromToken(message) }),
+    apply({ token }, { facts }) {
+      // All nodes must remove the same expired tokens. Compare with the new token's creation time, not the batch's
+      // append time: append times never decrease, so one leader with a fast clock can leave them in the future.
+      const valid = [...(facts.tokens ?? [])].filter(([, { expiresMicros }]) => expiresMicros > token.createdMicros);
+      return { tokens: new Map(valid).set(token.id, token) };
+    },
+    features: ({ token }) => (token.operations.includes("view") ? ["view", "tokens"] : ["tokens"]),
+    request: {
+      action: () => creatingToken,
+      delivery: "administration",
+      admit: ({ token }, { facts, pending, limits }) =>
+        checkTokenLimits(token, [...(facts.tokens?.values() ?? []), ...pending.map((other) => other.token)], limits),
+    },
+    // A token's revocation may be lost, or newer than the backup.
+    salvage: { resets: { tokens: undefined } },
+  }),
+
+  tokenRevoked: changeKind({
+    field: "tokenRevoked",
+    toMessage: ({ id }: { readonly id: string }) => id,
+    fromMessage: (id) => ({ id }),
+    apply({ id }, { facts }) {
+      const tokens = new Map(facts.tokens);
+      return tokens.delete(id) ? { tokens } : undefined;
+    },
+    isAcceptedWhenFull: true,
+    request: {
+      action: () => "Cannot revoke the access token",
+      delivery: "administration",
+      admit({ id }, { facts }) {
+        if (!facts.tokens?.has(id)) throw noSuchToken(id);
+      },
+      isVisible: ({ id }, facts) => !facts.tokens?.has(id),
+    },
+  }),
+};
+
+function versionOf(policy: StoredPolicy | undefined): number {
+  return policy?.version ?? 0;
+}
+
+function policyChanged(proposed: StoredPolicy, current: StoredPolicy | undefined): TailraceError {
+  const version = versionOf(current);
+  return new TailraceError("policy_changed", {
+    what: settingPolicy,
+    why: `its version is ${version}, not ${proposed.version - 1}`,
+    todo: `Read the current policy, then send the change again with the expected version ${version}`,
+  });
+}

@@ -1,0 +1,42 @@
+/**
+ * What the reconciler needs to know of all entries, kept up to date so that it never has to scan them.
+ * @module
+ */
+import type { StoredStream } from "../wire/catalogue.ts";
+
+export type PlacementView = Readonly<Omit<PlacementIndex, "count" | "mark" | "unmark">>;
+
+export class PlacementIndex {
+  /** What the placements give to each node. A node without replicas has no entry. */
+  readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
+  /** The ids of the streams whose deletion has started. */
+  readonly deleting = new Set<number>();
+  /**
+   * The streams whose replication factor must be polled, by id. The value changes whenever a change of the factor is
+   * announced.
+   */
+  readonly marks = new Map<number, number>();
+  /** Increases whenever `marks` changes. */
+  marksVersion = 0;
+  /** Increases whenever a stream is created, placed or deleted. */
+  version = 0;
+
+  /** Adds a stream to the totals, or takes it out. */
+  count(stream: StoredStream, sign: 1 | -1): void {
+    if (stream.isDeleting && sign === 1) this.deleting.add(stream.id);
+    else if (stream.isDeleting) this.deleting.delete(stream.id);
+    for (const [at, node] of stream.nodes.entries()) {
+      const { replicas = 0, leaders = 0 } = this.loads.get(node) ?? {};
+      if (replicas + sign === 0) this.loads.delete(node);
+      else this.loads.set(node, { replicas: replicas + sign, leaders: leaders + (at === 0 ? sign : 0) });
+    }
+  }
+
+  mark(id: number): void {
+    this.marks.set(id, ++this.marksVersion);
+  }
+
+  unmark(id: number): void {
+    if (this.marks.delete(id)) this.marksVersion += 1;
+  }
+}

@@ -1,0 +1,120 @@
+import { catalogueMaxBytes } from "../catalogue/entries.ts";
+import type { Clock } from "../host/clock.ts";
+import { limitExceeded } from "../model/errors.ts";
+import { draftLifetime } from "../model/fork.ts";
+import { lifetimeOf } from "../model/lifetime.ts";
+import { limitName, streamsMaxHint } from "../model/limits.ts";
+import { isSystemName } from "../model/stream-name.ts";
+import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
+import type { NewStream } from "../replica/replicas.ts";
+import { emptyState } from "../replica/types.ts";
+import { featuresOf, fewStreamsMax } from "../wire/features.ts";
+import { CreationRate } from "./creation-rate.ts";
+import type { LocalStream } from "./local-stream.ts";
+import type { MetaLog } from "./meta-log.ts";
+import { expiresInThePast, explainNoSpace, streamNotFound } from "./stream-errors.ts";
+import type { StreamContext } from "./stream-log.ts";
+import type { NewDraft, Requester } from "./types.ts";
+
+/** The usual size of a compact entry without its name. An estimate for creations that are not in the catalogue yet. */
+const usualEntryBytes = 16;
+const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
+
+interface Creation {
+  readonly settings: StreamSettings;
+  readonly stream: Promise<LocalStream>;
+}
+
+/** The streams that exist. */
+interface Existing {
+  /** Without system streams. */
+  count(): number;
+  named(name: string): LocalStream | undefined;
+}
+
+export class Creations {
+  readonly #meta: MetaLog;
+  readonly #context: StreamContext;
+  readonly #streams: Existing;
+  readonly #rate: CreationRate;
+  /** By name. */
+  readonly #running = new Map<string, Creation>();
+  /** The placements of the creations that are not committed yet. */
+  readonly #placed = new Set<NewStream>();
+
+  constructor(meta: MetaLog, context: StreamContext, clock: Clock, streams: Existing) {
+    this.#meta = meta;
+    this.#context = context;
+    this.#streams = streams;
+    this.#rate = new CreationRate(context.limits.streamCreationsMaxPerS, clock);
+  }
+
+  get(name: string): Creation | undefined {
+    return this.#running.get(name);
+  }
+
+  /** Checks the limits, then begins the creation. System streams are exempt, and call `begin` directly. */
+  start(name: string, settings: StreamSettings, requester: Requester | undefined, draft?: NewDraft): Creation {
+    const { streamsMax } = this.#context.limits;
+    const what = cannotCreate(name);
+    const facts = { stream: name, fate: "nothing_written" } as const;
+    const { expiresAt } = settings;
+    const nowMicros = this.#context.time.now()?.earliestMicros ?? 0;
+    if (expiresAt > 0 && expiresAt <= nowMicros) throw expiresInThePast(name, expiresAt);
+    if (this.#streams.count() + this.#running.size >= streamsMax) {
+      const todo = streamsMaxHint(streamsMax);
+      throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, todo, facts);
+    }
+    const pendingBytes = this.#running.size * (name.length + usualEntryBytes);
+    if (this.#meta.catalogue.streamBytes + pendingBytes >= catalogueMaxBytes) {
+      const todo = "Delete streams that you don't need. More streams fit if stream names and node ids are shorter";
+      throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
+    }
+    this.#context.usage.check(0, "create", name);
+    if (requester !== undefined) this.#rate.take(requester.subject ?? requester.address, name);
+    return this.begin(name, settings, draft);
+  }
+
+  begin(name: string, settings: StreamSettings, draft?: NewDraft): Creation {
+    const stream = this.#create(name, settings, draft).finally(() => this.#running.delete(name));
+    const creation = { settings, stream };
+    this.#running.set(name, creation);
+    return creation;
+  }
+
+  async #create(name: string, settings: StreamSettings, draft: NewDraft | undefined): Promise<LocalStream> {
+    const isOneOfMany = !isSystemName(name) && this.#streams.count() + this.#running.size >= fewStreamsMax;
+    const needsGate = isOneOfMany && !this.#meta.catalogue.uses("many_streams");
+    for (const feature of featuresOf(settingsInUse(settings)))
+      await this.#context.useFeature(feature, cannotCreate(name));
+    if (draft) await this.#context.useFeature("forks", cannotCreate(name));
+    // rule many-streams-needs-the-gate: an older node can't follow that many streams
+    if (needsGate) await this.#context.useFeature("many_streams", `${cannotCreate(name)}${asOneOfMany}`);
+    const logStart = draft?.fork.startOffset ?? 0;
+    const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
+    const placed = this.#context.logs.describeNew(state, logStart, [...this.#placed]);
+    this.#placed.add(placed);
+    try {
+      const nowMicros = this.#context.time.now()?.latestMicros;
+      const lifetime = draft ? draftLifetime(nowMicros) : lifetimeOf(settings, nowMicros);
+      const id = await this.#meta.append({
+        kind: "created",
+        ...placed,
+        ...(lifetime && { lifetime }),
+        ...(draft && { fork: draft.fork }),
+      });
+      // Find the stream by name, not by `id`: another leader may have created a stream of that name first.
+      const stream = this.#streams.named(name);
+      if (stream === undefined) throw streamNotFound(name, `it was deleted (its id was ${id})`);
+      return stream;
+    } catch (error) {
+      throw explainNoSpace(error, cannotCreate(name), { stream: name });
+    } finally {
+      this.#placed.delete(placed);
+    }
+  }
+}
+
+export function cannotCreate(name: string): string {
+  return `Cannot create stream "${name}"`;
+}

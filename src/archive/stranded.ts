@@ -35,6 +35,15 @@ export interface StrandedNote {
   readonly discardedBy?: string;
 }
 
+/** The pieces that a log had when its stream was deleted. */
+export interface Release {
+  /** The end of its list. */
+  readonly index: number;
+  readonly digest: string;
+  /** The pieces of an upload that was under way. */
+  readonly keys: readonly string[];
+}
+
 /** In a run, and in a note. */
 export const strandedKeysMax = 10_000;
 
@@ -42,6 +51,18 @@ export const strandedKeysMax = 10_000;
 export function archivedPieceOf(key: string): KeyedPiece | undefined {
   const piece = key.startsWith(archiveFolder) ? pieceOf(piecesFolder + key.slice(archiveFolder.length)) : undefined;
   return piece && piece.copy === undefined ? { ...piece, key } : undefined;
+}
+
+/** In the order of the log. */
+export async function listPieces(
+  store: Store,
+  streamId: number,
+  isWanted: (piece: KeyedPiece) => boolean = () => true,
+): Promise<KeyedPiece[]> {
+  const pieces: KeyedPiece[] = [];
+  for await (const page of store.scan(`${archiveFolder}${streamId}/`))
+    pieces.push(...page.flatMap(({ key }) => archivedPieceOf(key) ?? []).filter(isWanted));
+  return pieces.sort((a, b) => a.startIndex - b.startIndex);
 }
 
 /** Names a position in one history of a log. A piece continues another if its start has the link of the other's end. */
@@ -134,7 +155,31 @@ export function readStrandedNote(store: Store, key: string): Promise<StrandedNot
 export async function writeStrandedNotes(store: Store, streamId: number, all: StrandedNote): Promise<void> {
   for (let at = 0; at < all.keys.length; at += strandedKeysMax) {
     const note = { ...all, keys: all.keys.slice(at, at + strandedKeysMax) };
-    const hash = createHash("sha256").update(JSON.stringify(note)).digest("hex");
-    await writeNote(store, `${archiveFolder}${streamId}/stranded-${hash}`, note);
+    await writeNote(store, `${archiveFolder}${streamId}/stranded-${hashOf(note)}`, note);
   }
+}
+
+/** The stream's id, if the key is that of a release. */
+export function streamOfRelease(key: string): number | undefined {
+  const id = /^archive\/(\d{1,16})\/released-[0-9a-f]{64}$/.exec(key)?.[1];
+  return id === undefined ? undefined : Number(id);
+}
+
+export async function readReleases(store: Store, streamId: number): Promise<Release[]> {
+  const releases: Release[] = [];
+  for await (const page of store.scan(`${archiveFolder}${streamId}/`)) {
+    for (const { key } of page.filter((object) => streamOfRelease(object.key) !== undefined)) {
+      const release = await readNote<Release>(store, key, "Remove it: that stream's objects then count as stranded");
+      if (release !== undefined) releases.push(release);
+    }
+  }
+  return releases;
+}
+
+export function writeRelease(store: Store, streamId: number, release: Release): Promise<void> {
+  return writeNote(store, `${archiveFolder}${streamId}/released-${hashOf(release)}`, release);
+}
+
+function hashOf(note: object): string {
+  return createHash("sha256").update(JSON.stringify(note)).digest("hex");
 }

@@ -11,8 +11,6 @@ export interface SweepNote {
   readonly clusterId: string;
   /** No earlier than the end of the sweep. */
   readonly atMicros: number;
-  /** The catalogue's `shortenedIndex` at the start of the last complete survey. */
-  readonly shortenedIndex?: number | undefined;
   /** Stream id and bound, for the streams that have objects below their bound. */
   readonly bounds: readonly (readonly [number, number])[];
 }

@@ -54,6 +54,8 @@ export interface ArchiveReads {
   findTime(stream: ListedStream, micros: number): Promise<{ index: number; offset: number }>;
   /** @param page An entry of the list, or of one of its pages. */
   page(stream: ListedStream, page: ArchiveObject): Promise<ArchivePage>;
+  /** Lets the sweep delete the objects of a deleted log. Never rejects. */
+  release(replica: Replica, list: ArchiveList): Promise<void>;
 }
 
 export class ArchivedLog {

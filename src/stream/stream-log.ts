@@ -355,10 +355,15 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.watchers.detach();
     // If the log is still being created, wait for that to finish before removing it.
     await this.#creating?.catch(() => {});
-    const { logs } = this.context;
+    const { logs, archive, mayBeArchived } = this.context;
+    const replica = archive !== undefined && mayBeArchived() ? this.#replica : undefined;
+    if (replica?.isLoaded === false) await replica.ready()?.catch(() => {});
+    const list = this.#machine?.facts.archive;
+    const released = replica?.isLoaded && list && archive?.release(replica, list);
     if (this.#replica !== undefined || logs.isHere(this.stored.id)) await logs.remove(this.stored.id);
     this.context.usage.count(this, 0);
     this.forgetProducers();
+    await released;
   }
 
   /** Loads the state machine. After a restart, the log start and settings are unknown until it is loaded. */

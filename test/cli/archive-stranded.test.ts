@@ -127,14 +127,21 @@ test("a restored stream that is deleted before the adoption leaves its later rec
   await node.client.services.streams.deleteStream({ name: "s" });
   await run(node.url, ["archive", "adopt"]);
   await sweeps(archive);
-  assert.deepEqual(await salvaged(node), ["s 0-20", "newer 0-8"]);
+  assert.deepEqual(await salvaged(node), ["s 8-20", "newer 0-8"]);
 });
 
-for (const action of ["deleted", "trimmed"]) {
-  test(`a repaired stream that is ${action} before any survey leaves its lost records`, options, async () => {
+for (const [cause, action, kept] of [
+  ["a repair", "deleted", "s 0-20"],
+  ["a repair", "trimmed", "s 0-20"],
+  ["a start from a snapshot", "deleted", "s 0-20"],
+  ["a start from a snapshot", "trimmed", "s 8-20"],
+]) {
+  test(`after ${cause}, a stream that is ${action} before any survey leaves its lost records`, options, async () => {
     const [archive, data] = [copyOf(original), copyOf(snapshot)];
-    flipBit(filesIn(data).find((file) => file.endsWith(".log") && fs.statSync(file).size > 1e6) ?? "");
-    await runOk("", ["repair", data, "--accept-loss"]);
+    if (cause === "a repair") {
+      flipBit(filesIn(data).find((file) => file.endsWith(".log") && fs.statSync(file).size > 1e6) ?? "");
+      await runOk("", ["repair", data, "--accept-loss"]);
+    }
     const unmounted = await startWithArchive(newPath(), data);
     const { streams, log } = unmounted.client.services;
     if (action === "deleted") await streams.deleteStream({ name: "s" });
@@ -146,7 +153,7 @@ for (const action of ["deleted", "trimmed"]) {
     await unmounted.end("SIGTERM");
     const node = await startWithArchive(archive, data);
     await sweeps(archive);
-    assert.deepEqual(await salvaged(node), ["s 0-20", "newer 0-8"]);
+    assert.deepEqual(await salvaged(node), [kept, "newer 0-8"]);
   });
 }
 

@@ -91,6 +91,13 @@ class Directed extends ArchiveCluster {
     return objectKeyOf(ledger.id, this.list(ledger).first?.piece ?? assert.fail("the list is empty"));
   }
 
+  /** Stores pieces of another history, and returns their keys. */
+  async putForeign({ id }: ArchiveLedger, ranges: readonly string[]): Promise<string[]> {
+    const keys = ranges.map((range) => `archive/${id}/${range}-1-${"a".repeat(16)}-${"b".repeat(64)}`);
+    for (const key of keys) await this.outside.put(key, new Uint8Array(1));
+    return keys;
+  }
+
   requests(method: string): string[] {
     return this.store.requests.flatMap((request) =>
       request.method === method && rangeOfKey(request.key) ? request.key : [],
@@ -614,9 +621,7 @@ describe("the sweep", () => {
     async (cluster) => {
       const ledger = await cluster.archived(30);
       const { index } = endOf(cluster.list(ledger));
-      const ranges = ["1-3", `${index}-${index + 1}`, "900-910"];
-      const keys = ranges.map((range) => `archive/${ledger.id}/${range}-1-${"a".repeat(16)}-${"b".repeat(64)}`);
-      for (const key of keys) await cluster.outside.put(key, new Uint8Array(1));
+      const keys = await cluster.putForeign(ledger, ["1-3", `${index}-${index + 1}`, "900-910"]);
       await cluster.trim(ledger, 15);
       await cluster.wait(2 * sweepIntervalMs);
       ledger.isDeleting = true;
@@ -629,6 +634,70 @@ describe("the sweep", () => {
       await cluster.leaderOf(metaGroup)?.archive?.survey.discard();
       await cluster.until("only the owner and the sweep's note remain", () => cluster.store.objects.size === 2);
     },
+  );
+
+  for (const action of ["trimmed", "deleted"]) {
+    const remove = async (cluster: Directed, ledger: ArchiveLedger) => {
+      ledger.isDeleting = action === "deleted";
+      if (ledger.isDeleting) await cluster.atLeader(metaGroup, ({ streams }) => streams.delete(ledger.name));
+      else await cluster.trim(ledger, ledger.end);
+    };
+
+    directed(`keeps the pieces of a lost history if their stream is ${action} before any survey`, async (cluster) => {
+      const ledger = await cluster.archived(30);
+      const own = cluster.keysOf(ledger).filter((key) => !key.endsWith(".page") && !key.includes("/0-"));
+      const { index } = endOf(cluster.list(ledger));
+      cluster.store.steer = ({ key }) => (key === ownerKey ? "fails" : undefined);
+      await cluster.fill(ledger, 30);
+      const lost = await cluster.putForeign(ledger, ["0-1", `${index}-${index + 1}`]);
+      await remove(cluster, ledger);
+      await cluster.wait(2_000);
+      // The list moves on before the first survey.
+      cluster.store.steer = ({ key }) => (key === sweepKey ? "fails" : undefined);
+      await cluster.wait(15_000);
+      cluster.store.steer = () => undefined;
+      await cluster.until("the log's own pieces are deleted", () => !own.some((key) => cluster.store.objects.has(key)));
+      await cluster.wait(2 * sweepIntervalMs);
+      assert.deepEqual(
+        cluster.keysOf(ledger).filter((key) => lost.includes(key)),
+        lost,
+      );
+    });
+
+    directed(`deletes the pieces of a failed upload once their stream is ${action}`, async (cluster) => {
+      const ledger = await cluster.archived(20);
+      const listed = cluster.keysOf(ledger).length;
+      cluster.store.steer = ({ method, key }) => (method === "PUT" && rangeOfKey(key) ? "lands" : undefined);
+      await cluster.fill(ledger, 30);
+      await cluster.until("the store has unlisted pieces", () => cluster.keysOf(ledger).length > listed);
+      await remove(cluster, ledger);
+      await cluster.until("only the owner and the sweep's note remain", () => cluster.store.objects.size === 2);
+    });
+  }
+
+  directed(
+    "deletes nothing while a deletion is under way, and then only the log's own pieces",
+    async (cluster) => {
+      let ledger = await cluster.archived(30, { replicationFactor: 1 });
+      while (cluster.node(ledger, "leader").leads(metaGroup))
+        ledger = await cluster.archived(30, { replicationFactor: 1 });
+      const holder = cluster.node(ledger, "leader");
+      holder.crash({ isPowerCut: false });
+      const lost = await cluster.putForeign(ledger, ["900-910"]);
+      const { streams, archive } = cluster.leaderOf(metaGroup) ?? assert.fail();
+      ledger.isDeleting = true;
+      streams.delete(ledger.name).catch(() => {});
+      await cluster.wait(3 * sweepIntervalMs);
+      assert.deepEqual(
+        [streams.catalogue.deleting.has(ledger.id), cluster.requests("DELETE"), archive?.strandedCount],
+        [true, [], 0],
+      );
+      holder.start();
+      await cluster.until("only the lost piece remains", () => cluster.keysOf(ledger).join() === lost.join());
+      await cluster.wait(2 * sweepIntervalMs);
+      assert.deepEqual([cluster.keysOf(ledger), archive?.strandedCount], [lost, 1]);
+    },
+    withoutPages,
   );
 
   directed(

@@ -14,6 +14,7 @@ import type { LocalStream } from "../../stream/local-stream.ts";
 import { bytesOf, firstKept, offsetOf } from "../../stream/retention.ts";
 import { ArchiveDamageError, lostBeforeBase } from "../../stream/stream-errors.ts";
 import type { StreamFacts } from "../../wire/control-kinds.ts";
+import { listPieces, writeStrandedNotes } from "../stranded.ts";
 import type { ArchiveReader } from "./archive-reader.ts";
 import type { ArchiveContext } from "./context.ts";
 import { basePositionOf, ensurePage, ensurePiece, upload } from "./upload.ts";
@@ -82,8 +83,22 @@ export class ArchivePass {
         throw lostBeforeBase(this.#stream.name, end?.offset ?? logStart, base.offset);
       const start = end && end.index >= base.index ? end : await basePositionOf(this.#replica, end?.bytes ?? 0);
       if (start !== end && start.index !== base.index) return;
+      // rule note-skipped-pieces: once they are below the list, they look like trimmed pieces of this log
+      await this.#noteSkipped({ startIndex: end?.index ?? 0, endIndex: start.index });
       await this.#commit({ version: archive?.version ?? 0, start, entries: [], first: undefined });
     };
+  }
+
+  /** The log has never listed a piece in this range. So any piece there is stranded, unless this process has sent it. */
+  async #noteSkipped({ startIndex, endIndex }: { startIndex: number; endIndex: number }): Promise<void> {
+    if (startIndex >= endIndex) return;
+    const { store, ownership, unlisted } = this.#context;
+    const { id } = this.#stream;
+    await ownership.checkReadable();
+    const pieces = await listPieces(store, id, (piece) => piece.endIndex > startIndex && piece.startIndex < endIndex);
+    const keys = pieces.map(({ key }) => key).filter((key) => !unlisted.get(this.#replica)?.has(key));
+    if (keys.length > 0) await ownership.check();
+    await writeStrandedNotes(store, id, { keys });
   }
 
   async #upload(): Promise<Work | undefined> {
@@ -91,8 +106,17 @@ export class ArchivePass {
     const endIndex = list && (await this.#uploadEnd(endOf(list)));
     if (list === undefined || endIndex === undefined) return undefined;
     return async () => {
-      await this.#context.ownership.check();
-      await this.#commit(await upload(this.#context, this.#replica, list, endIndex));
+      const { ownership, unlisted } = this.#context;
+      await ownership.check();
+      const keys = unlisted.get(this.#replica) ?? new Set();
+      unlisted.set(this.#replica, keys);
+      const longer = await upload(this.#context, this.#replica, list, endIndex, (key) => {
+        // The release of a deleted log would lack this key.
+        this.#stream.log.checkServed();
+        keys.add(key);
+      });
+      await this.#commit(longer);
+      unlisted.delete(this.#replica);
     };
   }
 

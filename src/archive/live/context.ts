@@ -1,4 +1,5 @@
 import type { Clock } from "../../host/clock.ts";
+import type { Replica } from "../../replica/replica.ts";
 import type { AgreedClock } from "../../stream/agreed-clock.ts";
 import type { Store } from "../store.ts";
 import type { Ownership } from "./ownership.ts";
@@ -13,6 +14,8 @@ export interface ArchiveContext {
   readonly pause: () => Promise<void>;
   /** Tests use smaller values than `wholePieceBytes` and `pageEntries`. */
   readonly sizes: { readonly pieceBytes: number; readonly pageEntries: number; readonly sealedMinBytes: number };
+  /** The keys of the pieces that this process has sent to the store, but has not listed yet. */
+  readonly unlisted: WeakMap<Replica, Set<string>>;
   readonly counts: ArchiveCounts;
   /** Receives the outcome of each activity: a message for the operator, or undefined after a success. */
   readonly report: (activity: Activity, problem: string | undefined) => void;

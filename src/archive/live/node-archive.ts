@@ -8,6 +8,7 @@ import { present } from "../../base/assert.ts";
 import type { LogReadRequest } from "../../log/state/types.ts";
 import type { ArchiveList, ArchiveObject, ArchivePage } from "../../model/archive-list.ts";
 import type { StoredBatch } from "../../model/batch.ts";
+import type { Replica } from "../../replica/replica.ts";
 import type { ListedStream } from "../../stream/archived-log.ts";
 import type { LocalStream, StreamArchive } from "../../stream/local-stream.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
@@ -21,6 +22,7 @@ import type { ClusterLogs } from "./cluster-logs.ts";
 import type { Activity, ArchiveContext, ArchiveCounts } from "./context.ts";
 import { ObjectCache } from "./object-cache.ts";
 import { Ownership } from "./ownership.ts";
+import { Releases } from "./releases.ts";
 import { Survey } from "./survey.ts";
 import { ObjectSweep } from "./sweep.ts";
 
@@ -64,6 +66,7 @@ export class NodeArchive implements StreamArchive {
   readonly #cache: ObjectCache;
   readonly #reader: ArchiveReader;
   readonly #archiver: Archiver;
+  readonly #releases: Releases;
   readonly #problems = new Map<Activity, Problem & { readonly notifiedAtMs: number }>();
   #streams: LocalStreams | undefined;
   #survey: Survey | undefined;
@@ -80,9 +83,11 @@ export class NodeArchive implements StreamArchive {
     const report = this.#report.bind(this);
     this.ownership = ownership;
     this.#options = options;
-    this.#context = { store, ownership, clock, time, pause, sizes, counts: this.counts, report, broken };
+    const unlisted = new WeakMap();
+    this.#context = { store, ownership, clock, time, pause, sizes, unlisted, counts: this.counts, report, broken };
     this.#cache = new ObjectCache(this.#context, options.cacheBytes);
     this.#reader = new ArchiveReader(this.#context, this.#cache);
+    this.#releases = new Releases(this.#context);
     this.#archiver = new Archiver(this.#context, this.#reader);
   }
 
@@ -98,7 +103,7 @@ export class NodeArchive implements StreamArchive {
     this.#survey = new Survey(this.#context, streams, logs);
     this.#sweep = new ObjectSweep(
       this.#context,
-      { isSweeper, shortenedIndex, survey: this.#survey },
+      { isSweeper, shortenedIndex, survey: this.#survey, releases: this.#releases },
       this.#options.sweepIntervalMs,
     );
   }
@@ -169,6 +174,10 @@ export class NodeArchive implements StreamArchive {
 
   schedule(stream: LocalStream): void {
     this.#archiver.schedule(stream);
+  }
+
+  release(replica: Replica, list: ArchiveList): Promise<void> {
+    return this.#releases.add(replica, list);
   }
 
   #report(activity: Activity, message: string | undefined): void {

@@ -11,7 +11,6 @@ import { ArchiveError } from "../archive-error.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
 import { claimOwner, type Owner, ownerKey, readOwner, writeOwner } from "../owner.ts";
 import type { Store } from "../store.ts";
-import type { SweepNote } from "../sweep-note.ts";
 
 /** The ids in the cluster's catalogue. */
 export interface CatalogueIds {
@@ -45,12 +44,6 @@ export class Ownership {
   get self(): Owner & { readonly clusterId: string } {
     const { clusterId, archiveId = clusterId, claimId } = this.#ids();
     return { archiveId: hex(archiveId), clusterId: hex(clusterId), ...(claimId && { claimId }) };
-  }
-
-  /** Whether the archive comes from another cluster, and this one has not swept it yet. */
-  isInherited(lastSweep: SweepNote | undefined): boolean {
-    const { archiveId, clusterId } = this.self;
-    return (lastSweep?.clusterId ?? archiveId) !== clusterId;
   }
 
   /** @throws {ArchiveError} */

@@ -1,6 +1,7 @@
 /**
- * Compares the archive with the cluster's logs, to find its stranded pieces (`../stranded.ts`). Trims and deletions
- * destroy the evidence, so the owner notes its findings in the archive.
+ * Compares the archive with the cluster's logs, to find its stranded pieces (`../stranded.ts`). The sweep may delete
+ * a piece only if its log has listed that range, and no other piece claims the range too. Trims and sweeps destroy the
+ * evidence, so the owner notes its findings in the archive.
  * @module
  */
 import { isBug } from "../../base/assert.ts";
@@ -18,13 +19,16 @@ import {
   describeRun,
   type KeyedPiece,
   linkOf,
+  listPieces,
+  readReleases,
   readStrandedNote,
   type StrandedRun,
   streamOfNote,
+  streamOfRelease,
   writeStrandedNotes,
 } from "../stranded.ts";
 import { readSweepNote, wholeStream } from "../sweep-note.ts";
-import { type ClusterLogs, compareWithLog, lostStreams } from "./cluster-logs.ts";
+import { type ClusterLogs, compareWithLog } from "./cluster-logs.ts";
 import type { ArchiveContext } from "./context.ts";
 
 export interface SurveyedStream {
@@ -42,6 +46,7 @@ export interface SurveyedStream {
 interface Folder {
   readonly streamId: number;
   readonly notes: string[];
+  readonly releases: string[];
   bytes: number;
   firstEndIndex: number;
 }
@@ -54,14 +59,8 @@ interface Findings {
 /** The facts that all streams of one survey share. */
 interface Pass {
   readonly isOwner: boolean;
-  /**
-   * Whether the stream's log may have been shortened since the last complete survey. Its trims and its deletion then
-   * prove nothing about the pieces. A recovery during this survey counts too.
-   */
-  readonly isInDoubt: (streamId: number) => boolean;
   /** Of the last sweep, by whichever cluster. */
   readonly bounds: ReadonlyMap<number, number>;
-  readonly isLost: (streamId: number) => Promise<boolean>;
 }
 
 const countKey = `${archiveFolder}stranded`;
@@ -89,13 +88,7 @@ export class Survey {
     await this.#logs.caughtUp().catch((error: unknown) => {
       throw isBug(error) ? error : new ArchiveError(`${errorMessageOf(error)}. See "tailrace cluster status".`);
     });
-    const isInherited = ownership.isInherited(note);
-    const isInDoubt = (streamId: number) => {
-      const { shortenedIndex = 0 } = this.#streams.catalogue.facts;
-      return isInherited || shortenedIndex > Math.max(streamId, note?.shortenedIndex ?? 0);
-    };
-    const isLost = lostStreams(this.#streams);
-    const pass = { isOwner: standing === "owned", isInDoubt, bounds: new Map(note?.bounds), isLost };
+    const pass = { isOwner: standing === "owned", bounds: new Map(note?.bounds) };
     let [count, isComplete] = [0, firstId === 0];
     for (const folder of folders.filter(({ streamId }) => streamId >= firstId)) {
       const surveyed = await this.#survey(folder, pass).catch((error: unknown) => {
@@ -162,11 +155,17 @@ export class Survey {
     for await (const page of this.#context.store.scan(archiveFolder)) {
       for (const { key } of page) {
         const range = rangeOfKey(key);
-        const streamId = range?.streamId ?? streamOfNote(key);
+        const streamId = range?.streamId ?? streamOfNote(key) ?? streamOfRelease(key);
         if (streamId === undefined) continue;
-        const folder = folders.get(streamId) ?? { streamId, notes: [], bytes: 0, firstEndIndex: wholeStream };
+        const folder = folders.get(streamId) ?? {
+          streamId,
+          notes: [],
+          releases: [],
+          bytes: 0,
+          firstEndIndex: wholeStream,
+        };
         folders.set(streamId, folder);
-        if (range === undefined) folder.notes.push(key);
+        if (range === undefined) (streamOfNote(key) === undefined ? folder.releases : folder.notes).push(key);
         else folder.firstEndIndex = Math.min(folder.firstEndIndex, range.endIndex);
         folder.bytes += archivedPieceOf(key)?.bytes ?? 0;
       }
@@ -190,44 +189,57 @@ export class Survey {
     const isHidden = entry?.isDeleting || entry?.lifetime?.hasExpired || entry?.fork?.isDraft;
     const stream = isHidden ? undefined : this.#streams.byId(streamId);
     const { keptIndex, pieces } = await (stream
-      ? this.#withLog(stream, folder, noted, pass)
+      ? this.#withLog(stream, folder, noted)
       : this.#withoutLog(streamId, noted, pass));
     if (pass.isOwner) {
       const keys = pieces.map(({ key }) => key).filter((key) => !noted.has(key));
       // rule note-stranded-pieces: after a trim or a deletion, they look like any other unneeded piece
       await writeStrandedNotes(store, streamId, { keys });
-      if (pieces.length === 0 && accepted.size === noted.size) for (const key of notes) await store.remove(key);
+      const isEmptied = entry === undefined && folder.firstEndIndex === wholeStream;
+      if (pieces.length === 0 && (isEmptied || accepted.size === noted.size))
+        for (const key of notes) await store.remove(key);
+      // The release of a stream that exists stems from a lost history.
+      if (isEmptied || entry !== undefined) for (const key of folder.releases) await store.remove(key);
     }
     const stranded = pieces.filter(({ key }) => !accepted.has(key));
     return { streamId, keptIndex, stranded, discarded: pieces.filter(({ key }) => accepted.has(key)) };
   }
 
-  async #withoutLog(
-    streamId: number,
-    noted: ReadonlySet<string>,
-    { bounds, isInDoubt, isLost }: Pass,
-  ): Promise<Findings> {
-    const isMissing = this.#streams.catalogue.stream(streamId) === undefined;
+  async #withoutLog(streamId: number, noted: ReadonlySet<string>, { bounds }: Pass): Promise<Findings> {
+    const { store } = this.#context;
     const keptIndex = this.#streams.isDeleted(streamId) ? wholeStream : undefined;
-    const isAll =
-      bounds.get(streamId) !== wholeStream && (isInDoubt(streamId) || (isMissing && (await isLost(streamId))));
-    const pieces = isAll || noted.size > 0 ? await this.#pieces(streamId, ({ key }) => isAll || noted.has(key)) : [];
-    return { keptIndex, pieces };
+    // A deletion that is under way has no release yet, and no bound either.
+    const isUnderWay = this.#streams.catalogue.stream(streamId) !== undefined;
+    const mayHaveNew = !isUnderWay && bounds.get(streamId) !== wholeStream;
+    if (!mayHaveNew && noted.size === 0) return { keptIndex, pieces: [] };
+    const [all, releases] = [await listPieces(store, streamId), await readReleases(store, streamId)];
+    const own = new Set([...ancestorsOf(releases, all).keys, ...releases.flatMap(({ keys }) => keys)]);
+    const listEnd = Math.max(0, ...releases.map(({ index }) => index));
+    const contested = overlapping(all.filter(({ key }) => !noted.has(key)));
+    // rule delete-only-released: the deleted log may have been older than its archive
+    const isUnproven = ({ key, endIndex }: KeyedPiece) => endIndex > listEnd || contested.has(key);
+    const pieces = all.filter((piece) => noted.has(piece.key) || (mayHaveNew && isUnproven(piece)));
+    return { keptIndex, pieces: pieces.filter(({ key }) => !own.has(key)) };
   }
 
-  async #withLog(stream: LocalStream, folder: Folder, noted: ReadonlySet<string>, pass: Pass): Promise<Findings> {
+  async #withLog(stream: LocalStream, folder: Folder, noted: ReadonlySet<string>): Promise<Findings> {
     const known = await this.#logs.partOf(stream);
     // Most folders have exactly the listed pieces. Their streams need no leader.
     const isListed = known?.bytes === folder.bytes && known.startIndex < folder.firstEndIndex;
     // A replica may still have the list from before a recovery.
-    const mayBeOutdated = stream.log.stored.soleVoter !== undefined && pass.isInDoubt(stream.id);
+    const mayBeOutdated = stream.log.stored.soleVoter !== undefined;
     if (noted.size === 0 && isListed && !mayBeOutdated) return { keptIndex: known.startIndex, pieces: [] };
     const { part, list } = await this.#logs.historyOf(stream);
     const keptIndex = list ? keptStartOf(list).index : part?.startIndex;
     const [listStart, listEnd] = [keptIndex ?? 0, list ? endOf(list).index : (keptIndex ?? 0)];
     const hasGap = part === undefined || part.localStart > part.endOffset;
     const candidates = await this.#candidates(stream.id, list);
-    const own = ancestorsOf(list, candidates);
+    const positions = list ? [keptStartOf(list), ...list.entries.map(({ end }) => end)] : [];
+    const own = ancestorsOf(
+      positions.map(({ index, digest }) => ({ index, digest: hex(digest) })),
+      candidates,
+    );
+    const contested = overlapping(candidates.filter(({ key }) => !noted.has(key)));
     /** The ends of the pieces of other histories. */
     const diverged = new Set<string>();
     const compare = async (piece: KeyedPiece) => {
@@ -245,8 +257,7 @@ export class Survey {
       const relation = await compare(piece);
       if (relation === "other") diverged.add(linkOf(endIndex, piece.endDigest));
       if (relation === "same" && endIndex > listStart) continue;
-      const mayBeLost =
-        (hasGap && endIndex > listEnd) || (pass.isInDoubt(stream.id) && endIndex > (pass.bounds.get(stream.id) ?? 0));
+      const mayBeLost = (hasGap && endIndex > listEnd) || contested.has(key);
       if (noted.has(key) || relation === "other" || (relation === "unknown" && mayBeLost)) pieces.push(piece);
     }
     return { keptIndex, pieces };
@@ -254,31 +265,35 @@ export class Survey {
 
   /** A stream may have millions of pieces. Those within its list are left out if their sizes add up. */
   async #candidates(streamId: number, list: ArchiveList | undefined): Promise<KeyedPiece[]> {
+    const { store } = this.#context;
     let missingBytes = list ? keptBytesOf(list) : 0;
-    const outside = await this.#pieces(streamId, ({ startIndex, endIndex, bytes }) => {
+    const outside = await listPieces(store, streamId, ({ startIndex, endIndex, bytes }) => {
       const isWithin = list && startIndex >= keptStartOf(list).index && endIndex <= endOf(list).index;
       if (isWithin) missingBytes -= bytes;
       return !isWithin;
     });
-    return missingBytes === 0 ? outside : await this.#pieces(streamId, () => true);
-  }
-
-  async #pieces(streamId: number, isWanted: (piece: KeyedPiece) => boolean): Promise<KeyedPiece[]> {
-    const pieces: KeyedPiece[] = [];
-    for await (const page of this.#context.store.scan(`${archiveFolder}${streamId}/`))
-      pieces.push(...page.flatMap(({ key }) => archivedPieceOf(key) ?? []).filter(isWanted));
-    return pieces.sort((a, b) => a.startIndex - b.startIndex);
+    return missingBytes === 0 ? outside : await listPieces(store, streamId);
   }
 }
 
-/** The pieces whose names chain up to a position of the list. They are the log's own history. */
-function ancestorsOf(list: ArchiveList | undefined, pieces: readonly KeyedPiece[]) {
+/** The pieces of one history never overlap. @param pieces In the order of their starts. */
+function overlapping(pieces: readonly KeyedPiece[]): Set<string> {
+  const keys = new Set<string>();
+  let furthest: KeyedPiece | undefined;
+  for (const piece of pieces) {
+    if (furthest !== undefined && piece.startIndex < furthest.endIndex) keys.add(furthest.key).add(piece.key);
+    if (piece.endIndex > (furthest?.endIndex ?? 0)) furthest = piece;
+  }
+  return keys;
+}
+
+/** The pieces whose names chain up to one of a log's positions. They are the log's own history. */
+function ancestorsOf(positions: readonly { index: number; digest: string }[], pieces: readonly KeyedPiece[]) {
   const [keys, ranges] = [new Set<string>(), new HeldRanges()];
   const byEnd = new Map(pieces.map((piece) => [linkOf(piece.endIndex, piece.endDigest), piece]));
-  const positions = list ? [keptStartOf(list), ...list.entries.map(({ end }) => end)] : [];
-  for (const { index, digest } of positions.reverse()) {
+  for (const { index, digest } of positions.toReversed()) {
     let first: KeyedPiece | undefined;
-    let piece = byEnd.get(linkOf(index, hex(digest)));
+    let piece = byEnd.get(linkOf(index, digest));
     while (piece !== undefined && !keys.has(piece.key)) {
       keys.add(piece.key);
       first = piece;

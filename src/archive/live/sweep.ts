@@ -15,14 +15,16 @@ import { archiveFolder, rangeOfKey } from "../objects.ts";
 import { isDraft, type Listed } from "../store.ts";
 import { readSweepNote, type SweepNote, writeSweepNote } from "../sweep-note.ts";
 import type { ArchiveContext } from "./context.ts";
+import type { Releases } from "./releases.ts";
 import type { Survey, SurveyedStream } from "./survey.ts";
 
 export interface SweptCluster {
   /** Whether this node leads the catalogue of a cluster that uses its archive. */
   readonly isSweeper: () => boolean;
-  /** Rises whenever a recovery or a repair may have shortened a log. */
+  /** Rises whenever a recovery may have shortened a log. */
   readonly shortenedIndex: () => number;
   readonly survey: Pick<Survey, "streams" | "strandedCount" | "readCount">;
+  readonly releases: Pick<Releases, "retry">;
 }
 
 /** The result of a survey. */
@@ -85,6 +87,7 @@ export class ObjectSweep {
 
   async #sweepIfDue(): Promise<void> {
     const { store, ownership, time } = this.#context;
+    await this.#cluster.releases.retry();
     if (!this.#cluster.isSweeper()) return;
     if (this.#cluster.survey.strandedCount > 0) await this.#cluster.survey.readCount();
     const shortenedIndex = this.#cluster.shortenedIndex();
@@ -98,21 +101,17 @@ export class ObjectSweep {
     const noted = stored?.clusterId === clusterId && !this.#isInFuture(stored.atMicros) ? stored : undefined;
     this.lastAtMicros = noted?.atMicros;
     if (isIdle()) return;
+    const { strandedCount } = this.#cluster.survey;
     const verdicts = await this.#survey();
     this.#surveys.triesLeft = verdicts.failure === undefined ? 0 : this.#surveys.triesLeft - 1;
-    // Once this cluster has written its note, a survey takes doubtful objects for its own.
-    if (verdicts.failure !== undefined && ownership.isInherited(stored)) throw new ArchiveError(verdicts.failure);
-    const surveyedIndex = verdicts.failure === undefined ? shortenedIndex || undefined : stored?.shortenedIndex;
-    if (!this.#isDue()) {
-      if (noted === undefined || noted.shortenedIndex === surveyedIndex) return;
-      await ownership.check();
-      return await writeSweepNote(store, { ...noted, shortenedIndex: surveyedIndex });
-    }
+    // The release of a deleted stream may still be on its way.
+    if (verdicts.stranded.size > strandedCount) this.#surveys.triesLeft = surveyTriesMax;
+    if (!this.#isDue()) return;
     const bounds = await this.#sweep(noted, verdicts);
     const atMicros = time.now()?.latestMicros;
     if (bounds === undefined || atMicros === undefined) return;
     await ownership.check();
-    await writeSweepNote(store, { clusterId, atMicros, bounds, shortenedIndex: surveyedIndex });
+    await writeSweepNote(store, { clusterId, atMicros, bounds });
     this.lastAtMicros = atMicros;
   }
 

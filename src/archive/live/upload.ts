@@ -42,6 +42,7 @@ interface CutPiece {
 
 /**
  * Uploads the batches from the end of `list` up to the checkpoint at `endIndex`, and returns the list with their pieces.
+ * @param beforePut Receives the key of each piece. It may throw to end the upload.
  * @throws {ArchiveError}
  */
 export async function upload(
@@ -49,6 +50,7 @@ export async function upload(
   replica: Replica,
   list: ArchiveList,
   endIndex: number,
+  beforePut: (key: string) => void,
 ): Promise<ArchiveList> {
   const entries = [...list.entries];
   const puts: Promise<void>[] = [];
@@ -57,9 +59,9 @@ export async function upload(
     for (let start = endOf(list); start.index < endIndex; ) {
       const piece = await cutPiece(context, replica, start, endIndex);
       if (puts.length === putsAtOnce) await puts.shift();
-      const stored = put(context, objectKeyOf(replica.group, piece.object), piece.bytes).then(() =>
-        recycle(piece.bytes),
-      );
+      const key = objectKeyOf(replica.group, piece.object);
+      beforePut(key);
+      const stored = put(context, key, piece.bytes).then(() => recycle(piece.bytes));
       // It is awaited later. This only prevents an unhandled rejection.
       stored.catch(() => {});
       puts.push(stored);

@@ -18,7 +18,6 @@
 import * as path from "node:path";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
-import { encodeMetaChange } from "../../catalogue/change.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk, DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -28,7 +27,6 @@ import { openToRepair, type RepairableFolder } from "../../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../../log/disk/files.ts";
 import { type FolderId, makeId } from "../../log/format/folder-id.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../../log/recovery/new-journal.ts";
-import { BatchKind } from "../../model/batch.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
 import { type CheckedFolder, checkFolder } from "../../offline/check/folder-check.ts";
@@ -291,7 +289,6 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, pri
     const first = plan.logs.filter(({ log }) => [metaGroup, consumersId].includes(log.known.group));
     const own = plan.logs.filter((one) => isChanged(one) && isOwn(opened, plan, one.log.known.group));
     if (!plan.isNewDisk) await truncateLogs(opened, first);
-    await recordShortening(opened, plan);
     for (const line of await rewindConsumers(opened, plan)) await print([line]);
     if (!plan.isNewDisk) {
       const others = plan.logs.filter((log) => !first.includes(log));
@@ -304,14 +301,6 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, pri
   } finally {
     await opened.close();
   }
-}
-
-/** Raises the catalogue's `shortenedIndex`, by a recovery decision that changes no stream. A rebuilt catalogue has it. */
-async function recordShortening(folder: RepairableFolder, plan: RepairPlan): Promise<void> {
-  if (plan.catalogue || !plan.checked.names.archiveId || losesNothing(plan) || !isOwn(folder, plan, metaGroup)) return;
-  const placement = { id: metaGroup, nodes: [], soleVoter: { replica: "", endIndex: 0, number: 0 } };
-  const payload = encodeMetaChange({ kind: "placed", placements: [placement] });
-  await folder.log(metaGroup)?.append({ kind: BatchKind.records, recordCount: 1, payload, freesSpace: true });
 }
 
 /** The lost batches of a log may include the one that made this folder its only voter. */

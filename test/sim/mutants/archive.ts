@@ -126,6 +126,18 @@ export const archive: Mutants = {
       fails: `${directed} > keeps the pieces of another history`,
     },
     {
+      broken: "a list skips pieces without a note",
+      rule: "note-skipped-pieces",
+      instead: "",
+      fails: `${directed} > keeps the pieces of a lost history if their stream is trimmed`,
+    },
+    {
+      broken: "a deletion covers pieces that its log never had",
+      rule: "delete-only-released",
+      instead: "const isUnproven = (_: KeyedPiece) => false;",
+      fails: `${directed} > keeps the pieces of a lost history if their stream is deleted`,
+    },
+    {
       broken: "any cluster may write to an archive",
       rule: "only-the-owner-writes",
       instead: "",

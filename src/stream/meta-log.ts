@@ -39,9 +39,10 @@ export interface FirstStart {
 }
 
 /** The deletion of a stream, at this index of `_meta`. */
-export interface Deletion extends DeletedExtent {
+export interface Deletion {
   readonly index: number;
   readonly streamId: number;
+  readonly extent: DeletedExtent | undefined;
 }
 
 /** Receives the changes of the catalogue. */
@@ -168,7 +169,7 @@ export class MetaLog {
   }
 
   /**
-   * Reads the deletions with an extent, from `startIndex` to the catalogue's end at the time of the call. Skips the
+   * Reads the deletions from `startIndex` to the catalogue's end at the time of the call. Skips the
    * trimmed part of the log.
    */
   async deletions(startIndex: number): Promise<Deletion[]> {
@@ -181,8 +182,8 @@ export class MetaLog {
       const batches = await replica.read({ from, belowIndex, maxBytes: readMaxBytes });
       for (const { kind, index, payload } of batches) {
         const change = kind === BatchKind.records ? decodeMetaChange(payload) : undefined;
-        if (change?.kind === "deleted" && change.extent && !found.has(change.id))
-          found.set(change.id, { ...change.extent, index, streamId: change.id });
+        if (change?.kind === "deleted" && !found.has(change.id))
+          found.set(change.id, { extent: change.extent, index, streamId: change.id });
       }
       next = present(batches.at(-1), "committed batches can be read").index + 1;
     }

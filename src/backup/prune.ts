@@ -24,6 +24,7 @@ import { archiveFolder, type ObjectRange, objectKeyOf, rangeOfKey } from "../arc
 import { readOwner } from "../archive/owner.ts";
 import { keyOf, pieceOf, piecesFolder, readPiece } from "../archive/pieces.ts";
 import { isDraft, type Listed, type Store } from "../archive/store.ts";
+import { coldCode, UnreadableError } from "../archive/unreadable-error.ts";
 import { concurrently, forEachLog } from "../cli/common/concurrently.ts";
 import { CommandError } from "../cli/common/exit.ts";
 import { keptStartOf } from "../model/archive-list.ts";
@@ -51,8 +52,15 @@ interface PruneOptions {
   readonly keep: number;
 }
 
-/** Removes the oldest backups of the same cluster and streams, and unused pieces. Returns the removed backups' names. */
-export async function prune(store: Store, options: PruneOptions): Promise<string[]> {
+/** Names of backups. */
+interface Pruned {
+  readonly removed: readonly string[];
+  /** Their manifests are in a cold storage class. They may be of any cluster, and need any piece, so all pieces stay. */
+  readonly cold: readonly string[];
+}
+
+/** Removes the oldest backups of the same cluster and streams, and unused pieces. */
+export async function prune(store: Store, options: PruneOptions): Promise<Pruned> {
   const { newest, earlier, keep } = options;
   const deadlineMs = Date.now() + pruneMaxMs;
   const removeAll = (keys: Iterable<string>) =>
@@ -63,8 +71,9 @@ export async function prune(store: Store, options: PruneOptions): Promise<string
   const [keptNames, archived] = [new Set<string>(), new HeldRanges()];
   const removed: string[] = [];
   const [needed, released] = [new Set<string>(), new Set<string>()];
+  const cold: string[] = [];
   let kept = 1;
-  for await (const manifest of manifestsIn(store)) {
+  for await (const manifest of manifestsIn(store, cold)) {
     const isAlike =
       manifest.clusterId === newest.clusterId && flagsOf(manifest.selection) === flagsOf(newest.selection);
     const isOld = isAlike && manifest.name !== newest.name && earlier.includes(manifest.name) && ++kept > keep;
@@ -89,7 +98,7 @@ export async function prune(store: Store, options: PruneOptions): Promise<string
   );
 
   await verifyReplacements(store, newest, unneeded);
-  const announcement = unneeded.size === 0 ? undefined : await announceRemoval(store, [...unneeded]);
+  const announcement = unneeded.size === 0 || cold.length > 0 ? undefined : await announceRemoval(store, [...unneeded]);
   for (const name of removed) await removeManifest(store, name);
   if (announcement !== undefined) {
     for await (const manifest of manifestsIn(store))
@@ -99,8 +108,10 @@ export async function prune(store: Store, options: PruneOptions): Promise<string
   }
   for (const hold of await store.list(holdsFolder)) {
     const name = hold.key.slice(holdsFolder.length);
-    if (removed.includes(name) || (!keptNames.has(name) && isAbandoned(hold))) await removeHold(store, name);
+    if (removed.includes(name) || (!keptNames.has(name) && !cold.includes(name) && isAbandoned(hold)))
+      await removeHold(store, name);
   }
+  if (cold.length > 0) return { removed, cold };
   const isObsolete = obsoleteFor(options);
   await pruneCopy(store, newest, removeAll, (object) => {
     const range = rangeOfKey(object.key);
@@ -114,7 +125,7 @@ export async function prune(store: Store, options: PruneOptions): Promise<string
     ({ key }) => !isDraft(key) && !remains(key.slice(damagedFolder.length)),
   );
   await concurrently([...notes, ...removals.filter(isAbandoned)], removalsAtOnce, ({ key }) => store.remove(key));
-  return removed;
+  return { removed, cold };
 }
 
 /**
@@ -200,10 +211,13 @@ async function pruneCopy(
   }
 }
 
-/** All manifests, the newest first. */
-async function* manifestsIn(store: Store): AsyncGenerator<Manifest> {
+/** All manifests, the newest first. @param cold Receives the names of cold ones, which are errors otherwise. */
+async function* manifestsIn(store: Store, cold?: string[]): AsyncGenerator<Manifest> {
   for (const name of (await backupNames(store)).reverse()) {
-    const manifest = await readManifest(store, name);
+    const manifest = await readManifest(store, name).catch((error: unknown) => {
+      if (cold === undefined || !(error instanceof UnreadableError) || error.why !== coldCode) throw error;
+      cold.unshift(name);
+    });
     if (manifest !== undefined) yield manifest;
   }
 }

@@ -77,6 +77,28 @@ test("cold files are no loss for a restore, and the next backup copies them agai
   await runOk("", ["restore", bucket.place, "--check"], bucket.program());
 });
 
+test("--keep warns of a cold manifest, and keeps that backup with its files", async () => {
+  const bucket = await MemoryBucket.start();
+  await using client = connect(url);
+  const backUp = async (...flags: string[]) => {
+    const { code, stdout, stderr } = await run(url, ["backup", bucket.place, "--json", ...flags], bucket.program());
+    assert.equal(code, 0, stderr);
+    return { ...JSON.parse(stdout), stderr };
+  };
+  await fill(client, "gone", 1);
+  await backUp();
+  const [key, manifest] = [...bucket.objects].find(([name]) => name.startsWith("backups/")) ?? assert.fail();
+  await backUp();
+  await client.services.streams.deleteStream({ name: "gone" });
+  manifest.isCold = true;
+  const { removed, stderr } = await backUp("--keep", "1");
+  assert.deepEqual([removed.length, stderr.includes(key), /frees no space/.test(stderr)], [1, true, true], stderr);
+  manifest.isCold = false;
+  const name = key.slice("backups/".length, -".json".length);
+  await runOk("", ["restore", bucket.place, "--check", "--backup", name], bucket.program());
+  assert.ok((await backUp("--keep", "1")).removed.includes(name));
+});
+
 test("expired credentials are loaded again, and the request is retried once", async () => {
   const [bucket, file] = [await MemoryBucket.start(), newPath()];
   const issue = (id: string) =>

@@ -24,6 +24,7 @@ import {
 import { archiveFolder } from "../../archive/objects.ts";
 import { keyOf } from "../../archive/pieces.ts";
 import type { Store } from "../../archive/store.ts";
+import { coldHint } from "../../archive/unreadable-error.ts";
 import { readCatalogue } from "../../backup/catalogue.ts";
 import type { CopyContext } from "../../backup/copy-context.ts";
 import { Hold, hasArchived } from "../../backup/hold.ts";
@@ -124,7 +125,14 @@ async function backUpAndPrune(place: string, options: BackupOptions, newHold: Ne
     );
     if (replaced.length > 0) await print(`replaced ${counted(replaced.length, "damaged file")}`);
   }
-  const removed = keep === undefined ? [] : await prune(store, { newest: manifest, streamIds, earlier, keep });
+  const { removed = [], cold = [] } =
+    keep === undefined ? {} : await prune(store, { newest: manifest, streamIds, earlier, keep });
+  if (cold.length > 0) {
+    const what = `${place} has ${counted(cold.length, "manifest")} in a cold storage class, beginning with backups/${cold[0]}.json`;
+    notice(
+      `${what}. --keep frees no space, because such a backup may need any file. ${coldHint}. Or delete those manifests.`,
+    );
+  }
   if (json) await print(JSON.stringify({ ...jsonOf(manifest), copiedBytes, replaced, removed }));
   else for (const old of removed) await print(`removed backup ${old}`);
 }

@@ -147,26 +147,26 @@ describe("in a browser", ifChromium, () => {
     ]);
   });
 
-  test("a stream of HTML runs no script at the node's origin", options, async () => {
-    const html = "<title>text</title><script>document.title = 'ran'</script>";
-    await request(node.url, "PUT", "markup", { "content-type": "text/html" }, html);
-    const page = await pages.open();
-    await page.goto(`${node.url}/v1/stream/markup`);
-    assert.equal(await page.title(), "text");
-  });
-
-  test("a stream of HTML loads nothing from other origins", options, async (t) => {
-    const requested: unknown[] = [];
-    const other = createServer(({ url }, response) => {
-      requested.push(url);
-      response.writeHead(200, { connection: "close" }).end();
+  test("a stream of markup is downloaded, so it runs no script and reaches no other origin", options, async (t) => {
+    let connections = 0;
+    const other = createServer().on("connection", (socket) => {
+      connections++;
+      socket.destroy();
     });
     await once(other.listen(0, "127.0.0.1"), "listening");
     t.after(() => void other.close());
     const url = `http://127.0.0.1:${(other.address() as AddressInfo).port}`;
-    const html = `<link rel="stylesheet" href="${url}/style"><img src="${url}/image"><iframe src="${url}/frame"></iframe>`;
-    await request(node.url, "PUT", "beacon", { "content-type": "text/html" }, html);
-    await (await pages.open()).goto(`${node.url}/v1/stream/beacon`);
-    assert.deepEqual(requested, []);
+    const html = `<html xmlns="http://www.w3.org/1999/xhtml"><link rel="preconnect" href="${url}"/><img src="${url}"/></html>`;
+    const page = await pages.open();
+    for (const [name, type, query] of [
+      ["html", "text/html", ""],
+      ["svg", "image/svg+xml", "?offset=-1&live=long-poll"],
+    ] as const) {
+      await request(node.url, "PUT", name, { "content-type": type }, html);
+      const address = `${node.url}/v1/stream/${name}${query}`;
+      await assert.rejects(page.goto(address), /Download is starting|ERR_ABORTED/);
+      assert.match((await fetch(address)).headers.get("content-security-policy") ?? "", /^sandbox; default-src 'none'/);
+    }
+    assert.equal(connections, 0);
   });
 });

@@ -19,7 +19,7 @@ import { cacheBriefly, matchesTag } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { bodyOfSlices, jsonType } from "./messages.ts";
 import { endOf, entityTag, headHeaders, type Reading, readQueryOf, startOffsetOf } from "./read.ts";
-import { positionHeaders } from "./reply.ts";
+import { contentHeaders, positionHeaders } from "./reply.ts";
 
 /** Soft limit on a response. Clients hold a whole response in memory, and JavaScript's strings end at twice this size. */
 const responseMaxBytes = 256 << 20;
@@ -76,7 +76,7 @@ export async function catchUp(
     return "ok";
   }
   const contentType = first.keeping.contentType || anyBytesType;
-  const head = { ...headers, "content-type": contentType, "content-length": String(length) };
+  const head = { ...headers, ...contentHeaders(contentType), "content-length": String(length) };
   if (body === undefined) return sendRange(api, call, { ...range, endOffset: last.nextOffset, length }, head);
   api.responseMemory.correct(call, body.length);
   exchange.writeHead(200, head);

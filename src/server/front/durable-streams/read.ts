@@ -19,7 +19,7 @@ import type { WebRequest } from "../web-request.ts";
 import { type AnyResponse, WebResponse } from "../web-response.ts";
 import { bodyOfSlices } from "./messages.ts";
 import { isCursorOf, nextCursor, parseCursor, parseOffset } from "./offsets.ts";
-import { type HeaderFields, positionHeaders } from "./reply.ts";
+import { contentHeaders, type HeaderFields, positionHeaders } from "./reply.ts";
 
 /** How long a long poll waits. Proxies and serverless platforms commonly end a silent request after 30 seconds. */
 const longPollMaxMs = 15_000;
@@ -85,8 +85,7 @@ export async function longPoll(
   const encode = () => bodyOfSlices(batches, mediaTypeOf(contentType));
   const body = answer.shared ? encodedOnce(answer.shared, "durable_streams body", encode) : encode();
   api.responseMemory.correct(call, body.length);
-  headers["content-type"] = contentType;
-  return new WebResponse(200, headers, body);
+  return new WebResponse(200, Object.assign(headers, contentHeaders(contentType)), body);
 }
 
 /** A read that neither waits nor asks the leader. */

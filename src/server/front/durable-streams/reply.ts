@@ -24,6 +24,15 @@ export const safetyHeaders = {
   "content-security-policy": "sandbox; default-src 'none'; img-src data:; style-src 'unsafe-inline'",
 } as const;
 
+/**
+ * The headers of a body of records. A browser downloads markup instead of showing it, because no policy stops a
+ * `<link>` with `preconnect` or `dns-prefetch`.
+ */
+export function contentHeaders(contentType: string): HeaderFields {
+  const mayBeMarkup = /html|xml|xsl|multipart|rfc822/i.test(contentType);
+  return { "content-type": contentType, ...(mayBeMarkup && { "content-disposition": "attachment" }) };
+}
+
 /** The headers that tell where a stream ends, or where a reader continues. */
 export function positionHeaders(nextOffset: number, isClosed: boolean): HeaderFields {
   const offset = formatOffset(nextOffset);

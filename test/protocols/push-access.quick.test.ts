@@ -227,6 +227,17 @@ describe("the owner of a subscription", () => {
     await receiver.records(1);
   });
 
+  test("stays checked after another caller has removed its dead-letter stream", async () => {
+    const deadLetterStream = `${name}-dead`;
+    await append("x", deadLetterStream);
+    await allow(rule("cert:ana", ["read", "configure", "append"], [`${name}*`]));
+    await set(ana, { deadLetterStream });
+    await allow(rule("cert:bob", ["read", "configure"]));
+    const { subscription } = await rpc("SetSubscription", { name, deadLetterStream: "", deliveriesMax: 1 }, bob);
+    assert.match(subscription.reason, /The owner "cert:ana" may not read/);
+    assert.equal((await rpc("SetSubscription", { name, deadLetterStream }, bob)).status, 403);
+  });
+
   test("keeps its certificate when another one of its name edits, unless that gives the URL", async () => {
     await set(ana);
     const renewed = await known.certificate("ana");

@@ -94,7 +94,9 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
           Become its owner
         </Checkbox>
       )}
-      <p class="muted">A new URL makes you its owner. It delivers only while its owner may read its streams.</p>
+      <p class="muted">
+        A URL with a new origin or path makes you its owner. It delivers only while its owner may read its streams.
+      </p>
     </FormDialog>
   );
 }

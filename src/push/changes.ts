@@ -103,6 +103,7 @@ export function withSettings(
       deadLetterStream,
       deliveriesMax: given.deliveriesMax ?? base.deliveriesMax,
       replayed: deadLetterStream === base.deadLetterStream ? base.replayed : undefined,
+      moveFailure: "",
     },
     isCreated: known === undefined,
     usesFreshSecret: endpoint.secret === context.freshSecret,
@@ -152,6 +153,8 @@ function blankSubscription(given: SubscriptionSettings, { clusterId, nowMicros }
     pauseReason: "",
     replayed: undefined,
     deleted: 0,
+    uncountedLosses: 0,
+    moveFailure: "",
     lastError: undefined,
   };
 }

@@ -1,14 +1,18 @@
 /**
  * Counts the records that subscriptions have missed in deleted streams. The deletion in `_meta` tells where a stream
  * ended, and the group in `_consumers` how far the subscription got. One commit adds the difference, deletes the group
- * and advances `countedIndex`. So each record counts once, whichever senders fail.
+ * and advances `countedIndex`. So each record counts once, whichever senders fail. If the difference is unknown, the
+ * commit raises `uncountedLosses`.
  * @module
  */
+import { present } from "../base/assert.ts";
+import { metaName } from "../model/stream-name.ts";
 import { coversStream } from "../model/stream-pattern.ts";
 import type { Deletion } from "../stream/meta-log.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import type { Dispatcher, Orphan } from "./dispatcher.ts";
 import type { ChangeOptions, Subscription, SubscriptionChange } from "./subscriptions.ts";
-import type { SenderContext } from "./types.ts";
+import type { SenderContext, StreamEnd } from "./types.ts";
 
 /** How many streams one commit counts. */
 const commitStreamsMax = 100;
@@ -18,6 +22,21 @@ interface Loss {
   readonly streamId: number;
   readonly orphan: Orphan | undefined;
   readonly deletion?: Deletion;
+  readonly witnessed?: Witnessed | undefined;
+}
+
+/** A stream that was deleted while this sender ran. */
+interface Witnessed {
+  readonly entry: StoredStream;
+  readonly end: StreamEnd | undefined;
+}
+
+/** Indexes of `_meta`. */
+interface Scan {
+  /** The deletions below this index were trimmed before this sender could read them. */
+  readonly trimmedIndex: number;
+  readonly lastSegmentIndex: number;
+  readonly endIndex: number;
 }
 
 type Store = (name: string, change: SubscriptionChange, options: ChangeOptions) => Promise<void>;
@@ -29,6 +48,8 @@ export class DeletedStreams {
   readonly #firstIndex: number;
   /** This sender has counted the deletions below this index. */
   #readIndex: number | undefined;
+  /** By id, until they are counted. */
+  readonly #witnessed = new Map<number, Witnessed>();
 
   constructor(context: SenderContext, store: Store) {
     this.#context = context;
@@ -36,44 +57,61 @@ export class DeletedStreams {
     this.#firstIndex = context.local.catalogue.end;
   }
 
+  /** @param end The last end that was reported before the deletion. */
+  witness(entry: StoredStream, end: StreamEnd | undefined): void {
+    this.#witnessed.set(entry.id, { entry, end });
+  }
+
   /** Counts the deletions up to now. After a failure, the next call continues. */
   async count(dispatchers: readonly Dispatcher[]): Promise<void> {
     const { local } = this.#context;
     const endIndex = local.catalogue.end;
     const all = dispatchers.map((dispatcher) => ({ dispatcher, orphans: new Map(dispatcher.orphans) }));
+    const witnessed = new Map(this.#witnessed);
     const counted = dispatchers.map(({ subscription }) => subscription.countedIndex ?? 0);
     const startIndex = this.#readIndex ?? Math.min(this.#firstIndex, ...counted);
     const deletions = all.length === 0 ? [] : await local.meta.deletions(startIndex);
+    const meta = present(local.get(metaName).log.replica, "every node has the catalogue");
+    const trimmedIndex = startIndex < meta.base.index ? Math.min(meta.base.index, endIndex) : 0;
+    const scan = { trimmedIndex, lastSegmentIndex: meta.segmentSizes().at(-1)?.firstIndex ?? 0, endIndex };
     const results = await Promise.allSettled(
       all.map(({ dispatcher, orphans }) => {
         const losses: Loss[] = [];
         for (const deletion of deletions) {
-          const { streamId, name } = deletion;
-          if (coversStream(dispatcher.subscription.streams, name)) {
-            losses.push({ streamId, deletion, orphan: orphans.get(streamId) });
+          const { streamId, extent } = deletion;
+          if (extent === undefined || coversStream(dispatcher.subscription.streams, extent.name)) {
+            losses.push({ streamId, deletion, orphan: orphans.get(streamId), witnessed: witnessed.get(streamId) });
             orphans.delete(streamId);
           }
         }
         for (const [streamId, orphan] of orphans) losses.push({ streamId, orphan });
-        return this.#commit(dispatcher, losses, endIndex);
+        return this.#commit(dispatcher, losses, scan);
       }),
     );
     for (const result of results) if (result.status === "rejected") throw result.reason;
     this.#readIndex = endIndex;
+    for (const id of witnessed.keys()) this.#witnessed.delete(id);
   }
 
   /** @param losses In the order of their deletions. */
-  async #commit(dispatcher: Dispatcher, losses: readonly Loss[], endIndex: number): Promise<void> {
-    const { name, id } = dispatcher.subscription;
-    if (losses.length === 0 && dispatcher.subscription.countedIndex !== undefined) return;
+  async #commit(dispatcher: Dispatcher, losses: readonly Loss[], scan: Scan): Promise<void> {
+    const { name, id, countedIndex = -1 } = dispatcher.subscription;
+    // The index also advances without losses, or the next sender would find it trimmed.
+    if (losses.length === 0 && countedIndex >= scan.lastSegmentIndex) return;
     for (let at = 0; at === 0 || at < losses.length; at += commitStreamsMax) {
       const some = losses.slice(at, at + commitStreamsMax);
       const nextIndex = losses[at + commitStreamsMax]?.deletion?.index;
       const add: SubscriptionChange = (known) => {
         if (known?.id !== id) return known;
-        const deleted = some.reduce((sum, loss) => sum + missedIn(loss, known), known.deleted);
-        if (known.countedIndex === undefined && nextIndex !== undefined) return { ...known, deleted };
-        return { ...known, deleted, countedIndex: Math.max(known.countedIndex ?? 0, nextIndex ?? endIndex) };
+        let { deleted, uncountedLosses } = known;
+        if (known.countedIndex !== undefined && known.countedIndex < scan.trimmedIndex) uncountedLosses++;
+        for (const { count, mayBeMore } of some.map((loss) => missedIn(loss, known))) {
+          deleted += count;
+          if (mayBeMore) uncountedLosses++;
+        }
+        const counted = { ...known, deleted, uncountedLosses };
+        if (known.countedIndex === undefined && nextIndex !== undefined) return counted;
+        return { ...counted, countedIndex: Math.max(known.countedIndex ?? 0, nextIndex ?? scan.endIndex) };
       };
       await this.#store(name, add, { deletes: some.flatMap(({ orphan }) => orphan?.groups ?? []) });
       for (const { streamId } of some) dispatcher.orphans.delete(streamId);
@@ -81,10 +119,20 @@ export class DeletedStreams {
   }
 }
 
-function missedIn({ orphan, deletion }: Loss, { countedIndex, fromMicros }: Subscription): number {
-  if (deletion !== undefined && deletion.index < (countedIndex ?? 0)) return 0;
-  if (orphan !== undefined) return orphan.missed(deletion?.endOffset);
+function missedIn(
+  { orphan, deletion, witnessed }: Loss,
+  { countedIndex, fromMicros, streams }: Subscription,
+): { readonly count: number; readonly mayBeMore?: boolean } {
+  if (deletion !== undefined && deletion.index < (countedIndex ?? 0)) return { count: 0 };
+  const count = orphan?.missed(deletion?.extent?.endOffset) ?? 0;
   // Without `countedIndex`, an older sender may have delivered the records, and dropped the group.
-  if (deletion === undefined || countedIndex === undefined || deletion.createdMicros < fromMicros) return 0;
-  return Math.max(deletion.endOffset - deletion.startOffset, 0);
+  if (deletion === undefined || countedIndex === undefined) return { count };
+  const { extent } = deletion;
+  const { entry, end } = witnessed ?? {};
+  if (extent === undefined)
+    return { count, mayBeMore: !entry || (!entry.fork?.isDraft && coversStream(streams, entry.creation.name)) };
+  if (orphan?.hasStart || extent.endOffset <= extent.startOffset) return { count };
+  if (extent.createdMicros >= fromMicros) return { count: extent.endOffset - extent.startOffset };
+  if (end && end.appendTimeMicros < fromMicros) return { count: Math.max(extent.endOffset - end.endOffset, 0) };
+  return { count, mayBeMore: true };
 }

@@ -42,6 +42,8 @@ export interface Superseded {
 /** The groups that a subscription has in a deleted stream. */
 export interface Orphan {
   readonly groups: readonly ConsumerName[];
+  /** Whether it is known where the subscription began in the stream. Otherwise `missed` returns 0. */
+  readonly hasStart: boolean;
   /** @param finalEnd Undefined if the deletion is not read yet, is trimmed, or is that of an older node. */
   readonly missed: (finalEnd?: number) => number;
 }
@@ -52,6 +54,8 @@ export class Dispatcher {
   readonly superseded = new Map<number, Superseded>();
   /** The deleted streams that the stored subscription does not count yet, by id. */
   readonly orphans = new Map<number, Orphan>();
+  /** The trims that the stored `uncountedLosses` lacks. */
+  uncountedTrims = 0;
   readonly #context: SenderContext;
   readonly #account: Account = { owner: "", bytes: 0, hasGivenWay: false, wake: () => this.dispatch() };
   readonly #rounds: Share;
@@ -241,6 +245,7 @@ export class Dispatcher {
       },
       authorize,
       wake: () => this.#wake(worker),
+      noteUncounted: () => this.uncountedTrims++,
     });
     hold(-1);
     this.#open -= held.open;

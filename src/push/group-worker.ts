@@ -72,6 +72,8 @@ export interface Round {
   readonly authorize: () => Promise<void>;
   /** Called when a read that has outlasted the round ends. */
   readonly wake: () => void;
+  /** Called if a trim may have removed records of the subscription before its group began. */
+  readonly noteUncounted: () => void;
 }
 
 type ReadKind = "start" | "window" | "leased";
@@ -123,6 +125,8 @@ export class GroupWorker implements Scheduled {
   isInRound = false;
   /** The size of a record for which the last lease had no memory. The next one waits until it has that much. */
   lackedBytes = 0;
+  /** The subscription may have missed the records from here on that were trimmed before the group began. */
+  unseenOffset = never;
   readonly #context: SenderContext;
   /** The records below this offset are to be delivered. */
   #endOffset = 0;
@@ -377,6 +381,7 @@ export class GroupWorker implements Scheduled {
       return stream;
     }
     let startOffset = this.progress?.nextOffset ?? this.#createdOffset(round);
+    let mayHaveMissed = false;
     if (startOffset === undefined) {
       const patienceMs = stream.readPatienceMs(stream.logStart);
       const from = memory.inSlot(holderOf(subscription.owner), patienceMs, () =>
@@ -386,10 +391,12 @@ export class GroupWorker implements Scheduled {
       const searchOffset =
         pendingOffset === undefined ? never : Math.max(pendingOffset, await stream.resolve({ at: "earliest" }));
       startOffset = Math.min(this.#fromOffset, searchOffset);
+      mayHaveMissed = startOffset > this.unseenOffset && startOffset <= (await stream.resolve({ at: "earliest" }));
     }
     if (this.#isStopped) return stream;
     const change = { startOffset, deadLetterStream, deliveriesMax };
     this.#learn(await groups.set(log, this.name, change, async () => startOffset));
+    if (mayHaveMissed) round.noteUncounted();
     return stream;
   }
 

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { encodeMetaChange } from "../catalogue/change.ts";
+import { BatchKind } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import { withSecret } from "./changes.ts";
 import { subscriptionOpenMax } from "./dispatcher.ts";
@@ -200,6 +202,8 @@ describe("a subscription", () => {
     assert.deepEqual([sent(world), world.status("s").deleted], [["4"], 3n]);
   });
 
+  const missed = (world: World) => [world.status("s").deleted, world.status("s").uncountedLosses];
+
   for (const hindrance of ["paused", "denied", "unreachable"]) {
     test(`${hindrance}: counts once the records of a stream that is deleted while no node sends`, async () => {
       const world = await World.start();
@@ -214,9 +218,9 @@ describe("a subscription", () => {
       world.sender.stop();
       await world.streams.delete("orders/a");
       for (const sender of ["next", "later"]) {
-        // As if an older node had deleted the stream.
-        await world.takeOver({ local: { catalogue: world.streams.catalogue, meta: { deletions: async () => [] } } });
-        assert.deepEqual([world.status("s").deleted, await world.groups()], [3n, []], sender);
+        // Without the feature "push", a deletion has no extent, like that of an older node.
+        await world.takeOver();
+        assert.deepEqual([missed(world), await world.groups()], [[3n, 1], []], sender);
       }
     });
   }
@@ -237,7 +241,58 @@ describe("a subscription", () => {
     await world.streams.get("orders/trimmed").trim(1);
     for (const sender of ["next", "later"]) {
       await world.takeOver();
-      assert.deepEqual([world.status("s").deleted, (await world.groups()).length], [243n, 1], sender);
+      assert.deepEqual([...missed(world), (await world.groups()).length], [243n, 0, 1], sender);
+    }
+  });
+
+  for (const action of ["deleted", "trimmed"]) {
+    test(`reports once that its first records in an older stream were ${action} unseen`, async () => {
+      const world = await World.start();
+      await world.streams.meta.append({ kind: "featureUsed", feature: "push" });
+      const remove = (name: string) => {
+        const stream = world.streams.get(name);
+        return action === "deleted" ? world.streams.delete(name) : stream.trim(stream.highWatermark);
+      };
+      await world.append("orders/seen", "old");
+      await world.set("s", { fromMicros: (await world.append("orders/unseen", "old")) + 1 });
+      await remove("orders/seen");
+      await world.sender.save();
+      await world.append("orders/seen", "sent");
+      await world.sender.save();
+      assert.deepEqual(missed(world), [0n, 0]);
+      world.sender.stop();
+      await world.append("orders/unseen", "1");
+      await remove("orders/unseen");
+      for (const sender of ["next", "later"]) {
+        await world.takeOver();
+        await world.sender.save();
+        assert.deepEqual(missed(world), [0n, 1], sender);
+      }
+    });
+  }
+
+  test("reports once that the catalogue was trimmed past deletions that no sender has read", async () => {
+    const world = await World.start();
+    await world.streams.meta.append({ kind: "featureUsed", feature: "push" });
+    await world.set("s");
+    const meta = world.streams.get("_meta").log.replica ?? assert.fail();
+    const trimCatalogue = async (meanwhile?: () => Promise<void>) => {
+      const payload = encodeMetaChange({ kind: "placed", placements: [] });
+      await meta.append({ kind: BatchKind.records, recordCount: 1, payload });
+      const { index } = await meta.append({ kind: BatchKind.records, recordCount: 1, payload, startsSegment: true });
+      await meanwhile?.();
+      await meta.truncatePrefix(index - 1);
+    };
+    await trimCatalogue(() => world.sender.save());
+    await world.takeOver();
+    assert.deepEqual(missed(world), [0n, 0]);
+    world.sender.stop();
+    await world.append("orders/a", "1");
+    await world.streams.delete("orders/a");
+    await trimCatalogue();
+    for (const sender of ["next", "later"]) {
+      await world.takeOver();
+      assert.deepEqual(missed(world), [0n, 1], sender);
     }
   });
 
@@ -358,6 +413,22 @@ describe("a record that fails", () => {
       [sent(world), (await world.records("dead")).length, world.status("s").state],
       [["1"], 1, "ACTIVE"],
     );
+  });
+
+  test("that can't be moved is reported by the next sender at once", async () => {
+    const world = await World.start();
+    world.reply = () => 500;
+    await (await world.streams.getForAppend("dead")).append(new Uint8Array(0), { close: true });
+    await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1 });
+    await world.append("orders/a", "1");
+    world.sender.tick();
+    await world.takeOver();
+    assert.match(world.status("s").reason, /^Dead letters can't be moved.*closed/);
+    await world.streams.delete("dead");
+    await world.streams.getForAppend("dead");
+    await world.pass(60_000);
+    await world.sender.save();
+    assert.deepEqual([world.status("s").state, world.sender.find("s")?.moveFailure], ["ACTIVE", ""]);
   });
 
   test("that can't be moved is still reported after another one was moved", async () => {

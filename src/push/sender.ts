@@ -37,6 +37,10 @@ export class Sender {
   readonly #rounds: Pool = { limit: roundsMax, used: 0 };
   /** By the name of the subscription. */
   readonly #dispatchers = new Map<string, Dispatcher>();
+  /** The ids of the subscriptions that are older than this sender. */
+  #inherited: ReadonlySet<number> = new Set();
+  /** The first report of each stream's highest end. Later ones may have the time of a trim or an election. */
+  readonly #ends = new Map<number, StreamEnd>();
   readonly #deletedStreams: DeletedStreams;
   #stopEnds = () => {};
   #stopCatalogue = () => {};
@@ -63,6 +67,7 @@ export class Sender {
     if (this.#isStopped) return;
     const byId = new Map<number, Dispatcher>();
     for (const subscription of subscriptions) byId.set(subscription.id, this.#add(subscription));
+    this.#inherited = new Set(byId.keys());
     const unused: ConsumerName[] = [];
     for (const group of items) {
       const { streamId, stream, name } = group;
@@ -75,6 +80,10 @@ export class Sender {
     for (const dispatcher of byId.values()) {
       for (const id of [...dispatcher.workers.keys(), ...dispatcher.superseded.keys()])
         if (streams.isDeleted(id)) orphanGroups(dispatcher, id);
+      // The next attempt has to wait for the lease of the last sender.
+      const reason = dispatcher.subscription.moveFailure;
+      if (reason !== "" && [...dispatcher.workers.values()].some(({ hasOpenRecords }) => hasOpenRecords))
+        dispatcher.courier.moveFailure = { reason };
     }
     void this.#deleteGroups(unused);
     this.#stopCatalogue = streams.onChange((events) => this.#onCatalogue(events));
@@ -151,7 +160,7 @@ export class Sender {
       // Other subscriptions may have ended their rounds.
       dispatcher.dispatch();
     }
-    const isUrgent = [...this.#dispatchers.values()].some(isNewlyGone);
+    const isUrgent = [...this.#dispatchers.values()].some(hasUrgentFacts);
     if (isUrgent || clock.monotonicMs() >= this.#saveAtMs) void this.save();
   }
 
@@ -180,16 +189,18 @@ export class Sender {
   }
 
   async #saveFacts(dispatcher: Dispatcher): Promise<void> {
-    const { subscription, courier } = dispatcher;
+    const { subscription, courier, uncountedTrims } = dispatcher;
     const { lastError = subscription.lastError } = courier;
     const isSame = lastError?.time?.seconds === subscription.lastError?.time?.seconds;
-    if (isSame && !isNewlyGone(dispatcher)) return;
+    if (isSame && !hasUrgentFacts(dispatcher)) return;
     await this.change(subscription.name, (known) => {
       if (known?.id !== subscription.id) return known;
       const isGone = courier.isGone && known.pauseReason === "";
       const pauseReason = isGone ? pausedByEndpoint : known.pauseReason;
-      return { ...known, lastError, pauseReason };
+      const uncountedLosses = known.uncountedLosses + uncountedTrims;
+      return { ...known, lastError, pauseReason, uncountedLosses, moveFailure: courier.moveFailure?.reason ?? "" };
     });
+    dispatcher.uncountedTrims -= uncountedTrims;
   }
 
   /** Moves the subscriptions to the first push key, once the other nodes have it too. */
@@ -230,21 +241,35 @@ export class Sender {
         for (const dispatcher of patterns.covering(end.name).flatMap((pattern) => byPattern.get(pattern) ?? [])) {
           if (this.#extend(dispatcher, end)) touched.add(dispatcher);
         }
+        const isHigher = end.endOffset > (this.#ends.get(end.streamId)?.endOffset ?? 0);
+        if (isHigher && !this.#context.streams.isDeleted(end.streamId)) this.#ends.set(end.streamId, end);
       }
       for (const dispatcher of touched) dispatcher.dispatch();
     };
+    for (const { streamId, name } of this.#ends.values())
+      if (patterns.covering(name).length === 0) this.#ends.delete(streamId);
     this.#stopEnds();
     this.#stopEnds = byPattern.size === 0 ? () => {} : this.#context.watchEnds([...byPattern.keys()], onEnds);
   }
 
-  /** Returns false if the stream has nothing for the subscription. Such a stream costs no memory and no group. */
+  /** Returns false if the stream has nothing for the subscription. Such a stream costs no worker and no group. */
   #extend(dispatcher: Dispatcher, { streamId, name: stream, endOffset, appendTimeMicros }: StreamEnd): boolean {
     const { subscription } = dispatcher;
     const hasPending = (dispatcher.superseded.get(streamId)?.pendingOffset ?? endOffset) < endOffset;
     const isOld = appendTimeMicros < subscription.fromMicros && !hasPending && !dispatcher.workers.has(streamId);
     if (isOld || this.#context.streams.isDeleted(streamId)) return false;
-    dispatcher.extend(this.#workerOf(dispatcher, { streamId, stream, name: groupNameOf(subscription) }), endOffset);
+    const isNew = !dispatcher.workers.has(streamId) && !dispatcher.superseded.has(streamId);
+    const worker = this.#workerOf(dispatcher, { streamId, stream, name: groupNameOf(subscription) });
+    if (isNew) worker.unseenOffset = this.#unseenOffset(subscription, streamId) ?? worker.unseenOffset;
+    dispatcher.extend(worker, endOffset);
     return true;
+  }
+
+  /** See `GroupWorker`. Undefined for a new subscription or a replay, which miss nothing by earlier trims. */
+  #unseenOffset({ id, fromMicros }: Subscription, streamId: number): number | undefined {
+    const seen = this.#ends.get(streamId);
+    if (seen !== undefined) return seen.appendTimeMicros < fromMicros ? seen.endOffset : undefined;
+    return this.#inherited.has(id) ? this.#context.local.catalogue.stream(streamId)?.creation.startOffset : undefined;
   }
 
   #workerOf(dispatcher: Dispatcher, name: GroupWorker["name"]): GroupWorker {
@@ -258,6 +283,8 @@ export class Sender {
   #onCatalogue(events: readonly CatalogueEvent[]): void {
     for (const { kind, stream } of events) {
       if (kind !== "deleted") continue;
+      this.#deletedStreams.witness(stream, this.#ends.get(stream.id));
+      this.#ends.delete(stream.id);
       for (const dispatcher of this.#dispatchers.values()) orphanGroups(dispatcher, stream.id, stream);
     }
   }
@@ -287,7 +314,8 @@ function orphanGroups(dispatcher: Dispatcher, streamId: number, entry?: StoredSt
     const isCounted = entry === undefined && finalEnd === undefined && worker.progress?.endOffset === undefined;
     return isCounted ? 0 : worker.missed({ firstOffset, finalEnd });
   };
-  dispatcher.orphans.set(streamId, { groups, missed });
+  const hasStart = worker?.progress !== undefined || firstOffset !== undefined;
+  dispatcher.orphans.set(streamId, { groups, hasStart, missed });
   dispatcher.superseded.delete(streamId);
   if (worker !== undefined) dispatcher.remove(worker);
 }
@@ -321,6 +349,7 @@ function hasOtherGroups(before: Subscription, after: Subscription): boolean {
   return before.generation !== after.generation || before.replayed?.streamId !== after.replayed?.streamId;
 }
 
-function isNewlyGone({ courier, subscription }: Dispatcher): boolean {
-  return courier.isGone && subscription.pauseReason === "";
+function hasUrgentFacts({ courier, subscription, uncountedTrims }: Dispatcher): boolean {
+  const isNewlyGone = courier.isGone && subscription.pauseReason === "";
+  return isNewlyGone || uncountedTrims > 0 || (courier.moveFailure === undefined) !== (subscription.moveFailure === "");
 }

@@ -55,6 +55,7 @@ export function statusOf(dispatcher: Dispatcher, context: SenderContext): Subscr
     retrying: totals.retrying,
     inFlight: dispatcher.inFlight,
     deleted: fromPosition(subscription.deleted + totals.deleted),
+    uncountedLosses: subscription.uncountedLosses,
     lastError: courier.lastError ?? subscription.lastError,
     nextAttempt: Number.isFinite(waitMs) ? fromMicros(nowMicros + Math.round(waitMs) * 1000) : undefined,
     lastSuccess: courier.lastSuccessMicros === undefined ? undefined : fromMicros(courier.lastSuccessMicros),

@@ -84,7 +84,7 @@ export interface SenderContext {
   /** All streams of the cluster, used under the node's own identity. */
   readonly streams: Pick<Streams<PushedStream>, "find" | "isDeleted" | "onChange">;
   readonly watchEnds: WatchEnds;
-  readonly local: Pick<LocalStreams, "catalogue"> & { readonly meta: Pick<LocalStreams["meta"], "deletions"> };
+  readonly local: Pick<LocalStreams, "catalogue" | "meta" | "get">;
   readonly owners: Owners;
   /** Shared with earlier senders, whose requests may still be in flight. */
   readonly memory: PushMemory;

@@ -37,6 +37,10 @@ export interface StoredSubscription {
   readonly deleted: number;
   /** `deleted` covers the deletions below this index of `_meta`. Undefined if an older node has dropped it. */
   readonly countedIndex?: number;
+  /** How often it may have missed records that `deleted` lacks. */
+  readonly uncountedLosses: number;
+  /** Why dead letters can't be moved. Empty if they can. */
+  readonly moveFailure: string;
   readonly lastError: PushFailure | undefined;
 }
 
@@ -82,6 +86,8 @@ export function decodeSubscription(value: Uint8Array): StoredSubscription {
     replayed: streamId === 0 ? undefined : { streamId, endOffset },
     deleted: toPosition(message.deleted, "deleted"),
     ...(message.countedIndex > 0n && { countedIndex: toPosition(message.countedIndex, "counted_index") }),
+    uncountedLosses: message.uncountedLosses,
+    moveFailure: message.moveFailure,
     lastError: message.lastError,
   };
 }

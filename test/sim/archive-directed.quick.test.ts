@@ -689,7 +689,7 @@ describe("the sweep", () => {
       streams.delete(ledger.name).catch(() => {});
       await cluster.wait(3 * sweepIntervalMs);
       assert.deepEqual(
-        [streams.catalogue.deleting.has(ledger.id), cluster.requests("DELETE"), archive?.strandedCount],
+        [streams.catalogue.placement.deleting.has(ledger.id), cluster.requests("DELETE"), archive?.strandedCount],
         [true, [], 0],
       );
       holder.start();

@@ -316,7 +316,7 @@ groups:
             > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} records were deleted before subscription {{ $labels.subscription }} delivered them"
+          summary: "{{ $value }} records were deleted before subscription {{ $labels.subscription }} delivered them (a possible loss of unknown size counts as one)"
           runbook: docs/reference/runbook.md#tailracesubscriptionmissedrecords
 
       # "max by" keeps the alert pending when the streams get other leaders.

@@ -18,7 +18,8 @@ import { columns } from "../common/table.ts";
 /** A table, then a line for each subscription that is paused or blocked: a reason is too long for a column. */
 export function subscriptionsTable(subscriptions: readonly Subscription[]): string {
   const head = ["NAME", "STREAMS", "ENDPOINT", "STATE", "LAG", "DELETED", "NEXT ATTEMPT", "LAST ERROR"];
-  const rows = subscriptions.map(({ name, streams, origin, state, lag, deleted, nextAttempt, lastError }) => {
+  const rows = subscriptions.map((subscription) => {
+    const { name, streams, origin, state, lag, nextAttempt, lastError } = subscription;
     const error = lastError === undefined ? "-" : `${shortTime(lastError.time)} ${lastError.message}`;
     return [
       name,
@@ -26,7 +27,7 @@ export function subscriptionsTable(subscriptions: readonly Subscription[]): stri
       origin,
       nameIn(SubscriptionState, state),
       `${lag}`,
-      `${deleted}`,
+      deletedText(subscription),
       shortTime(nextAttempt),
       error,
     ];
@@ -49,7 +50,7 @@ export function subscriptionText(subscription: Subscription): string {
     ["lag", `${subscription.lag}`],
     ["retrying", `${subscription.retrying}`],
     ["delayed", `${subscription.delayed}`],
-    ["deleted unsent", `${subscription.deleted}`],
+    ["deleted unsent", deletedText(subscription)],
     ["requests in flight", `${subscription.inFlight}`],
     ["last success", shortTime(subscription.lastSuccess)],
     ["last error", lastError === undefined ? "-" : failureText(lastError)],
@@ -67,6 +68,10 @@ export function subscriptionText(subscription: Subscription): string {
   ]);
 }
 
+function deletedText({ deleted, uncountedLosses }: Subscription): string {
+  return uncountedLosses > 0 ? `${deleted} or more` : `${deleted}`;
+}
+
 export function subscriptionJson(subscription: Subscription): object {
   const { lastError } = subscription;
   const iso = (time: Timestamp | undefined) => time && isoOf(time);
@@ -80,6 +85,7 @@ export function subscriptionJson(subscription: Subscription): object {
     retrying: subscription.retrying,
     delayed: toPosition(subscription.delayed, "delayed"),
     deleted: toPosition(subscription.deleted, "deleted"),
+    uncountedLosses: subscription.uncountedLosses || undefined,
     inFlight: subscription.inFlight,
     lastSuccess: iso(subscription.lastSuccess),
     lastError: lastError && {

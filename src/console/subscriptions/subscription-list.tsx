@@ -150,9 +150,12 @@ const columns: readonly Column<Row>[] = [
     title: "Deleted",
     kind: "number",
     isOptional: true,
-    cell: ({ subscription: { deleted } }) =>
-      deleted > 0n ? (
-        <span title="Records that were deleted before their delivery">{formatCount(deleted)}</span>
+    cell: ({ subscription: { deleted, uncountedLosses } }) =>
+      deleted > 0n || uncountedLosses > 0 ? (
+        <span title="Records that were deleted before their delivery">
+          {formatCount(deleted)}
+          {uncountedLosses > 0 && " or more"}
+        </span>
       ) : (
         <None />
       ),

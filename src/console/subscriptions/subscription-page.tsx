@@ -130,7 +130,10 @@ function Summary({ subscription, history }: Live): VNode {
           "In flight": figure(subscription.inFlight, "requests"),
           Retrying: figure(subscription.retrying, "records that have failed"),
           Delayed: figure(subscription.delayed, "not due yet"),
-          Deleted: figure(subscription.deleted, "gone before delivery"),
+          Deleted: figure(
+            subscription.deleted,
+            `${subscription.uncountedLosses > 0 ? "or more " : ""}gone before delivery`,
+          ),
         }}
       />
       <div class="columns">

@@ -27,7 +27,7 @@ export function registerPushMetrics(registry: Registry, push: Pick<Push, "report
   }
   const each = (read: (report: SubscriptionReport) => number | bigint) => (): Series<"subscription"> =>
     reports().map((report) => [{ subscription: report.status.name }, Number(read(report))]);
-  const gauge = (name: string, help: string, field: "lag" | "delayed" | "retrying" | "inFlight" | "deleted") =>
+  const gauge = (name: string, help: string, field: "lag" | "delayed" | "retrying" | "inFlight") =>
     gauges(
       name,
       help,
@@ -50,7 +50,12 @@ export function registerPushMetrics(registry: Registry, push: Pick<Push, "report
   gauge("tailrace_subscription_lag_records", "Records that are not acknowledged, without the delayed ones", "lag");
   gauge("tailrace_subscription_delayed_records", "Records that are set aside until their due time", "delayed");
   gauge("tailrace_subscription_retrying_records", "Records that have failed, and are not acknowledged", "retrying");
-  gauge("tailrace_subscription_deleted_records", "Records that were deleted before their acknowledgement", "deleted");
+  gauges(
+    "tailrace_subscription_deleted_records",
+    "Records that were deleted before their acknowledgement. A possible loss of unknown size counts as one",
+    ["subscription"],
+    each(({ status }) => Number(status.deleted) + status.uncountedLosses),
+  );
   gauge("tailrace_subscription_requests_in_flight", "Requests that wait for the endpoint's response", "inFlight");
   const requestsHelp =
     "Requests by outcome: delivered (2xx), outage (429, 503, no connection), gone (410), or failed (any other, or a timeout)";

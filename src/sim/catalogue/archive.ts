@@ -101,6 +101,8 @@ class Run {
       endFaults(world, random);
       cluster.store.faults = noStoreFaults;
       await this.#checkRecovered();
+      const noted = [...cluster.store.objects.keys()].map(streamOfNote);
+      must(!noted.includes(kept.id), "a piece counts as stranded, although its stream was neither trimmed nor deleted");
     }
   }
 
@@ -174,26 +176,33 @@ class Run {
       const { id } = ledger;
       if (ledger.isDeleting) {
         await cluster.atLeader(metaGroup, async ({ streams }) => streams.isDeleted(id) || streams.delete(ledger.name));
-        await cluster.until(`the objects of stream ${id} are deleted`, () => cluster.keysOf(ledger).length === 0);
+        await this.#untilSolved(id, () => (cluster.keysOf(ledger).length > 0 ? "still has objects" : undefined));
         count(world, archiveEvents.deleted);
         continue;
       }
-      const untilMs = world.timeline.nowMs + progressMs;
-      for (let problem = this.#problem(ledger); problem !== undefined; problem = this.#problem(ledger)) {
-        must(world.timeline.nowMs < untilMs, `stream ${id} ${problem}, ${progressMs} ms after all faults ended`);
-        await wait(world, 250);
-      }
+      await this.#untilSolved(id, () => this.#problem(ledger));
       for (const stream of cluster.replicasOf(id)) await this.#readAll(ledger, stream);
       const [stream] = cluster.replicasOf(id);
       const list = stream?.log.machine.facts.archive;
       if (list?.entries.some(({ level }) => level > 1)) count(world, archiveEvents.paged);
       if (list && ledger.logStart > ledger.trimmedBelow) count(world, archiveEvents.expired);
     }
-    must(
-      ![...cluster.store.objects.keys()].some(streamOfNote),
-      "a piece counts as stranded, although no log was shortened",
-    );
     if (cluster.running.some(({ archive }) => archive?.counts.deletedObjects)) count(world, archiveEvents.swept);
+  }
+
+  /** Faults around a trim or a deletion can destroy the proof that pieces were the log's own. An operator discards those. */
+  async #untilSolved(id: number, problemOf: () => string | undefined, mayDiscard = true): Promise<void> {
+    const [world, cluster] = [this.#world, this.#cluster];
+    const untilMs = world.timeline.nowMs + progressMs;
+    for (let problem = problemOf(); problem !== undefined; problem = problemOf()) {
+      const isLate = world.timeline.nowMs >= untilMs;
+      if (isLate && mayDiscard && cluster.leaderOf(metaGroup)?.archive?.strandedCount) {
+        await cluster.atLeader(metaGroup, async ({ archive }) => await archive?.survey.discard());
+        return await this.#untilSolved(id, problemOf, false);
+      }
+      must(!isLate, `stream ${id} ${problem}, ${progressMs} ms after all faults ended`);
+      await wait(world, 250);
+    }
   }
 
   #problem(ledger: ArchiveLedger): string | undefined {

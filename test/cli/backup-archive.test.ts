@@ -123,8 +123,7 @@ test("a restored cluster can't harm the archive of its original, and uses the ar
   const values = await valuesOf(copy.client, "s");
   assert.equal(values.length, 17);
 
-  // The original may have appended more to the deleted stream, so its objects count as stranded.
-  await runOk(copy.url, ["archive", "adopt", "--accept-loss"]);
+  await run(copy.url, ["archive", "adopt"]);
   await archiveAll(copy.client, "s");
   await until(() => pieces.filter((key) => fs.existsSync(path.join(archive, key))).join() === pieces[2]);
   assert.deepEqual(await valuesOf(copy.client, "s"), values);

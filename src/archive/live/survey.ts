@@ -54,6 +54,8 @@ interface Folder {
 interface Findings {
   readonly keptIndex: number | undefined;
   readonly pieces: readonly KeyedPiece[];
+  /** Those of `pieces` that the list is about to skip. Its leader notes them, unless they are its own failed uploads. */
+  readonly skipped?: ReadonlySet<string>;
 }
 
 /** The facts that all streams of one survey share. */
@@ -188,11 +190,11 @@ export class Survey {
     // Clients don't find these, and neither does a call to their leader.
     const isHidden = entry?.isDeleting || entry?.lifetime?.hasExpired || entry?.fork?.isDraft;
     const stream = isHidden ? undefined : this.#streams.byId(streamId);
-    const { keptIndex, pieces } = await (stream
+    const { keptIndex, pieces, skipped } = await (stream
       ? this.#withLog(stream, folder, noted)
       : this.#withoutLog(streamId, noted, pass));
     if (pass.isOwner) {
-      const keys = pieces.map(({ key }) => key).filter((key) => !noted.has(key));
+      const keys = pieces.map(({ key }) => key).filter((key) => !noted.has(key) && !skipped?.has(key));
       // rule note-stranded-pieces: after a trim or a deletion, they look like any other unneeded piece
       await writeStrandedNotes(store, streamId, { keys });
       const isEmptied = entry === undefined && folder.firstEndIndex === wholeStream;
@@ -252,6 +254,7 @@ export class Survey {
       return await compareWithLog(this.#logs, stream, { index: endIndex - 1, digest: piece.endDigest });
     };
     const pieces: KeyedPiece[] = [];
+    const skipped = new Set<string>();
     for (const piece of candidates) {
       const { key, endIndex } = piece;
       const relation = await compare(piece);
@@ -259,8 +262,12 @@ export class Survey {
       if (relation === "same" && endIndex > listStart) continue;
       const mayBeLost = (hasGap && endIndex > listEnd) || contested.has(key);
       if (noted.has(key) || relation === "other" || (relation === "unknown" && mayBeLost)) pieces.push(piece);
+      else if (relation === "unknown" && endIndex > listEnd) {
+        pieces.push(piece);
+        skipped.add(key);
+      }
     }
-    return { keptIndex, pieces };
+    return { keptIndex, pieces, skipped };
   }
 
   /** A stream may have millions of pieces. Those within its list are left out if their sizes add up. */

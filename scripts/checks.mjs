@@ -8,8 +8,9 @@ import { root, run } from "./run.mjs";
 
 const generatedFolder = join("src", "wire", "gen");
 const generatedFiles = [
-  ...["client-api", "commands", "metrics", "performance", "rpc", "settings"].map((name) => `docs/reference/${name}.md`),
+  ...["command-line", "metrics", "performance", "rpc", "settings"].map((name) => `docs/reference/${name}.md`),
   "docs/reference/performance.svg",
+  "bench/README.md",
   "README.md",
   "deploy/observability/rules.yaml",
 ];
@@ -40,7 +41,6 @@ async function generatedIsStale() {
   try {
     const problems = await Promise.all([
       tool("buf", ["generate", "--output", folder]),
-      tool("node", [join("scripts", "reference.mjs"), folder]),
       tool("bun", [join("scripts", "pages", "main.ts"), folder]),
       tool("node", [join("scripts", "alert-rules.mjs"), folder]),
     ]);

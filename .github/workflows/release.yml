@@ -1,5 +1,5 @@
 # Publishes the version of a tag: executables, image, npm package and Helm chart, each with a signed attestation of its origin.
-# docs/reference/deploy-checklist.md says what the repository needs before the first release, and how to verify one.
+# deploy/README.md says what the repository needs before the first release, and how to verify one.
 name: release
 
 on:

@@ -3,7 +3,6 @@
  * @module
  */
 import {
-  compared,
   formatMedian,
   type Measurement,
   type Report,
@@ -29,16 +28,33 @@ export function headlinesOf(reports: Reports): Measurement[] {
 }
 
 export function figureParts(reports: Reports): Parts {
-  const groups = Object.entries(reports).map(([group, report]) => [`figures of ${group}`, groupOf(report)]);
-  return { ...Object.fromEntries(groups), runs: runsOf(reports) };
+  return Object.fromEntries(Object.entries(reports).map(([group, report]) => [`figures of ${group}`, groupOf(report)]));
 }
 
-function groupOf({ command, measurements }: Report): string {
-  return `    ${command}\n\n${compared(measurements)}`;
+/** A row for each load, and a column for each system. A load that ran by two protocols has a column for each. */
+function groupOf({ command, systems, measurements }: Report): string {
+  const rows = new Map<string, Map<string, string>>();
+  const [ourColumns, otherColumns] = [new Set<string>(), new Set<string>()];
+  for (const { work, unit, sides } of measurements) {
+    const [load = work, protocol] = work.split(", by ");
+    const cells = rows.get(load) ?? new Map<string, string>();
+    rows.set(load, cells);
+    for (const [at, side] of sides.entries()) {
+      const isBaseline = at > 0 && !systems.some(({ name }) => name === side.name);
+      const ours = protocol === undefined ? "tailrace" : `tailrace, ${protocol}`;
+      const other = isBaseline ? "baseline" : side.name;
+      const column = at === 0 ? ours : other;
+      (at === 0 ? ourColumns : otherColumns).add(column);
+      cells.set(column, `${formatMedian(side, unit)}${isBaseline ? ` (${side.name})` : ""}`);
+    }
+  }
+  const columns = [...ourColumns, ...otherColumns];
+  const lines = [...rows].map(([load, cells]) => [load, ...columns.map((column) => cells.get(column) ?? "")]);
+  return `    ${command}\n\n${table(["load", ...columns], lines)}`;
 }
 
 /** A column for each group, with the versions and the machine of its run. Then the settings of each system. */
-function runsOf(reports: Reports): string {
+export function runsOf(reports: Reports): string {
   const all = Object.values(reports);
   const settings = new Map(
     all.flatMap(({ systems }) => systems.map(({ name, settings }) => [name, settings] as const)),

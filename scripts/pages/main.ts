@@ -7,11 +7,11 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { chartOf } from "./chart.ts";
-import { commandsPage } from "./commands.ts";
-import { figureParts, headlineParts } from "./figures.ts";
+import { commandParts } from "./commands.ts";
+import { figureParts, headlineParts, runsOf } from "./figures.ts";
 import { withParts } from "./markdown.ts";
 import { metricParts } from "./metrics.ts";
-import { rpcPage } from "./rpc.ts";
+import { rpcParts } from "./rpc.ts";
 import { settingParts } from "./settings.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -19,13 +19,14 @@ const [output = root] = process.argv.slice(2);
 const read = (file: string) => fs.readFileSync(path.join(root, file), "utf8");
 const reports = JSON.parse(read("bench/figures.json"));
 
-write("docs/reference/commands.md", commandsPage());
-write("docs/reference/rpc.md", rpcPage());
 write("docs/reference/performance.svg", chartOf(reports));
 for (const [page, parts] of Object.entries({
+  "docs/reference/command-line.md": commandParts(),
+  "docs/reference/rpc.md": rpcParts(),
   "docs/reference/settings.md": settingParts(),
   "docs/reference/metrics.md": metricParts(),
   "docs/reference/performance.md": figureParts(reports),
+  "bench/README.md": { runs: runsOf(reports) },
   "README.md": headlineParts(reports),
 })) {
   write(page, withParts(page, read(page), parts));

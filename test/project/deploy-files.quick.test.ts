@@ -94,7 +94,7 @@ test("the platform's proxy opens no more connections than fit into a limit of 10
 });
 
 test("each command of flyctl names the app, because fly.toml has another name", () => {
-  const text = read("docs/guide/fly.md") + read("docs/reference/fly.md") + read("docs/reference/deploy-checklist.md");
+  const text = read("docs/guide/fly.md") + read("docs/reference/fly.md") + read("deploy/README.md");
   const commands = text.match(/(?<=^ {4,}|`|&& |\| )fly (?:deploy|ips|machine|scale|secrets|status|volumes) [^`\n]+/gm);
   assert.ok(commands !== null && commands.length > 20);
   const isOnlyNamed = (command: string) => ["fly secrets import", "fly scale count"].includes(command);

@@ -13,6 +13,8 @@ export const pages: readonly string[] = [
   "README.md",
   "CONTRIBUTING.md",
   "SECURITY.md",
+  "bench/README.md",
+  "deploy/README.md",
   "examples/README.md",
   ...fs
     .readdirSync(path.join(root, "docs"), { recursive: true, encoding: "utf8" })

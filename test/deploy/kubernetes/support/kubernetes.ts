@@ -2,7 +2,7 @@
  * Simulates the parts of Kubernetes that the rendered chart needs, in network namespaces: the StatefulSet controller,
  * volumes, Service names on a real DNS server, and a proxy for the clients' Service. Each new pod has a new address.
  * There is no scheduler, and neither NetworkPolicies nor resource limits are enforced:
- * docs/reference/deploy-checklist.md covers those.
+ * deploy/README.md covers those.
  * @module
  */
 import assert from "node:assert/strict";

@@ -20,9 +20,20 @@ const options = { ...needsPrograms("curl"), timeout: 180_000 };
 test("these tests know every page of the guide", () => {
   assert.deepEqual(
     fs.readdirSync(path.join(root, "docs", "guide")).sort(),
-    ["client", "cluster", "concepts", "first-steps", "fly", "offline", "operations", "push", "security", "web-app"].map(
-      (name) => `${name}.md`,
-    ),
+    [
+      "client",
+      "cluster",
+      "concepts",
+      "first-steps",
+      "fly",
+      "install",
+      "offline",
+      "operations",
+      "push",
+      "security",
+      "users",
+      "web-app",
+    ].map((name) => `${name}.md`),
   );
 });
 
@@ -34,9 +45,11 @@ describe("a reader of the guide", () => {
   test("takes the first steps", options, async () => {
     running = await reader.serve("guide/first-steps.md");
     await reader.follow("guide/first-steps.md");
+    assert.equal(await running.end("SIGINT"), 0);
   });
 
   test("writes a function and backends", options, async () => {
+    running = await reader.dev("guide/web-app.md");
     reader.save("guide/client.md");
     await reader.follow("guide/client.md");
     assert.equal(await running.end("SIGINT"), 0);
@@ -136,7 +149,7 @@ describe("a reader of the guide", () => {
   });
 
   test("has run every tailrace command of these pages", { ...options, ...needsLoopbackHosts }, () => {
-    const pages = ["first-steps", "concepts", "client", "push", "security", "web-app", "fly", "operations"];
+    const pages = ["first-steps", "concepts", "client", "push", "security", "web-app", "users", "fly", "operations"];
     assert.deepEqual(shell.notRun(...pages.map((name) => `guide/${name}.md`)), []);
   });
 });

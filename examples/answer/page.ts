@@ -8,6 +8,4 @@ const tailrace = connect(nodes, {
     if (document.title !== "Complete") document.title = state;
   },
 });
-await showAnswer(tailrace, location.hash.slice(1)).catch(({ message }) => {
-  document.body.textContent = message;
-});
+await showAnswer(tailrace, location.hash.slice(1));

@@ -1,12 +1,14 @@
-/** The web application of the guide, on the guide's secured cluster: verbatim except for ports. */
+/** The web application of the guide, on an open cluster and then on a secured one: verbatim except for ports. */
 
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import type { Page } from "playwright-core";
 import { shellWord } from "../../src/base/shell-word.ts";
+import { connect } from "../../src/client/index.ts";
 import { read } from "../support/doc-pages.ts";
 import { hasNginx, runNginx } from "../support/nginx.ts";
+import type { ServerProcess } from "../support/node-process.ts";
 import { Reader } from "../support/reader.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -14,6 +16,7 @@ import { bundling } from "../support/web-app.ts";
 import { ifChromium, startPages } from "./support/pages.ts";
 
 const guide = "guide/web-app.md";
+const withTokens = "guide/users.md";
 const answer = "Each word is on two disks before you see it. ";
 const timeout = 120_000;
 
@@ -23,6 +26,8 @@ describe("the web application of the guide", ifChromium, () => {
   const closing: (() => Promise<unknown>)[] = [];
   let page: Page;
   let url = "";
+  let nodes: ServerProcess;
+  let backend: ServerProcess;
   after(async () => {
     for (const close of closing.reverse()) await close();
   });
@@ -36,22 +41,63 @@ describe("the web application of the guide", ifChromium, () => {
     await until(check, () => `the page shows "${shown}"`);
   }
 
-  test("starts", { timeout }, async () => {
-    await reader.follow("guide/security.md", "Start a secured cluster");
-    const nodes = await reader.dev("guide/security.md");
-    closing.push(() => nodes.end("SIGINT"));
-    await reader.follow("guide/security.md", "Call it as the administrator");
-    await reader.follow("guide/security.md", "Let a backend in");
-    reader.save(guide);
+  async function startBackend(from: string): Promise<void> {
+    reader.save(from);
     shell.write("server.ts", adapted(shell.read("server.ts"), { "port: 3000": "port: 0" }));
-    assert.equal(shell.command(guide, "npx bun build"), bundling);
+    assert.equal(shell.command(from, "npx bun build"), bundling);
     shell.sh(bundling);
     // The test must be able to stop the backend, so it doesn't run below npx.
-    const backend = shell.start(guide, "npx bun server.ts", { "npx bun": process.execPath });
+    backend = shell.start(from, "npx bun server.ts", { "npx bun": process.execPath });
     url = await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]);
+  }
+
+  /** Returns the name of the answer's stream, once the page shows its first word. */
+  async function openAnswer(): Promise<string> {
+    await page.goto(url);
+    await untilShown((shown) => shown.startsWith("Each") && shown !== answer);
+    return `answers/${new URL(page.url()).hash.slice(1)}`;
+  }
+
+  test("starts", { timeout }, async () => {
+    nodes = await reader.dev(guide);
+    closing.push(() => nodes.end("SIGINT"));
+    await startBackend(guide);
     const pages = await startPages({ script: "" });
     closing.push(() => pages.close());
     page = await pages.open();
+  });
+
+  test("says that an answer is gone", { timeout }, async () => {
+    await page.goto(`${url}#${crypto.randomUUID()}`);
+    await untilShown((shown) => shown === "This answer has expired.");
+  });
+
+  test("ends the page and the writer when an answer is closed", { timeout }, async () => {
+    await using tailrace = connect(reader.adapted("http://127.0.0.1:8400"));
+    await tailrace.stream(await openAnswer()).close();
+    await until(async () => (await page.title()) === "Complete");
+    await until(() => /has stopped after \d+ records.*closed/.test(backend.output()), backend.output.bind(backend));
+  });
+
+  test("completes an answer although a node is killed", { timeout }, async () => {
+    await openAnswer();
+    shell.run(guide, "kill -9");
+    await untilShown((shown) => shown === answer);
+  });
+
+  test("warns when the writer is killed", { timeout }, async () => {
+    await openAnswer();
+    await backend.end("SIGKILL");
+    await untilShown((shown) => shown.endsWith("The writer may have stopped."));
+  });
+
+  test("moves to the secured cluster", { timeout }, async () => {
+    await nodes.end("SIGINT");
+    await reader.follow("guide/security.md", "Start a secured cluster");
+    nodes = await reader.dev("guide/security.md");
+    await reader.follow("guide/security.md", "Call it as the administrator");
+    await reader.follow("guide/security.md", "Let a backend in");
+    await startBackend(withTokens);
   });
 
   test("shows an answer once, although the page is reloaded", { timeout }, async () => {
@@ -66,9 +112,8 @@ describe("the web application of the guide", ifChromium, () => {
   });
 
   test("shows an answer once, although a node is killed", { timeout }, async () => {
-    await page.goto(url);
-    await untilShown((shown) => shown !== "" && shown !== answer);
-    shell.run(guide, "kill -9");
+    await openAnswer();
+    shell.run(withTokens, "kill -9");
     await untilShown((shown) => shown === answer);
   });
 

@@ -1,6 +1,6 @@
 /**
  * The path of a test file decides when and how it runs. A *tag* is a word between dots: `name.TAG.test.ts`.
- * CONTRIBUTING.md explains the tags, and bunfig.toml repeats the rule for the quick tier.
+ * test/README.md explains the tags, and bunfig.toml repeats the rule for the quick tier.
  * @module
  */
 import { readdir, stat } from "node:fs/promises";

@@ -16,6 +16,9 @@ export const pages: readonly string[] = [
   "bench/README.md",
   "deploy/README.md",
   "examples/README.md",
+  "deploy/helm/README.md",
+  "test/README.md",
+  "test/sim/README.md",
   ...fs
     .readdirSync(path.join(root, "docs"), { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".md"))

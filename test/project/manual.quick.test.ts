@@ -39,11 +39,13 @@ test("the link of each released alert leads to its entry", () => {
   }
 });
 
-test("the index links to every page of the three folders", () => {
-  const index = read("docs/README.md");
-  const inFolders = manual.map((page) => page.replace("docs/", "")).filter((page) => page.includes("/"));
+test("the index links to every page for users, and CONTRIBUTING.md to the internals", () => {
+  const isLinked = (page: string) =>
+    page.startsWith("docs/internals/")
+      ? read("CONTRIBUTING.md").includes(`](${page})`)
+      : read("docs/README.md").includes(`](${page.replace("docs/", "")})`);
   assert.deepEqual(
-    inFolders.filter((page) => !index.includes(`](${page})`)),
+    manual.filter((page) => /^docs\/\w+\//.test(page) && !isLinked(page)),
     [],
   );
 });

@@ -2,13 +2,7 @@
  * The figures of the latest run of each benchmark, as tables.
  * @module
  */
-import {
-  formatMedian,
-  type Measurement,
-  type Report,
-  type Reports,
-  ratioOf,
-} from "../../bench/peers/report.ts";
+import { formatMedian, type Measurement, type Report, type Reports, ratioOf } from "../../bench/peers/report.ts";
 import { present } from "../../src/base/assert.ts";
 import { type Parts, table } from "./markdown.ts";
 

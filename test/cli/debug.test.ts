@@ -45,8 +45,8 @@ const logs = (text: string) =>
     () => node.output(),
   );
 
-test("the commands of docs/reference/debugging.md change the level", { timeout }, async () => {
-  const page = fs.readFileSync(new URL("../../docs/reference/debugging.md", import.meta.url), "utf8");
+test("the commands of docs/reference/tracing.md change the level", { timeout }, async () => {
+  const page = fs.readFileSync(new URL("../../docs/reference/tracing.md", import.meta.url), "utf8");
   for (const step of stepsIn(page, "Log levels")) {
     const command = step.command.replace("tailrace", cliCommand.map(shellWord).join(" "));
     await check(step, command, { ...process.env, TAILRACE_SERVER: node.url }, folder);

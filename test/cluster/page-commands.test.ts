@@ -31,7 +31,7 @@ test("docs/guide/cluster.md: three nodes form a cluster", options, async () => {
   assert.match(run("reference/upgrades.md", "tailrace cluster finalize"), /rules out a downgrade/);
 });
 
-test("docs/reference/runbook.md and docs/reference/debugging.md: a running cluster is examined", options, async () => {
+test("docs/reference/runbook.md and docs/reference/tracing.md: a running cluster is examined", options, async () => {
   for (const command of [
     "cluster status",
     "cluster members",
@@ -45,10 +45,10 @@ test("docs/reference/runbook.md and docs/reference/debugging.md: a running clust
     run("reference/runbook.md", `tailrace ${command}`);
   }
   run("reference/runbook.md", "tailrace debug profile", { NODE: "b --for 1s" });
-  run("reference/debugging.md", "tailrace debug profile --node", { n2: "c", "30s": "1s" });
-  run("reference/debugging.md", "tailrace debug heap", { n2: "c" });
-  run("reference/debugging.md", "tailrace debug log-level debug");
-  run("reference/debugging.md", "tailrace debug log-level warn", { n1: "a" });
+  run("reference/tracing.md", "tailrace debug profile --node", { n2: "c", "30s": "1s" });
+  run("reference/tracing.md", "tailrace debug heap", { n2: "c" });
+  run("reference/tracing.md", "tailrace debug log-level debug");
+  run("reference/tracing.md", "tailrace debug log-level warn", { n1: "a" });
   for (const [command, shown] of [
     ["cluster status --watch", "leader"],
     ["top", "LEADS"],
@@ -174,14 +174,18 @@ test("every tailrace command in the blocks of these pages has run", options, () 
     shell.notRun("guide/cluster.md").filter((command) => command.includes("10.0.0.")),
     [],
   );
+  // test/project/page-commands.test.ts runs these.
+  const isForStandalone = /recovery\.md tailrace (append|verify) |tracing\.md tailrace serve /;
   assert.deepEqual(
-    shell.notRun(
-      "reference/cluster.md",
-      "reference/cluster-recovery.md",
-      "reference/upgrades.md",
-      "reference/runbook.md",
-      "reference/debugging.md",
-    ),
+    shell
+      .notRun(
+        "reference/cluster.md",
+        "reference/cluster-recovery.md",
+        "reference/upgrades.md",
+        "reference/runbook.md",
+        "reference/tracing.md",
+      )
+      .filter((command) => !isForStandalone.test(command)),
     [],
   );
 });

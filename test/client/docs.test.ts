@@ -1,5 +1,5 @@
 /**
- * docs/reference/client.md and docs/reference/consumers.md: each of their examples, run verbatim except for the
+ * docs/reference/client*.md and docs/reference/consumers.md: each of their examples, run verbatim except for the
  * address.
  */
 
@@ -17,9 +17,10 @@ import { createWebApp } from "../support/web-app.ts";
 
 const pageOf = (name: string) => fs.readFileSync(new URL(`../../docs/reference/${name}`, import.meta.url), "utf8");
 const blocksOf = (page: string) => [...page.matchAll(/```(\w+)\n(.*?)```/gs)].map(([, , code = ""]) => code);
-const [first = "", piped, once, cursor, prefix, worker, overHttp2, overGrpc, stockClient, ...others] = blocksOf(
-  pageOf("client.md"),
-);
+const [first = "", once, piped, fenced, managed, listed, ...moreWriting] = blocksOf(pageOf("client.md"));
+const [lastTen, cursor, prefix, ...moreReading] = blocksOf(pageOf("client-reading.md"));
+const [worker, batches, ...moreWorkers] = blocksOf(pageOf("client-workers.md"));
+const [overHttp2, overGrpc, stockClient, ...moreRuntimes] = blocksOf(pageOf("client-runtimes.md"));
 const consumers = pageOf("consumers.md");
 
 const folder = createWebApp();
@@ -49,7 +50,7 @@ const nextInOutbox = () => ({ sequence: 0, order: { id: 8, total: 1 } });
 const removeFromOutbox = (sequence) => console.log("removed", sequence);`;
 
 test("every example has a test", () => {
-  assert.deepEqual(others, []);
+  assert.deepEqual([...moreWriting, ...moreReading, ...moreWorkers, ...moreRuntimes], []);
   assert.equal(blocksOf(consumers).length, 4);
 });
 
@@ -64,6 +65,20 @@ test("a program that runs twice appends once", async () => {
   for (const _ of [1, 2]) await assertPrints([beginning, once], ["removed 0"]);
 });
 
+test("a fence admits only the appends with its token", () => {
+  const printing = `const ledger = tailrace.stream("ledger");
+    await ledger.append(fence).catch(({ reason }) => console.log(reason));
+    console.log((await ledger.describe()).nextOffset);`;
+  return assertPrints([beginning, fenced, printing], ["FENCED", "1"]);
+});
+
+test("a stream is configured, forked and listed", () => {
+  const printing = "console.log((await orders.describe()).settings.retentionAgeMs)";
+  return assertPrints([beginning, managed, listed, printing], ["orders", "orders-test", "86400000"]);
+});
+
+test("a reader gets the last records", () => assertPrints([beginning, lastTen], ["0 7", "1 8"]));
+
 test("a reader with a cursor gets the records", () => assertPrints([beginning, cursor], ["billed 7", "billed 8"]));
 
 test("a follower of a prefix gets the records", async () => {
@@ -72,6 +87,8 @@ test("a follower of a prefix gets the records", async () => {
 });
 
 test("a worker gets the records", () => assertPrints([beginning, worker], ["billed 7", "billed 8"]));
+
+test("a worker gets a batch", () => assertPrints([beginning, batches], ["7,8"]));
 
 const reading = 'for await (const { offset } of tailrace.stream("orders").read()) console.log(offset)';
 

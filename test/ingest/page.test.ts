@@ -1,6 +1,6 @@
 /**
- * Runs each block of docs/reference/ingest.md. Only syslog-ng really runs: the requests of other shippers are built
- * from their settings.
+ * Runs the examples of ingestion in docs/reference/rest.md and deploy/shippers/README.md. Only syslog-ng really runs:
+ * the requests of other shippers are built from their settings.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -12,6 +12,7 @@ import { TestAuthority } from "../support/certificates.ts";
 import { chapterOf, check, run, stepsIn } from "../support/console-steps.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { read } from "../support/doc-pages.ts";
+import { ingestChapters, openChapters } from "../support/ingest-chapters.ts";
 import { hasNginx, runNginx } from "../support/nginx.ts";
 import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
@@ -19,12 +20,12 @@ import { toolPath } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 import { hasCurl, linesOf, numbers, startCurl, valuesOf } from "./support/curl.ts";
 
-const page = fs.readFileSync(new URL("../../docs/reference/ingest.md", import.meta.url), "utf8");
+const page = read("docs/reference/rest.md");
+const shippers = read("deploy/shippers/README.md");
 const options = { timeout: 180_000, ...unless(hasCurl, "curl with HTTP/2 is not installed") };
 const folder = temporaryFolder();
 const syslogNg = toolPath("syslog-ng");
 const tailrace = `tailrace() { ${cliCommand.map((word) => `'${word}'`).join(" ")} "$@"; }`;
-const openChapters = ["Records", "Keys and times", "Long and live bodies", "Failures"];
 
 /** The code blocks other than console sessions. */
 function blocksIn(text: string): string[] {
@@ -33,10 +34,9 @@ function blocksIn(text: string): string[] {
   );
 }
 
-test("the page has no block that these tests leave out", () => {
-  const steps = [...openChapters, "Tokens"].flatMap((chapter) => stepsIn(page, chapter));
-  assert.equal(steps.length, page.match(/^\$ /gm)?.length);
-  assert.equal(blocksIn(page).length, 6);
+test("the pages have no block that these tests leave out", () => {
+  for (const chapter of ingestChapters) assert.notDeepEqual(stepsIn(page, chapter), [], chapter);
+  assert.equal([...ingestChapters.map((chapter) => chapterOf(page, chapter)), shippers].flatMap(blocksIn).length, 6);
 });
 
 describe("a node without certificates", options, () => {
@@ -118,8 +118,7 @@ describe("a node with certificates", options, () => {
 
   /** The blocks of a shipper's section, with the token and the paths of the test. */
   function settingsOf(shipper: string): string[] {
-    const section = page.split(`\n### ${shipper}\n`)[1]?.split("\n### ", 1)[0] ?? "";
-    return blocksIn(section).map((block) =>
+    return blocksIn(chapterOf(shippers, shipper)).map((block) =>
       block.replace("TOKEN", token()).replace("/etc/tailrace", certs).replace("/var/log", folder),
     );
   }

@@ -366,7 +366,7 @@ describe("a rejection has the form of its protocol", () => {
   }
 });
 
-describe("each RPC needs the operation that docs/reference/access.md names, and no other", () => {
+describe("each RPC needs the operation that docs/reference/rpc.md names, and no other", () => {
   for (const operation of operations) {
     test(operation, async () => {
       const caller = new RpcCaller(node.url, "gRPC", await known.certificate(operation));

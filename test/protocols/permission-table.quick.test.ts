@@ -1,4 +1,4 @@
-/** The tests of access try every route of these tables, and docs/reference/access.md shows them. */
+/** The tests of access try every route of these tables, and docs/reference/rpc.md shows them. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -31,20 +31,22 @@ test("the tests know every page, and its permission", () => {
   assert.deepEqual(Object.fromEntries(needed), Object.fromEntries(pageOperations));
 });
 
-test("the table in docs/reference/access.md has the permissions that the operations declare", () => {
-  const page = fs.readFileSync(new URL("../../docs/reference/access.md", import.meta.url), "utf8");
-  const rows = [...page.matchAll(/^\| `(\w+\/\w+)` \|[^|]*\| (?:`(\w+)`|none) \| (.*) \|$/gm)];
+test("the table in docs/reference/rpc.md has the permissions that the operations declare", () => {
+  const page = fs.readFileSync(new URL("../../docs/reference/rpc.md", import.meta.url), "utf8");
+  const rows = page
+    .split("\n## ")
+    .flatMap((section) =>
+      [...section.matchAll(/^\| `(\w+)`.* \| (?:`(\w+)`|none)(?: and `\w+`)?( on [^,|]+|, filtered)?[^|]* \|$/gm)].map(
+        ([, rpc, needed, scope]) => [`/tailrace.v1.${section.split("\n")[0]}/${rpc}`, needed, scope],
+      ),
+    );
   const expected = [...rpcRequirements].map(([path, requirement]) => {
-    const rpc = path.replace("/tailrace.v1.", "");
-    if (requirement.of === "caller") return [rpc, undefined, "the caller's own tokens"];
-    if (requirement.of === "identity") return [rpc, undefined, "the caller's own identity and permissions"];
-    if (requirement.of === "subscription") return [rpc, requirement.operation, "the subscription's streams"];
-    return [rpc, requirement.operation, "field" in requirement ? `\`${requirement.field}\`` : "the cluster"];
+    if (requirement.of === "caller" || requirement.of === "identity") return [path, undefined, undefined];
+    if (requirement.of === "subscription") return [path, requirement.operation, " on its streams"];
+    if (requirement.of === "response") return [path, requirement.operation, ", filtered"];
+    return [path, requirement.operation, "field" in requirement ? ` on \`${requirement.field}\`` : undefined];
   });
-  assert.deepEqual(
-    rows.map(([, path, needed, field]) => [path, needed, field?.replace(/,.*/, "")]).sort(),
-    expected.sort(),
-  );
+  assert.deepEqual(rows.sort(), expected.sort());
 });
 
 /** Never called. The type check fails if one of these mistakes compiles. */

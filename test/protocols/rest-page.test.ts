@@ -1,4 +1,4 @@
-/** Every command in docs/reference/rest.md runs as written: over HTTP/1.1 and HTTP/2, directly and behind nginx. */
+/** The commands in docs/reference/rest.md run as written: over HTTP/1.1 and HTTP/2, directly and behind nginx. */
 
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -6,16 +6,20 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { check, stepsIn } from "../support/console-steps.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { ingestChapters } from "../support/ingest-chapters.ts";
 import { hasNginx, startNginx } from "../support/nginx.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { needsPrograms } from "../support/tools.ts";
 
 const page = fs.readFileSync(new URL("../../docs/reference/rest.md", import.meta.url), "utf8");
-const steps = [...page.matchAll(/^## (.*)$/gm)].flatMap(([, chapter = ""]) => stepsIn(page, chapter));
+const steps = [...page.matchAll(/^## (.*)$/gm)].flatMap(([, chapter = ""]) =>
+  ingestChapters.includes(chapter) ? [] : stepsIn(page, chapter),
+);
 
 test("each command of the page is a step", () => {
-  assert.equal(steps.length, page.match(/^\$ /gm)?.length);
+  const ingestSteps = ingestChapters.flatMap((chapter) => stepsIn(page, chapter));
+  assert.equal(steps.length + ingestSteps.length, page.match(/^\$ /gm)?.length);
 });
 
 for (const version of ["HTTP/1.1", "HTTP/2"] as const) {

@@ -19,7 +19,7 @@ const packages = {
   "update-ca-certificates": "ca-certificates", // the root certificates of the container image
   zsh: "zsh", // runs its completion script
   fish: "fish", // runs its completion script
-  curl: "curl", // runs the examples of docs/reference/ingest.md
+  curl: "curl", // runs the examples of deploy/shippers/README.md
   openssl: "openssl", // checks certificates
   promtool: "prometheus", // evaluates the rules and the dashboard of deploy/observability/
 };

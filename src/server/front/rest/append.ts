@@ -1,5 +1,5 @@
 /**
- * Appends by plain HTTP: `POST` and `PUT /v1/streams/NAME/records`. docs/reference/ingest.md is the reference.
+ * Appends by plain HTTP: `POST` and `PUT /v1/streams/NAME/records`. docs/reference/rest.md is the reference.
  *
  * By default the whole body is the value of one record, whatever its content type. It can instead be split into lines
  * or array elements. A body that is split may have any size, and is stored as it arrives (`body-batches.ts`,

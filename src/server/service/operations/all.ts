@@ -20,7 +20,7 @@ const services = [
   accessService,
 ];
 
-/** The operations that clients can call. docs/reference/access.md has the table of their permissions. */
+/** The operations that clients can call. docs/reference/rpc.md lists their permissions. */
 export const clientOperations: readonly RpcOperation[] = services.flatMap((service) => Object.values(service));
 
 /** The operations that only other nodes can call. */

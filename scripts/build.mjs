@@ -8,9 +8,11 @@ import { join } from "node:path";
 import { buildConsole, root, run } from "./run.mjs";
 
 const hasCompiler = existsSync(join(root, "node_modules", ".bin", "tsc"));
-if (!hasCompiler && process.env.npm_lifecycle_event === "prepare") {
-  console.log("Did not build dist/: this install has no development dependencies.");
-  process.exit(0);
+if (!hasCompiler) {
+  console.error('Did not build dist/: the development dependencies are missing. "npm ci --include=dev" installs them.');
+  // An install may omit them, but a tarball without dist/ is useless.
+  const { npm_lifecycle_event: script, npm_command: command } = process.env;
+  process.exit(script === "prepare" && command !== "pack" && command !== "publish" ? 0 : 1);
 }
 await buildConsole();
 await rm(join(root, "dist"), { recursive: true, force: true });

@@ -1,64 +1,123 @@
-/**
- * Installing from the repository with several versions of npm: in a clean clone, and as a dependency of another
- * project.
- */
+/** Runs the commands of docs/guide/install.md on a clone of the repository, and the remedies for a blocked build. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { commandLinesOf, read, root, spansOf } from "../support/doc-pages.ts";
 import { unless } from "../support/skip.ts";
 import { assertServes } from "./support/installed.ts";
 
 /** Generous, because npm installs a git dependency together with its build tools. */
 const timeout = 900_000;
-const root = fileURLToPath(new URL("../../", import.meta.url));
-const { version } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
-const folder = temporaryFolder();
 const options = { ...unless(fs.existsSync(path.join(root, ".git")), "this is not a clone of the repository"), timeout };
+const { version } = JSON.parse(read("package.json"));
+const folder = temporaryFolder();
 
-for (const { npm, flags } of [
-  { npm: "11", flags: [] },
-  // npm 12 rejects git dependencies without this flag.
-  { npm: "12", flags: ["--allow-git=all"] },
-]) {
-  describe(`npm ${npm}`, () => {
-    const program = path.join(folder, `npm-${npm}`, "node_modules", "npm", "bin", "npm-cli.js");
-    const runNpm = (cwd: string, ...args: string[]) => run(cwd, "node", program, ...args);
+const page = "docs/guide/install.md";
+const rows = [...read(page).matchAll(/^\| (.+) \| `(.+)` \| `(.+) serve` \| `(.+)` \|$/gm)];
+const blockedInstalls = [
+  "npm install --ignore-scripts --allow-git=root GIT-URL",
+  "pnpm add --ignore-scripts GIT-URL",
+  "bun add GIT-URL",
+];
 
-    test("is installed", options, () => {
-      run(folder, "npm", "install", "--prefix", path.join(folder, `npm-${npm}`), `npm@${npm}`);
+test("these tests read every row of the table", () => {
+  assert.equal(rows.length + 2, read(page).match(/^\|/gm)?.length);
+});
+
+for (const npm of ["11", "12"]) {
+  describe(`with npm ${npm}`, () => {
+    const tools = path.join(folder, `tools-${npm}`);
+    const checkout = path.join(folder, `checkout-${npm}`);
+    const PATH = `${tools}/node_modules/.bin:${root}/node_modules/.bin:${process.env["PATH"]}`;
+    /** The other package managers need only one run. */
+    const applies = (line: string) => npm === "12" || line.startsWith("npm");
+
+    test("the package managers are installed", options, () => {
+      fs.mkdirSync(tools);
+      fs.writeFileSync(path.join(tools, "package.json"), '{ "allowScripts": { "pnpm": true } }');
+      run(tools, `npm install npm@${npm} pnpm@12`);
     });
 
-    test("installs a clean clone that starts, without a warning", options, () => {
-      const clone = path.join(folder, `clone-${npm}`);
-      run(folder, "git", "clone", "--quiet", root, clone);
-      assert.doesNotMatch(runNpm(clone, "ci"), /EBADENGINE|install-scripts|allowScripts/);
-      assert.ok(runNpm(clone, "run", "-s", "tailrace", "--", "--version").includes(version));
-      // Without development dependencies there is no compiler, but the install must still succeed.
-      runNpm(clone, "ci", "--omit=dev");
-      fs.rmSync(clone, { recursive: true });
+    test("a clean clone builds without a warning, and its command starts", options, () => {
+      run(root, "git clone --quiet . CHECKOUT");
+      const [build = "", ...others] = commandLinesOf(page);
+      assert.doesNotMatch(run(checkout, build), /EBADENGINE|install-scripts|allowScripts/);
+      for (const line of others) run(checkout, line);
+      assert.ok(run(checkout, "npm run -s tailrace -- --version").includes(version));
+      assert.equal(run(tools, "bin/tailrace --version"), `${version}\n`);
     });
 
-    for (const omitted of [[], ["--omit=dev"]]) {
-      test(`as a dependency, the repository serves: npm install ${omitted.join(" ")}`, options, async () => {
-        const user = fs.mkdtempSync(path.join(folder, "user-"));
-        fs.writeFileSync(path.join(user, "package.json"), '{ "private": true }');
-        runNpm(user, "install", ...flags, ...omitted, `git+file://${root}`);
-        const tailrace = path.join(user, "node_modules", ".bin", "tailrace");
-        assert.equal(run(user, tailrace, "--version"), `${version}\n`);
-        await assertServes(tailrace, path.join(user, "data"));
-        fs.rmSync(user, { recursive: true });
+    for (const [, name = "", install = "", command = "", app = ""] of rows) {
+      if (!applies(name)) continue;
+      test(`${name}: the command serves, and a program imports the client`, options, async () => {
+        const project = projectAfter(install);
+        assert.equal(run(project, app), "function\n");
+        await assertServesIn(project, command);
       });
     }
-  });
-}
 
-/** Returns the output of a command. */
-function run(cwd: string, command: string, ...args: string[]): string {
-  const { status, stdout, stderr, error } = spawnSync(command, args, { cwd, encoding: "utf8" });
-  assert.equal(status, 0, `${command} ${args.join(" ")}: ${error?.message ?? ""}\n${stdout}${stderr}`);
-  return stdout + stderr;
+    test("a Git dependency is built despite --omit=dev", options, () =>
+      assertServesIn(projectAfter("npm install --omit=dev --allow-git=root GIT-URL"), "node_modules/.bin/tailrace"),
+    );
+
+    for (const install of blockedInstalls.filter(applies)) {
+      test(`the remedy works after ${install}`, options, () => {
+        const remedy = followRemedy(projectAfter(install), "node_modules/.bin/tailrace");
+        assert.equal(remedy.split(" ")[0], install.split(" ")[0]);
+      });
+    }
+
+    test("the remedy works in a checkout without development dependencies", options, () => {
+      run(checkout, "rm -r dist && npm ci --omit=dev");
+      followRemedy(checkout, "node bin/tailrace.cjs");
+    });
+
+    if (npm === "12") {
+      test("the remedy for Bun's own install script works", options, () => {
+        const project = projectAfter("npm install bun");
+        const remedy = spansOf(page).find((span) => span.includes("approve bun"));
+        run(project, `! npx bun --version && ${remedy} && npx bun --version`);
+      });
+    }
+
+    function projectAfter(install: string): string {
+      const project = fs.mkdtempSync(path.join(folder, "project-"));
+      const app = 'import { connect } from "tailrace/client"; console.log(typeof connect);';
+      fs.writeFileSync(path.join(project, "package.json"), '{ "type": "module" }');
+      fs.writeFileSync(path.join(project, "app.js"), app);
+      run(project, install);
+      return project;
+    }
+
+    async function assertServesIn(project: string, command: string): Promise<void> {
+      assert.equal(run(project, `${command} --version`), `${version}\n`);
+      const program = path.join(project, "command.sh");
+      fs.writeFileSync(program, `#!/bin/sh\ncd '${project}'\nPATH='${PATH}'\nexec ${command} "$@"\n`, { mode: 0o755 });
+      await assertServes(program, path.join(project, "data"));
+    }
+
+    /** Runs the remedy that the failing command prints, and returns it. */
+    function followRemedy(cwd: string, command: string): string {
+      const message = run(cwd, `! ${command} --version`);
+      const remedy = /dist\/ is missing.*\n {2}(.+)/.exec(message)?.[1] ?? assert.fail(message);
+      run(cwd, remedy);
+      assert.equal(run(cwd, `${command} --version`), `${version}\n`);
+      return remedy;
+    }
+
+    /** Fills in the page's placeholders, runs the line, and returns its output. */
+    function run(cwd: string, line: string): string {
+      const command = line
+        .replaceAll("TARBALL", `CHECKOUT/tailrace-${version}.tgz`)
+        .replaceAll("GIT-URL", "git+file://CHECKOUT")
+        .replaceAll("CHECKOUT", checkout);
+      const env = { ...process.env, PATH, npm_config_prefix: tools };
+      const { status, stdout, stderr } = spawnSync("sh", ["-c", command], { cwd, env, encoding: "utf8" });
+      assert.equal(status, 0, `${command}\n${stdout}${stderr}`);
+      return stdout + stderr;
+    }
+  });
 }

@@ -51,7 +51,7 @@ const removeFromOutbox = (sequence) => console.log("removed", sequence);`;
 
 test("every example has a test", () => {
   assert.deepEqual([...moreWriting, ...moreReading, ...moreWorkers, ...moreRuntimes], []);
-  assert.equal(blocksOf(consumers).length, 4);
+  assert.equal(blocksOf(consumers).length, 5);
 });
 
 test("the client appends and follows", () => assertPrints([first], ["0 12.5"]));

@@ -435,7 +435,7 @@ export class PrefixFollower {
     for (const position of this.#positions.values()) {
       const isDue = position.next < position.end || (position.isUnchecked && position.next > 0);
       if (isDue && position.isListed && !tailed.has(position)) behind.push(position);
-      if (behind.length === this.#tails.tailMaxStreams) break;
+      if (behind.length === this.#tails.packer.streamsMax) break;
     }
     for (const position of behind) {
       this.#positions.delete(position.streamId);

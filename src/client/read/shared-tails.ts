@@ -12,6 +12,7 @@ import { toRequestError } from "../common/errors.ts";
 import { pause } from "../common/retry.ts";
 import { openTail, type TailPosition } from "./follower.ts";
 import { recordsOf } from "./reader.ts";
+import { TailPacker } from "./tail-packer.ts";
 
 interface Reader {
   /** The position after `frames`. */
@@ -35,8 +36,7 @@ const firstFrameMaxMs = 3_000;
 export class SharedTails {
   readonly #client: TailraceClient;
   readonly #readers = new Set<Reader>();
-  /** The default of `tail_max_streams`. A node with a lower limit reports that limit in its error. */
-  #streamsMax = 100;
+  readonly #packer = new TailPacker();
   #calls = new AbortController();
   /** Resolves when the open calls may be replaced. */
   #replaceable: Promise<unknown> = Promise.resolve();
@@ -92,17 +92,14 @@ export class SharedTails {
 
   /** For each call, for each of its streams, the readers. The first reader of a stream is the furthest behind. */
   #plan(): Reader[][][] {
-    const calls: Map<string, Reader[]>[] = [];
+    const streams: Record<string, { stream: string; readers: Reader[] }> = {};
     for (const reader of [...this.#readers].sort((a, b) => a.position.next - b.position.next)) {
       const { stream, streamId } = reader.position;
-      // A call can have each name only once.
-      const shared = calls.map((call) => call.get(stream)).find((each) => each?.[0]?.position.streamId === streamId);
-      const call = calls.find((each) => each.size < this.#streamsMax && !each.has(stream));
-      if (shared) shared.push(reader);
-      else if (call) call.set(stream, [reader]);
-      else calls.push(new Map([[stream, [reader]]]));
+      const key = `${streamId} ${stream}`;
+      streams[key] ??= { stream, readers: [] };
+      streams[key].readers.push(reader);
     }
-    return calls.map((call) => [...call.values()]);
+    return this.#packer.pack(Object.values(streams)).map((call) => call.map(({ readers }) => readers));
   }
 
   /** Never rejects. */
@@ -122,12 +119,10 @@ export class SharedTails {
     }
     begun.abort();
     if (signal.aborted) return;
-    const { stream, limit } = (error !== undefined && toRequestError(error).detail) || {};
-    const culprit = firsts.find(({ position }) => position.stream === stream);
-    if (limit?.name === "tail_max_streams" && streams.length > limit.value) {
-      this.#streamsMax = Number(limit.value);
-      ended = [];
-    } else if (culprit) ended = [culprit];
+    const detail = error === undefined ? undefined : toRequestError(error).detail;
+    const culprit = firsts.find(({ position }) => position.stream === detail?.stream);
+    if (this.#packer.adoptLimit(streams, detail)) ended = [];
+    else if (culprit) ended = [culprit];
     for (const reader of ended) this.#end(reader, error);
     this.#reopen();
   }

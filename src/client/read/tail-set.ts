@@ -24,6 +24,7 @@ import {
 import { backoffMs, pause, silenceMaxMs, Watchdog } from "../common/retry.ts";
 import { partOf } from "./follower.ts";
 import { atOffset, noDigest, type ReadPart, type StartPosition } from "./reader.ts";
+import { TailPacker } from "./tail-packer.ts";
 
 export interface PartOfStream extends ReadPart {
   readonly stream: string;
@@ -82,14 +83,12 @@ interface OpenTail {
   requestedAtMs: number;
 }
 
-/** The default of `tail_max_streams`. A node with a lower limit reports that limit in its error. */
-const defaultTailMaxStreams = 100;
 /** Maximum number of records that `catchUp` reads from one stream before the others get their turn. */
 const turnMaxRecords = 10_000;
 
 export class TailSet {
   tailsMax: number;
-  tailMaxStreams: number = defaultTailMaxStreams;
+  readonly packer: TailPacker = new TailPacker();
   readonly #client: TailraceClient;
   readonly #options: TailSetOptions;
   readonly #tails = new Set<OpenTail>();
@@ -118,7 +117,7 @@ export class TailSet {
   /** Opens tails for the most recently active streams, and replaces tails that have failed or fallen silent. */
   assign(positions: readonly StreamPosition[]): void {
     this.#positions = positions;
-    const size = this.tailMaxStreams;
+    const size = this.packer.streamsMax;
     const chosen = positions
       .filter(({ isListed, isChosen, hasEnded }) => (isListed || isChosen) && !hasEnded)
       .sort((a, b) => b.activeAtMs - a.activeAtMs)
@@ -144,7 +143,7 @@ export class TailSet {
       if (isIsolated(position)) this.#begin([position]);
       else shared.push(position);
     }
-    while (shared.length > 0) this.#begin(shared.splice(0, size));
+    for (const call of this.packer.pack(shared)) this.#begin(call);
   }
 
   /** Yields the parts from the open tails until `due` settles. @throws {RequestError} */
@@ -215,11 +214,8 @@ export class TailSet {
 
   /** Changes the positions so that the next call doesn't fail in the same way. Returns false if no change helps. */
   #adapt(positions: readonly StreamPosition[], failure: RequestError): boolean {
-    const { stream, limit, logStart = 0n } = failure.detail ?? {};
-    if (limit?.name === "tail_max_streams" && positions.length > limit.value) {
-      this.tailMaxStreams = Number(limit.value);
-      return true;
-    }
+    if (this.packer.adoptLimit(positions, failure.detail)) return true;
+    const { stream, logStart = 0n } = failure.detail ?? {};
     const position = positions.find((each) => each.stream === stream);
     if (position === undefined) return false;
     if (isDeletion(failure)) this.#drop(position, "deleted");

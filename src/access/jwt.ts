@@ -140,9 +140,8 @@ export class JwtVerifier {
       throw malformed(`is longer than the limit token_max_length of ${tokenMaxLength}`, fewerClaims);
     }
     const digest = hash("sha256", token, "base64url");
-    const cached = this.#cache.get(digest);
-    const isCurrent = cached !== undefined && cached.keys === cached.keySet.usable;
-    if (isCurrent && cached.verified.expiresAtMicros > this.#clock.nowMicros()) return cached.verified;
+    const cached = this.#cached(digest);
+    if (cached !== undefined) return cached;
     const header = this.#readHeader(token);
     // The claim is not verified yet, but only a key of the issuer that it names can verify the token.
     const keySet = this.#keySetFor(claimedIssuer(token));
@@ -162,6 +161,17 @@ export class JwtVerifier {
       if (error.reason === "unknown_key" && keySet.status.failure !== undefined) throw unavailable();
       throw error;
     }
+  }
+
+  /** Whether `verify` would accept the token without a wait. */
+  isCached(token: string): boolean {
+    return this.#cached(hash("sha256", token, "base64url")) !== undefined;
+  }
+
+  #cached(digest: string): VerifiedToken | undefined {
+    const cached = this.#cache.get(digest);
+    const isCurrent = cached !== undefined && cached.keys === cached.keySet.usable;
+    return isCurrent && cached.verified.expiresAtMicros > this.#clock.nowMicros() ? cached.verified : undefined;
   }
 
   /** Whether the key that signed a subject's token is in its issuer's key set. `unknown` without a current set. */

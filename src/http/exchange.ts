@@ -87,6 +87,9 @@ export interface ExchangeOptions {
 const lingerMaxMs = 30_000;
 const lingerIdleMs = 5_000;
 
+/** One read of a socket on Bun. The other runtimes buffer less of an unread body. */
+const bufferedMaxBytes = 512 << 10;
+
 /** Large responses are written in pieces, to distinguish a client that reads slowly from one that reads nothing. */
 const pieceMaxBytes = 64 << 10;
 /**
@@ -134,6 +137,8 @@ export abstract class Exchange {
   blockedSinceMs: number | undefined;
   /** Is told the size of each write that the client blocks, and 0 when that write is complete. */
   unsent: { count(exchange: Exchange, bytes: number): void } | undefined;
+  /** Is told the size of each chunk by which `unreadBytes` grows. */
+  onUnread: ((bytes: number) => void) | undefined;
   /** The client has too many connections. */
   isExcess = false;
   /** The client bypassed the trusted proxies: it connected without TLS, which only those proxies may do. */
@@ -215,6 +220,12 @@ export abstract class Exchange {
     let bytes = this.url.length;
     for (const name in headers) bytes += name.length + String(headers[name]).length;
     return bytes;
+  }
+
+  /** The memory of a body that has no reader yet. By default, the most that the runtime may buffer. */
+  get unreadBytes(): number {
+    if (this.header("transfer-encoding") !== undefined) return bufferedMaxBytes;
+    return Math.min(Number(this.header("content-length")) || 0, bufferedMaxBytes);
   }
 
   get isHttp2(): boolean {

@@ -82,6 +82,10 @@ export class Http2Exchange extends Exchange implements CallEvents {
     return this.#request.bytes;
   }
 
+  override get unreadBytes(): number {
+    return this.#unread.reduce((sum, { length }) => sum + length, 0);
+  }
+
   get isReceived(): boolean {
     return this.#isReceived;
   }
@@ -117,6 +121,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
 
   onData(bytes: Uint8Array): void {
     addChunk(this.#unread, bytes);
+    this.onUnread?.(bytes.length);
     this.#deliver();
   }
 

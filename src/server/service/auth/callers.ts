@@ -28,7 +28,7 @@ export type Credentials = Pick<Exchange, "certificate" | "header" | "isForwarded
   Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection">>;
 
 /** A request that waits for admission. */
-export type Arrival = Channel & Credentials;
+export type Arrival = Channel & Credentials & Pick<Exchange, "unreadBytes" | "onUnread">;
 
 export interface CallersOptions {
   readonly clock: Clock;
@@ -73,6 +73,11 @@ export class Callers {
   /** The caller of a request, whether or not it was admitted. Undefined if authentication failed. */
   identified(request: Credentials): Caller | undefined {
     return this.#admitted.get(request) ?? this.#blocked.get(request);
+  }
+
+  /** Whether an `authorization` header has a JWT that needs no new check. */
+  isVerified(header: string): boolean {
+    return this.#options.tokens?.isCached(bearerScheme.exec(header)?.[1] ?? "") === true;
   }
 
   /** Whether a request was not admitted. Such a client must learn nothing about the node. */

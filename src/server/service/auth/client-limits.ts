@@ -62,6 +62,9 @@ export class ClientLimits {
   readonly #networks = new RecentValues<string>(clientsMax);
   readonly #callsMaxBytes: number;
   #callsBytes = 0;
+  /** The part of `#callsBytes` that waits for the check of a token: in total, and by network. */
+  #uncheckedBytes = 0;
+  readonly #unchecked = new Map<string, number>();
 
   constructor({ limits, callsMaxBytes, clock, callers, proxies }: ClientLimitsOptions) {
     this.#limits = limits;
@@ -222,13 +225,58 @@ export class ClientLimits {
       this.#failedLogins.accepted(login);
       serve();
     };
-    this.#callers.admit(channel, isByCertificate ? serve : accepted, (error) => {
+    const failed = (error: unknown) => {
       // Internal errors count as failed logins too, so that a client can't trigger them at an unlimited rate.
       const isFailed =
         !(error instanceof TailraceError) || error.reason === "unauthenticated" || error.reason === "denied";
       const failedWaitMs = isFailed ? this.#failedLogins.failed(login) : 0;
       reject(failedWaitMs === 0 ? error : this.#error("clientRequestsMaxPerS", failedWaitMs));
-    });
+    };
+    if (token === undefined) this.#callers.admit(channel, isByCertificate ? serve : accepted, failed);
+    else if (this.#mayWait(network) || this.#callers.isVerified(token))
+      this.#checkToken(channel, network, accepted, failed);
+    else reject(this.#noMemory());
+  }
+
+  /**
+   * Counts a request while its token is checked, which may take seconds if a key set must be fetched. The check keeps
+   * the request in memory even if its client disconnects.
+   */
+  #checkToken(channel: Arrival, network: string, serve: () => void, reject: (error: unknown) => void): void {
+    let heldBytes = 0;
+    const hold = (bytes: number) => {
+      heldBytes += bytes;
+      this.#callsBytes += bytes;
+      this.#uncheckedBytes += bytes;
+      const networkBytes = (this.#unchecked.get(network) ?? 0) + bytes;
+      if (networkBytes === 0) this.#unchecked.delete(network);
+      else this.#unchecked.set(network, networkBytes);
+    };
+    const decide = (outcome: () => void) => {
+      if (channel.onUnread === undefined) return;
+      channel.onUnread = undefined;
+      outcome();
+    };
+    const checked = (outcome: () => void) => {
+      hold(-heldBytes);
+      decide(outcome);
+    };
+    hold(callBytes + channel.headBytes + channel.unreadBytes);
+    channel.onUnread = (bytes) => {
+      hold(bytes);
+      if (!this.#mayWait(network)) decide(() => reject(this.#noMemory()));
+    };
+    this.#callers.admit(
+      channel,
+      () => checked(serve),
+      (error) => checked(() => reject(error)),
+    );
+  }
+
+  /** Anyone can send a token, so unchecked requests get at most half of the memory for calls. */
+  #mayWait(network: string): boolean {
+    const freeBytes = Math.min(this.#callsMaxBytes / 2 - this.#uncheckedBytes, this.#callsMaxBytes - this.#callsBytes);
+    return isWithinShare(this.#unchecked.get(network) ?? 0, freeBytes);
   }
 
   #byAddress(address: string): ClientUsage {

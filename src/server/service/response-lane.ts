@@ -17,7 +17,8 @@ interface Waiting {
 /**
  * One budget for responses, and the reads that wait for it.
  * - Each client gets its share. Its reads start in order of arrival, and waiting clients take turns.
- * - While reads wait, responses that their clients have stopped reading are broken off.
+ * - While reads wait, responses that their clients have stopped reading are broken off. Every second time, the newest
+ *   client gets the next turn: the queue before it may be a burst of clients that will all stall.
  */
 export class ResponseLane {
   readonly #maxBytes: number;
@@ -25,8 +26,9 @@ export class ResponseLane {
   readonly #held = new Map<Call, number>();
   readonly #clientBytes = new Map<string, number>();
   /** Waiting reads of each client in order of arrival. The first client has the next turn. */
-  readonly #waiting = new Map<string, Set<Waiting>>();
+  #waiting = new Map<string, Set<Waiting>>();
   #bytes = 0;
+  #brokenOff = 0;
   #stallCheck: Timer | undefined;
 
   constructor(maxBytes: number, clock: Clock) {
@@ -134,9 +136,17 @@ export class ResponseLane {
       const blockedMs = ({ channel }: Call) => nowMs - (channel.blockedSinceMs ?? nowMs);
       const stalled = [...this.#held.keys()].filter((call) => blockedMs(call) >= stalledAfterMs);
       stalled.sort((a, b) => this.heldBy(b) * blockedMs(b) - this.heldBy(a) * blockedMs(a));
-      for (const call of stalled) if (this.#isWanted(call.clientName, blockedMs(call))) call.channel.breakOff();
+      for (const call of stalled) if (this.#isWanted(call.clientName, blockedMs(call))) this.#breakOff(call);
       if (this.#waiting.size > 0) this.#watchStalls();
     });
+  }
+
+  #breakOff({ channel }: Call): void {
+    if (this.#brokenOff++ % 2 === 1) {
+      const newest = [...this.#waiting].findLast(([name]) => !this.#clientBytes.has(name));
+      if (newest !== undefined) this.#waiting = new Map([newest, ...this.#waiting]);
+    }
+    channel.breakOff();
   }
 
   /** A client that holds more than this one is waiting because of its own responses. */

@@ -143,3 +143,12 @@ test("a reader gets time for the megabytes that its socket has accepted", async 
   await clock.pass(2_000);
   assert.deepEqual(await held("waiting"), [4]);
 });
+
+test("the memory of stalled responses goes to the oldest and the newest waiting client in turn", async () => {
+  const { clock, read, held } = newMemory(8);
+  for (const client of ["a", "b"]) read(client, 4).stall();
+  for (let user = 0; user < 300; user++) read(`user ${user}`, 4);
+  read("newest", 4);
+  await clock.pass(10_000);
+  assert.deepEqual(await held("user 0", "user 1", "newest"), [4, 0, 4]);
+});

@@ -1,6 +1,7 @@
 /**
  * Finds the nodes that this node can't reach directly. Gossip doesn't tell: it probes through third nodes too.
- * A node is pinged only while readers depend on it, and at the same rate for any number of streams.
+ * A node is pinged each second while readers depend on it, for any number of streams. The other nodes get occasional
+ * pings, so that a broken link is known before the first read.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
@@ -8,6 +9,7 @@ import type { Clock, Timer } from "../host/clock.ts";
 /** A node counts as stale after this long without contact with a leader. An election takes less. */
 export const staleAfterMs = 5_000;
 const pingIntervalMs = 1_000;
+const scanIntervalMs = 5_000;
 /** The pings of a node end this long after the last question about it. */
 const pingForMs = 60_000;
 /** A single ping may also fail because this process has stalled. */
@@ -17,6 +19,8 @@ export interface ContactsOptions {
   readonly clock: Clock;
   /** Resolves within a few seconds, with whether the node has responded. */
   readonly ping: (node: string) => Promise<boolean>;
+  /** The other nodes that gossip takes to be alive. */
+  readonly alive: () => readonly string[];
   /** Called when a silent node responds again. */
   readonly regained: (node: string) => void;
 }
@@ -31,19 +35,25 @@ interface Contact {
 export class Contacts {
   readonly #options: ContactsOptions;
   readonly #contacts = new Map<string, Contact>();
+  #aliveAtScan: readonly string[] | undefined;
+  #scanTimer: Timer | undefined;
   #isStopped = false;
 
   constructor(options: ContactsOptions) {
     this.#options = options;
+    this.#scanLater();
   }
 
-  /** Whether a node has not responded for `staleAfterMs`. The first call starts the pings. */
+  /** Whether a node has not responded for `staleAfterMs`. The first call starts the frequent pings. */
   isSilent(node: string): boolean {
     const nowMs = this.#options.clock.monotonicMs();
-    const contact = this.#contacts.get(node);
+    let contact = this.#contacts.get(node);
     if (contact === undefined) {
-      this.#pingLater(node, { askedAtMs: nowMs, heardAtMs: nowMs, failures: 0 });
-      return false;
+      const isDown = this.#aliveAtScan?.includes(node) === false && !this.#options.alive().includes(node);
+      contact = isDown
+        ? { askedAtMs: nowMs, heardAtMs: nowMs - staleAfterMs, failures: failuresMin }
+        : { askedAtMs: nowMs, heardAtMs: nowMs, failures: 0 };
+      this.#pingLater(node, contact);
     }
     contact.askedAtMs = nowMs;
     return isSilentAt(contact, nowMs);
@@ -61,12 +71,29 @@ export class Contacts {
 
   stop(): void {
     this.#isStopped = true;
+    this.#scanTimer?.cancel();
     for (const { timer } of this.#contacts.values()) timer?.cancel();
   }
 
-  #pingLater(node: string, contact: Contact): void {
+  #scanLater(): void {
+    this.#scanTimer = this.#options.clock.after(scanIntervalMs, () => {
+      this.#aliveAtScan = this.#options.alive();
+      for (const node of this.#aliveAtScan) if (!this.#contacts.has(node)) void this.#pingOnce(node);
+      this.#scanLater();
+    });
+  }
+
+  async #pingOnce(node: string): Promise<void> {
     const { clock, ping } = this.#options;
-    if (this.#isStopped || clock.monotonicMs() >= contact.askedAtMs + pingForMs) {
+    const heardAtMs = clock.monotonicMs();
+    if ((await ping(node).catch(() => false)) || this.#contacts.has(node)) return;
+    this.#pingLater(node, { askedAtMs: Number.NEGATIVE_INFINITY, heardAtMs, failures: 1 });
+  }
+
+  #pingLater(node: string, contact: Contact): void {
+    const { clock, ping, alive } = this.#options;
+    const isLinkFailing = contact.failures > 0 && alive().includes(node);
+    if (this.#isStopped || (!isLinkFailing && clock.monotonicMs() >= contact.askedAtMs + pingForMs)) {
       this.#contacts.delete(node);
       return;
     }

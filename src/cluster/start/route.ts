@@ -53,6 +53,11 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     clock: systemClock,
     // Any response will do. This question waits longer than the one for health, which a far node may miss.
     ping: async (peer) => (await others.ask(peer, (to) => askWhetherReads(to, peer, "many_streams"))) !== undefined,
+    alive: () =>
+      others
+        .mayBeUp()
+        .map(({ id }) => id)
+        .filter((peer) => membership.isAlive(peer)),
     regained: (peer) => sweep.regained(peer),
   });
   disposal.defer("streams", () => contacts.stop());

@@ -52,11 +52,12 @@ export class Router {
     const { clock } = driver.options;
     const sweep = this.#startSweep();
     const ping = async (node: string) => (await this.#reach(node)) !== undefined;
+    const alive = () => world.nodes.map(({ id }) => id).filter((node) => node !== self && this.#processOf(node));
     this.streams = new ClusterStreams({
       local,
       limits,
       clock,
-      contacts: new Contacts({ clock, ping, regained: (node) => sweep.regained(node) }),
+      contacts: new Contacts({ clock, ping, alive, regained: (node) => sweep.regained(node) }),
       createOnAppend: false,
       holders: (group) => [
         ...new Set([...local.catalogue.nodesOf(group), ...(driver.group(group)?.voters ?? []).map(nodeOf)]),

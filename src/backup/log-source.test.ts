@@ -33,3 +33,17 @@ test("a wait for the archive is announced once, and its error names the cause an
   await Promise.all([1, 2].map((index) => assert.rejects(source.positionAt(range, index), message)));
   assert.deepEqual(notices, [`Waiting for the cluster's archive, for about a minute: ${why}.`]);
 });
+
+test("a wait for a leader is announced once", async () => {
+  let calls = 0;
+  const readLog = async () => {
+    const [code, reason] =
+      ++calls <= 2 ? [Code.Unavailable, Reason.NOT_READY] : [Code.NotFound, Reason.STREAM_NOT_FOUND];
+    throw new RequestError("refused", code, "no majority", create(ErrorDetailSchema, { reason }));
+  };
+  const notices: string[] = [];
+  await new LogSource({ streams: { readLog } } as unknown as NodeClient, (text) => notices.push(text)).rangeOf(
+    "orders",
+  );
+  assert.deepEqual(notices, ['Waiting for a leader of "orders", for about a minute: no majority.']);
+});

@@ -58,7 +58,7 @@ export class NoLeaderError extends CommandError {
 export class LogSource {
   readonly #client: NodeClient;
   readonly #notify: (message: string) => void;
-  /** The running requests that the archive has delayed. They share one notice. */
+  /** The running requests that wait for the archive or a leader. They share one notice. */
   readonly #delayed = new Set<Request>();
 
   constructor(client: NodeClient, notify: (message: string) => void) {
@@ -139,7 +139,7 @@ export class LogSource {
   }
 
   async #readLog(request: Request, { isPatient, isArchived }: { isPatient: boolean; isArchived?: boolean }) {
-    const call = () => this.#call(request, isPatient ? answerMaxMs : probeMaxMs);
+    const call = () => this.#call(request, isPatient);
     for (let failedTries = 0; ; failedTries++) {
       try {
         return await (isPatient ? whenAnswered(call) : whenAdmitted(call));
@@ -161,14 +161,14 @@ export class LogSource {
     }
   }
 
-  async #call(request: Request, timeoutMs: number) {
+  async #call(request: Request, isPatient: boolean) {
     try {
-      return await this.#client.streams.readLog(request, { timeoutMs });
+      return await this.#client.streams.readLog(request, { timeoutMs: isPatient ? answerMaxMs : probeMaxMs });
     } catch (error) {
-      const { isPassing, detail, message } = toRequestError(error);
-      if (isPassing && detail?.needsArchive) {
-        if (this.#delayed.size === 0)
-          this.#notify(`Waiting for the cluster's archive, for about a minute: ${message}.`);
+      const { isPassing, reason, detail, message } = toRequestError(error);
+      if (isPassing && (detail?.needsArchive || (isPatient && reason === "NOT_READY"))) {
+        const what = detail?.needsArchive ? "the cluster's archive" : `a leader of "${request.name}"`;
+        if (this.#delayed.size === 0) this.#notify(`Waiting for ${what}, for about a minute: ${message}.`);
         this.#delayed.add(request);
       }
       throw error;

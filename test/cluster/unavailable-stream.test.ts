@@ -33,7 +33,9 @@ test("a tail opens without an unavailable stream, names it, and reads it later",
 
     const abort = new AbortController();
     const command = startCli(url, ["tail", "s/*"]);
+    const read = startCli(cluster.urls.join(), ["read", "s/lost"]);
     try {
+      await until(() => read.stderr().includes('still waiting for stream "s/lost"'));
       const { status, body } = await fetch(both, { signal: abort.signal });
       assert.equal(status, 200);
       let events = "";
@@ -49,6 +51,7 @@ test("a tail opens without an unavailable stream, names it, and reads it later",
       await until(() => events.includes("in s/lost") && command.stderr().includes('"s/lost" is current again'));
     } finally {
       abort.abort();
+      read.kill("SIGKILL");
       command.kill("SIGKILL");
     }
   });

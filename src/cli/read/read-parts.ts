@@ -16,6 +16,7 @@ import {
 } from "../../client/index.ts";
 import type { Connection } from "../common/connection.ts";
 import { connectionNotices, noticeIfStale } from "../common/connection-notices.ts";
+import { notice } from "../common/notice.ts";
 
 /** The records that the command prints. */
 export interface ReadRange extends Freshness {
@@ -43,6 +44,8 @@ const untilGraceMs = 1_000;
  * How often the wall clock is checked. One timer won't do: the clock may be adjusted, and timers can't wait for months.
  */
 const clockCheckMs = 60_000;
+/** Longer than a node waits for a leader. The read then tries the other nodes, and each waits as long. */
+const slowNoticeMs = 6_000;
 
 /**
  * Yields the batches from the start of the range on, grouped into parts. May yield records beyond the end of the range.
@@ -86,7 +89,11 @@ function withNotices(client: TailraceClient): TailraceClient {
   const notices = connectionNotices();
   let state: "new" | "connected" | "lost" = "new";
   let isStale = false;
+  let isFirst = true;
   const read: TailraceClient["log"]["read"] = async (request, options) => {
+    const slow = `still waiting for stream "${request.stream}". "tailrace cluster status" shows whether it has a leader.`;
+    const timer = isFirst && !request.waitMs ? setTimeout(() => notice(slow), slowNoticeMs) : undefined;
+    isFirst = false;
     try {
       const response = await client.log.read(request, options);
       if (state === "lost") notices.onReconnected(Number(request.start?.at?.value));
@@ -101,6 +108,8 @@ function withNotices(client: TailraceClient): TailraceClient {
         notices.onDisconnected(failure);
       }
       throw error;
+    } finally {
+      clearTimeout(timer);
     }
   };
   return { ...client, log: { ...client.log, read } };

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readRetryAfter, retryAfterMaxMs } from "./errors.ts";
+import { readRetryAfter, retryAfterMaxMs, toRequestError } from "./errors.ts";
 
 test("readRetryAfter() takes seconds and dates, up to a limit", () => {
   const nowMs = Date.parse("2026-05-01T12:00:00Z");
@@ -16,4 +16,12 @@ test("readRetryAfter() takes seconds and dates, up to a limit", () => {
     ["Sat, 02 May 2026 12:00:00 GMT", retryAfterMaxMs],
   ];
   for (const [text, waitMs] of cases) assert.equal(readRetryAfter(text, nowMs), waitMs, text);
+});
+
+test("the error of a broken response says what failed, and what to do", () => {
+  for (const word of ["aborted", "terminated"]) {
+    const { kind, message, todo } = toRequestError(new Error(word));
+    assert.deepEqual([kind, message], ["lost", `the connection broke (${word})`]);
+    assert.match(todo, /Check the node/);
+  }
 });

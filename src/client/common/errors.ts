@@ -71,6 +71,7 @@ export class RequestError extends Error {
     if (this.detail !== undefined) return this.detail.todo;
     if (tlsProblem(this) !== undefined) return "Check the URL's scheme, and the certificates passed to http2()";
     if (isTokenFailure(this)) return "Make the token function return a token";
+    if (this.kind === "lost") return "Check the node, the network, and whether this process is overloaded";
     const isDown = this.kind === "unreachable" && this.code === Code.Unavailable;
     return isDown ? "Start the node, or check its address" : "";
   }
@@ -292,7 +293,8 @@ export function toRequestError(error: unknown, signal?: AbortSignal): RequestErr
     return Object.assign(new RequestError("refused", code, rawMessage), { digest: connectError.digest });
   }
   const isBroken = brokenCodes.includes(code) || isWithoutMessage(connectError);
-  const message = rawMessage.startsWith("http/2 stream closed") ? `the connection broke (${rawMessage})` : rawMessage;
+  // The runtimes' own words don't say what has failed.
+  const message = rawMessage.replace(/^(http\/2 stream closed.*|aborted|terminated)$/, "the connection broke ($1)");
   return new RequestError(isBroken ? "lost" : "refused", code, message, undefined, error);
 }
 

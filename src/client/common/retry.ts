@@ -96,6 +96,9 @@ export function unref(timer: unknown): void {
 /** After this time without a frame, the connection counts as dead. Nodes send a frame at least every 5 s. */
 export const silenceMaxMs = 15_000;
 
+/** A timer that is this late shows that the process has stalled. Responses may then be waiting unread. */
+export const stallMinMs = 1_000;
+
 /** Ends a call that receives nothing for too long. */
 export class Watchdog {
   readonly #abort = new AbortController();
@@ -113,7 +116,12 @@ export class Watchdog {
   /** Restarts the timer. */
   reset(): void {
     this.rest();
-    this.#timer = setTimeout(() => this.#abort.abort(new SilenceError(this.#maxMs)), this.#maxMs);
+    const stalledAtMs = Date.now() + this.#maxMs + stallMinMs;
+    const expire = () => this.#abort.abort(new SilenceError(this.#maxMs));
+    this.#timer = setTimeout(() => {
+      if (Date.now() < stalledAtMs) expire();
+      else this.#timer = setTimeout(expire, stallMinMs);
+    }, this.#maxMs);
   }
 
   /** Stops the timer until the next `reset`. */

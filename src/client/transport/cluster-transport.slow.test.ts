@@ -10,6 +10,7 @@ import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { once } from "../common/client.ts";
 import { Watchdog } from "../common/retry.ts";
 import { connect, NotConnectedError } from "../index.ts";
+import { createFetchTransport } from "./fetch-transport.ts";
 
 /** Fake nodes without a network. Each call that reaches a node is recorded, such as "a Append". */
 class FakeCluster {
@@ -537,5 +538,51 @@ test("a tail leaves each node only once for one stale stream, and continues with
     assert.deepEqual({ tails, stale }, { tails: ["http://a", "http://b", "http://a"], stale: ["s/1"] });
   } finally {
     Date.now = now;
+  }
+});
+
+/** Begins a read at a node that never answers, and is then missing from a burst of lists. */
+async function readAtUnlistedNode() {
+  const checks: (() => void)[] = [];
+  const post = (url: string) =>
+    new Promise<never>((_, reject) => {
+      if (url.endsWith("GetServers")) checks.push(() => reject(new ConnectError("late", Code.DeadlineExceeded)));
+    });
+  let isListed = true;
+  const client = connect("http://a", {
+    transport: (baseUrl) => createFetchTransport({ baseUrl, post }),
+    picker: "configured",
+    async *resolver() {
+      yield [{ url: "http://a" }];
+      for (let lists = 0; lists < 20; lists++) yield [];
+      isListed = false;
+    },
+  });
+  const read = client.stream("s").read().next();
+  await until(() => !isListed);
+  return { client, read, checks };
+}
+
+test("an unlisted node has one check at a time, whose timeout ends its calls with the reason", async () => {
+  const { client, read, checks } = await readAtUnlistedNode();
+  await using _ = client;
+  assert.equal(checks.length, 1);
+  checks[0]?.();
+  await assert.rejects(read, { kind: "lost", message: "http://a has stopped responding" });
+});
+
+test("timeouts that pass while the process is stalled end no calls", async () => {
+  const { client, checks } = await readAtUnlistedNode();
+  await using _ = client;
+  const watchdog = new Watchdog(new AbortController().signal, 1);
+  const { now } = Date;
+  Date.now = () => now() + 20_000;
+  try {
+    checks[0]?.();
+    await new Promise((resolve) => setTimeout(resolve, 1));
+    assert.deepEqual([client.connection.state, watchdog.signal.aborted], ["connecting", false]);
+  } finally {
+    Date.now = now;
+    watchdog.end();
   }
 });

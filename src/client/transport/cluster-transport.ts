@@ -12,7 +12,7 @@
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { Code, type Transport } from "@connectrpc/connect";
+import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
 import { Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import {
@@ -24,7 +24,7 @@ import {
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { createClient, once, type TailraceClient } from "../common/client.ts";
 import { isCopyFailure, type RequestError, stalenessOf, toRequestError } from "../common/errors.ts";
-import { pause, unref } from "../common/retry.ts";
+import { pause, stallMinMs, unref } from "../common/retry.ts";
 import { isWorkerd, type SharedAbort } from "../common/sharing.ts";
 import type { PickedCall, Picker, ReachableNode } from "./picker.ts";
 import { checkMaxMs, type FoundNode, identityAt, type Resolver } from "./resolver.ts";
@@ -472,10 +472,11 @@ export class ClusterTransport implements Transport {
       }
       // Keep an unlisted node for a while: it may be restarting, or be partitioned from the node that sent the list. If
       // all listed nodes fail, it is the only way back to the cluster.
+      const isBeingChecked = node.forgetAtMs > 0 && node.checkAtMs === Number.POSITIVE_INFINITY;
       node.forgetAtMs ||= Date.now() + unlistedMaxAgeMs;
       const isStale = Date.now() > node.forgetAtMs || this.#nodes.size > nodesMax;
       if (isStale && !node.isUp && !node.isConfigured) this.#nodes.delete(url);
-      else {
+      else if (!isBeingChecked) {
         node.isUp = false;
         node.checkAtMs = 0;
         void this.#check(node, unlistedCheckMaxMs);
@@ -490,7 +491,7 @@ export class ClusterTransport implements Transport {
 
   /**
    * Checks the identity of a node that is not known to be reachable. If the check times out, the node's open calls are
-   * aborted, because they would hang forever.
+   * aborted, because they would hang forever. A timeout during a stall of this process says nothing about them.
    */
   async #check(node: Node, maxMs = checkMaxMs): Promise<void> {
     const beginMs = Date.now();
@@ -499,7 +500,8 @@ export class ClusterTransport implements Transport {
     node.checkAtMs = isWorkerd ? beginMs + resolveSoonMs : Number.POSITIVE_INFINITY;
     let delayMs = 0;
     try {
-      const identity = await identityAt(node.client, signal, maxMs);
+      // Node warns of a leak if more than ten checks listen to one signal.
+      const identity = await identityAt(node.client, AbortSignal.any([signal]), maxMs);
       node.isUp = identity !== undefined;
       const isRight = node.isUp && identity === (node.found?.identity ?? identity);
       node.latencyMs = isRight ? Date.now() - beginMs : Number.NaN;
@@ -514,7 +516,8 @@ export class ClusterTransport implements Transport {
         // proxy that doesn't forward this particular request.
         if ((error as RequestError).code === Code.DeadlineExceeded) {
           node.transport = this.#options.transportOf(node.url);
-          for (const call of node.calls) call.abort();
+          const why = new ConnectError(`${node.url} has stopped responding`, Code.Canceled);
+          if (Date.now() < beginMs + maxMs + stallMinMs) for (const call of node.calls) call.abort(why);
         }
       }
     }

@@ -366,6 +366,7 @@ class Frames {
 
 /** Converts any failure to a ConnectError, including an abort by the caller's signal or the deadline. */
 export function failureOf(error: unknown, signal: AbortSignal): ConnectError {
+  if (signal.reason instanceof ConnectError) return signal.reason;
   if (signal.aborted) {
     const isLate = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
     const code = isLate ? Code.DeadlineExceeded : Code.Canceled;

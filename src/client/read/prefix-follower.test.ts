@@ -197,3 +197,38 @@ test("a follower waits for a node that is starting", async () => {
   const { value } = await connect("http://a", { transport }).stream("s").read({ follow: true }).next();
   assert.equal(value?.offset, 0);
 });
+
+const oneRecord = { case: "batch", value: { recordCount: 1, payload: Uint8Array.of(0x0a, 0) } } as const;
+const never = new Promise<never>(() => {});
+
+test("a lost tail is opened again while a listing waits for a stream without a leader", async () => {
+  let [lists, tails] = [0, 0];
+  const transport = createRouterTransport(({ service }) => {
+    service(StreamService, { listStreams: () => (lists++ === 0 ? { streams: [{ name: "a/x", id: 1n }] } : never) });
+    service(LogService, {
+      tail: async function* () {
+        yield { frame: { case: "heartbeat", value: {} } };
+        if (tails++ === 0) throw new ConnectError("read ECONNRESET", Code.Aborted);
+        yield { frame: oneRecord };
+      },
+    });
+  });
+  await using client = connect("http://a", { transport });
+  assert.equal((await client.follow("a/").next()).value?.stream, "a/x");
+});
+
+test("streams that fit into the tails are not read by a call that waits for all of them", async () => {
+  const transport = createRouterTransport(({ service }) => {
+    service(StreamService, {
+      listStreams: () => ({ streams: [1n, 2n].map((id) => ({ name: `a/${id}`, id, highWatermark: 1n })) }),
+    });
+    service(LogService, {
+      tail: async function* ({ streams }) {
+        if (streams[0]?.endOffset !== undefined) await never;
+        yield { stream: 1, frame: oneRecord };
+      },
+    });
+  });
+  await using client = connect("http://a", { transport });
+  assert.equal((await client.follow("a/").next()).value?.stream, "a/2");
+});

@@ -216,7 +216,7 @@ export class PrefixFollower {
     const restMs = Math.min(wantedRestMs, Math.max(listPauseMaxMs, listPauseMaxMsPerStream * this.#positions.size));
     const earliestMs = Date.now() + restMs;
     const endMs = Date.now() + Math.max(roundMs, restMs);
-    while (tails.isLimited) {
+    while (!tails.canServe(this.#positions.size)) {
       const behind = this.#takeBehind();
       if (behind.length === 0) break;
       yield* tails.catchUp(behind);

@@ -7,7 +7,7 @@ import type { Appended } from "../append/outbox.ts";
 import { checkWhole, timestampOf } from "../common/arguments.ts";
 import type { NodeClient } from "../common/client.ts";
 import type { Codec } from "../common/codec.ts";
-import { checkOpen, isTokenFailure, toRequestError } from "../common/errors.ts";
+import { checkOpen, isTokenFailure, type RequestError, toRequestError } from "../common/errors.ts";
 import { backoffMs, pause } from "../common/retry.ts";
 import type { PendingWork, SharedAbort } from "../common/sharing.ts";
 import type { Token } from "../common/token.ts";
@@ -44,6 +44,8 @@ export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
   readonly follow?: boolean | undefined;
   /** Called when the loop has processed the records that existed when it began, and again after each reconnection. */
   readonly onCaughtUp?: (() => unknown) | undefined;
+  /** With `follow`: called with an error when the stream turns stale or unavailable, and without one when it is current again. */
+  readonly onStaleness?: ((why: RequestError | undefined) => unknown) | undefined;
   /** The result of an append. Reading waits until that append's records can be read. */
   readonly after?: Pick<Appended, "nextOffset"> | undefined;
   /** Return all records that were acknowledged to any client before the read began. */
@@ -156,13 +158,20 @@ async function* partsOf(
   const { linearizable, after, ifDeleted, limit, onCaughtUp } = options;
   // Without a token, assume that there is a new credential: the transport may have reloaded a client certificate.
   const hasNewCredential = () => token?.isRenewable ?? true;
+  let isStale = false;
+  const onStaleness = (why: RequestError | undefined) => {
+    // An error of the listener must not pass for a failure of the call.
+    if (isStale === !why) Promise.resolve(why).then(options.onStaleness).catch(console.error);
+    isStale = why !== undefined;
+  };
+  const events = { onCaughtUp, onStaleness, onDisconnected: onStaleness };
   let origin = first;
   async function* read(signal: AbortSignal, follow: boolean) {
     for (;;) {
       const freshness = { linearizable, atLeastOffset: after?.nextOffset };
       const request = { ...origin, ...freshness, stream: name, isPatient: true, signal };
       const parts = follow
-        ? followParts(client, { ...request, hasNewCredential, onCaughtUp, tail: tails?.tail.bind(tails) })
+        ? followParts(client, { ...request, ...events, hasNewCredential, tail: tails?.tail.bind(tails) })
         : readParts(client, { ...request, maxRecords: limit });
       try {
         for await (const part of parts) {

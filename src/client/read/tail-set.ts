@@ -81,6 +81,7 @@ interface OpenTail {
   readonly abort: AbortController;
   /** When the pending frame was requested. */
   requestedAtMs: number;
+  hasBegun?: boolean;
 }
 
 /** Maximum number of records that `catchUp` reads from one stream before the others get their turn. */
@@ -97,6 +98,9 @@ export class TailSet {
   readonly #waker = new Waker();
   /** The positions of the latest `assign`. */
   #positions: readonly StreamPosition[] = [];
+  /** Whether the latest tail was rejected, or failed before its first frame. */
+  #isFailing = false;
+  #isRetryDue = false;
 
   constructor(client: TailraceClient, options: TailSetOptions) {
     this.#client = client;
@@ -109,6 +113,11 @@ export class TailSet {
     return Number.isFinite(this.tailsMax);
   }
 
+  /** Whether the tails can serve this many streams without `catchUp`, in which one stream can hold up all others. */
+  canServe(streams: number): boolean {
+    return !this.isLimited || (!this.#isFailing && streams <= this.tailsMax * this.packer.streamsMax);
+  }
+
   /** The positions that are in an open tail. */
   tailed(): Set<StreamPosition> {
     return new Set([...this.#tails].flatMap(({ positions }) => positions));
@@ -117,6 +126,7 @@ export class TailSet {
   /** Opens tails for the most recently active streams, and replaces tails that have failed or fallen silent. */
   assign(positions: readonly StreamPosition[]): void {
     this.#positions = positions;
+    this.#isRetryDue = false;
     const size = this.packer.streamsMax;
     const chosen = positions
       .filter(({ isListed, isChosen, hasEnded }) => (isListed || isChosen) && !hasEnded)
@@ -154,6 +164,7 @@ export class TailSet {
       this.#waker.wake();
     });
     while (!isDue && !this.#options.signal.aborted) {
+      if (this.#isRetryDue) this.assign(this.#positions);
       const [ready] = this.#ready;
       if (ready === undefined) {
         await this.#waker.sleep();
@@ -165,6 +176,8 @@ export class TailSet {
         const { done, value } = await next;
         if (done) throw new RequestError("lost", Code.Unavailable, "the tail ended early");
         part = this.#take(tail.positions, value);
+        tail.hasBegun = true;
+        this.#isFailing = false;
         if (tail.positions.every(({ hasEnded }) => hasEnded)) this.#end(tail);
         else this.#request(tail);
       } catch (error) {
@@ -210,6 +223,13 @@ export class TailSet {
     // If the streams are polled, too, `catchUp` reports a problem that persists.
     if (hasLostRecords(failure) || !(this.isLimited || isTransient(failure) || hasTooManyOpen(failure))) throw failure;
     this.#options.events.onFailed?.(failure);
+    this.#isFailing = !tail.hasBegun || failure.kind !== "lost";
+    if (this.#isFailing) return;
+    // The next `assign` follows a listing, which takes seconds if the lost node has left a stream without a leader.
+    void pause(backoffMs(3), undefined, true).then(() => {
+      this.#isRetryDue = true;
+      this.#waker.wake();
+    });
   }
 
   /** Changes the positions so that the next call doesn't fail in the same way. Returns false if no change helps. */

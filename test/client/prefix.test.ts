@@ -186,6 +186,8 @@ test("if unread records were deleted, the follower fails, or skips them as ifDel
   timeout,
 }, async () => {
   const readTo3 = async (name: string, ifDeleted?: "earliest") => {
+    // With more streams than a tail holds, the follower reads in turns.
+    await Promise.all(Array.from({ length: 100 }, (_, at) => tailrace.stream(`${name}-${at}`).create()));
     for (const value of ["0", "1", "2", "3"]) {
       await tailrace.stream(name, { codec: text }).appendAll(Array.from({ length: 5_000 }, () => ({ value })));
     }

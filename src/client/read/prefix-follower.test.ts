@@ -201,7 +201,9 @@ test("a follower waits for a node that is starting", async () => {
 const oneRecord = { case: "batch", value: { recordCount: 1, payload: Uint8Array.of(0x0a, 0) } } as const;
 const never = new Promise<never>(() => {});
 
-test("a lost tail is opened again while a listing waits for a stream without a leader", async () => {
+test("a lost tail is opened again while a listing waits for a stream without a leader", {
+  timeout: 10_000,
+}, async () => {
   let [lists, tails] = [0, 0];
   const transport = createRouterTransport(({ service }) => {
     service(StreamService, { listStreams: () => (lists++ === 0 ? { streams: [{ name: "a/x", id: 1n }] } : never) });
@@ -217,7 +219,9 @@ test("a lost tail is opened again while a listing waits for a stream without a l
   assert.equal((await client.follow("a/").next()).value?.stream, "a/x");
 });
 
-test("streams that fit into the tails are not read by a call that waits for all of them", async () => {
+test("streams that fit into the tails are not read by a call that waits for all of them", {
+  timeout: 10_000,
+}, async () => {
   const transport = createRouterTransport(({ service }) => {
     service(StreamService, {
       listStreams: () => ({ streams: [1n, 2n].map((id) => ({ name: `a/${id}`, id, highWatermark: 1n })) }),

@@ -1,7 +1,7 @@
 import type { Waker } from "./waker.ts";
 
 /** The timers of a `Clock`. */
-interface Timers {
+export interface Timers {
   after(delayMs: number, wake: () => void): { cancel(): void };
 }
 

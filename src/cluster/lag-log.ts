@@ -2,7 +2,9 @@
  * Logs that this node is behind the nodes that it copies streams from, and that it has caught up again.
  * @module
  */
+
 import type { Logger } from "pino";
+import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 
@@ -24,7 +26,7 @@ const warnIntervalMs = 60_000;
 
 export class LagLog {
   readonly #options: LagLogOptions;
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
   /** Undefined unless the last line said that the node is behind. */
   #warnedAtMs: number | undefined;
   /** The streams that the warnings were about. */
@@ -32,18 +34,11 @@ export class LagLog {
 
   constructor(options: LagLogOptions) {
     this.#options = options;
-    this.#schedule();
+    this.#timer = every(options.clock, checkIntervalMs, () => this.#check());
   }
 
   stop(): void {
-    this.#timer?.cancel();
-  }
-
-  #schedule(): void {
-    this.#timer = this.#options.clock.after(checkIntervalMs, () => {
-      this.#check();
-      this.#schedule();
-    });
+    this.#timer.cancel();
   }
 
   #check(): void {

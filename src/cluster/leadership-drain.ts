@@ -4,6 +4,7 @@
  * this class periodically finds the groups that the node leads, and transfers their leadership.
  * @module
  */
+import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
@@ -23,17 +24,17 @@ const checkIntervalMs = 250;
 
 export class LeadershipDrain {
   readonly #options: LeadershipDrainOptions;
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
   #isStopped = false;
 
   constructor(options: LeadershipDrainOptions) {
     this.#options = options;
-    void this.#run();
+    this.#timer = every(options.clock, checkIntervalMs, () => this.#run(), { startsNow: true });
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#timer.cancel();
   }
 
   async #run(): Promise<void> {
@@ -50,7 +51,6 @@ export class LeadershipDrain {
       // A failed transfer is retried at the next check.
       await Promise.allSettled(transfers);
     }
-    if (!this.#isStopped) this.#timer = this.#options.clock.after(checkIntervalMs, () => void this.#run());
   }
 
   async #ableToLead(nodes: readonly NodeId[]): Promise<ReadonlySet<NodeId>> {

@@ -11,6 +11,7 @@
  */
 
 import type { Logger } from "pino";
+import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
@@ -76,18 +77,19 @@ export class ReadinessCheck {
   #pending: readonly StoredStream[] | undefined;
   /** When the cluster lost its leader, if that has made the node unready. */
   #outageSinceMs: number | undefined;
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
 
   constructor(options: ReadinessOptions) {
     this.#options = options;
     this.ready = new Promise((resolve) => {
       this.#becameReady = resolve;
     });
-    this.#schedule();
+    // `/readyz` may be called too rarely to notice when the leader was lost.
+    this.#timer = every(options.clock, checkIntervalMs, () => this.#logOutage(this.reason));
   }
 
   stop(): void {
-    this.#timer?.cancel();
+    this.#timer.cancel();
   }
 
   /** Why the node is not ready. Undefined if it is ready. */
@@ -118,14 +120,6 @@ export class ReadinessCheck {
   /** Whether the node has yet to find out in which dormant streams it is behind. Nobody can tell its lag until then. */
   get isComparing(): boolean {
     return !this.#hasCaughtUp && this.#isLed() && this.#options.dormancy?.()?.hasSwept === false;
-  }
-
-  /** Checks periodically, because `/readyz` may be called too rarely to notice when the leader was lost. */
-  #schedule(): void {
-    this.#timer = this.#options.clock.after(checkIntervalMs, () => {
-      this.#logOutage(this.reason);
-      this.#schedule();
-    });
   }
 
   #logOutage(reason: string | undefined): void {

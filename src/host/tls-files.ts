@@ -11,6 +11,7 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFile, realpath, stat } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
 import { extensionItems } from "../base/der.ts";
+import { every } from "../base/every.ts";
 import { HintedError } from "../base/hinted-error.ts";
 import { decodeText } from "../base/text-file.ts";
 import { errorMessageOf } from "../base/thrown.ts";
@@ -68,7 +69,7 @@ export class TlsFiles {
   #keys: TlsKeys;
   #exposedKeys: ExposedKeys;
   #check: CertificateCheck = () => undefined;
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
   #reported = "";
 
   private constructor(paths: TlsPaths, keys: TlsKeys, exposedKeys: ExposedKeys, options: TlsFilesOptions) {
@@ -76,7 +77,7 @@ export class TlsFiles {
     this.#keys = keys;
     this.#exposedKeys = exposedKeys;
     this.#options = options;
-    this.#readLater();
+    this.#timer = every(options.clock, readIntervalMs, () => this.#readAgain());
   }
 
   /** @throws {TlsFileError} */
@@ -120,16 +121,7 @@ export class TlsFiles {
   }
 
   close(): void {
-    this.#timer?.cancel();
-    this.#timer = undefined;
-  }
-
-  #readLater(): void {
-    this.#timer = this.#options.clock.after(readIntervalMs, () => {
-      void this.#readAgain().finally(() => {
-        if (this.#timer !== undefined) this.#readLater();
-      });
-    });
+    this.#timer.cancel();
   }
 
   async #readAgain(): Promise<void> {

@@ -12,6 +12,7 @@ import * as dns from "node:dns";
 import * as net from "node:net";
 import * as tls from "node:tls";
 import { assert, present } from "../base/assert.ts";
+import { every } from "../base/every.ts";
 import {
   ClosedAfterTlsError,
   NotAcceptedError,
@@ -501,7 +502,7 @@ class ClientSocket implements ClientEvents {
     this.#timer.cancel();
     const { clock, pingIntervalMs } = this.#options;
     const handshakeMs = clock.monotonicMs() - (this.#connectedAtMs ?? clock.monotonicMs());
-    this.#pingLater(Math.max(pingIntervalMs, 2 * handshakeMs));
+    this.#timer = every(clock, Math.max(pingIntervalMs, 2 * handshakeMs), () => this.http2?.ping());
   }
 
   onClose(error: ConnectionError | undefined): void {
@@ -517,13 +518,6 @@ class ClientSocket implements ClientEvents {
       this.http2?.flushSoon();
     };
     trackConnection(socket, { connections, ownCertificate, clock: this.#options.clock, drain });
-  }
-
-  #pingLater(intervalMs: number): void {
-    this.#timer = this.#options.clock.after(intervalMs, () => {
-      this.http2?.ping();
-      this.#pingLater(intervalMs);
-    });
   }
 
   #notReached(): NotReachedError {

@@ -6,6 +6,7 @@
 
 import * as http from "node:http";
 import type * as net from "node:net";
+import { every } from "../base/every.ts";
 import { writeHostPort } from "../base/host-port.ts";
 import { sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
@@ -208,7 +209,7 @@ export class Port {
   async listen(host: string, wantedPort: number): Promise<Address> {
     const { servers, port, addresses } = await openServers(host, wantedPort, (socket) => this.#accept(socket));
     this.#servers = servers;
-    this.#scheduleSweep();
+    this.#startSweeps();
     return { host, port, url: `${this.#tls ? "https" : "http"}://${writeHostPort({ host, port })}`, addresses };
   }
 
@@ -222,8 +223,10 @@ export class Port {
 
   /** Asks all clients to reconnect, so that they can move to other nodes. Repeats the request until the port closes. */
   askAllToReconnect(): void {
-    for (const connection of this.#connections) this.#askToReconnect(connection);
-    this.#reminder = this.#clock.after(leaveMaxMs, () => this.askAllToReconnect());
+    const ask = () => {
+      for (const connection of this.#connections) this.#askToReconnect(connection);
+    };
+    this.#reminder ??= every(this.#clock, leaveMaxMs, ask, { startsNow: true });
   }
 
   /**
@@ -563,10 +566,10 @@ export class Port {
     else if (isOverdue && connection.calls === 0) connection.destroy();
   }
 
-  #scheduleSweep(): void {
+  #startSweeps(): void {
     const { idleTimeoutMs, pingIntervalMs } = this.#settings;
     const intervalMs = Math.min(sweepIntervalMs, idleTimeoutMs, pingIntervalMs);
-    this.#sweep = this.#clock.after(intervalMs, () => {
+    this.#sweep = every(this.#clock, intervalMs, () => {
       const nowMs = this.#clock.monotonicMs();
       const isPingDue = nowMs - this.#pingedMs >= pingIntervalMs;
       if (isPingDue) this.#pingedMs = nowMs;
@@ -581,7 +584,6 @@ export class Port {
         connection.idleSinceMs = nowMs;
         connection.closeIdle();
       }
-      this.#scheduleSweep();
     });
   }
 }

@@ -3,6 +3,7 @@
  * address that doesn't answer doesn't delay the others.
  * @module
  */
+import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 
 export interface ProberOptions {
@@ -28,6 +29,7 @@ export class Prober {
   /** Running probes, by address. */
   readonly #probes = new Map<string, Promise<void>>();
   #timer: Timer | undefined;
+  #roundBeginMs = 0;
   #isStopped = false;
   #hasProbedSeeds = false;
 
@@ -41,7 +43,9 @@ export class Prober {
   }
 
   start(): void {
-    void this.#round();
+    const { clock, intervalMs } = this.#options;
+    const leftMs = () => Math.max(intervalMs() - (clock.monotonicMs() - this.#roundBeginMs), 0);
+    this.#timer = every(clock, leftMs, () => this.#round(), { startsNow: true });
   }
 
   /** Probes an address immediately, and in every later round. */
@@ -62,8 +66,8 @@ export class Prober {
   }
 
   async #round(): Promise<void> {
-    const { seeds, onRound, clock, intervalMs } = this.#options;
-    const beginMs = clock.monotonicMs();
+    const { seeds, onRound, clock } = this.#options;
+    this.#roundBeginMs = clock.monotonicMs();
     onRound();
     const addresses = await seeds();
     if (this.#isStopped) return;
@@ -74,8 +78,6 @@ export class Prober {
         if (!this.#isStopped) onRound();
       });
     }
-    const leftMs = Math.max(intervalMs() - (clock.monotonicMs() - beginMs), 0);
-    this.#timer = clock.after(leftMs, () => void this.#round());
   }
 
   #probe(address: string): Promise<void> {

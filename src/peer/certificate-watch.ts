@@ -3,7 +3,9 @@
  * directions. A handshake checks certificates only once, and these connections can stay open for years.
  * @module
  */
+
 import { X509Certificate } from "node:crypto";
+import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TlsFiles } from "../host/tls-files.ts";
 import { authoritiesOf, type Chain } from "../http/authorities.ts";
@@ -47,10 +49,7 @@ export class CertificateWatch {
 
   /** Checks all connections periodically, until `stop`. */
   start(): void {
-    this.#timer = this.#options.clock.after(checkIntervalMs, () => {
-      this.check();
-      this.start();
-    });
+    this.#timer = every(this.#options.clock, checkIntervalMs, () => this.check());
   }
 
   stop(): void {

@@ -11,6 +11,7 @@
 
 import type { Logger } from "pino";
 import { isBug } from "../base/assert.ts";
+import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { DiskError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -80,7 +81,7 @@ export class Reconciler {
   #upNodes: ReadonlySet<NodeId> = new Set();
   /** The nodes in `#upNodes` that have the role `voter`. */
   #upVoters: ReadonlySet<NodeId> = new Set();
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
   #hasWarnedOfSeeds = false;
   /** Whether the catalogue has all changes from before this node started. */
   #hasCaughtUp = false;
@@ -92,31 +93,20 @@ export class Reconciler {
     this.#views = new GroupViews(options.driver.options.settings.catchUpMaxBatches);
     this.#evenVoters = new EvenVotersWarning(options.logger);
     this.#metaLeader = new MetaLeader(options, (what, error) => this.#failed(what, error));
-    this.#schedule();
+    const pauseMs = () => Math.max(intervalMs, pausePerStreamMs * options.driver.core.groupCount);
+    this.#timer = every(options.clock, pauseMs, () => this.#round());
   }
 
   /** Starts no further steps. */
   stop(): void {
     this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#timer.cancel();
     this.#metaLeader.stop();
   }
 
   /** Called when an operator transfers leadership. Ends any leader balancing, which could undo the transfer. */
   leadersChosen(): void {
     this.#metaLeader.leadersChosen();
-  }
-
-  #schedule(): void {
-    if (this.#isStopped) return;
-    const { clock, driver } = this.#options;
-    this.#timer = clock.after(Math.max(intervalMs, pausePerStreamMs * driver.core.groupCount), () => {
-      try {
-        this.#round();
-      } finally {
-        this.#schedule();
-      }
-    });
   }
 
   #round(): void {

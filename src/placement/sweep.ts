@@ -4,6 +4,7 @@
  * See also: the comparison (`comparison.ts`), the queue (`wake-queue.ts`), groups that are awake (`reconciler.ts`).
  * @module
  */
+import { every } from "../base/every.ts";
 import type { Timer } from "../host/clock.ts";
 import { hasUpstreamOrLeads, isMajority } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
@@ -69,7 +70,7 @@ export class DormantSweep {
   #isLate = false;
   #visitAtMs = 0;
   #isVisiting = false;
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
 
   constructor(options: SweepOptions) {
     const { driver, askEnds: ask, wake } = options;
@@ -77,11 +78,11 @@ export class DormantSweep {
     this.#comparison = new Comparison({ driver, ask, follows: (group, node) => this.#follows(group, node) });
     const hasWork = (group: number) => this.#hasWork(options.streams.entry(group));
     this.queue = new WakeQueue({ driver, wake, hasWork, canWake: (group) => this.#canWake(group) });
-    this.#check();
+    this.#timer = every(driver.options.clock, checkMs, () => this.#check(), { startsNow: true });
   }
 
   stop(): void {
-    this.#timer?.cancel();
+    this.#timer.cancel();
     this.queue.stop();
   }
 
@@ -114,7 +115,6 @@ export class DormantSweep {
   #check(): void {
     const { driver, streams } = this.#options;
     const { clock } = driver.options;
-    this.#timer = clock.after(checkMs, () => this.#check());
     this.#updatePeers();
     this.nextLeader = nextLeaders((replica) => this.#isLive(replica));
     if (!driver.hasDormancy || !streams.isCurrent()) return;

@@ -2,7 +2,9 @@
  * Push on one node. The node runs a sender while it leads `_consumers`, and a new one for each term.
  * @module
  */
+
 import { present } from "../base/assert.ts";
+import { every } from "../base/every.ts";
 import { sleep } from "../base/sleep.ts";
 import type { ConsumerLog } from "../consumer/consumer-log.ts";
 import { type NewEnds, rewindStored } from "../consumer/rewind.ts";
@@ -92,7 +94,7 @@ export class Push {
 
   start(host: PushHost): void {
     this.#host = host;
-    this.#tick();
+    this.#timer = every(this.#options.clock, tickMs, () => this.#tick(), { startsNow: true });
   }
 
   /** The subscriptions for which this node sends. */
@@ -149,7 +151,6 @@ export class Push {
   }
 
   #tick(): void {
-    this.#timer = this.#options.clock.after(tickMs, () => this.#tick());
     this.#notices = undefined;
     const log = this.isUsed ? this.#log : undefined;
     // A sole voter elects itself only on demand.

@@ -3,6 +3,7 @@
  * See also: when a replica is idle, and what it must not forget (`raft/dormancy.ts`).
  * @module
  */
+import { every } from "../base/every.ts";
 import type { Timer } from "../host/clock.ts";
 import type { GroupDriver } from "./replica-group.ts";
 
@@ -14,21 +15,20 @@ const continueMs = 10;
 
 export class SleepRounds {
   readonly #driver: GroupDriver;
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
 
   constructor(driver: GroupDriver) {
     this.#driver = driver;
-    this.#schedule(false);
+    const { clock, settings } = driver.options;
+    let hasMore = false;
+    const pauseMs = () => (hasMore ? continueMs : settings.quietMs / roundsPerQuiet);
+    this.#timer = every(clock, pauseMs, () => {
+      hasMore = this.#round();
+    });
   }
 
   stop(): void {
-    this.#timer?.cancel();
-  }
-
-  #schedule(hasMore: boolean): void {
-    const { clock, settings } = this.#driver.options;
-    const delayMs = hasMore ? continueMs : settings.quietMs / roundsPerQuiet;
-    this.#timer = clock.after(delayMs, () => this.#schedule(this.#round()));
+    this.#timer.cancel();
   }
 
   /** Returns whether more replicas may be idle. */

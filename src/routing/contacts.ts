@@ -4,6 +4,7 @@
  * pings, so that a broken link is known before the first read.
  * @module
  */
+import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 
 /** A node counts as stale after this long without contact with a leader. An election takes less. */
@@ -36,12 +37,12 @@ export class Contacts {
   readonly #options: ContactsOptions;
   readonly #contacts = new Map<string, Contact>();
   #aliveAtScan: readonly string[] | undefined;
-  #scanTimer: Timer | undefined;
+  readonly #scanTimer: Timer;
   #isStopped = false;
 
   constructor(options: ContactsOptions) {
     this.#options = options;
-    this.#scanLater();
+    this.#scanTimer = every(options.clock, scanIntervalMs, () => this.#scan());
   }
 
   /** Whether a node has not responded for `staleAfterMs`. The first call starts the frequent pings. */
@@ -53,7 +54,7 @@ export class Contacts {
       contact = isDown
         ? { askedAtMs: nowMs, heardAtMs: nowMs - staleAfterMs, failures: failuresMin }
         : { askedAtMs: nowMs, heardAtMs: nowMs, failures: 0 };
-      this.#pingLater(node, contact);
+      this.#startPings(node, contact);
     }
     contact.askedAtMs = nowMs;
     return isSilentAt(contact, nowMs);
@@ -71,37 +72,34 @@ export class Contacts {
 
   stop(): void {
     this.#isStopped = true;
-    this.#scanTimer?.cancel();
+    this.#scanTimer.cancel();
     for (const { timer } of this.#contacts.values()) timer?.cancel();
   }
 
-  #scanLater(): void {
-    this.#scanTimer = this.#options.clock.after(scanIntervalMs, () => {
-      this.#aliveAtScan = this.#options.alive();
-      for (const node of this.#aliveAtScan) if (!this.#contacts.has(node)) void this.#pingOnce(node);
-      this.#scanLater();
-    });
+  #scan(): void {
+    this.#aliveAtScan = this.#options.alive();
+    for (const node of this.#aliveAtScan) if (!this.#contacts.has(node)) void this.#pingOnce(node);
   }
 
   async #pingOnce(node: string): Promise<void> {
     const { clock, ping } = this.#options;
     const heardAtMs = clock.monotonicMs();
     if ((await ping(node).catch(() => false)) || this.#contacts.has(node)) return;
-    this.#pingLater(node, { askedAtMs: Number.NEGATIVE_INFINITY, heardAtMs, failures: 1 });
+    this.#startPings(node, { askedAtMs: Number.NEGATIVE_INFINITY, heardAtMs, failures: 1 });
   }
 
-  #pingLater(node: string, contact: Contact): void {
+  #startPings(node: string, contact: Contact): void {
     const { clock, ping, alive } = this.#options;
-    const isLinkFailing = contact.failures > 0 && alive().includes(node);
-    if (this.#isStopped || (!isLinkFailing && clock.monotonicMs() >= contact.askedAtMs + pingForMs)) {
-      this.#contacts.delete(node);
-      return;
-    }
+    const isWanted = () =>
+      (contact.failures > 0 && alive().includes(node)) || clock.monotonicMs() < contact.askedAtMs + pingForMs;
+    if (this.#isStopped || !isWanted()) return;
     this.#contacts.set(node, contact);
-    contact.timer = clock.after(pingIntervalMs, async () => {
+    contact.timer = every(clock, pingIntervalMs, async () => {
       if (await ping(node).catch(() => false)) this.heard(node);
       else contact.failures += 1;
-      this.#pingLater(node, contact);
+      if (isWanted()) return;
+      contact.timer?.cancel();
+      this.#contacts.delete(node);
     });
   }
 }

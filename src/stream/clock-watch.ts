@@ -3,7 +3,9 @@
  * them. Append times in a stream never decrease, so new records get the same time until the clock has caught up.
  * @module
  */
+
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
+import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 
 /** The last append time of a stream. */
@@ -26,15 +28,15 @@ const namedMax = 5;
 export class ClockWatch {
   readonly #options: ClockWatchOptions;
   #ahead: ReadonlySet<string> = new Set();
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
 
   constructor(options: ClockWatchOptions) {
     this.#options = options;
-    this.#check();
+    this.#timer = every(options.clock, checkEveryMs, () => this.#check(), { startsNow: true });
   }
 
   stop(): void {
-    this.#timer?.cancel();
+    this.#timer.cancel();
   }
 
   #check(): void {
@@ -45,7 +47,6 @@ export class ClockWatch {
     const found = ahead.filter(({ name }) => !this.#ahead.has(name));
     this.#ahead = new Set(ahead.map(({ name }) => name));
     if (found.length > 0) warn(warningOf(found, nowMicros));
-    this.#timer = clock.after(checkEveryMs, () => this.#check());
   }
 }
 

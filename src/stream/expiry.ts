@@ -8,6 +8,7 @@
 
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
 import { Deadlines } from "../base/deadlines.ts";
+import { every } from "../base/every.ts";
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 import type { ExpiredStream } from "../catalogue/change-kinds.ts";
 import type { Clock, Timer } from "../host/clock.ts";
@@ -94,10 +95,11 @@ export class Expiry {
 
   #schedule(): void {
     if (this.#timer !== undefined || this.#isStopped || this.#deadlines.size === 0) return;
-    this.#timer = this.#options.clock.after(checkEveryMs, () => {
-      this.#timer = undefined;
+    this.#timer = every(this.#options.clock, checkEveryMs, () => {
       this.#check();
-      this.#schedule();
+      if (this.#deadlines.size > 0) return;
+      this.#timer?.cancel();
+      this.#timer = undefined;
     });
   }
 

@@ -8,6 +8,7 @@
  * @module
  */
 
+import { every } from "../../base/every.ts";
 import type { Timer } from "../../host/clock.ts";
 import { ArchiveError } from "../archive-error.ts";
 import { readHolds } from "../holds.ts";
@@ -47,7 +48,7 @@ export class ObjectSweep {
   readonly #context: ArchiveContext;
   readonly #cluster: SweptCluster;
   readonly #intervalMs: number;
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
   #isStopped = false;
   /** The surveys since the last recovery, or since this node's start, which may have followed a repair. */
   #surveys = { shortenedIndex: -1, triesLeft: 0 };
@@ -56,7 +57,8 @@ export class ObjectSweep {
     this.#context = context;
     this.#cluster = cluster;
     this.#intervalMs = intervalMs;
-    this.#schedule();
+    const pauseMs = Math.min(intervalMs / checksPerInterval, checkMaxIntervalMs);
+    this.#timer = every(context.clock, pauseMs, () => this.#check());
   }
 
   /** 0 unless this node is the sweeper, so that one node reports the stranded pieces. */
@@ -66,23 +68,19 @@ export class ObjectSweep {
 
   stop(): void {
     this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#timer.cancel();
   }
 
-  #schedule(): void {
-    if (this.#isStopped) return;
-    const { clock, report, broken } = this.#context;
-    this.#timer = clock.after(Math.min(this.#intervalMs / checksPerInterval, checkMaxIntervalMs), async () => {
-      try {
-        await this.#sweepIfDue();
-        report("sweep", undefined);
-      } catch (error) {
-        if (this.#isStopped) return;
-        if (error instanceof ArchiveError) report("sweep", `Cannot delete old objects. ${error.message}`);
-        else broken(error);
-      }
-      this.#schedule();
-    });
+  async #check(): Promise<void> {
+    const { report, broken } = this.#context;
+    try {
+      await this.#sweepIfDue();
+      report("sweep", undefined);
+    } catch (error) {
+      if (this.#isStopped) return;
+      if (error instanceof ArchiveError) report("sweep", `Cannot delete old objects. ${error.message}`);
+      else broken(error);
+    }
   }
 
   async #sweepIfDue(): Promise<void> {

@@ -2,11 +2,13 @@
  * The second stage of the cluster: the node creates, joins or rejoins its cluster, and has an intact catalogue log.
  * @module
  */
+
 import { present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
+import { every } from "../../base/every.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import { machineAddresses } from "../../host/addresses.ts";
-import { systemClock, type Timer } from "../../host/clock.ts";
+import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { resolveHost } from "../../host/name-lookup.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
@@ -228,16 +230,12 @@ async function waitFor<T>(
   membership: Membership,
   { progress, fault }: ClusterNodeOptions,
 ): Promise<T> {
-  let timer: Timer | undefined;
-  const report = () => {
-    progress(membership.waitsFor ?? "looking for other nodes", membership.isCopy);
-    timer = systemClock.after(progressIntervalMs, report);
-  };
-  report();
+  const report = () => progress(membership.waitsFor ?? "looking for other nodes", membership.isCopy);
+  const timer = every(systemClock, progressIntervalMs, report, { startsNow: true });
   try {
     return await fault.race(what);
   } finally {
-    timer?.cancel();
+    timer.cancel();
   }
 }
 

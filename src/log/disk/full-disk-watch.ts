@@ -4,6 +4,7 @@
  * @module
  */
 
+import { every } from "../../base/every.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { NoSpaceError } from "../../model/disk-errors.ts";
 
@@ -24,24 +25,23 @@ const checkEveryMs = 5_000;
 export class FullDiskWatch {
   readonly #options: FullDiskWatchOptions;
   #reported: NoSpaceError | undefined;
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
 
   constructor(options: FullDiskWatchOptions) {
     this.#options = options;
-    this.#check();
+    this.#timer = every(options.clock, checkEveryMs, () => this.#check(), { startsNow: true });
   }
 
   stop(): void {
-    this.#timer?.cancel();
+    this.#timer.cancel();
   }
 
   #check(): void {
-    const { clock, noSpace, becameFull, hasSpaceAgain } = this.#options;
+    const { noSpace, becameFull, hasSpaceAgain } = this.#options;
     const why = noSpace();
     const reported = this.#reported;
     this.#reported = why;
     if (why && why.code !== reported?.code) becameFull(why);
     if (!why && reported) hasSpaceAgain();
-    this.#timer = clock.after(checkEveryMs, () => this.#check());
   }
 }

@@ -2,6 +2,7 @@
  * Whether clients should use this node now. `/readyz` and the health service report it.
  * @module
  */
+import { every } from "../../base/every.ts";
 import type { Timer } from "../../host/clock.ts";
 import type { ApiContext } from "./context.ts";
 
@@ -55,7 +56,7 @@ export class ReadinessWatch {
   follow(listener: (isReady: boolean) => void): () => void {
     const { ready } = readinessOf(this.#api);
     this.#listeners.set(listener, ready);
-    this.#timer ??= this.#api.clock.after(pollIntervalMs, () => this.#poll());
+    this.#timer ??= every(this.#api.clock, pollIntervalMs, () => this.#poll());
     listener(ready);
     return () => {
       this.#listeners.delete(listener);
@@ -66,7 +67,6 @@ export class ReadinessWatch {
   }
 
   #poll(): void {
-    this.#timer = this.#api.clock.after(pollIntervalMs, () => this.#poll());
     const { ready } = readinessOf(this.#api);
     for (const [listener, known] of this.#listeners) {
       if (known === ready) continue;

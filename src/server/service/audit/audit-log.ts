@@ -1,4 +1,5 @@
 import type { Logger } from "pino";
+import { every } from "../../../base/every.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { type AuditEntry, type AuditedFacts, entryFields, entryMessage, sanitized } from "./entry.ts";
 import { Repetitions } from "./repetitions.ts";
@@ -41,7 +42,7 @@ export class AuditLog {
     const { clock } = this.#options;
     const entry = this.#repetitions.add(sanitized(facts), client, clock.nowMicros());
     if (entry !== undefined) this.#write(entry, ids);
-    this.#timer ??= clock.after(intervalMs, () => this.#endInterval());
+    this.#timer ??= every(clock, intervalMs, () => this.#endInterval());
   }
 
   /** Writes the pending aggregated entries. */
@@ -51,9 +52,10 @@ export class AuditLog {
   }
 
   #endInterval(): void {
-    this.#timer = undefined;
     for (const entry of this.#repetitions.endInterval()) this.#write(entry);
-    if (!this.#repetitions.isEmpty) this.#timer = this.#options.clock.after(intervalMs, () => this.#endInterval());
+    if (!this.#repetitions.isEmpty) return;
+    this.#timer?.cancel();
+    this.#timer = undefined;
   }
 
   #write(entry: AuditEntry, ids?: RequestIds): void {

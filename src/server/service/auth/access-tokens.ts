@@ -10,6 +10,7 @@ import type { Caller } from "../../../access/caller.ts";
 import { operations } from "../../../access/operations.ts";
 import type { Subject } from "../../../access/subject.ts";
 import { TokenError } from "../../../access/token-error.ts";
+import { every } from "../../../base/every.ts";
 import { waitAtMost } from "../../../base/sleep.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
@@ -193,11 +194,9 @@ export class AccessTokens {
    */
   #schedule(): void {
     if (this.#isClosed) return;
-    this.#timer ??= this.#clock.after(checkIntervalMs, () => {
-      this.#timer = undefined;
+    this.#timer ??= every(this.#clock, checkIntervalMs, () => {
       this.#caughtUp().catch(() => {});
       if (this.#isCutOff) this.#onRevoked();
-      this.#schedule();
     });
   }
 }

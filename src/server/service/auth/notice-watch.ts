@@ -1,4 +1,5 @@
 import type { Logger } from "pino";
+import { every } from "../../../base/every.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import type { Notice } from "../../../model/notice.ts";
 
@@ -19,14 +20,13 @@ export class NoticeWatch {
   readonly #options: NoticeWatchOptions;
   /** The notices that were logged, keyed by kind. */
   readonly #logged = new Map<string, { readonly notice: Notice; readonly atMs: number }>();
-  #timer: Timer | undefined;
+  readonly #timer: Timer;
 
   constructor(options: NoticeWatchOptions) {
     this.#options = options;
-    this.check();
+    this.#timer = every(options.clock, checkIntervalMs, () => this.check(), { startsNow: true });
   }
 
-  /** Checks now, and from then on at intervals. */
   check(): void {
     const { clock, logger, notices } = this.#options;
     const nowMs = clock.monotonicMs();
@@ -45,11 +45,9 @@ export class NoticeWatch {
       if (notice.severity === "problem") logger.error({ notice: kind }, text);
       else logger.warn({ notice: kind }, text);
     }
-    this.#timer?.cancel();
-    this.#timer = clock.after(checkIntervalMs, () => this.check());
   }
 
   stop(): void {
-    this.#timer?.cancel();
+    this.#timer.cancel();
   }
 }

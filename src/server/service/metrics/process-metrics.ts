@@ -1,5 +1,6 @@
 import { collectDefaultMetrics, type Registry } from "prom-client";
-import type { Clock, Timer } from "../../../host/clock.ts";
+import { every } from "../../../base/every.ts";
+import type { Clock } from "../../../host/clock.ts";
 import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
 /** The metrics that prom-client has for every process. */
@@ -98,14 +99,11 @@ export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryL
   );
   const limitHelp = "Memory that the process may use: the limit of its control group, or the machine's memory";
   gauge("tailrace_memory_limit_bytes", limitHelp, memoryLimitBytes);
-  let timer: Timer;
-  const sample = () => {
-    const dueMs = clock.monotonicMs() + delaySampleMs;
-    timer = clock.after(delaySampleMs, () => {
-      delays.add(Math.max(clock.monotonicMs() - dueMs, 0) / 1000);
-      sample();
-    });
-  };
-  sample();
+  let sampledAtMs = clock.monotonicMs();
+  const timer = every(clock, delaySampleMs, () => {
+    const nowMs = clock.monotonicMs();
+    delays.add(Math.max(nowMs - sampledAtMs - delaySampleMs, 0) / 1000);
+    sampledAtMs = nowMs;
+  });
   return () => timer.cancel();
 }

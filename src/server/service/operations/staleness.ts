@@ -2,6 +2,7 @@
  * Ends the wait for new records on a node that would not learn of them. See `ServedStream.isStale`.
  * @module
  */
+import { every } from "../../../base/every.ts";
 import type { Clock } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
@@ -13,11 +14,11 @@ const retryAfterMs = 1_000;
 /** Calls `listener` once if the stream turns out to be stale, until the returned function is called. */
 export function whenStale(clock: Clock, stream: ServedStream, listener: () => void): () => void {
   if (stream.isStale === undefined) return () => {};
-  const check = () => {
-    if (stream.isStale?.()) listener();
-    else timer = clock.after(checkIntervalMs, check);
-  };
-  let timer = clock.after(checkIntervalMs, check);
+  const timer = every(clock, checkIntervalMs, () => {
+    if (!stream.isStale?.()) return;
+    timer.cancel();
+    listener();
+  });
   return () => timer.cancel();
 }
 

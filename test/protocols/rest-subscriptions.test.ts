@@ -74,7 +74,7 @@ test("a bad request changes nothing, and its error quotes no secret", async () =
     ["POST /a/rotate", "hunter2", 400, "Invalid body"],
     ["POST /a/replay", "{", 400, "Invalid body"],
     ["POST /a/replay", "", 400, "Invalid from"],
-    ["POST /a", valid, 405, "use PUT, GET, DELETE"],
+    ["POST /a", valid, 405, "use GET, PUT, DELETE"],
     ["GET /a/pause", undefined, 405, "use POST"],
   ] as const;
   for (const [route, body, status, fault] of requests) {

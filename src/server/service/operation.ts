@@ -22,11 +22,10 @@ export type Operation<I, O> = Endpoint & Definition<I, O>;
 /** An operation that serves an RPC. */
 export type RpcOperation<I = never, O = unknown> = Operation<I, O> & { readonly method: DescMethod };
 
-export type Definition<I, O> = { readonly needs: Needs<I, O>; readonly rest?: RestRoute<I> } & (
-  | RunsHere<I, O>
-  | RunsAtLeader<I, O>
-  | RunsAtSender<I, O>
-);
+export type Definition<I, O> = {
+  readonly needs: Needs<I, O>;
+  readonly rest?: RestRoute<I> | readonly RestRoute<I>[];
+} & (RunsHere<I, O> | RunsAtLeader<I, O> | RunsAtSender<I, O>);
 
 /** Runs on the node that was called. A streaming operation returns an async iterable. */
 interface RunsHere<I, O> {
@@ -89,7 +88,7 @@ type TextField<T> = unknown extends T
 
 type TextKey<T> = Exclude<{ [K in keyof T & string]: T[K] extends string ? K : never }[keyof T & string], "$typeName">;
 
-/** A route of the REST interface whose response is the RPC's response as JSON. It also has an OpenAPI entry. */
+/** A route of the REST interface, and its entry in the OpenAPI document. */
 export interface RestRoute<I> {
   readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   /** Below `/v1/streams/`, `{name}` is the stream that `needs` names. Elsewhere it is one segment: the field `name`. */
@@ -100,8 +99,15 @@ export interface RestRoute<I> {
   /** Describes a successful response. */
   readonly result: string;
   readonly query: Readonly<Record<string, RestParameter<[I] extends [never] ? string : keyof I & string>>>;
-  /** Whether the body holds the other fields of the request, as JSON. An empty body sets none. */
-  readonly hasBody?: true;
+  /**
+   * What the body holds, as JSON: the other fields of the request, or only its field `settings`. An empty body sets
+   * nothing, and is an error for `settings`.
+   */
+  readonly body?: "request" | "settings" | "optional settings";
+  /** What the response holds, as JSON. Default: the RPC's response. */
+  readonly response?: "stream" | "page of streams";
+  /** Describes a response with status 201, which a new stream gets. */
+  readonly created?: string;
 }
 
 export interface RestParameter<Field extends string = string> {
@@ -110,6 +116,8 @@ export interface RestParameter<Field extends string = string> {
   readonly description: string;
   /** Makes the parameter required. This is the hint for a request without it. */
   readonly ifMissing?: string;
+  /** Whether an empty value counts as missing. */
+  readonly rejectsEmpty?: true;
 }
 
 type Method = GenServiceMethods[string];

@@ -1,21 +1,13 @@
 /**
- * Serves the REST routes that operations declare. The path, the query and the body set fields of the request, and the
- * response is the RPC's response as JSON.
+ * Serves the REST routes that operations declare. The path, the query and the body set fields of the request.
  * @module
  */
 
-import {
-  create,
-  type DescField,
-  type DescMessage,
-  fromJsonString,
-  type Message,
-  ScalarType,
-  toJson,
-} from "@bufbuild/protobuf";
+import { create, type DescField, fromJsonString, type Message, ScalarType, toJson } from "@bufbuild/protobuf";
 import { assert, present } from "../../../base/assert.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkedJsonText } from "../../../protocol/json-text.ts";
+import type { ListStreamsResponse } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { RestRoute, RpcOperation } from "../../service/operation.ts";
 import { clientOperations } from "../../service/operations/all.ts";
 import { noStore } from "../caching.ts";
@@ -25,10 +17,13 @@ import type { WebRequest } from "../web-request.ts";
 import { json } from "../web-response.ts";
 import { bigintOf, conditionalQuery, numberOf, oneOf, type Query, queryOf } from "./query.ts";
 import { allFields, streamOf } from "./request.ts";
+import { pageResponse, type StreamResult, settingsIn, streamResponse } from "./streams.ts";
 
 export type MessageRoute = RpcOperation & { readonly rest: RestRoute<never> };
 
-export const messageRoutes = clientOperations.filter((each): each is MessageRoute => each.rest !== undefined);
+export const messageRoutes = clientOperations.flatMap((operation) =>
+  [operation.rest ?? []].flat().map((rest): MessageRoute => ({ ...operation, rest })),
+);
 
 export async function serveMessage(
   web: WebRequest,
@@ -45,16 +40,17 @@ export async function serveMessage(
     fields["name"] = unescapedName(segment ?? "", "name");
   }
   const names = Object.keys(rest.query);
-  const query = isOnStream && route.isChange ? conditionalQuery(web, names) : queryOf(web, names);
-  for (const [name, { field, ifMissing }] of Object.entries(rest.query)) {
-    if (query.has(name)) fields[field] = parameterValue(query, name, fieldOf(route, field));
-    else if (ifMissing !== undefined) throw invalidField(name, "it is missing", ifMissing);
+  const query = isOnStream && names.includes("stream_id") ? conditionalQuery(web, names) : queryOf(web, names);
+  if (isOnStream && rest.body) api.pipeline.authorizeEarly(route, call, streamOf(web));
+  for (const [name, { field, ifMissing, rejectsEmpty }] of Object.entries(rest.query)) {
+    if (rejectsEmpty ? query.get(name) : query.has(name))
+      fields[field] = parameterValue(query, name, fieldOf(route, field));
+    else if (ifMissing) throw invalidField(name, rejectsEmpty ? "it is missing or empty" : "it is missing", ifMissing);
   }
-  if (isOnStream && rest.hasBody) api.pipeline.authorizeEarly(route, call, streamOf(web));
-  const request = rest.hasBody
-    ? messageIn(await bodyOf(web, api, call), method.input, fields)
-    : create(method.input, fields);
+  const request = rest.body ? requestIn(await bodyOf(web, api, call), route, fields) : create(method.input, fields);
   const response = await api.pipeline.run(route, request as never, call);
+  if (rest.response === "stream") return streamResponse(response as StreamResult);
+  if (rest.response === "page of streams") return pageResponse(response as ListStreamsResponse, query);
   return json(JSON.stringify(toJson(method.output, response as Message, allFields), withoutLastToken), {
     "cache-control": noStore,
   });
@@ -66,10 +62,13 @@ function withoutLastToken(key: string, value: unknown): unknown {
 }
 
 /** @param inUrl The fields that the path and the query have set. The body may repeat them. */
-function messageIn(body: Uint8Array, schema: DescMessage, inUrl: Readonly<Record<string, unknown>>): Message {
+function requestIn(body: Uint8Array, { method, rest }: MessageRoute, inUrl: Record<string, unknown>): Message {
+  const schema = method.input;
+  if (body.length === 0 && rest.body !== "settings") return create(schema, inUrl);
+  if (rest.body !== "request") return create(schema, { ...inUrl, settings: settingsIn(body) });
   let message: Message & Record<string, unknown>;
   try {
-    message = body.length === 0 ? create(schema) : fromJsonString(schema, checkedJsonText(schema, body, "reject"));
+    message = fromJsonString(schema, checkedJsonText(schema, body, "reject"));
   } catch (error) {
     if (error instanceof TailraceError || !(error instanceof Error)) throw error;
     throw invalidField("body", error.message.slice(0, 200), `Send a ${schema.typeName} as JSON`);

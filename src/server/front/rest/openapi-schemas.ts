@@ -6,8 +6,8 @@
 import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
 import { ErrorDetailSchema, ReasonSchema } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendResponseSchema, ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import { ListStreamsResponseSchema, SetDefaultsResponseSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
-import { messageRoutes } from "./message-route.ts";
+import { StreamSchema, StreamSettingsSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import { type MessageRoute, messageRoutes } from "./message-route.ts";
 
 export type Schema = Readonly<Record<string, unknown>>;
 
@@ -23,11 +23,17 @@ export function ref(name: string): Schema {
 
 const messages = [
   ReadResponseSchema,
-  ListStreamsResponseSchema,
-  SetDefaultsResponseSchema,
-  ...messageRoutes.flatMap(({ method, rest }) => (rest.hasBody ? [method.input, method.output] : method.output)),
+  ...messageRoutes.flatMap((route) => [bodySchemaOf(route) ?? [], responseSchemaOf(route)].flat()),
   ErrorDetailSchema,
 ];
+
+export function bodySchemaOf({ method, rest }: MessageRoute): DescMessage | undefined {
+  return rest.body && (rest.body === "request" ? method.input : StreamSettingsSchema);
+}
+
+export function responseSchemaOf({ method, rest }: MessageRoute): DescMessage {
+  return rest.response === "stream" ? StreamSchema : method.output;
+}
 
 /** All schemas, by their names. */
 export function allSchemas(): Record<string, Schema> {

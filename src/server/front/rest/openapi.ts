@@ -4,10 +4,11 @@
  */
 
 import { ScalarType } from "@bufbuild/protobuf";
+import { restPrefix } from "../paths.ts";
 import { problemType } from "../problems.ts";
 import { eventsType } from "./format.ts";
 import { fieldOf, type MessageRoute, messageRoutes } from "./message-route.ts";
-import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts";
+import { allSchemas, bodySchemaOf, digits, ref, responseSchemaOf, type Schema, text } from "./openapi-schemas.ts";
 import { appendNames } from "./query.ts";
 import { readNames } from "./read.ts";
 
@@ -63,10 +64,6 @@ const parameters = {
   content_type: [text, "If this append creates the stream: its content type"],
   expires_at: [text, "If this append creates the stream: the RFC 3339 time at which it is deleted"],
   idle_ttl: [text, "If this append creates the stream: delete it after this time without a use, such as 90s or 1d"],
-  expected_version: [digits, "Fail unless the settings have this version"],
-  prefix: [text, "Only names with this prefix"],
-  page_size: [count, "Maximum number of streams in the page: 100 by default, at most 1000"],
-  page_token: [text, "nextPageToken of the previous page"],
 } satisfies Record<string, readonly [Schema, string]>;
 
 type Parameter = keyof typeof parameters;
@@ -188,18 +185,6 @@ const read: Operation = {
   },
 };
 
-const settings = { content: contentOf({ "application/json": ref("StreamSettings") }) };
-const describe: Operation = {
-  summary: "Describe a stream",
-  responses: { 200: jsonResponse("The stream", "Stream", streamHeaders) },
-};
-const configure: Operation = {
-  summary: "Change the settings that are in the body",
-  query: ["expected_version", "stream_id"],
-  body: { ...settings, required: true },
-  responses: { 200: jsonResponse("The changed stream", "Stream") },
-};
-
 function page(operationId: string, summary: string, type: string, more: Operation["responses"] = {}): Schema {
   const schema = type === "application/json" ? { type: "object" } : text;
   return {
@@ -228,46 +213,10 @@ const paths: Record<string, Schema> = {
       },
     }),
   },
-  "/v1/streams": {
-    get: operation("listStreams", {
-      summary: "List streams in the order of their names",
-      query: ["prefix", "page_size", "page_token"],
-      responses: { 200: jsonResponse("A page of streams", "ListStreamsResponse") },
-    }),
-  },
   "/v1/streams/{name}": {
-    parameters: [nameInPath],
-    put: operation("createStream", {
-      summary: "Create a stream",
-      body: settings,
-      responses: {
-        200: jsonResponse("The stream already exists with the same settings", "Stream"),
-        201: jsonResponse("The new stream", "Stream"),
-      },
-    }),
-    get: operation("getStream", describe),
     head: operation("getOffsets", {
       summary: "Get the first and the next offset",
       responses: { 200: { description: "The stream exists", headers: streamHeaders } },
-    }),
-    patch: operation("updateStream", configure),
-  },
-  "/v1/streams/{name}/settings": {
-    parameters: [nameInPath],
-    get: operation("getSettings", describe),
-    patch: operation("updateSettings", configure),
-  },
-  "/v1/defaults": {
-    put: operation("setDefaults", {
-      summary: "Replace the default settings of new streams whose names have a prefix",
-      query: ["prefix"],
-      body: { ...settings, required: true },
-      responses: { 200: jsonResponse("The new defaults", "SetDefaultsResponse") },
-    }),
-    delete: operation("removeDefaults", {
-      summary: "Remove the defaults of a prefix",
-      query: ["prefix"],
-      responses: { 200: jsonResponse("The prefix has no defaults", "SetDefaultsResponse") },
     }),
   },
   "/v1/session": {
@@ -292,20 +241,26 @@ const paths: Record<string, Schema> = {
 
 for (const route of messageRoutes) {
   const { path, method } = route.rest;
-  const named = path.includes("{name}") && { parameters: [segmentInPath] };
+  const named = path.includes("{name}") && { parameters: [path.startsWith(restPrefix) ? nameInPath : segmentInPath] };
   paths[path] = { ...named, ...paths[path], [method.toLowerCase()]: declaredOperation(route) };
 }
 
 /** The entry of a route that its operation declares. */
 function declaredOperation(route: MessageRoute): Schema {
-  const { operationId = route.method.localName, summary, result, query, hasBody } = route.rest;
+  const { operationId = route.method.localName, summary, result, created, query, body } = route.rest;
   const inQuery = Object.entries(query).map(([name, { field, description, ifMissing }]) => {
     const { scalar } = fieldOf(route, field);
     const schema = schemasByScalar[scalar ?? ScalarType.STRING] ?? text;
     return { name, in: "query", required: ifMissing !== undefined, description, schema };
   });
-  const responses = { 200: jsonResponse(result, route.method.output.name) };
-  const requestBody = hasBody && { content: contentOf({ "application/json": ref(route.method.input.name) }) };
+  const { name } = responseSchemaOf(route);
+  const headers = route.rest.response === "stream" && !route.isChange ? streamHeaders : undefined;
+  const responses = { 200: jsonResponse(result, name, headers), ...(created && { 201: jsonResponse(created, name) }) };
+  const sent = bodySchemaOf(route);
+  const requestBody = sent && {
+    content: contentOf({ "application/json": ref(sent.name) }),
+    ...(body === "settings" && { required: true }),
+  };
   return { ...operation(operationId, { summary, responses }), parameters: inQuery, requestBody };
 }
 

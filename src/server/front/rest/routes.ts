@@ -8,7 +8,6 @@
 import { settingName } from "../../../model/setting-name.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import { logService } from "../../service/operations/log-service.ts";
-import { streamService } from "../../service/operations/streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { restPrefix } from "../paths.ts";
 import { restError, unsupportedMethod } from "../problems.ts";
@@ -21,7 +20,6 @@ import { messageRoutes, serveMessage } from "./message-route.ts";
 import { readRecords } from "./read.ts";
 import { partOf } from "./request.ts";
 import { beginSession, endSession } from "./session.ts";
-import { changeDefaults, changeSettings, createOne, describeOne, listAll } from "./streams.ts";
 
 interface Route {
   readonly endpoint: Endpoint;
@@ -41,24 +39,19 @@ function route(name: string, operation: Omit<Endpoint, "name">, serve: Route["se
 const append = route("append", logService.append, appendBody);
 const read = route("read", logService.read, readRecords);
 const follow = { endpoint: { ...logService.tail, name: "rest/follow" }, follow: followOne };
-const describe = route("get_stream", streamService.getStream, describeOne);
-const update = route("update_stream", streamService.updateStream, changeSettings);
-const setDefaults = route("set_defaults", streamService.setDefaults, changeDefaults);
 /** A session concerns only the caller's own credential. */
 const session = { needs: { of: "admission" } } as const;
 /** Scripts can't remove the cookie, so a page must be able to end a session whose token the node rejects. */
 const anySession = { needs: { of: "address" } } as const;
 
 const streamPath = `${restPrefix}{name}`;
+/** In the order of an Allow header. */
+const methods = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 
 /** All routes, by path and method. */
 export const routes: Record<string, Record<string, Route | EventsRoute>> = {
-  [streamPath]: { GET: describe, PUT: route("create_stream", streamService.createStream, createOne), PATCH: update },
   // `curl -T` sends PUT.
   [`${streamPath}/records`]: { GET: read, POST: append, PUT: append },
-  [`${streamPath}/settings`]: { GET: describe, PATCH: update },
-  "/v1/streams": { GET: route("list_streams", streamService.listStreams, listAll) },
-  "/v1/defaults": { PUT: setDefaults, DELETE: setDefaults },
   "/v1/events": { GET: { ...follow, follow: followSeveral } },
   "/v1/session": {
     POST: route("begin_session", session, beginSession),
@@ -97,7 +90,11 @@ export function serveRest(api: FrontContext, web: WebRequest, pattern: string): 
   if (found === undefined) {
     const todo = web.method === "POST" && part === "stream" ? "To append, end the path with /records" : undefined;
     return serveUnknown(api, web, pattern, (requestId) =>
-      unsupportedMethod(web, Object.keys(byMethod), { requestId, todo }),
+      unsupportedMethod(
+        web,
+        methods.filter((method) => method in byMethod),
+        { requestId, todo },
+      ),
     );
   }
   const chosen = found === read && wantsEvents(web) ? follow : found;

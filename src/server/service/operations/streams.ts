@@ -50,7 +50,7 @@ import { fromPosition, optionalPosition, toPosition } from "../../../wire/positi
 import { givenSettings, settingsMessage } from "../../../wire/settings.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
-import { operationsOf } from "../operation.ts";
+import { operationsOf, type RestRoute } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
 import { forkStream, withOrigin } from "./fork.ts";
@@ -67,10 +67,32 @@ const describedAtOnce = 16;
 const lateStreamMs = 100;
 
 const streamIdParameter = { field: "streamId", description: "Fail unless the stream still has this id" } as const;
+const prefixParameter = {
+  field: "prefix",
+  description: "Only names with this prefix",
+  ifMissing: "Add ?prefix=answers/, or ?prefix=* for all streams",
+  // An empty prefix is more likely an unset variable than a wish to change all streams.
+  rejectsEmpty: true,
+} as const;
+
+/** The route, and the same route below `/settings`. */
+function alsoAtSettings<I>(operationId: string, route: RestRoute<I>): RestRoute<I>[] {
+  return [route, { ...route, path: "/v1/streams/{name}/settings", operationId }];
+}
 
 export const streamService = operationsOf(StreamService, {
   createStream: {
     needs: { of: "request", operation: "create", field: "name", features: settingFeatures },
+    rest: {
+      method: "PUT",
+      path: "/v1/streams/{name}",
+      summary: "Create a stream",
+      result: "The stream already exists with the same settings",
+      created: "The new stream",
+      query: {},
+      body: "optional settings",
+      response: "stream",
+    },
     run: createStream,
   },
   forkStream: {
@@ -102,6 +124,21 @@ export const streamService = operationsOf(StreamService, {
   },
   updateStream: {
     needs: { of: "request", operation: "configure", field: "name", features: settingFeatures },
+    rest: alsoAtSettings<UpdateStreamRequest>("updateSettings", {
+      method: "PATCH",
+      path: "/v1/streams/{name}",
+      summary: "Change the settings that are in the body",
+      result: "The changed stream",
+      query: {
+        expected_version: {
+          field: "expectedSettingsVersion",
+          description: "Fail unless the settings have this version",
+        },
+        stream_id: streamIdParameter,
+      },
+      body: "settings",
+      response: "stream",
+    }),
     at: "leader",
     verb: "change the settings of stream",
     // A retry could undo a change that another client made in between.
@@ -116,8 +153,37 @@ export const streamService = operationsOf(StreamService, {
     withoutView: ({ stream }, request) =>
       create(UpdateStreamResponseSchema, { stream: givenStream(request, stream?.id ?? 0n) }),
   },
-  getStream: { needs: { of: "request", operation: "view", field: "name" }, run: getStream },
-  listStreams: { needs: { of: "response", operation: "view", field: "streams.name" }, run: listStreams },
+  getStream: {
+    needs: { of: "request", operation: "view", field: "name" },
+    rest: alsoAtSettings<GetStreamRequest>("getSettings", {
+      method: "GET",
+      path: "/v1/streams/{name}",
+      summary: "Describe a stream",
+      result: "The stream",
+      query: {},
+      response: "stream",
+    }),
+    run: getStream,
+  },
+  listStreams: {
+    needs: { of: "response", operation: "view", field: "streams.name" },
+    rest: {
+      method: "GET",
+      path: "/v1/streams",
+      summary: "List streams in the order of their names",
+      result: "A page of streams",
+      query: {
+        prefix: { field: "prefix", description: "Only names with this prefix" },
+        page_size: {
+          field: "pageSize",
+          description: `Maximum number of streams in the page: ${pageSizeDefault} by default, at most ${pageSizeMax}`,
+        },
+        page_token: { field: "pageToken", description: "nextPageToken of the previous page" },
+      },
+      response: "page of streams",
+    },
+    run: listStreams,
+  },
   watch: { needs: { of: "response", operation: "view", field: "changes.name" }, run: watch },
   deleteStream: {
     needs: { of: "request", operation: "delete", field: "name" },
@@ -161,7 +227,28 @@ export const streamService = operationsOf(StreamService, {
     run: closeStream,
   },
   // A default can make the streams of other callers expire.
-  setDefaults: { needs: { of: "cluster", operation: "administer" }, run: setDefaults },
+  setDefaults: {
+    needs: { of: "cluster", operation: "administer" },
+    rest: [
+      {
+        method: "PUT",
+        path: "/v1/defaults",
+        summary: "Replace the default settings of new streams whose names have a prefix",
+        result: "The new defaults",
+        query: { prefix: prefixParameter },
+        body: "settings",
+      },
+      {
+        method: "DELETE",
+        path: "/v1/defaults",
+        operationId: "removeDefaults",
+        summary: "Remove the defaults of a prefix",
+        result: "The prefix has no defaults",
+        query: { prefix: prefixParameter },
+      },
+    ],
+    run: setDefaults,
+  },
   listDefaults: {
     needs: { of: "cluster", operation: "observe" },
     rest: {

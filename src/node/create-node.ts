@@ -3,14 +3,16 @@
  * has opened on the disposal stack. That stack undoes the stages after a failed start, as at a stop.
  * @module
  */
+
 import { pino } from "pino";
-import { holdProcess } from "../host/clock.ts";
+import { holdProcess, systemClock } from "../host/clock.ts";
 import { openCatalogue } from "./cluster.ts";
+import { createConsumers } from "./consumers.ts";
 import { createContext, type NodeContext } from "./context.ts";
 import { openCredentials } from "./credentials.ts";
 import type { NodeOptions, TailraceNode } from "./options.ts";
 import { enforcePolicy } from "./policy.ts";
-import { openPorts } from "./ports.ts";
+import { createGuard, openPorts } from "./ports.ts";
 import { type Service, startService } from "./service.ts";
 import { DisposalStack, failedStartLimits, stopLimits } from "./shutdown.ts";
 import { explainStart } from "./start-checks.ts";
@@ -42,11 +44,16 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
 }
 
 async function runStages(context: NodeContext): Promise<Service> {
-  const { options, logger, disposal } = context;
+  const { options, logger, status, limits, budgets, time, disposal } = context;
   const credentials = await openCredentials({ ...options, logger });
   disposal.defer("background", () => credentials.close());
+  const guard = createGuard(context, credentials);
+  const consumers = createConsumers(
+    { state: () => status.state, limits, budgets, clock: systemClock, time, agreedMicros: time.correctedMicros },
+    guard,
+  );
   // The ports come first, so that a port in use is detected before the data folder is touched.
-  const ports = await openPorts(context, credentials);
+  const ports = await openPorts(context, credentials, guard, consumers);
   try {
     const storage = await openStorage(context);
     const catalogue = await openCatalogue(context, ports, storage);

@@ -2,6 +2,7 @@
  * The stage that opens the API port and the peer port. They answer at once, with the progress of the start.
  * @module
  */
+
 import { version } from "../base/version.ts";
 import { type Listening, listenForPeers } from "../cluster/start/listen.ts";
 import { systemClock } from "../host/clock.ts";
@@ -13,10 +14,12 @@ import type { Address } from "../http/port.ts";
 import { plainLocation } from "../model/archive-location.ts";
 import type { ServerHealth, SharedOptions } from "../routing/cluster-view.ts";
 import { type Api, createApi } from "../server/api/api.ts";
+import { Callers } from "../server/service/auth/callers.ts";
 import { NodeSecurity } from "../server/service/auth/node-security.ts";
 import { OpenCalls } from "../server/service/auth/open-calls.ts";
 import { Permissions } from "../server/service/auth/permissions.ts";
 import { PolicyWatch } from "../server/service/auth/policy-watch.ts";
+import type { Consumers } from "../server/service/context.ts";
 import { type NodeAudit, openAudit } from "./audit.ts";
 import type { NodeContext } from "./context.ts";
 import type { Credentials } from "./credentials.ts";
@@ -27,11 +30,13 @@ interface Guard {
   readonly permissions: Permissions;
   readonly policy: PolicyWatch;
   readonly openCalls: OpenCalls;
+  readonly callers: Callers;
   readonly audit: NodeAudit;
 }
 
 interface ApiPort extends Guard {
   readonly api: Api;
+  readonly consumers: Consumers;
   /** Empty if the node has no API port of its own. */
   readonly address: Address;
   readonly security: NodeSecurity;
@@ -50,9 +55,14 @@ const noAddress: Address = { url: "", host: "", port: 0, addresses: [] };
 const garbageMaxBytes = 32 << 20;
 
 /** @throws {ListenError} */
-export async function openPorts(context: NodeContext, credentials: Credentials): Promise<Ports> {
+export async function openPorts(
+  context: NodeContext,
+  credentials: Credentials,
+  guard: Guard,
+  consumers: Consumers,
+): Promise<Ports> {
   const { options, logger, dataFolder } = context;
-  const apiPort = await openApiPort(context, credentials, createGuard(context, credentials));
+  const apiPort = await openApiPort(context, credentials, guard, consumers);
   const { url } = apiPort.address;
   const opening = options.listen ? `Listening at ${url}, opening` : "Opening";
   logger.info({ url, dataFolder }, `${opening} the data folder ${dataFolder}`);
@@ -65,20 +75,28 @@ export async function openPorts(context: NodeContext, credentials: Credentials):
 }
 
 /** If the cluster may have an access policy, the guard allows nothing until the stage `policy` has read it. */
-function createGuard(context: NodeContext, { tokens, peerTls }: Credentials): Guard {
+export function createGuard(context: NodeContext, { tls, tokens, peerTls }: Credentials): Guard {
   const { options, logger, dataFolder, disposal } = context;
   const checked = { certificates: options.tls?.ca !== undefined, tokens: tokens !== undefined };
   const permissions = new Permissions(checked);
   const isSecured = checked.certificates || checked.tokens || peerTls !== undefined;
   const policy = new PolicyWatch({ dataFolder, isSecured, permissions, clock: systemClock, logger });
   disposal.defer("background", () => policy.stop());
-  return { permissions, policy, openCalls: new OpenCalls(systemClock, permissions), audit: openAudit(context) };
+  const openCalls = new OpenCalls(systemClock, permissions);
+  const acceptsCertificates = tls?.files.keys.ca !== undefined;
+  const callers = new Callers({ clock: systemClock, acceptsCertificates, tokens, permissions, openCalls });
+  return { permissions, policy, openCalls, callers, audit: openAudit(context) };
 }
 
-async function openApiPort(context: NodeContext, credentials: Credentials, guard: Guard): Promise<ApiPort> {
+async function openApiPort(
+  context: NodeContext,
+  credentials: Credentials,
+  guard: Guard,
+  consumers: Consumers,
+): Promise<ApiPort> {
   const { options, logger, registry, status, disposal } = context;
   const { tls, peerTls, tokens } = credentials;
-  const api = apiOf(context, credentials, guard);
+  const api = apiOf(context, credentials, guard, consumers);
   const address = options.listen === undefined ? noAddress : await api.listen(options.listen);
   disposal.defer("calls", (limits) => api.close(limits.calls()));
   const security = new NodeSecurity(
@@ -102,13 +120,18 @@ async function openApiPort(context: NodeContext, credentials: Credentials, guard
   };
   const health = () => {
     const { report } = security;
-    const notices = [...(report.notices ?? []), ...archiveNotices(context), ...api.push.notices()];
+    const notices = [...(report.notices ?? []), ...archiveNotices(context), ...consumers.push.notices()];
     return { ...status.health, ...report, ...shared, notices };
   };
-  return { ...guard, api, address, security, health };
+  return { ...guard, api, consumers, address, security, health };
 }
 
-function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions, openCalls, audit }: Guard): Api {
+function apiOf(
+  context: NodeContext,
+  { tls, tokens }: Credentials,
+  { permissions, openCalls, callers, audit }: Guard,
+  consumers: Consumers,
+): Api {
   const { options, logger, registry, status, limits, proxies, proxyProtocolFrom, tracer } = context;
   // Bodies count until they are written. So a client's share of their memory is also its share of the append queue.
   const requestBodiesMaxBytes = Math.max(limits.appendQueueMaxBytes, 4 * limits.requestMaxBytes);
@@ -121,7 +144,7 @@ function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions
     newStreamSettings: context.createOnAppend ? context.defaults : undefined,
     clock: systemClock,
     agreedMicros: context.time.correctedMicros,
-    time: context.time,
+    consumers,
     logger,
     registry,
     version,
@@ -131,6 +154,7 @@ function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions
     tokens,
     permissions,
     openCalls,
+    callers,
     proxies,
     proxyProtocolFrom,
     allocated: collectAfterBytes(garbageMaxBytes),

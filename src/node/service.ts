@@ -38,7 +38,7 @@ export interface Service extends Pick<TailraceNode, "app" | "url" | "addresses" 
 
 export function startService(context: NodeContext, ports: Ports, storage: Storage, guarded: GuardedStreams): Service {
   const { options, logger, registry, status, limits, disposal } = context;
-  const { api, address, permissions, policy, security } = ports;
+  const { api, consumers, address, permissions, policy, security } = ports;
   const { folder, syncSeconds } = storage;
   const { streams, routing } = guarded;
   const served = routing?.routed ?? streams;
@@ -49,18 +49,18 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   registerLifecycleMetrics(registry, { streams, time: context.time });
   if (context.archive !== undefined) registerArchiveMetrics(registry, context.archive);
   else registerMissingArchive(registry, streams);
-  registerConsumerMetrics(registry, { ...api.consumers, local: streams, served, clock: systemClock, logger });
+  registerConsumerMetrics(registry, { ...consumers, local: streams, served, clock: systemClock, logger });
   disposal.defer("background", registerRuntimeMetrics(registry, systemClock, memoryLimitBytes));
   warnOfFileSystem(context.dataFolder, logger);
   logStart(folder, streams, logger);
   startWatches(context, folder, streams);
 
   const cluster = routing && serveCluster(routing, api.rewindConsumers);
-  const stopReceivers = streams.onChange((events) => api.receivers.changed(events));
+  const stopReceivers = streams.onChange((events) => consumers.receivers.changed(events));
   disposal.defer("background", stopReceivers);
   const view = cluster?.view ?? standaloneView(context, ports, folder, streams);
-  startPush(api.push, context, storage, guarded, view);
-  registerPushMetrics(registry, api.push);
+  startPush(consumers.push, context, storage, guarded, view);
+  registerPushMetrics(registry, consumers.push);
   const missingCluster = cluster ? undefined : whyNotStandalone(folder);
   if (missingCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${missingCluster}`);
   const behind = () => (permissions.knowledge === "current" ? undefined : "the node is catching up with the catalogue");

@@ -156,20 +156,8 @@ const layers: readonly Layer[] = [
   },
   {
     part: "server/api",
-    imports: [
-      "push",
-      "consumer",
-      "server/front",
-      "server/service",
-      "protocol",
-      "routing",
-      "http",
-      "stream",
-      "wire",
-      "model",
-      "base",
-    ],
-    typesOf: ["host", "access"],
+    imports: ["server/front", "server/service", "protocol", "routing", "http", "stream", "wire", "model", "base"],
+    typesOf: ["consumer", "host", "access"],
     packages: ["hono", "@hono/node-server", "@connectrpc/*", "prom-client", "pino"],
   },
   {

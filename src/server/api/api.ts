@@ -9,11 +9,6 @@ import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../access/jwt.ts";
 import { waitAtMost } from "../../base/sleep.ts";
-import { ConsumerLog, type ConsumerLogOptions } from "../../consumer/consumer-log.ts";
-import { Cursors } from "../../consumer/cursors.ts";
-import { ConsumerGroups } from "../../consumer/groups.ts";
-import { Receivers } from "../../consumer/receivers.ts";
-import { RequestShares } from "../../consumer/request-shares.ts";
 import type { NewEnds } from "../../consumer/rewind.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
@@ -21,25 +16,23 @@ import { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { type Address, Port, type PortOptions } from "../../http/port.ts";
 import type { Limits } from "../../model/limits.ts";
-import { ampleBudgets, type MemoryBudgets } from "../../model/memory-budgets.ts";
+import type { MemoryBudgets } from "../../model/memory-budgets.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
 import type { Tracer } from "../../model/trace.ts";
 import { BodyMemory } from "../../protocol/body-memory.ts";
 import { errorMapper } from "../../protocol/errors.ts";
-import { Push } from "../../push/push.ts";
 import type { FrontContext } from "../front/context.ts";
 import { createCors } from "../front/cors.ts";
 import { PageOrigins } from "../front/page-origins.ts";
 import type { AuditLog } from "../service/audit/audit-log.ts";
 import { CallAudit } from "../service/audit/audited-calls.ts";
-import { Callers } from "../service/auth/callers.ts";
+import type { Callers } from "../service/auth/callers.ts";
 import { ClientLimits } from "../service/auth/client-limits.ts";
-import { OpenCalls } from "../service/auth/open-calls.ts";
-import { Permissions } from "../service/auth/permissions.ts";
-import { PushOwners } from "../service/auth/push-owners.ts";
+import type { OpenCalls } from "../service/auth/open-calls.ts";
+import type { Permissions } from "../service/auth/permissions.ts";
 import { TlsFailures } from "../service/auth/tls-failures.ts";
 import { CallReports } from "../service/call-reports.ts";
-import type { ApiContext, NodeState } from "../service/context.ts";
+import type { ApiContext, Consumers, NodeState } from "../service/context.ts";
 import type { DebugContext } from "../service/debug-context.ts";
 import { Drain } from "../service/drain.ts";
 import { Feeds } from "../service/feeds.ts";
@@ -59,15 +52,13 @@ export interface ApiOptions {
   /** The current state of the node, read for each call: the port may open before the streams do. */
   readonly state: () => NodeState;
   readonly limits: Limits;
-  /** Default: those of a node with ample memory. */
-  readonly budgets?: MemoryBudgets;
+  readonly budgets: MemoryBudgets;
   /** Settings of streams that are created by their first append. If absent, appends don't create streams. */
   readonly newStreamSettings?: StreamSettings | undefined;
   readonly clock: Clock;
-  /** The time by which streams expire. Default: that of `clock`. */
-  readonly agreedMicros?: () => number;
-  /** The time by which records are due. Default: that of `clock`. */
-  readonly time?: ConsumerLogOptions["time"];
+  /** The time by which streams expire. */
+  readonly agreedMicros: () => number;
+  readonly consumers: Consumers;
   readonly logger: Logger;
   /** Registry for the port's metrics. `/metrics` returns everything in it. */
   readonly registry: Registry;
@@ -83,13 +74,9 @@ export interface ApiOptions {
   readonly received?: (bytes: number) => void;
   /** Proxies that may report their clients' addresses by the PROXY protocol. */
   readonly proxyProtocolFrom?: TrustedProxies | undefined;
-  /** By default, only administrators are authorized, unless the node has no authentication and no policy. */
-  readonly permissions?: Permissions;
-  /**
-   * Must be created with the same `Permissions` object as the option `permissions`. A cluster node passes its own
-   * instance, to exchange renewed tokens with its peers.
-   */
-  readonly openCalls?: OpenCalls;
+  readonly permissions: Permissions;
+  readonly openCalls: OpenCalls;
+  readonly callers: Callers;
   /** If absent, the node accepts no JWTs. */
   readonly tokens?: JwtVerifier | undefined;
   /** If absent, calls are not audited. */
@@ -120,10 +107,6 @@ export interface CloseOptions {
 export interface Api {
   /** Routes every request to the port. It can be mounted in another server, too. */
   readonly app: Hono;
-  /** The cursors and consumer groups that this node serves while it leads `_consumers`. */
-  readonly consumers: Pick<ApiContext, "cursors" | "groups">;
-  readonly push: Push;
-  readonly receivers: Receivers;
   readonly rewindConsumers: (ends: NewEnds) => Promise<void>;
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
@@ -146,7 +129,7 @@ const mountedResponsesMaxMs = 2_500;
 const answerMinMs = 200;
 
 export function createApi(options: ApiOptions): Api {
-  const { limits, clock, registry, logger, budgets = ampleBudgets } = options;
+  const { limits, clock, registry, logger, budgets, agreedMicros, permissions, openCalls, callers } = options;
   const settings: ApiSettings = { ...defaultApiSettings, ...options.settings };
   const drain = new Drain();
   const metrics = new ApiMetrics(registry, {
@@ -156,44 +139,17 @@ export function createApi(options: ApiOptions): Api {
     busiestClientConnections: () => clients.mostConnections,
     clientConnectionsMax: limits.clientConnectionsMax,
   });
-  const { permissions = new Permissions(), openCalls = new OpenCalls(clock, permissions) } = options;
   openCalls.accessTokens.follow(() => {
     const state = options.state();
     return state.kind === "serving" ? state.cluster.tokens : undefined;
   });
   openCalls.signers.follow({ files: options.tls?.files, tokens: options.tokens });
-  const callers = new Callers({
-    clock,
-    acceptsCertificates: options.tls?.files.keys.ca !== undefined,
-    tokens: options.tokens,
-    permissions,
-    openCalls,
-  });
   const clients = new ClientLimits({
     limits,
     callsMaxBytes: budgets.callsMaxBytes,
     clock,
     callers,
     proxies: options.proxies,
-  });
-  const consumers = new ConsumerLog({
-    time: options.time,
-    limits,
-    clock,
-    isDeleted: (id) => {
-      const state = options.state();
-      return state.kind === "serving" && state.streams.isDeleted(id);
-    },
-  });
-  const { agreedMicros = () => clock.nowMicros() } = options;
-  const push = new Push({
-    consumers,
-    groups: new ConsumerGroups(consumers, clock, "push"),
-    owners: new PushOwners(permissions, openCalls, callers),
-    clock,
-    nowMicros: agreedMicros,
-    batchMaxBytes: limits.batchMaxBytes,
-    memoryMaxBytes: budgets.pushMaxBytes,
   });
   const audit = new CallAudit(options.audit, callers);
   const api: ApiContext = {
@@ -209,11 +165,7 @@ export function createApi(options: ApiOptions): Api {
     elsewhere: options.elsewhere ?? (() => ""),
     permissions,
     openCalls,
-    cursors: new Cursors(consumers, clock),
-    groups: new ConsumerGroups(consumers, clock),
-    requestShares: new RequestShares(limits),
-    receivers: new Receivers(),
-    push,
+    ...options.consumers,
     feeds: new Feeds(clock),
     history: new History(clock),
     allocated: options.allocated,
@@ -267,10 +219,7 @@ export function createApi(options: ApiOptions): Api {
   });
   return {
     app: app.hono,
-    consumers: { cursors: api.cursors, groups: api.groups },
-    receivers: api.receivers,
     rewindConsumers: (ends) => rewindAtLeader(api, ends),
-    push,
     async listen({ host, port: number }) {
       const address = await port.listen(host, number);
       origins.listening(address.addresses, address.port);

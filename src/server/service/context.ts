@@ -38,8 +38,19 @@ export type NodeState =
     }
   | { readonly kind: "failed"; readonly why: string };
 
+export interface Consumers {
+  /** Used while this node leads `_consumers`. */
+  readonly cursors: Cursors;
+  /** Used while this node leads `_consumers`. */
+  readonly groups: ConsumerGroups;
+  /** The workers of consumer groups that are waiting for records. */
+  readonly receivers: Receivers;
+  readonly requestShares: RequestShares;
+  readonly push: Push;
+}
+
 /** Shared by all operations. */
-export interface ApiContext {
+export interface ApiContext extends Consumers {
   readonly state: () => NodeState;
   readonly limits: Limits;
   /** Settings of streams that are created by their first append. Undefined if appends don't create streams. */
@@ -58,14 +69,6 @@ export interface ApiContext {
   readonly clients: ClientLimits;
   readonly permissions: Permissions;
   readonly openCalls: OpenCalls;
-  /** Used while this node leads `_consumers`. */
-  readonly cursors: Cursors;
-  /** Used while this node leads `_consumers`. */
-  readonly groups: ConsumerGroups;
-  /** The workers of consumer groups that are waiting for records. */
-  readonly receivers: Receivers;
-  readonly requestShares: RequestShares;
-  readonly push: Push;
   readonly feeds: Feeds;
   readonly history: History;
   readonly responseMemory: ResponseMemory;

@@ -3,6 +3,7 @@
  * and no placement; the test lists the nodes.
  * @module
  */
+
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { present } from "../../../src/base/assert.ts";
@@ -27,12 +28,13 @@ import { sharedLimits } from "../../../src/replica/replica.ts";
 import { NotLeaderError } from "../../../src/replica/replica-errors.ts";
 import { emptyState } from "../../../src/replica/types.ts";
 import { ClusterStreams } from "../../../src/routing/cluster-streams.ts";
-import { type Api, type ApiOptions, createApi } from "../../../src/server/api/api.ts";
+import type { Api, ApiOptions } from "../../../src/server/api/api.ts";
 import { StandaloneCluster } from "../../../src/server/api/standalone-cluster.ts";
 import { type LocalStreams, openStreams } from "../../../src/stream/local-streams.ts";
 import { metaGroup, metaName } from "../../../src/stream/meta-log.ts";
 import { builtInSettings } from "../../../src/stream/settings.ts";
 import { noneChosen } from "../../../src/wire/catalogue.ts";
+import { createTestApi } from "../../support/api.ts";
 import { openPeerPort } from "./peer-port.ts";
 
 /** The state that all nodes of a test cluster share. */
@@ -185,7 +187,7 @@ export class ServedNode {
       health: () => ({ kind: "serving" }) as const,
     };
     const serving = { kind: "serving", streams, cluster: new StandaloneCluster(standalone) } as const;
-    const api = createApi({
+    const api = createTestApi({
       ...{
         state: () => serving,
         limits,

@@ -12,7 +12,7 @@ import { TlsFiles } from "../../../src/host/tls-files.ts";
 import { defaultLimits, type Limits } from "../../../src/model/limits.ts";
 import { ampleBudgets, type MemoryBudgets } from "../../../src/model/memory-budgets.ts";
 import type { ClusterView } from "../../../src/routing/cluster-view.ts";
-import { type Api, createApi } from "../../../src/server/api/api.ts";
+import type { Api } from "../../../src/server/api/api.ts";
 import type { ApiSettings } from "../../../src/server/api/settings.ts";
 import { StandaloneCluster } from "../../../src/server/api/standalone-cluster.ts";
 import { AuditLog } from "../../../src/server/service/audit/audit-log.ts";
@@ -21,6 +21,7 @@ import type { Permissions } from "../../../src/server/service/auth/permissions.t
 import type { NodeState } from "../../../src/server/service/context.ts";
 import { builtInSettings } from "../../../src/stream/settings.ts";
 import type { Streams } from "../../../src/stream/types.ts";
+import { createTestApi } from "../../support/api.ts";
 import { MemoryFolder } from "../../support/memory-folder.ts";
 import { streamsOf } from "../../support/streams.ts";
 
@@ -77,7 +78,7 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   const audited: TestNode["audited"] = [];
   const store = (entry: string) => void audited.push(JSON.parse(entry));
   const audit = options.isAudited ? new AuditLog({ clock: systemClock, logger, node: () => "n1", store }) : undefined;
-  const api = createApi({
+  const api = createTestApi({
     budgets: options.budgets ?? ampleBudgets,
     state: () => node.state,
     limits,

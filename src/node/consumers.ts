@@ -1,0 +1,47 @@
+/**
+ * The stage that creates cursors, consumer groups and push. They are idle until the node leads `_consumers`.
+ * @module
+ */
+
+import { ConsumerLog, type ConsumerLogOptions } from "../consumer/consumer-log.ts";
+import { Cursors } from "../consumer/cursors.ts";
+import { ConsumerGroups } from "../consumer/groups.ts";
+import { Receivers } from "../consumer/receivers.ts";
+import { RequestShares } from "../consumer/request-shares.ts";
+import type { MemoryBudgets } from "../model/memory-budgets.ts";
+import { Push } from "../push/push.ts";
+import { PushOwners } from "../server/service/auth/push-owners.ts";
+import type { ApiContext, Consumers } from "../server/service/context.ts";
+
+interface Dependencies extends Pick<ApiContext, "state" | "limits" | "clock" | "agreedMicros"> {
+  readonly budgets: MemoryBudgets;
+  /** The time by which records are due. Default: that of `clock`. */
+  readonly time?: ConsumerLogOptions["time"];
+}
+
+export function createConsumers(
+  { state, limits, clock, agreedMicros, budgets, time }: Dependencies,
+  { permissions, openCalls, callers }: Pick<ApiContext, "permissions" | "openCalls" | "callers">,
+): Consumers {
+  const isDeleted = (id: number) => {
+    const now = state();
+    return now.kind === "serving" && now.streams.isDeleted(id);
+  };
+  const consumers = new ConsumerLog({ time, limits, clock, isDeleted });
+  const push = new Push({
+    consumers,
+    groups: new ConsumerGroups(consumers, clock, "push"),
+    owners: new PushOwners(permissions, openCalls, callers),
+    clock,
+    nowMicros: agreedMicros,
+    batchMaxBytes: limits.batchMaxBytes,
+    memoryMaxBytes: budgets.pushMaxBytes,
+  });
+  return {
+    cursors: new Cursors(consumers, clock),
+    groups: new ConsumerGroups(consumers, clock),
+    requestShares: new RequestShares(limits),
+    receivers: new Receivers(),
+    push,
+  };
+}

@@ -42,7 +42,7 @@ export function bucketAddress(
   environment: NodeJS.ProcessEnv,
   profile: ProfileAddress = {},
 ): BucketAddress {
-  const invalid = (why: string) => new ArchiveError(`Cannot use ${place}: ${why}.`, "configuration");
+  const invalid = (why: string) => new ArchiveError({ why: `Cannot use ${place}: ${why}` }, "configuration");
   const [bucket = "", ...parts] = place.slice("s3://".length).split("/").filter(Boolean);
   if (!/^[\w-][\w.-]*$/.test(bucket)) throw invalid("give s3://BUCKET/PREFIX, with a bucket of a-z A-Z 0-9 . _ -");
   // A URL can't hold a dot segment, and a listing can't hold a control character.

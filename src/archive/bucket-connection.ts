@@ -177,7 +177,7 @@ function certificatesIn(environment: NodeJS.ProcessEnv, variable: string): strin
     why = codeOf(error) ?? String(error);
   }
   const hint = "Set it to a PEM file with the certificate of the bucket's authority";
-  throw new ArchiveError(`Cannot use ${file} (${variable}): ${why}. ${hint}.`, "configuration");
+  throw new ArchiveError({ why: `Cannot use ${file} (${variable}): ${why}`, hint }, "configuration");
 }
 
 function* chunksOf(body: Uint8Array, onChunk: () => void): Generator<Uint8Array> {

@@ -75,7 +75,10 @@ export class Bucket implements OpenStore {
       // A listing that ended here would pass for a complete one.
       if (!next || next === token) {
         const why = "the server truncated the listing, and gave no new continuation token";
-        throw new ArchiveError(`Cannot list ${this.#urlOf(folder)}: ${why}. Use a server that supports ListObjectsV2.`);
+        throw new ArchiveError({
+          why: `Cannot list ${this.#urlOf(folder)}: ${why}`,
+          hint: "Use a server that supports ListObjectsV2",
+        });
       }
       token = next;
     }
@@ -90,7 +93,7 @@ export class Bucket implements OpenStore {
     if (response.status === 200) return response.body;
     if (codeIn(response) === "NoSuchKey") return undefined;
     const [error, code = ""] = [this.#rejected("read", key, response), codeIn(response)];
-    throw singleObjectCodes.includes(code) ? new UnreadableError(error.message, code) : error;
+    throw singleObjectCodes.includes(code) ? new UnreadableError(error.words, code) : error;
   }
 
   async sizeOf(key: string): Promise<number | undefined> {
@@ -112,7 +115,7 @@ export class Bucket implements OpenStore {
   }
 
   close(): void {
-    this.#closing.abort(new ArchiveError(`Cannot use ${this.name}: the store is closed.`));
+    this.#closing.abort(new ArchiveError({ why: `Cannot use ${this.name}: the store is closed` }));
     this.#source?.cache.close();
     this.#connection.close();
   }
@@ -206,14 +209,17 @@ export class Bucket implements OpenStore {
       : `Check AWS_ENDPOINT_URL and the network${thenRetry(this.#usedBy)}`;
     // The error of a host with several addresses has only a code.
     const why = errorMessageOf(error).replace(/[.?]$/, "") || codeOf(error);
-    return new ArchiveError(`Cannot reach ${this.#address.url}: ${why}. ${hint}.`);
+    return new ArchiveError({ why: `Cannot reach ${this.#address.url}: ${why}`, hint });
   }
 
   #rejected(verb: string, key: string, response: BucketResponse): ArchiveError {
     const code = codeIn(response);
     const why = `the server answered with status ${response.status}${code === undefined ? "" : `, ${code}`}`;
     const kind = response.status === 401 || response.status === 403 || code === "ExpiredToken" ? "denied" : "failure";
-    return new ArchiveError(`Cannot ${verb} ${this.#urlOf(key)}: ${why}. ${this.#hintFor(verb, response)}.`, kind);
+    return new ArchiveError(
+      { why: `Cannot ${verb} ${this.#urlOf(key)}: ${why}`, hint: this.#hintFor(verb, response) },
+      kind,
+    );
   }
 
   #hintFor(verb: string, response: BucketResponse): string {

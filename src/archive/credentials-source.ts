@@ -43,7 +43,7 @@ export async function findSource(
   const name = named ?? "default";
   if (named !== undefined && name !== "default" && !Object.hasOwn(profiles, name)) {
     const hint = "Correct AWS_PROFILE, or add the profile to ~/.aws/config or AWS_CONFIG_FILE";
-    throw withoutCredentials(options.place, `there is no profile "${name}". ${hint}`);
+    throw withoutCredentials(options.place, `there is no profile "${name}"`, hint);
   }
   const profile: Profile = profiles[name] ?? {};
   const endpoint = profiles[`services.${profile["services"]}`]?.["s3.endpoint_url"] ?? profile["endpoint_url"];
@@ -81,14 +81,14 @@ function sourceFor(profileName: string, profile: Profile, { place, agents, retri
   }
   const hint = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, set AWS_PROFILE, or give the machine or pod a role";
   if ((variableIn(process.env, "AWS_EC2_METADATA_DISABLED")?.toLowerCase() ?? "false") !== "false") {
-    throw withoutCredentials(place, `none are configured. ${hint}`);
+    throw withoutCredentials(place, "none are configured", hint);
   }
   return {
     name: "the instance's role",
     async load() {
       const { fromInstanceMetadataSource } = await import("@smithy/credential-provider-imds");
       return await fromInstanceMetadataSource({ logger, timeout: instanceRequestMaxMs })().catch((error: unknown) => {
-        throw withoutCredentials(place, `the instance metadata service gave none (${causeOf(error)}). ${hint}`);
+        throw withoutCredentials(place, `the instance metadata service gave none (${causeOf(error)})`, hint);
       });
     },
   };
@@ -96,12 +96,12 @@ function sourceFor(profileName: string, profile: Profile, { place, agents, retri
 
 function source(name: string, hint: string, load: () => Promise<Credentials>): CredentialSource {
   const failed = (error: unknown) =>
-    new ArchiveError(`Cannot get credentials from ${name}: ${causeOf(error)}. ${hint}.`);
+    new ArchiveError({ why: `Cannot get credentials from ${name}: ${causeOf(error)}`, hint });
   return { name, load: () => load().catch((error: unknown) => Promise.reject(failed(error))) };
 }
 
-function withoutCredentials(place: string, why: string): ArchiveError {
-  return new ArchiveError(`Cannot use ${place} without credentials: ${why}.`, "configuration");
+function withoutCredentials(place: string, why: string, hint: string): ArchiveError {
+  return new ArchiveError({ why: `Cannot use ${place} without credentials: ${why}`, hint }, "configuration");
 }
 
 /** The status and the code of a provider's error. Some providers keep them only in the message. */

@@ -11,7 +11,7 @@ function scene(lifetimeMs: number | undefined) {
   const state = { nowMs: 0, loads: 0, mode: "up" as "up" | "down" | "silent", notices: [] as string[] };
   const load = async () => {
     const accessKeyId = `key ${++state.loads}`;
-    if (state.mode === "down") throw new ArchiveError("The source is down.");
+    if (state.mode === "down") throw new ArchiveError({ why: "The source is down" });
     if (state.mode === "silent") await new Promise(() => {});
     return { accessKeyId, secretAccessKey: "s", ...(lifetimeMs && { expiration: new Date(state.nowMs + lifetimeMs) }) };
   };

@@ -41,7 +41,7 @@ export function keyPairIn(environment: NodeJS.ProcessEnv, place: string): Creden
   if (accessKeyId === undefined || secretAccessKey === undefined) {
     const why = `${accessKeyId === undefined ? "AWS_ACCESS_KEY_ID" : "AWS_SECRET_ACCESS_KEY"} is missing or empty`;
     const hint = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither to use a profile or a role";
-    throw new ArchiveError(`Cannot use ${place} without credentials: ${why}. ${hint}.`, "configuration");
+    throw new ArchiveError({ why: `Cannot use ${place} without credentials: ${why}`, hint }, "configuration");
   }
   return validated({ accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) }, "the environment");
 }
@@ -113,7 +113,7 @@ export class CredentialCache {
       .run(() => this.#source.load())
       .catch((error: unknown) => {
         if (!(error instanceof AbandonedError)) throw error;
-        throw new ArchiveError(`Cannot get credentials from ${name}: ${error.message}.`);
+        throw new ArchiveError({ why: `Cannot get credentials from ${name}: ${error.message}` });
       });
     const credentials = validated(loaded, name);
     const expiresAtMs = credentials.expiration?.getTime() || undefined;
@@ -129,5 +129,8 @@ export class CredentialCache {
 function validated(credentials: Credentials, source: string): Credentials {
   if (/^[ -~]+$/.test(credentials.accessKeyId) && /^[ -~]*$/.test(credentials.sessionToken ?? "")) return credentials;
   const why = "the access key id or the session token is not one line of ASCII";
-  throw new ArchiveError(`Cannot use the credentials from ${source}: ${why}. Correct it.`, "configuration");
+  throw new ArchiveError(
+    { why: `Cannot use the credentials from ${source}: ${why}`, hint: "Correct it" },
+    "configuration",
+  );
 }

@@ -120,7 +120,7 @@ export class Folder implements OpenStore {
     ifMissing(error);
     if (this.#usedBy === "command" || (await fs.stat(this.#root).catch(ifMissing))) return;
     const hint = "Mount its volume, or create the folder. A node never creates it";
-    throw new ArchiveError(`Cannot use ${this.#root}: there is no such folder. ${hint}.`, "location");
+    throw new ArchiveError({ why: `Cannot use ${this.#root}: there is no such folder`, hint }, "location");
   };
 
   async #attempt<T>(verb: string, key: string, work: (file: string) => Promise<T>): Promise<T> {
@@ -130,9 +130,12 @@ export class Folder implements OpenStore {
     } catch (error) {
       if (error instanceof ArchiveError) throw error;
       const code = error instanceof AbandonedError ? error.message : (codeOf(error) ?? String(error));
-      const message = `Cannot ${verb} ${file}: ${code}. ${this.#hintFor(code)}${thenRetry(this.#usedBy)}.`;
+      const words = {
+        why: `Cannot ${verb} ${file}: ${code}`,
+        hint: `${this.#hintFor(code)}${thenRetry(this.#usedBy)}`,
+      };
       const isSingleFile = isBadMedium(code) || singleFileCodes.includes(code);
-      throw isSingleFile ? new UnreadableError(message, code) : new ArchiveError(message);
+      throw isSingleFile ? new UnreadableError(words, code) : new ArchiveError(words);
     }
   }
 

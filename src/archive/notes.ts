@@ -30,13 +30,16 @@ export async function readNote<Content>(
   if (bytes === undefined) return undefined;
   const note = parsed<Content>(new TextDecoder().decode(bytes));
   if (typeof note?.format === "number" && note.format > newestFormat)
-    throw new ArchiveError(`${key} in ${store.name} was written by a newer version of tailrace. Use that version.`);
+    throw new ArchiveError({
+      why: `${key} in ${store.name} was written by a newer version of tailrace`,
+      hint: "Use that version",
+    });
   if (note?.content === undefined || note.sha256 !== digestOf(note.content)) throw corruptNote(store, key, hint);
   return note.content;
 }
 
 export function corruptNote(store: Store, key: string, hint: string): ArchiveError {
-  return new ArchiveError(`${key} in ${store.name} is corrupt. ${hint}.`);
+  return new ArchiveError({ why: `${key} in ${store.name} is corrupt`, hint });
 }
 
 function parsed<Content>(text: string): { format?: unknown; sha256?: unknown; content?: Content } | undefined {

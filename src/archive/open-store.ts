@@ -15,6 +15,6 @@ export function openStore(place: string, options: StoreOptions): OpenStore {
   if (!/^[a-z][a-z0-9]*:/i.test(place)) return new Folder(place, options);
   const contents = options.usedBy === "node" ? "the archive" : "backups";
   const hint =
-    "Give a folder or s3://BUCKET/PREFIX. If the folder's name contains a colon, put ./ before it. For an S3-compatible server, set AWS_ENDPOINT_URL to its address.";
-  throw new ArchiveError(`Cannot keep ${contents} at ${place}. ${hint}`, "configuration");
+    "Give a folder or s3://BUCKET/PREFIX. If the folder's name contains a colon, put ./ before it. For an S3-compatible server, set AWS_ENDPOINT_URL to its address";
+  throw new ArchiveError({ why: `Cannot keep ${contents} at ${place}`, hint }, "configuration");
 }

@@ -78,8 +78,11 @@ export async function claimOwner(store: Store, owner: Owner, sleep: (ms: number)
       await withdraw();
       throw new ArchiveError(
         rivals[0] === undefined
-          ? `${store.name} has accepted ${ownKey}, but doesn't list it. Try again, and check the store.`
-          : `Another cluster is claiming ${store.name}. Give each cluster a location of its own, or remove ${rivals[0].key} if that cluster is gone.`,
+          ? { why: `${store.name} has accepted ${ownKey}, but doesn't list it`, hint: "Try again, and check the store" }
+          : {
+              why: `Another cluster is claiming ${store.name}`,
+              hint: `Give each cluster a location of its own, or remove ${rivals[0].key} if that cluster is gone`,
+            },
       );
     }
     await sleep(claimPauseMs);

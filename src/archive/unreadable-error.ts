@@ -1,5 +1,5 @@
 import { formatBytes } from "../base/units.ts";
-import { ArchiveError } from "./archive-error.ts";
+import { ArchiveError, type ArchiveWords } from "./archive-error.ts";
 
 /** S3's code for an intact object whose storage class can't be read directly. */
 export const coldCode = "InvalidObjectState";
@@ -11,8 +11,8 @@ export class UnreadableError extends ArchiveError {
   /** The code of the system or the server. */
   readonly why: string;
 
-  constructor(message: string, why: string) {
-    super(message);
+  constructor(words: ArchiveWords, why: string) {
+    super(words);
     this.why = why;
   }
 }
@@ -20,5 +20,8 @@ export class UnreadableError extends ArchiveError {
 /** @param location A path or a URL. */
 export function tooLarge(location: string, maxBytes: number): UnreadableError {
   const why = `it is larger than the limit of ${formatBytes(maxBytes)}`;
-  return new UnreadableError(`Cannot read ${location}: ${why}. Check whether another program wrote it.`, "EFBIG");
+  return new UnreadableError(
+    { why: `Cannot read ${location}: ${why}`, hint: "Check whether another program wrote it" },
+    "EFBIG",
+  );
 }

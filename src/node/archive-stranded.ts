@@ -2,7 +2,9 @@
  * Presents the archive's stranded objects to the API.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
+import { sentencesOf } from "../archive/archive-error.ts";
 import type { Survey } from "../archive/live/survey.ts";
 import type { Store } from "../archive/store.ts";
 import { archivedPieceOf, chainsOf, readStranded, strandedKeysMax } from "../archive/stranded.ts";
@@ -36,8 +38,8 @@ export async function strandedPage(survey: Survey, pageToken: string): Promise<L
       if (streamId === firstId && at < skipped) continue;
       if (keys >= strandedKeysMax || page.runs.length + page.failures.length >= pageEntriesMax)
         return { ...page, nextPageToken: `${streamId}/${at}` };
-      if ("message" in entry) {
-        page.failures.push(create(UncomparedStreamSchema, entry));
+      if ("why" in entry) {
+        page.failures.push(create(UncomparedStreamSchema, { name: entry.name, message: sentencesOf(entry) }));
         continue;
       }
       keys += entry.length;

@@ -6,7 +6,7 @@
 import * as path from "node:path";
 import { create } from "@bufbuild/protobuf";
 import type { Logger } from "pino";
-import { ArchiveError } from "../archive/archive-error.ts";
+import { ArchiveError, sentencesOf } from "../archive/archive-error.ts";
 import type { CheckedObjects, ObjectFault } from "../archive/live/check.ts";
 import { defaultCacheBytes, defaultSweepIntervalMs, NodeArchive, type Problem } from "../archive/live/node-archive.ts";
 import type { Standing } from "../archive/live/ownership.ts";
@@ -102,7 +102,11 @@ export function openArchiveStore({ location }: ArchiveOptions, dataFolder: strin
     return openStore(location, { usedBy: "node" });
   } catch (error) {
     if (!(error instanceof ArchiveError)) throw error;
-    throw new StartError(error.message.replace(/\.$/, ""), "Correct --archive or the AWS_ variables, then start again");
+    const { why, hint } = error.words;
+    throw new StartError(
+      hint === undefined ? why : `${why}. ${hint}`,
+      "Correct --archive or the AWS_ variables, then start again",
+    );
   }
 }
 
@@ -362,7 +366,7 @@ export class ServedArchive implements ArchiveView {
     try {
       const { standing, owner } = await this.#within(this.#readOwner(), archiveProbeMaxMs);
       const isUsable = standing === "owned" || (standing === "absent" && !this.#isInUse);
-      const obstacle = isUsable ? "" : this.live.ownership.explain(standing, owner);
+      const obstacle = isUsable ? "" : sentencesOf(this.live.ownership.explain(standing, owner));
       return {
         standing: standings[standing],
         ownerClusterId: owner?.clusterId ?? "",
@@ -388,7 +392,7 @@ export class ServedArchive implements ArchiveView {
   async #within<T>(work: Promise<T>, maxMs: number): Promise<T> {
     if (await settlesWithin(systemClock, work, maxMs)) return await work;
     const hint = isBucket(this.#location) ? "Check the endpoint, the network and the credentials" : "Check its mount";
-    throw new ArchiveError(`${this.#location} has not answered within ${maxMs / 1000} s. ${hint}.`);
+    throw new ArchiveError({ why: `${this.#location} has not answered within ${maxMs / 1000} s`, hint });
   }
 }
 
@@ -419,14 +423,13 @@ function shared<T>(work: () => Promise<T>): () => Promise<T> {
   };
 }
 
-/** Converts the store's errors for an administrator. Their last sentence is a hint. */
+/** Converts the store's errors for an administrator. */
 async function explained<T>(what: string, work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (error) {
     if (!(error instanceof ArchiveError)) throw error;
-    const [, why = error.message, todo = 'Run "tailrace archive status"'] =
-      /^(.*)\. (.*)\.$/s.exec(error.message) ?? [];
+    const { why, hint: todo = 'Run "tailrace archive status"' } = error.words;
     throw new TailraceError("cluster_refused", { what, why, todo });
   }
 }

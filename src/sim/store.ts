@@ -102,7 +102,8 @@ export class SimStore {
     this.requests.push(request);
     const outcome = this.steer(request) ?? this.#drawOutcome(request);
     return new Promise((resolve, reject) => {
-      const fail = () => reject(new ArchiveError(`Cannot reach the store for ${request.method} ${request.key}.`));
+      const fail = () =>
+        reject(new ArchiveError({ why: `Cannot reach the store for ${request.method} ${request.key}` }));
       if (outcome === "lands") timeline.after(this.#random.skewed(1, landsMaxMs), effect);
       if (outcome === "forgets") clock.after(delay(), () => resolve(undefined as T));
       else if (outcome !== undefined) clock.after(outcome === "hangs" ? hangMaxMs : delay(), fail);

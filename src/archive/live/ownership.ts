@@ -7,7 +7,7 @@
 import { sleep } from "../../base/sleep.ts";
 import { hex } from "../../base/units.ts";
 import type { Clock } from "../../host/clock.ts";
-import { ArchiveError } from "../archive-error.ts";
+import { ArchiveError, type ArchiveWords } from "../archive-error.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
 import { claimOwner, type Owner, ownerKey, readOwner, writeOwner } from "../owner.ts";
 import type { Store } from "../store.ts";
@@ -66,7 +66,10 @@ export class Ownership {
   /** A node whose catalogue lags behind its streams can't tell yet which claim counts. @throws {ArchiveError} */
   checkInUse(): void {
     if (this.#ids().archiveId !== undefined) return;
-    throw new ArchiveError("This node has not learned of the archive's first use yet. Try again in a moment.");
+    throw new ArchiveError({
+      why: "This node has not learned of the archive's first use yet",
+      hint: "Try again in a moment",
+    });
   }
 
   /** Must precede each upload, eviction and deletion. @throws {ArchiveError} */
@@ -99,7 +102,10 @@ export class Ownership {
    */
   async adopt({ force }: { readonly force: boolean }): Promise<Owner | undefined> {
     if (this.#ids().archiveId === undefined)
-      throw new ArchiveError("This cluster has never archived a stream. Set a stream's local retention instead.");
+      throw new ArchiveError({
+        why: "This cluster has never archived a stream",
+        hint: "Set a stream's local retention instead",
+      });
     const { standing, owner } = await this.read();
     if (standing === "owned") return owner;
     const needsForce = standing === "absent" || this.#isAbandoned(owner);
@@ -111,19 +117,34 @@ export class Ownership {
   }
 
   /** A message for the operator. */
-  explain(standing: Exclude<Standing, "owned">, owner: Owner | undefined): string {
+  explain(standing: Exclude<Standing, "owned">, owner: Owner | undefined): ArchiveWords {
     const { name } = this.#store;
     switch (standing) {
       case "absent":
-        return `${name} has no object ${ownerKey}. Check that --archive names this cluster's archive, and that a shared folder is mounted. If that object is lost, run "tailrace archive adopt --force".`;
+        return {
+          why: `${name} has no object ${ownerKey}`,
+          hint: `Check that --archive names this cluster's archive, and that a shared folder is mounted. If that object is lost, run "tailrace archive adopt --force"`,
+        };
       case "foreign":
         if (this.#isAbandoned(owner))
-          return `${name} is not the location that this cluster has chosen: a failed first use has left its ${ownerKey}. Give this node the --archive of the others, or run "tailrace archive adopt --force" if all nodes report this.`;
-        return `${name} has the archive of another cluster${owner === undefined ? "" : ` (${owner.clusterId ?? owner.archiveId})`}. Give --archive a location of this cluster's own.`;
+          return {
+            why: `${name} is not the location that this cluster has chosen: a failed first use has left its ${ownerKey}`,
+            hint: 'Give this node the --archive of the others, or run "tailrace archive adopt --force" if all nodes report this',
+          };
+        return {
+          why: `${name} has the archive of another cluster${owner === undefined ? "" : ` (${owner.clusterId ?? owner.archiveId})`}`,
+          hint: "Give --archive a location of this cluster's own",
+        };
       case "adoptable":
         return owner?.clusterId === undefined
-          ? `${name} is a backup's copy of the archive, so this cluster only reads it. To use it as the archive, run "tailrace archive adopt".`
-          : `Cluster ${owner.clusterId} owns the archive at ${name}, so this cluster only reads it. If that cluster is gone for good, run "tailrace archive adopt".`;
+          ? {
+              why: `${name} is a backup's copy of the archive, so this cluster only reads it`,
+              hint: 'To use it as the archive, run "tailrace archive adopt"',
+            }
+          : {
+              why: `Cluster ${owner.clusterId} owns the archive at ${name}, so this cluster only reads it`,
+              hint: 'If that cluster is gone for good, run "tailrace archive adopt"',
+            };
     }
   }
 

@@ -4,13 +4,14 @@
  * evidence, so the owner notes its findings in the archive.
  * @module
  */
+
 import { isBug } from "../../base/assert.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { hex } from "../../base/units.ts";
 import { type ArchiveList, endOf, keptBytesOf, keptStartOf } from "../../model/archive-list.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
-import { ArchiveError } from "../archive-error.ts";
+import { ArchiveError, type ArchiveWords } from "../archive-error.ts";
 import { HeldRanges } from "../holds.ts";
 import { readNote, writeNote } from "../notes.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
@@ -39,7 +40,7 @@ export interface SurveyedStream {
   /** Stranded pieces whose loss an operator has accepted. They are not in `stranded`. */
   readonly discarded: readonly KeyedPiece[];
   /** Why nothing is known about this stream. */
-  readonly failure?: { readonly name: string; readonly message: string };
+  readonly failure?: ArchiveWords & { readonly name: string };
 }
 
 /** A stream's folder, in the listing of the whole archive. */
@@ -88,7 +89,9 @@ export class Survey {
     if (folders.length === 0 && this.strandedCount === 0) return;
     // After the listing, so that the catalogue has each stream that has uploaded one of these objects.
     await this.#logs.caughtUp().catch((error: unknown) => {
-      throw isBug(error) ? error : new ArchiveError(`${errorMessageOf(error)}. See "tailrace cluster status".`);
+      throw isBug(error)
+        ? error
+        : new ArchiveError({ why: errorMessageOf(error), hint: 'See "tailrace cluster status"' });
     });
     const pass = { isOwner: standing === "owned", bounds: new Map(note?.bounds) };
     let [count, isComplete] = [0, firstId === 0];
@@ -96,13 +99,13 @@ export class Survey {
       const surveyed = await this.#survey(folder, pass).catch((error: unknown) => {
         if (isBug(error) || error instanceof ArchiveError) throw error;
         const name = this.#streams.byId(folder.streamId)?.name ?? "";
-        const message = `Cannot compare ${archiveFolder}${folder.streamId}/ with its stream. ${errorMessageOf(error)}. Try again once it has a leader.`;
+        const why = `Cannot compare ${archiveFolder}${folder.streamId}/ with its stream. ${errorMessageOf(error)}`;
         return {
           streamId: folder.streamId,
           keptIndex: undefined,
           stranded: [],
           discarded: [],
-          failure: { name, message },
+          failure: { name, why, hint: "Try again once it has a leader" },
         };
       });
       count += surveyed.stranded.length;
@@ -136,7 +139,7 @@ export class Survey {
     const { store, ownership } = this.#context;
     await ownership.check();
     for await (const { streamId, stranded, failure } of this.streams()) {
-      if (failure !== undefined) throw new ArchiveError(failure.message);
+      if (failure !== undefined) throw new ArchiveError(failure);
       const keys = stranded.map(({ key }) => key);
       await writeStrandedNotes(store, streamId, { keys, discardedBy: ownership.self.clusterId });
     }
@@ -182,7 +185,7 @@ export class Survey {
     for (const noteKey of notes) {
       const note = await readStrandedNote(store, noteKey);
       if (note === undefined)
-        throw new ArchiveError(`${store.name} lists ${noteKey}, but doesn't return it. Try again.`);
+        throw new ArchiveError({ why: `${store.name} lists ${noteKey}, but doesn't return it`, hint: "Try again" });
       for (const key of note.keys) noted.add(key);
       for (const key of note.discardedBy === ownership.self.clusterId ? note.keys : []) accepted.add(key);
     }

@@ -10,7 +10,7 @@
 
 import { every } from "../../base/every.ts";
 import type { Timer } from "../../host/clock.ts";
-import { ArchiveError } from "../archive-error.ts";
+import { ArchiveError, type ArchiveWords } from "../archive-error.ts";
 import { readHolds } from "../holds.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
 import { isDraft, type Listed } from "../store.ts";
@@ -33,7 +33,7 @@ interface Verdicts {
   readonly byStream: ReadonlyMap<number, SurveyedStream>;
   readonly stranded: ReadonlySet<string>;
   readonly discarded: ReadonlySet<string>;
-  readonly failure: string | undefined;
+  readonly failure: ArchiveWords | undefined;
 }
 
 /** How often a survey between two sweeps is repeated because a stream has not answered. */
@@ -115,13 +115,13 @@ export class ObjectSweep {
 
   async #survey(): Promise<Verdicts> {
     const [byStream, stranded, discarded] = [new Map<number, SurveyedStream>(), new Set<string>(), new Set<string>()];
-    let failure: string | undefined;
+    let failure: ArchiveWords | undefined;
     for await (const stream of this.#cluster.survey.streams()) {
-      if (this.#isStopped) throw new ArchiveError("The node is stopping.");
+      if (this.#isStopped) throw new ArchiveError({ why: "The node is stopping" });
       byStream.set(stream.streamId, stream);
       for (const { key } of stream.stranded) stranded.add(key);
       for (const { key } of stream.discarded) discarded.add(key);
-      failure ??= stream.failure?.message;
+      failure ??= stream.failure;
     }
     return { byStream, stranded, discarded, failure };
   }

@@ -151,7 +151,8 @@ async function cutPiece(
       isOver = endsBefore(batch);
       if (isOver) break;
       const why = whyNotAfter(end, batch, systemHash);
-      if (why !== undefined) throw new ArchiveError(`Its copy on this node is corrupt: ${why}. Check the node's disk.`);
+      if (why !== undefined)
+        throw new ArchiveError({ why: `Its copy on this node is corrupt: ${why}`, hint: "Check the node's disk" });
       parts.push(batch.header, batch.payload);
       if (batch.recordCount > 0) firstMicros ??= batch.appendTimeMicros;
       end = positionAfter(end, batch);
@@ -203,5 +204,5 @@ async function put({ store, counts }: ArchiveContext, key: string, bytes: Uint8A
 }
 
 function notShown({ store }: ArchiveContext, key: string): ArchiveError {
-  return new ArchiveError(`${store.name} has accepted ${key}, but doesn't return it. Check the store.`);
+  return new ArchiveError({ why: `${store.name} has accepted ${key}, but doesn't return it`, hint: "Check the store" });
 }

@@ -4,11 +4,11 @@
  */
 import { pino } from "pino";
 import { Registry } from "prom-client";
+import { registerClusterMetrics } from "../../src/cluster/metrics.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { TlsFailures } from "../../src/server/service/auth/tls-failures.ts";
 import { ApiMetrics } from "../../src/server/service/metrics/api-metrics.ts";
 import { registerArchiveMetrics } from "../../src/server/service/metrics/archive-metrics.ts";
-import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
 import { registerConsumerMetrics } from "../../src/server/service/metrics/consumer-metrics.ts";
 import { registerLifecycleMetrics } from "../../src/server/service/metrics/lifecycle-metrics.ts";
 import { registerLogMetrics } from "../../src/server/service/metrics/log-metrics.ts";

@@ -25,7 +25,7 @@ import { readOwner } from "../archive/owner.ts";
 import { keyOf, pieceOf, piecesFolder, readPiece } from "../archive/pieces.ts";
 import { isDraft, type Listed, type Store } from "../archive/store.ts";
 import { coldCode, UnreadableError } from "../archive/unreadable-error.ts";
-import { concurrently, forEachLog } from "../cli/common/concurrently.ts";
+import { concurrently, forEachLog } from "../base/concurrently.ts";
 import { CommandError } from "../cli/common/exit.ts";
 import { keptStartOf } from "../model/archive-list.ts";
 import { metaGroup } from "../offline/check/streams-seen.ts";

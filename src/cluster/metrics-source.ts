@@ -7,10 +7,10 @@ import type { DormantSweep } from "../placement/sweep.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { behind, followersOf, isLed, isResting } from "./group-status.ts";
+import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "./metrics.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 
 export interface MetricsDependencies extends Pick<ClusterFacts, "votersWanted" | "foreignSeeds"> {

@@ -8,10 +8,10 @@ import type { Logger } from "pino";
 import { Registry } from "prom-client";
 import { Fault } from "../base/fault.ts";
 import { systemClock } from "../host/clock.ts";
+import type { ServedArchive } from "../server/service/archive/served-archive.ts";
 import { registerDefaultMetrics, registerProcessMetrics } from "../server/service/metrics/process-metrics.ts";
 import { AgreedClock } from "../stream/agreed-clock.ts";
 import type { NodeTracer } from "../trace/tracer.ts";
-import type { ServedArchive } from "./archive.ts";
 import type { NodeOptions } from "./options.ts";
 import { type NodePush, openPush } from "./push.ts";
 import type { DisposalStack } from "./shutdown.ts";
@@ -58,7 +58,13 @@ export async function createContext(
   const time = new AgreedClock({ clock: systemClock, isStandalone, warn: (text) => logger.warn(text) });
   const fault = new Fault();
   const archiving = options.archive && { ...options.archive, cacheBytes: settings.budgets.archiveCacheBytes };
-  const archive = archiving && new (await import("./archive.ts")).ServedArchive(archiving, { ...given, fault, time });
+  const archive =
+    archiving &&
+    new (await import("../server/service/archive/served-archive.ts")).ServedArchive(archiving, {
+      ...given,
+      fault,
+      time,
+    });
   return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, push, archive, time, fault };
 }
 

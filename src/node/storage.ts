@@ -9,7 +9,7 @@ import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
 import type { DataFolder } from "../log/state/types.ts";
-import { Distribution, secondsBuckets } from "../server/service/metrics/scraped-metrics.ts";
+import { Distribution, secondsBuckets } from "../metrics/scraped-metrics.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import { checkJournalFits, lackOfInodes, lackOfMemory } from "./capacity.ts";
 import type { NodeContext } from "./context.ts";

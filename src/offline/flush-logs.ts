@@ -1,5 +1,5 @@
 import { present } from "../base/assert.ts";
-import { concurrently } from "../cli/common/concurrently.ts";
+import { concurrently } from "../base/concurrently.ts";
 import type { Disk } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { whyNotAfter } from "../log/format/batch-chain.ts";

@@ -1,6 +1,5 @@
 import { sameBytes } from "../base/bytes.ts";
 import { counted } from "../base/units.ts";
-import { describeStream } from "../cli/offline/report.ts";
 import type { SegmentPosition } from "../log/state/group-state.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
@@ -15,6 +14,7 @@ import type { CheckedLog } from "./check/log-check.ts";
 import type { Misplaced } from "./check/misplaced.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import { isOnlyVoter, votersIn } from "./check/voters.ts";
+import { describeStream } from "./report.ts";
 
 /** The plan for one log. */
 export interface LogPlan {

@@ -4,15 +4,15 @@
  * @module
  */
 import { present } from "../base/assert.ts";
+import { concurrently } from "../base/concurrently.ts";
 import { counted } from "../base/units.ts";
-import { concurrently } from "../cli/common/concurrently.ts";
-import { describeStream } from "../cli/offline/report.ts";
 import { ConsumersSeen, type NewEnds } from "../consumer/rewind.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { consumersName } from "../stream/consumer-settings.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import { isOnlyVoter } from "./check/voters.ts";
 import { isRefilled, type RepairPlan } from "./repair-plan.ts";
+import { describeStream } from "./report.ts";
 
 const readMaxBytes = 1 << 20;
 /** Concurrent appends share a sync. */

@@ -10,6 +10,7 @@ import { Registry } from "prom-client";
 import { present } from "../../src/base/assert.ts";
 import type { MetaChange } from "../../src/catalogue/change.ts";
 import { LocalView, type LocalViewOptions } from "../../src/cluster/local-view.ts";
+import { registerClusterMetrics } from "../../src/cluster/metrics.ts";
 import { metricsSource } from "../../src/cluster/metrics-source.ts";
 import { ReplicationWatch } from "../../src/cluster/replication-watch.ts";
 import { systemClock } from "../../src/host/clock.ts";
@@ -27,7 +28,6 @@ import type { ServerHealth, ServerStatus } from "../../src/routing/cluster-view.
 import { LeaderRoute } from "../../src/routing/leader-route.ts";
 import { type PeerCallOptions, type Peers, UnreachableError } from "../../src/routing/peers.ts";
 import { routeContext } from "../../src/routing/testdata/scripted-route.ts";
-import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 import type { Requester } from "../../src/stream/types.ts";
 import { type ChosenVoters, noneChosen, type StoredPolicy, type StoredTokens } from "../../src/wire/catalogue.ts";

@@ -13,6 +13,7 @@ import { chooseBackup } from "../../backup/choice.ts";
 import { damageJson, damageLines, salvageHint } from "../../backup/damage-report.ts";
 import { expiryWarnings, idleWarnings } from "../../backup/expiry.ts";
 import { type RestoredLogs, restoreLogs, type Source } from "../../backup/restore-logs.ts";
+import { findArchive, strandedWarnings } from "../../backup/stranded.ts";
 import { withProgress } from "../../backup/tally.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
@@ -41,7 +42,6 @@ import { withDiskHints } from "../offline/verify.ts";
 import type { CheckOptions } from "./check.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
-import { findArchive, strandedWarnings } from "./stranded.ts";
 
 interface RestoreOptions extends CheckOptions {
   /** Defaults to a random id. */

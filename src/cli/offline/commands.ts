@@ -4,11 +4,11 @@
  */
 
 import { type Command, Option } from "commander";
+import type { RepairOptions } from "../../offline/repair.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { type Addresses, type Ended, exitCodeHelp, parseName, parseOffset, serverOption } from "../common/options.ts";
 import type { VerifyReceiptsOptions } from "../receipts/verify-receipts.ts";
 import type { InspectOptions } from "./inspect.ts";
-import type { RepairOptions } from "./repair.ts";
 import type { VerifyOptions } from "./verify.ts";
 
 interface VerifyFlags extends VerifyOptions {
@@ -118,7 +118,7 @@ Examples:
 ${exitCodeHelp}`,
     )
     .action(async (folder: string, options: RepairOptions) => {
-      const { repairFolder } = await import("./repair.ts");
+      const { repairFolder } = await import("../../offline/repair.ts");
       ended(await repairFolder(folder, options));
     });
 }

@@ -16,13 +16,13 @@ import type { CheckedLog } from "../../offline/check/log-check.ts";
 import type { BatchPlace } from "../../offline/check/log-findings.ts";
 import type { StreamsSeen } from "../../offline/check/streams-seen.ts";
 import { votersIn } from "../../offline/check/voters.ts";
+import { isCorrupt } from "../../offline/report.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { batchView } from "./batch-view.ts";
 import { JournalFacts } from "./frame-facts.ts";
 import { hex, LogSummary, timeOf } from "./log-summary.ts";
 import { plainLines } from "./plain-text.ts";
-import { isCorrupt } from "./report.ts";
 import { checkWithProgress } from "./verify.ts";
 
 export interface InspectOptions {

@@ -10,10 +10,10 @@ import { isDiskFailure } from "../../log/disk/files.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
 import { type CheckedFolder, type CheckOptions, checkFolder } from "../../offline/check/folder-check.ts";
 import { type ReadFolder, readingFolder } from "../../offline/check/open-folder.ts";
+import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, summaryLine } from "../../offline/report.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { openBar, type Progress } from "../common/progress.ts";
-import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, summaryLine } from "./report.ts";
 
 export interface VerifyOptions {
   readonly json?: boolean;

@@ -14,10 +14,10 @@ import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import type { Replicas } from "../../replica/replicas.ts";
 import type { ClusterStreams } from "../../routing/cluster-streams.ts";
-import type { ClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { TransientFeature, UseFeature } from "../../wire/features.ts";
+import type { ClusterMetrics } from "../metrics.ts";
 
 /** The data folder is open. */
 interface Identified {

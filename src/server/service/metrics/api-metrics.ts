@@ -1,8 +1,8 @@
 import type { Registry } from "prom-client";
+import { Distribution, scrapedMetrics, secondsBuckets } from "../../../metrics/scraped-metrics.ts";
 import type { RpcProtocol } from "../../../protocol/protocols.ts";
 import type { AppendedRange } from "../../../wire/append-response.ts";
 import type { Call } from "../call/call.ts";
-import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
 /** Values of the label `protocol`. */
 export type Protocol = RpcProtocol | "rest" | "durable_streams";

@@ -4,8 +4,8 @@
  */
 import type { Registry } from "prom-client";
 import type { NodeArchive } from "../../../archive/live/node-archive.ts";
+import { scrapedMetrics } from "../../../metrics/scraped-metrics.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
-import { scrapedMetrics } from "./scraped-metrics.ts";
 
 export interface ArchiveSources {
   readonly live: Pick<NodeArchive, "counts" | "backlog" | "cachedBytes">;

@@ -14,6 +14,7 @@ import { skippedOf } from "../../../consumer/backlogs.ts";
 import type { Cursors } from "../../../consumer/cursors.ts";
 import type { ConsumerGroups } from "../../../consumer/groups.ts";
 import type { Clock } from "../../../host/clock.ts";
+import { scrapedMetrics } from "../../../metrics/scraped-metrics.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { isLeadershipError } from "../../../replica/replica-errors.ts";
@@ -23,7 +24,6 @@ import { consumersName } from "../../../stream/consumer-settings.ts";
 import type { LocalStream } from "../../../stream/local-stream.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
 import type { Streams } from "../../../stream/types.ts";
-import { scrapedMetrics } from "./scraped-metrics.ts";
 
 /**
  * Limit on the cursors that get series of their own. The same limit applies to groups. Those with the largest lag are

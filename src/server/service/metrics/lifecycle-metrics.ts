@@ -4,9 +4,9 @@
  */
 
 import type { Registry } from "prom-client";
+import { scrapedMetrics } from "../../../metrics/scraped-metrics.ts";
 import type { AgreedClock } from "../../../stream/agreed-clock.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
-import { scrapedMetrics } from "./scraped-metrics.ts";
 
 export interface LifecycleSources {
   readonly streams: Pick<LocalStreams, "counts">;

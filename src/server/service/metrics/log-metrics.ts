@@ -3,9 +3,9 @@
  * @module
  */
 import type { Registry } from "prom-client";
+import { type Distribution, scrapedMetrics } from "../../../metrics/scraped-metrics.ts";
 import type { Limits } from "../../../model/limits.ts";
 import type { LogMetrics, ScrubMetrics } from "../../../replica/types.ts";
-import { type Distribution, scrapedMetrics } from "./scraped-metrics.ts";
 
 /** The sources of a data folder's metrics. */
 export interface LogSources {

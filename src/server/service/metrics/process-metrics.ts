@@ -1,7 +1,7 @@
 import { collectDefaultMetrics, type Registry } from "prom-client";
 import { every } from "../../../base/every.ts";
 import type { Clock } from "../../../host/clock.ts";
-import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+import { Distribution, scrapedMetrics, secondsBuckets } from "../../../metrics/scraped-metrics.ts";
 
 /** The metrics that prom-client has for every process. */
 export function registerDefaultMetrics(registry: Registry): void {

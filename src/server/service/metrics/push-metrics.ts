@@ -3,11 +3,11 @@
  * @module
  */
 import type { Registry } from "prom-client";
+import { type Series, scrapedMetrics } from "../../../metrics/scraped-metrics.ts";
 import type { Push } from "../../../push/push.ts";
 import type { SubscriptionReport } from "../../../push/sender.ts";
 import { pausedByCaller } from "../../../push/status.ts";
 import { type Subscription, SubscriptionState } from "../../../wire/gen/tailrace/v1/push_pb.ts";
-import { type Series, scrapedMetrics } from "./scraped-metrics.ts";
 
 /** Limit on the subscriptions that get series. */
 export const subscriptionSeriesMax = 100;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Registry } from "prom-client";
-import { type ClusterFacts, type GroupMetrics, registerClusterMetrics } from "./cluster-metrics.ts";
+import { type ClusterFacts, type GroupMetrics, registerClusterMetrics } from "./metrics.ts";
 
 const nothing = {
   elections: 0,

@@ -16,28 +16,33 @@
  */
 
 import * as path from "node:path";
-import { shellWord } from "../../base/shell-word.ts";
-import { counted } from "../../base/units.ts";
-import { systemClock } from "../../host/clock.ts";
-import type { Disk, DiskReads } from "../../host/disk.ts";
-import { systemHash } from "../../host/hash.ts";
-import { nodeDisk } from "../../host/node-disk.ts";
-import { systemRandom } from "../../host/random.ts";
-import { openToRepair, type RepairableFolder } from "../../log/data-folder.ts";
-import { shortenFile, writeSynced } from "../../log/disk/files.ts";
-import { type FolderId, makeId } from "../../log/format/folder-id.ts";
-import { draftName, exchange, isExchangeOpen, writeDraft } from "../../log/recovery/new-journal.ts";
-import { newClusterId } from "../../model/cluster-id.ts";
-import { DataFolderError } from "../../model/disk-errors.ts";
-import { type CheckedFolder, checkFolder } from "../../offline/check/folder-check.ts";
-import { changingFolder, noDataFolder, readingFolder } from "../../offline/check/open-folder.ts";
-import { metaGroup } from "../../offline/check/streams-seen.ts";
-import { isOnlyVoter, repeatSoleVoter, takeOver, VotersSeen } from "../../offline/check/voters.ts";
-import { copyLines, copyRecordOf, keepDiskId } from "../../offline/copied-folder.ts";
-import { flushLogs } from "../../offline/flush-logs.ts";
-import { catalogueCheckpoint } from "../../offline/new-catalogue.ts";
-import { formerDisks, Quarantine } from "../../offline/quarantine.ts";
-import { renameSegments } from "../../offline/rename-segments.ts";
+import { shellWord } from "../base/shell-word.ts";
+import { counted } from "../base/units.ts";
+import { CommandError, exitCodes } from "../cli/common/exit.ts";
+import { printResult, standardOutput } from "../cli/common/output.ts";
+import { withDiskHints } from "../cli/offline/verify.ts";
+import { systemClock } from "../host/clock.ts";
+import type { Disk, DiskReads } from "../host/disk.ts";
+import { systemHash } from "../host/hash.ts";
+import { nodeDisk } from "../host/node-disk.ts";
+import { systemRandom } from "../host/random.ts";
+import { openToRepair, type RepairableFolder } from "../log/data-folder.ts";
+import { shortenFile, writeSynced } from "../log/disk/files.ts";
+import { type FolderId, makeId } from "../log/format/folder-id.ts";
+import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery/new-journal.ts";
+import { newClusterId } from "../model/cluster-id.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
+import { newGroup } from "../replica/cluster-replicas.ts";
+import { becomeSoleVoter } from "../replica/sole-voter.ts";
+import { type CheckedFolder, checkFolder } from "./check/folder-check.ts";
+import { changingFolder, noDataFolder, readingFolder } from "./check/open-folder.ts";
+import { metaGroup } from "./check/streams-seen.ts";
+import { isOnlyVoter, repeatSoleVoter, takeOver, VotersSeen } from "./check/voters.ts";
+import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
+import { flushLogs } from "./flush-logs.ts";
+import { catalogueCheckpoint } from "./new-catalogue.ts";
+import { formerDisks, Quarantine } from "./quarantine.ts";
+import { renameSegments } from "./rename-segments.ts";
 import {
   dropsBytes,
   isChanged,
@@ -49,14 +54,9 @@ import {
   type RepairPlan,
   type RepairRequest,
   renameLines,
-} from "../../offline/repair-plan.ts";
-import { consumersIdOf, isOwn, rewindConsumers } from "../../offline/rewind-consumers.ts";
-import { newGroup } from "../../replica/cluster-replicas.ts";
-import { becomeSoleVoter } from "../../replica/sole-voter.ts";
-import { CommandError, exitCodes } from "../common/exit.ts";
-import { printResult, standardOutput } from "../common/output.ts";
+} from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
-import { withDiskHints } from "./verify.ts";
+import { consumersIdOf, isOwn, rewindConsumers } from "./rewind-consumers.ts";
 
 export interface RepairOptions extends RepairRequest {
   readonly acceptLoss?: boolean;

@@ -2,10 +2,10 @@
  * Formats the result of a check as text and as JSON.
  * @module
  */
-import { counted, formatBytes, formatRecords, formatSeconds } from "../../base/units.ts";
-import { describeLoss, type Finding } from "../../offline/check/finding.ts";
-import type { CheckedFolder } from "../../offline/check/folder-check.ts";
-import { printable } from "./plain-text.ts";
+import { counted, formatBytes, formatRecords, formatSeconds } from "../base/units.ts";
+import { printable } from "../cli/offline/plain-text.ts";
+import { describeLoss, type Finding } from "./check/finding.ts";
+import type { CheckedFolder } from "./check/folder-check.ts";
 
 export function isCorrupt({ findings }: CheckedFolder): boolean {
   return findings.some(({ kind }) => kind === "damage");

@@ -1,7 +1,7 @@
-import type { Manifest } from "../../archive/manifest.ts";
-import { archiveFolder } from "../../archive/objects.ts";
-import { readOwner } from "../../archive/owner.ts";
-import type { Store } from "../../archive/store.ts";
+import type { Manifest } from "../archive/manifest.ts";
+import { archiveFolder } from "../archive/objects.ts";
+import { readOwner } from "../archive/owner.ts";
+import type { Store } from "../archive/store.ts";
 import {
   archivedPieceOf,
   chainsOf,
@@ -9,10 +9,10 @@ import {
   type KeyedPiece,
   strandedHint,
   strandedLine,
-} from "../../archive/stranded.ts";
-import { readSweepNote, wholeStream } from "../../archive/sweep-note.ts";
-import { CommandError, isExplained } from "../common/exit.ts";
-import { openStore } from "./open-store.ts";
+} from "../archive/stranded.ts";
+import { readSweepNote, wholeStream } from "../archive/sweep-note.ts";
+import { openStore } from "../cli/backup/open-store.ts";
+import { CommandError, isExplained } from "../cli/common/exit.ts";
 
 /** Each line costs two downloads. */
 const linesMax = 20;

@@ -4,8 +4,8 @@
  * @module
  */
 import { Gauge, type Registry } from "prom-client";
-import { metaName } from "../../../stream/meta-log.ts";
-import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+import { Distribution, scrapedMetrics, secondsBuckets } from "../metrics/scraped-metrics.ts";
+import { metaName } from "../stream/meta-log.ts";
 
 /** The state of a Raft group on this node. */
 export interface GroupMetrics {

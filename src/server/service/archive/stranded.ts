@@ -4,14 +4,14 @@
  */
 
 import { create } from "@bufbuild/protobuf";
-import { sentencesOf } from "../archive/archive-error.ts";
-import type { Survey } from "../archive/live/survey.ts";
-import type { Store } from "../archive/store.ts";
-import { archivedPieceOf, chainsOf, readStranded, strandedKeysMax } from "../archive/stranded.ts";
-import { counted } from "../base/units.ts";
-import { BatchKind } from "../model/batch.ts";
-import { invalidField } from "../model/errors.ts";
-import type { Notice } from "../model/notice.ts";
+import { sentencesOf } from "../../../archive/archive-error.ts";
+import type { Survey } from "../../../archive/live/survey.ts";
+import type { Store } from "../../../archive/store.ts";
+import { archivedPieceOf, chainsOf, readStranded, strandedKeysMax } from "../../../archive/stranded.ts";
+import { counted } from "../../../base/units.ts";
+import { BatchKind } from "../../../model/batch.ts";
+import { invalidField } from "../../../model/errors.ts";
+import type { Notice } from "../../../model/notice.ts";
 import {
   type ListStrandedObjectsResponse,
   ListStrandedObjectsResponseSchema,
@@ -19,9 +19,9 @@ import {
   ReadStrandedObjectResponseSchema,
   StrandedObjectsSchema,
   UncomparedStreamSchema,
-} from "../wire/gen/tailrace/v1/archive_pb.ts";
-import { fromPosition } from "../wire/position.ts";
-import { fromMicros } from "../wire/timestamp.ts";
+} from "../../../wire/gen/tailrace/v1/archive_pb.ts";
+import { fromPosition } from "../../../wire/position.ts";
+import { fromMicros } from "../../../wire/timestamp.ts";
 
 /** Each run costs two downloads. */
 const pageEntriesMax = 64;

@@ -6,31 +6,40 @@
 import * as path from "node:path";
 import { create } from "@bufbuild/protobuf";
 import type { Logger } from "pino";
-import { ArchiveError, sentencesOf } from "../archive/archive-error.ts";
-import type { CheckedObjects, ObjectFault } from "../archive/live/check.ts";
-import { defaultCacheBytes, defaultSweepIntervalMs, NodeArchive, type Problem } from "../archive/live/node-archive.ts";
-import type { Standing } from "../archive/live/ownership.ts";
-import { openStore } from "../archive/open-store.ts";
-import type { OpenStore } from "../archive/store.ts";
-import { takeTurn } from "../archive/turns.ts";
-import { present } from "../base/assert.ts";
-import type { Fault } from "../base/fault.ts";
-import { settlesWithin } from "../base/sleep.ts";
-import { hex } from "../base/units.ts";
-import { systemClock } from "../host/clock.ts";
-import { nodeDisk } from "../host/node-disk.ts";
-import { systemRandom } from "../host/random.ts";
-import { endOf, keptBytesOf } from "../model/archive-list.ts";
-import { isBucket } from "../model/archive-location.ts";
-import { TailraceError } from "../model/errors.ts";
-import type { Notice } from "../model/notice.ts";
-import { hasLocalRetention } from "../model/stream-settings.ts";
-import { type ArchiveView, archiveProbeMaxMs } from "../routing/archive-view.ts";
-import type { AgreedClock } from "../stream/agreed-clock.ts";
-import { isBaseExplained } from "../stream/archived-log.ts";
-import type { LocalStream } from "../stream/local-stream.ts";
-import type { LocalStreams } from "../stream/local-streams.ts";
-import { currentLevel } from "../wire/features.ts";
+import { ArchiveError, sentencesOf } from "../../../archive/archive-error.ts";
+import type { CheckedObjects, ObjectFault } from "../../../archive/live/check.ts";
+import {
+  defaultCacheBytes,
+  defaultSweepIntervalMs,
+  NodeArchive,
+  type Problem,
+} from "../../../archive/live/node-archive.ts";
+import type { Standing } from "../../../archive/live/ownership.ts";
+import { openStore } from "../../../archive/open-store.ts";
+import type { OpenStore } from "../../../archive/store.ts";
+import { takeTurn } from "../../../archive/turns.ts";
+import { present } from "../../../base/assert.ts";
+import type { Fault } from "../../../base/fault.ts";
+import { settlesWithin } from "../../../base/sleep.ts";
+import { hex } from "../../../base/units.ts";
+import { systemClock } from "../../../host/clock.ts";
+import { nodeDisk } from "../../../host/node-disk.ts";
+import { systemRandom } from "../../../host/random.ts";
+import { endOf, keptBytesOf } from "../../../model/archive-list.ts";
+import { isBucket } from "../../../model/archive-location.ts";
+import { TailraceError } from "../../../model/errors.ts";
+import type { Notice } from "../../../model/notice.ts";
+import { hasLocalRetention } from "../../../model/stream-settings.ts";
+import type { ArchiveOptions, NodeOptions } from "../../../node/options.ts";
+import type { DisposalStack } from "../../../node/shutdown.ts";
+import { StartError } from "../../../node/start-checks.ts";
+import type { NodeStatus } from "../../../node/status.ts";
+import { type ArchiveView, archiveProbeMaxMs } from "../../../routing/archive-view.ts";
+import type { AgreedClock } from "../../../stream/agreed-clock.ts";
+import { isBaseExplained } from "../../../stream/archived-log.ts";
+import type { LocalStream } from "../../../stream/local-stream.ts";
+import type { LocalStreams } from "../../../stream/local-streams.ts";
+import { currentLevel } from "../../../wire/features.ts";
 import {
   type AdoptArchiveResponse,
   AdoptArchiveResponseSchema,
@@ -42,15 +51,11 @@ import {
   type ListStrandedObjectsResponse,
   ListStrandedObjectsResponseSchema,
   type ReadStrandedObjectResponse,
-} from "../wire/gen/tailrace/v1/archive_pb.ts";
-import { fromPosition } from "../wire/position.ts";
-import { fromMicros } from "../wire/timestamp.ts";
-import { clusterLogs } from "./archive-logs.ts";
-import { strandedNotices, strandedPage, strandedRecords } from "./archive-stranded.ts";
-import type { ArchiveOptions, NodeOptions } from "./options.ts";
-import type { DisposalStack } from "./shutdown.ts";
-import { StartError } from "./start-checks.ts";
-import type { NodeStatus } from "./status.ts";
+} from "../../../wire/gen/tailrace/v1/archive_pb.ts";
+import { fromPosition } from "../../../wire/position.ts";
+import { fromMicros } from "../../../wire/timestamp.ts";
+import { clusterLogs } from "./cluster-logs.ts";
+import { strandedNotices, strandedPage, strandedRecords } from "./stranded.ts";
 
 interface Dependencies {
   readonly options: NodeOptions;

@@ -4,24 +4,24 @@
  */
 
 import { create } from "@bufbuild/protobuf";
-import type { ClusterLogs } from "../archive/live/cluster-logs.ts";
-import { present } from "../base/assert.ts";
-import { readHeaderInFrame } from "../log/format/batch-reader.ts";
-import { TailraceError } from "../model/errors.ts";
-import { describe, describeAtLeader } from "../routing/describe.ts";
-import { itself } from "../routing/peers.ts";
-import { forwarded, type ServedStream } from "../routing/served-stream.ts";
-import type { LocalStream } from "../stream/local-stream.ts";
-import type { ArchivedPart, Stream } from "../stream/types.ts";
-import { decodeList } from "../wire/archive-list.ts";
+import type { ClusterLogs } from "../../../archive/live/cluster-logs.ts";
+import { present } from "../../../base/assert.ts";
+import { readHeaderInFrame } from "../../../log/format/batch-reader.ts";
+import { TailraceError } from "../../../model/errors.ts";
+import type { NodeStatus } from "../../../node/status.ts";
+import { describe, describeAtLeader } from "../../../routing/describe.ts";
+import { itself } from "../../../routing/peers.ts";
+import { forwarded, type ServedStream } from "../../../routing/served-stream.ts";
+import type { LocalStream } from "../../../stream/local-stream.ts";
+import type { ArchivedPart, Stream } from "../../../stream/types.ts";
+import { decodeList } from "../../../wire/archive-list.ts";
 import {
   ReadLogRequestSchema,
   type ReadLogResponse,
   type Stream as StreamMessage,
   StreamService,
-} from "../wire/gen/tailrace/v1/stream_pb.ts";
-import { fromPosition, toPosition } from "../wire/position.ts";
-import type { NodeStatus } from "./status.ts";
+} from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import { fromPosition, toPosition } from "../../../wire/position.ts";
 
 export function clusterLogs(status: NodeStatus): ClusterLogs {
   const streams = () => {

@@ -60,7 +60,7 @@ export async function createContext(
   const archiving = options.archive && { ...options.archive, cacheBytes: settings.budgets.archiveCacheBytes };
   const archive =
     archiving &&
-    new (await import("../server/service/archive/served-archive.ts")).ServedArchive(archiving, {
+    (await import("./archive.ts")).openArchive(archiving, {
       ...given,
       fault,
       time,

@@ -119,6 +119,12 @@ const layers: readonly Layer[] = [
     packages: ["hono/utils/cookie", "@bufbuild/protobuf", "@connectrpc/*", "prom-client", "pino", "node:*"],
   },
   {
+    part: "server/service/archive",
+    imports: ["archive/live", "archive", "routing", "stream", "log", "host", "wire", "model", "base"],
+    typesOf: ["server/service"],
+    packages: ["@bufbuild/protobuf", "pino", "node:path"],
+  },
+  {
     // Operations know neither HTTP nor Connect.
     part: "server/service/operations",
     imports: [

@@ -11,8 +11,8 @@ import type { OpenStore, Store } from "../../archive/store.ts";
 import { settlesWithin } from "../../base/sleep.ts";
 import { holdProcess, systemClock } from "../../host/clock.ts";
 import { codeOf } from "../../host/system-errors.ts";
+import { openArchiveStore } from "../../node/archive.ts";
 import type { NodeOptions } from "../../node.ts";
-import { openArchiveStore } from "../../server/service/archive/served-archive.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
 const check = "archive";

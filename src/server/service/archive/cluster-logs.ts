@@ -8,7 +8,6 @@ import type { ClusterLogs } from "../../../archive/live/cluster-logs.ts";
 import { present } from "../../../base/assert.ts";
 import { readHeaderInFrame } from "../../../log/format/batch-reader.ts";
 import { TailraceError } from "../../../model/errors.ts";
-import type { NodeStatus } from "../../../node/status.ts";
 import { describe, describeAtLeader } from "../../../routing/describe.ts";
 import { itself } from "../../../routing/peers.ts";
 import { forwarded, type ServedStream } from "../../../routing/served-stream.ts";
@@ -22,8 +21,9 @@ import {
   StreamService,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
+import type { NodeState } from "../context.ts";
 
-export function clusterLogs(status: NodeStatus): ClusterLogs {
+export function clusterLogs(status: { readonly state: NodeState }): ClusterLogs {
   const streams = () => {
     if (status.state.kind === "serving") return status.state.streams;
     throw new TailraceError("not_ready", {

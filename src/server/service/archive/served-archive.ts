@@ -1,5 +1,5 @@
 /**
- * Opens a node's archive, and presents it to the API. It is loaded only if the node has an archive.
+ * A node's archive, as the operations of ArchiveService see it. It is loaded only if the node has an archive.
  * @module
  */
 
@@ -15,7 +15,6 @@ import {
   type Problem,
 } from "../../../archive/live/node-archive.ts";
 import type { Standing } from "../../../archive/live/ownership.ts";
-import { openStore } from "../../../archive/open-store.ts";
 import type { OpenStore } from "../../../archive/store.ts";
 import { takeTurn } from "../../../archive/turns.ts";
 import { present } from "../../../base/assert.ts";
@@ -30,10 +29,6 @@ import { isBucket } from "../../../model/archive-location.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { Notice } from "../../../model/notice.ts";
 import { hasLocalRetention } from "../../../model/stream-settings.ts";
-import type { ArchiveOptions, NodeOptions } from "../../../node/options.ts";
-import type { DisposalStack } from "../../../node/shutdown.ts";
-import { StartError } from "../../../node/start-checks.ts";
-import type { NodeStatus } from "../../../node/status.ts";
 import { type ArchiveView, archiveProbeMaxMs } from "../../../routing/archive-view.ts";
 import type { AgreedClock } from "../../../stream/agreed-clock.ts";
 import { isBaseExplained } from "../../../stream/archived-log.ts";
@@ -54,14 +49,19 @@ import {
 } from "../../../wire/gen/tailrace/v1/archive_pb.ts";
 import { fromPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
+import type { NodeState } from "../context.ts";
 import { clusterLogs } from "./cluster-logs.ts";
 import { strandedNotices, strandedPage, strandedRecords } from "./stranded.ts";
 
-interface Dependencies {
-  readonly options: NodeOptions;
+export interface ServedArchiveOptions {
+  readonly store: OpenStore;
+  readonly location: string;
+  readonly cacheBytes?: number | undefined;
+  readonly sweepIntervalMs?: number | undefined;
+  readonly isInCluster: boolean;
   readonly logger: Logger;
-  readonly status: NodeStatus;
-  readonly disposal: DisposalStack;
+  /** Changes while the node starts. */
+  readonly status: { readonly nodeId: string; readonly state: NodeState; readonly streams: LocalStreams | undefined };
   readonly fault: Fault;
   readonly time: AgreedClock;
 }
@@ -95,30 +95,9 @@ const readErrorMaxAgeMs = 300_000;
 /** An adoption reads the owner object, then writes it. */
 const adoptionMaxMs = 10_000;
 
-/** Makes no request, so a node starts while its bucket is down. @throws {StartError} */
-export function openArchiveStore({ location }: ArchiveOptions, dataFolder: string): OpenStore {
-  if (!isBucket(location) && `${path.resolve(location)}/`.startsWith(`${path.resolve(dataFolder)}/`)) {
-    throw new StartError(
-      `Cannot keep the archive at ${location}, which is inside the data folder`,
-      "Give a bucket, or a folder on another volume",
-    );
-  }
-  try {
-    return openStore(location, { usedBy: "node" });
-  } catch (error) {
-    if (!(error instanceof ArchiveError)) throw error;
-    const { why, hint } = error.words;
-    throw new StartError(
-      hint === undefined ? why : `${why}. ${hint}`,
-      "Correct --archive or the AWS_ variables, then start again",
-    );
-  }
-}
-
 export class ServedArchive implements ArchiveView {
   readonly live: NodeArchive;
-  readonly #dependencies: Dependencies;
-  readonly #store: OpenStore;
+  readonly #options: ServedArchiveOptions;
   readonly #location: string;
   readonly #cacheBytes: number;
   readonly #readOwner = shared(() => this.#created.then(() => this.live.ownership.read()));
@@ -136,13 +115,10 @@ export class ServedArchive implements ArchiveView {
   #created = Promise.resolve();
   #failedClaim: { activity: "claim"; message: string; atMicros: number } | undefined;
 
-  /** @throws {StartError} */
-  constructor(options: ArchiveOptions, dependencies: Dependencies) {
+  constructor(options: ServedArchiveOptions) {
     const { location, cacheBytes = defaultCacheBytes, sweepIntervalMs = defaultSweepIntervalMs } = options;
-    const { logger, disposal, fault, time } = dependencies;
-    const store = openArchiveStore(options, dependencies.options.dataFolder);
-    this.#dependencies = dependencies;
-    this.#store = store;
+    const { store, logger, fault, time } = options;
+    this.#options = options;
     this.#location = location;
     this.#cacheBytes = cacheBytes;
     this.live = new NodeArchive({
@@ -156,16 +132,12 @@ export class ServedArchive implements ArchiveView {
       notify: (activity, problem) =>
         problem === undefined ? logger.info({ activity }, recoveries[activity]) : logger.warn({ activity }, problem),
     });
-    disposal.defer("archive", () => {
-      this.live.stop();
-      store.close();
-    });
   }
 
   /** Must be called as soon as the streams are open. */
   follow(streams: LocalStreams): void {
     if (streams.catalogue.facts.archiveId === undefined) this.#created = this.#createFolder();
-    this.live.follow(streams, clusterLogs(this.#dependencies.status));
+    this.live.follow(streams, clusterLogs(this.#options.status));
   }
 
   /** Of the streams whose state is loaded. After a start, retention loads them all by and by. */
@@ -204,7 +176,7 @@ export class ServedArchive implements ArchiveView {
     const { backlog, lastSweepMicros, cachedBytes } = this.live;
     const failedClaim = this.#isInUse ? undefined : this.#failedClaim;
     return create(ArchiveNodeSchema, {
-      nodeId: this.#dependencies.status.nodeId,
+      nodeId: this.#options.status.nodeId,
       location: this.#location,
       ...ownership,
       archivedBytes: fromPosition(this.archivedBytes),
@@ -238,7 +210,7 @@ export class ServedArchive implements ArchiveView {
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
       const message = `Cannot begin to use the archive. ${error.message}`;
-      if (message !== this.#failedClaim?.message) this.#dependencies.logger.warn({ activity: "claim" }, message);
+      if (message !== this.#failedClaim?.message) this.#options.logger.warn({ activity: "claim" }, message);
       this.#failedClaim = { activity: "claim", message, atMicros: systemClock.nowMicros() };
       return false;
     }
@@ -251,7 +223,7 @@ export class ServedArchive implements ArchiveView {
     this.#recoveredAtMicros = systemClock.nowMicros();
     const previousClusterId = previous?.clusterId ?? "";
     const adopted = previousClusterId !== ownership.self.clusterId;
-    if (adopted) this.#dependencies.logger.warn(`This cluster has adopted the archive at ${this.#location}`);
+    if (adopted) this.#options.logger.warn(`This cluster has adopted the archive at ${this.#location}`);
     return create(AdoptArchiveResponseSchema, { location: this.#location, previousClusterId, adopted });
   }
 
@@ -300,7 +272,7 @@ export class ServedArchive implements ArchiveView {
   }
 
   readStranded(key: string): Promise<ReadStrandedObjectResponse> {
-    const read = this.live.ownership.checkReadable().then(() => strandedRecords(this.#store, key));
+    const read = this.live.ownership.checkReadable().then(() => strandedRecords(this.#options.store, key));
     return explained("Cannot read a stranded object", read);
   }
 
@@ -309,7 +281,7 @@ export class ServedArchive implements ArchiveView {
   }
 
   get #streams(): LocalStreams {
-    return present(this.#dependencies.status.streams, "only a serving node is asked about its archive");
+    return present(this.#options.status.streams, "only a serving node is asked about its archive");
   }
 
   get #isInUse(): boolean {
@@ -318,10 +290,10 @@ export class ServedArchive implements ArchiveView {
 
   /** The streams whose preferred leader is this node. So each stream counts on one node. */
   *#countedStreams(): Generator<LocalStream> {
-    const { options, status } = this.#dependencies;
+    const { isInCluster, status } = this.#options;
     if (!this.#isInUse) return;
     for (const { id, nodes } of this.#streams.catalogue.streams()) {
-      if (options.cluster !== undefined && nodes.length > 0 && nodes[0] !== status.nodeId) continue;
+      if (isInCluster && nodes.length > 0 && nodes[0] !== status.nodeId) continue;
       const stream = this.#streams.byId(id);
       if (stream?.log.replica !== undefined) yield stream;
     }
@@ -353,7 +325,7 @@ export class ServedArchive implements ArchiveView {
     if (isCurrent || this.#isRefreshing) return;
     this.#isRefreshing = true;
     void this.#ownership()
-      .catch(this.#dependencies.fault.raise)
+      .catch(this.#options.fault.raise)
       .finally(() => {
         this.#isRefreshing = false;
       });
@@ -386,7 +358,7 @@ export class ServedArchive implements ArchiveView {
 
   /** In a cluster, or after the first use, a missing folder is more likely a missing mount. */
   async #createFolder(): Promise<void> {
-    if (this.#dependencies.options.cluster !== undefined || isBucket(this.#location)) return;
+    if (this.#options.isInCluster || isBucket(this.#location)) return;
     // If this fails, the first request fails with a better error.
     await nodeDisk()
       .makeFolder(path.resolve(this.#location), { isPrivate: true })

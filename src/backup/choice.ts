@@ -5,8 +5,7 @@
 
 import { backupNames, type Manifest, readManifest, type Selection } from "../archive/manifest.ts";
 import type { Store } from "../archive/store.ts";
-import { CommandError, exitCodes, isExplained } from "../cli/common/exit.ts";
-import { notice } from "../cli/common/notice.ts";
+import { BackupError, isBackupFailure } from "./backup-error.ts";
 import { checkMatches, flagsOf, isChosen, selectionOf } from "./selection.ts";
 
 export interface ChoiceOptions extends Partial<Selection> {
@@ -19,14 +18,18 @@ export interface ChoiceOptions extends Partial<Selection> {
 type Summary = Pick<Manifest, "name" | "clusterId" | "selection">;
 
 /** Returns the manifest with only the chosen logs. Warns if the user may have meant another backup. */
-export async function chooseBackup(store: Store, options: ChoiceOptions): Promise<Manifest> {
+export async function chooseBackup(
+  store: Store,
+  options: ChoiceOptions,
+  notify: (message: string) => void,
+): Promise<Manifest> {
   const selection = selectionOf(options);
   const names = await backupNames(store);
-  const name = options.backup ?? (await newestOf(store, names, options.cluster));
+  const name = options.backup ?? (await newestOf(store, names, options.cluster, notify));
   const manifest = name !== undefined && names.includes(name) ? await readManifest(store, name) : undefined;
   if (manifest === undefined) throw noBackup(store, name);
   if (manifest.selection !== undefined) {
-    notice(`Backup ${name} has only some of its cluster's streams: it was made with ${flagsOf(manifest.selection)}.`);
+    notify(`Backup ${name} has only some of its cluster's streams: it was made with ${flagsOf(manifest.selection)}.`);
   }
   const streams = manifest.logs.map((log) => log.name);
   checkMatches(selection, streams, `backup ${name}`);
@@ -37,6 +40,7 @@ async function newestOf(
   store: Store,
   names: readonly string[],
   cluster: string | undefined,
+  notify: (message: string) => void,
 ): Promise<string | undefined> {
   const all: Summary[] = [];
   const matches = ({ clusterId }: Summary) => cluster === undefined || clusterId === cluster;
@@ -46,34 +50,34 @@ async function newestOf(
       if (manifest !== undefined) all.push({ name, clusterId: manifest.clusterId, selection: manifest.selection });
     } catch (error) {
       // A manifest that can't be read matters only if it may be the newest one.
-      if (!isExplained(error) || !all.some(matches)) throw error;
+      if (!isBackupFailure(error) || !all.some(matches)) throw error;
     }
   }
   const newest = all.find(matches);
   if (newest === undefined) {
     if (all.length === 0) return undefined;
     const hint = `"tailrace backup ${store.name} --list" lists the backups and their clusters`;
-    throw new CommandError(`${store.name} has no backup of cluster ${cluster}. ${hint}.`, exitCodes.notFound);
+    throw new BackupError(`${store.name} has no backup of cluster ${cluster}. ${hint}.`, "notFound");
   }
   const others = new Set(all.filter(matches).map(({ clusterId }) => clusterId));
   others.delete(newest.clusterId);
   if (others.size > 0) {
     const taken = `Taking the newest, ${newest.name} of cluster ${newest.clusterId}`;
     const hint = `For another cluster, add ${[...others].map((id) => `--cluster ${id}`).join(" or ")}`;
-    notice(`${store.name} has backups of ${others.size + 1} clusters. ${taken}. ${hint}.`);
+    notify(`${store.name} has backups of ${others.size + 1} clusters. ${taken}. ${hint}.`);
   }
   const whole = all.find(({ clusterId, selection }) => clusterId === newest.clusterId && selection === undefined);
   if (whole !== undefined && whole !== newest) {
-    notice(`Taking the newest backup, ${newest.name}. For the newest with all streams, add --backup ${whole.name}.`);
+    notify(`Taking the newest backup, ${newest.name}. For the newest with all streams, add --backup ${whole.name}.`);
   }
   return newest.name;
 }
 
-export function noBackup(store: Store, name?: string): CommandError {
+export function noBackup(store: Store, name?: string): BackupError {
   const hint = `"tailrace backup ${store.name} --list" lists the backups`;
   const message =
     name === undefined
       ? `${store.name} has no complete backup. Check the path`
       : `${store.name} has no backup ${name}. ${hint}`;
-  return new CommandError(`${message}.`, exitCodes.notFound);
+  return new BackupError(`${message}.`, "notFound");
 }

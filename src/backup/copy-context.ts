@@ -8,6 +8,8 @@ export interface CopyContext {
   readonly store: Store;
   /** Counts the writes to the store. */
   readonly tally: Tally;
+  /** Receives warnings for the user. */
+  readonly notify: (message: string) => void;
   /** Keys of the damaged objects that the backup has written again. */
   readonly replaced: Set<string>;
 }

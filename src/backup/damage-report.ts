@@ -7,10 +7,9 @@ import { noteDamage } from "../archive/inventory.ts";
 import { backupNames, type Manifest } from "../archive/manifest.ts";
 import type { Store } from "../archive/store.ts";
 import { coldCode, coldHint } from "../archive/unreadable-error.ts";
-import { CommandError, exitCodes, isExplained } from "../cli/common/exit.ts";
-import { notice } from "../cli/common/notice.ts";
 import { endOf } from "../model/archive-list.ts";
 import { metaGroup } from "../offline/check/streams-seen.ts";
+import { BackupError, isBackupFailure } from "./backup-error.ts";
 import { consumersName } from "./selection.ts";
 import { allDamageOf, continuesArchive, keptPart, type Offsets, type PartChoice, type Survey } from "./survey.ts";
 
@@ -18,26 +17,31 @@ export const salvageHint =
   'Some of the lost offsets may be intact: "tailrace restore PLACE --salvage" prints their records';
 
 /**
- * Names the damaged files on standard error, and notes them in the store. Returns a hint on how to replace them.
- * @throws {CommandError} The files are missing because the backup has been removed, or they are only cold.
+ * Names the damaged files to the user, and notes them in the store. Returns a hint on how to replace them.
+ * @throws {BackupError} The files are missing because the backup has been removed, or they are only cold.
  */
-export async function reportFiles(store: Store, { name }: Manifest, surveys: readonly Survey[]): Promise<string> {
+export async function reportFiles(
+  store: Store,
+  { name }: Manifest,
+  surveys: readonly Survey[],
+  notify: (message: string) => void,
+): Promise<string> {
   if (!(await backupNames(store)).includes(name)) {
     const message = `Backup ${name} was removed from ${store.name} while it was read. Run the command again.`;
-    throw new CommandError(message, exitCodes.notFound);
+    throw new BackupError(message, "notFound");
   }
   const damage = surveys.flatMap(allDamageOf);
-  for (const { key, fault } of damage) notice(`${key} in ${store.name} is ${fault}.`);
+  for (const { key, fault } of damage) notify(`${key} in ${store.name} is ${fault}.`);
   if (damage.some(({ fault }) => fault.endsWith(coldCode))) {
     const why = `its files with ${coldCode} are not lost, but in a cold storage class`;
-    throw new CommandError(`Cannot read backup ${name}: ${why}. ${coldHint}. Then run the command again.`);
+    throw new BackupError(`Cannot read backup ${name}: ${why}. ${coldHint}. Then run the command again.`);
   }
   try {
     for (const { key, fault } of damage) await noteDamage(store, key, fault);
     return "If the cluster still has these records, the next backup replaces the damaged files";
   } catch (error) {
-    if (!isExplained(error)) throw error;
-    notice(`The damage could not be noted for the next backup. ${error.message}`);
+    if (!isBackupFailure(error)) throw error;
+    notify(`The damage could not be noted for the next backup. ${error.message}`);
     return "If the cluster still has these records, delete the damaged files: the next backup then replaces them";
   }
 }

@@ -11,9 +11,9 @@ import { archiveFolder, type ObjectRange, rangeOfKey } from "../archive/objects.
 import { claimOwner, ownerKey, readOwner } from "../archive/owner.ts";
 import type { Store } from "../archive/store.ts";
 import { readSweepNote } from "../archive/sweep-note.ts";
-import { CommandError } from "../cli/common/exit.ts";
 import { pause } from "../client/common/retry.ts";
 import { type ArchivedLog, archivedRangesOf, ListedPieces, missingObjectsOf } from "./archived-part.ts";
+import { BackupError } from "./backup-error.ts";
 
 /** The hold of one backup. */
 export class Hold {
@@ -79,7 +79,7 @@ interface Ids {
 /** Checks that the store has this archive or a copy of it, or begins a copy. */
 async function claim(store: Store, archiveId: string): Promise<void> {
   const reject = (why: string, hint: string) =>
-    new CommandError(`Cannot back up archived streams to ${store.name}: ${why}. ${hint}.`);
+    new BackupError(`Cannot back up archived streams to ${store.name}: ${why}. ${hint}.`);
   // A copy gets its owner before any object, so read them in the opposite order.
   let owner = await readOwner(store);
   if (owner === undefined && !(await hasObjects(store))) await claimOwner(store, { archiveId }, pause);

@@ -4,17 +4,18 @@
  * interrupted backup, and never reuses a piece whose records the cluster has since lost.
  * @module
  */
+
 import { forgetDamage, type Inventory } from "../archive/inventory.ts";
 import type { CopiedLog } from "../archive/manifest.ts";
 import { isWhole, keyOf, type Piece, pieceBetween } from "../archive/pieces.ts";
 import { present } from "../base/assert.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { hex } from "../base/units.ts";
-import { CommandError, isExplained } from "../cli/common/exit.ts";
 import { toRequestError } from "../client/index.ts";
 import { positionAfter } from "../log/format/stored-batch.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { ArchiveCopier } from "./archive-copier.ts";
+import { BackupError, isBackupFailure } from "./backup-error.ts";
 import type { CopyContext } from "./copy-context.ts";
 import { planCopy } from "./copy-plan.ts";
 import { changed, type LogRange, type LogSource, unlessDeleted } from "./log-source.ts";
@@ -52,11 +53,11 @@ export class LogCopier {
         await this.#archive.copy(range);
         return await this.#copy(range);
       } catch (error) {
-        if (isExplained(error)) throw error;
+        if (isBackupFailure(error)) throw error;
         if (toRequestError(error).reason !== "BELOW_LOG_START") return unlessDeleted(error);
         if (overtaken === overtakenMax) {
           const why = "its records are deleted faster than they are copied";
-          throw new CommandError(
+          throw new BackupError(
             `Cannot back up stream "${range.name}": ${why}. Raise its retention, or back up to a faster destination.`,
           );
         }
@@ -71,7 +72,7 @@ export class LogCopier {
     for (const piece of this.#damaged.of(range.id)) {
       if (piece.endIndex > range.endIndex || this.#removing.has(keyOf(piece))) continue;
       const bytes = await this.#bytesOf(range, piece).catch((error: unknown) => {
-        if (isExplained(error) || toRequestError(error).reason !== "BELOW_LOG_START") throw error;
+        if (isBackupFailure(error) || toRequestError(error).reason !== "BELOW_LOG_START") throw error;
       });
       if (bytes !== undefined) await this.#write(piece, bytes);
     }

@@ -2,12 +2,12 @@
  * Reads the logs of a running cluster with ReadLog, and verifies them.
  * @module
  */
+
 import { Code } from "@connectrpc/connect";
 import { verifiedPage } from "../archive/objects.ts";
 import { type Verified, verified } from "../archive/pieces.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { formatCount } from "../base/units.ts";
-import { CommandError, exitCodes } from "../cli/common/exit.ts";
 import { backoffMs, defaultTriesMax, pause, whenAdmitted, whenAnswered } from "../client/common/retry.ts";
 import { type NodeClient, toRequestError } from "../client/index.ts";
 import { systemHash } from "../host/hash.ts";
@@ -17,6 +17,7 @@ import type { LogPosition } from "../log/state/types.ts";
 import { type ArchiveList, type ArchiveObject, endOf } from "../model/archive-list.ts";
 import { decodeList } from "../wire/archive-list.ts";
 import { fromPosition, optionalPosition, toPosition } from "../wire/position.ts";
+import { BackupError } from "./backup-error.ts";
 import type { SegmentedRange } from "./copy-plan.ts";
 import { consumersName, metaName } from "./selection.ts";
 
@@ -44,14 +45,14 @@ const probeMaxMs = 5_000;
 const namesShownMax = 100;
 
 /** No leader of a stream has answered. */
-export class NoLeaderError extends CommandError {
+export class NoLeaderError extends BackupError {
   constructor(names: readonly string[]) {
     const isCluster = names.includes(metaName) || names.includes(consumersName);
     const what = isCluster ? "the cluster" : `${names.length === 1 ? "stream" : "streams"} ${quoted(names)}`;
     const hint =
       'Run "tailrace cluster status" to see which nodes are down or not ready. Then run the backup again: it resumes where it stopped';
     const message = `Cannot back up ${what}: no leader has answered for about a minute. ${hint}.`;
-    super(names.includes(metaName) ? message : `${message} ${excludeHint(names)}.`, exitCodes.unreachable);
+    super(names.includes(metaName) ? message : `${message} ${excludeHint(names)}.`, "unreachable");
   }
 }
 
@@ -197,28 +198,28 @@ function excludeHint(names: readonly string[]): string {
   return `To back up the rest now, add --exclude ${excluded}`;
 }
 
-function tooOld(rejection: string): CommandError {
+function tooOld(rejection: string): BackupError {
   const why = `a node runs version 0.1.0, which has no backups, or --server is not the API port of a node (${rejection})`;
   const hint =
     "Upgrade all nodes, then run the backup again. To save the data before that, stop a node and copy its folder";
-  return new CommandError(`Cannot back up the cluster: ${why}. ${hint}.`);
+  return new BackupError(`Cannot back up the cluster: ${why}. ${hint}.`);
 }
 
-function corrupt(name: string, rejection: string): CommandError {
+function corrupt(name: string, rejection: string): BackupError {
   const hint =
     'If the stream has other replicas, wait until "tailrace cluster status" reports no problem, then run the backup again. If it has none, its earlier backups may have the only intact copy: keep them';
   const message = `Cannot back up stream "${name}": it is corrupt, and no replica has repaired it (${rejection}). ${hint}.`;
-  return new CommandError(name === metaName ? message : `${message} ${excludeHint([name])}.`);
+  return new BackupError(name === metaName ? message : `${message} ${excludeHint([name])}.`);
 }
 
-function notArchived(name: string, rejection: string): CommandError {
+function notArchived(name: string, rejection: string): BackupError {
   const message = `Cannot back up the archived records of stream "${name}": the cluster can't read them (${rejection}).`;
   const hint =
     '"tailrace archive check" lists missing and corrupt objects, and "tailrace archive status" shows whether the archive answers';
-  return new CommandError(`${message} ${hint}. ${excludeHint([name])}.`);
+  return new BackupError(`${message} ${hint}. ${excludeHint([name])}.`);
 }
 
-export function changed({ name }: LogRange, why: string): CommandError {
+export function changed({ name }: LogRange, why: string): BackupError {
   const hint = 'Check the cluster with "tailrace cluster status", then run the command again';
-  return new CommandError(`Cannot back up stream "${name}": its log failed verification: ${why}. ${hint}.`);
+  return new BackupError(`Cannot back up stream "${name}": its log failed verification: ${why}. ${hint}.`);
 }

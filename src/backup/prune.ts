@@ -25,11 +25,12 @@ import { readOwner } from "../archive/owner.ts";
 import { keyOf, pieceOf, piecesFolder, readPiece } from "../archive/pieces.ts";
 import { isDraft, type Listed, type Store } from "../archive/store.ts";
 import { coldCode, UnreadableError } from "../archive/unreadable-error.ts";
-import { concurrently, forEachLog } from "../base/concurrently.ts";
-import { CommandError } from "../cli/common/exit.ts";
+import { concurrently } from "../base/concurrently.ts";
 import { keptStartOf } from "../model/archive-list.ts";
 import { metaGroup } from "../offline/check/streams-seen.ts";
 import { piecesOf as archivedPiecesOf, archivedRangesOf, readArchivedPiece } from "./archived-part.ts";
+import { BackupError } from "./backup-error.ts";
+import { forEachLog } from "./for-each-log.ts";
 import { flagsOf } from "./selection.ts";
 
 const dayMs = 86_400_000;
@@ -165,7 +166,7 @@ async function verifyReplacements(store: Store, newest: Manifest, unneeded: Read
   );
   // A later backup may have removed this one, with its files.
   if (faults.length === 0 || !(await backupNames(store)).includes(newest.name)) return;
-  throw new CommandError(
+  throw new BackupError(
     `Cannot remove old backups from ${store.name}: the new one is damaged, because ${faults[0]}. Run the command again, which replaces the damaged files if the cluster can read their records.`,
   );
 }
@@ -222,7 +223,7 @@ async function* manifestsIn(store: Store, cold?: string[]): AsyncGenerator<Manif
   }
 }
 
-function tooSlow(store: Store): CommandError {
+function tooSlow(store: Store): BackupError {
   const hint = "The new backup is complete, and the next one with --keep removes the rest";
-  return new CommandError(`Stopped removing old files from ${store.name}: it has taken more than a day. ${hint}.`);
+  return new BackupError(`Stopped removing old files from ${store.name}: it has taken more than a day. ${hint}.`);
 }

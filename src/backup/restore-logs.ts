@@ -10,10 +10,7 @@ import type { Store } from "../archive/store.ts";
 import { coldHint } from "../archive/unreadable-error.ts";
 import { present } from "../base/assert.ts";
 import { joinBytes } from "../base/bytes.ts";
-import { forEachLog } from "../base/concurrently.ts";
 import { counted } from "../base/units.ts";
-import { CommandError } from "../cli/common/exit.ts";
-import { notice } from "../cli/common/notice.ts";
 import { ConsumersSeen } from "../consumer/rewind.ts";
 import { systemClock } from "../host/clock.ts";
 import type { Disk } from "../host/disk.ts";
@@ -31,9 +28,11 @@ import { archiveFeature } from "../wire/features.ts";
 import { SplitCreation, splitCreation } from "../wire/split-creation.ts";
 import type { StoredCreation } from "../wire/stored-stream.ts";
 import { archivedRangesOf, ListedPieces, missingObjectsOf, piecesOf } from "./archived-part.ts";
+import { BackupError } from "./backup-error.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { damageLines, reportFiles } from "./damage-report.ts";
 import { type Expiring, ExpirySeen } from "./expiry.ts";
+import { forEachLog } from "./for-each-log.ts";
 import { type NewBatch, writeLog } from "./log-writer.ts";
 import { consumersName } from "./selection.ts";
 import { allDamageOf, keptPart, type Part, type PartChoice, type Survey, surveyLog } from "./survey.ts";
@@ -48,6 +47,8 @@ export interface Source {
   readonly retention: boolean;
   /** If false, idle lifetimes and expiry at a fixed time are removed. */
   readonly lifetimes: boolean;
+  /** Receives warnings for the user. */
+  readonly notify: (message: string) => void;
 }
 
 export interface RestoredLogs {
@@ -99,7 +100,7 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
   const endIndex = present(meta.pieces.at(-1), "the catalogue has no batch").endIndex;
   // Each checkpoint has the whole catalogue, so only damage after the last one loses anything.
   const isCatalogueWhole = last?.index === endIndex;
-  const policy = isCatalogueWhole ? seen.facts.policy : policyOf(manifest, seen);
+  const policy = isCatalogueWhole ? seen.facts.policy : policyOf(source, seen);
   const logs = manifest.logs.filter(({ id }) => id !== metaGroup && (!isCatalogueWhole || seen.catalogue.has(id)));
   await removeOtherLogs(
     disk,
@@ -108,7 +109,7 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
   );
 
   if (manifest.archiveId !== undefined) seen.features.add(archiveFeature);
-  const listedPieces = archivedRangesOf(logs).length === 0 ? undefined : await listArchive(store);
+  const listedPieces = archivedRangesOf(logs).length === 0 ? undefined : await listArchive(source);
   const context = { ...source, disk, folder, seen, tally, listed: listedPieces };
   const others = logs.filter(({ name }) => name !== consumersName);
   const results = await forEachLog(others, bytesOf, (log) => restoreLog(context, log, new Map()));
@@ -116,7 +117,7 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
   const ends = new Map(results.filter(({ damaged }) => damaged).map(({ log }) => [log.id, log.nextOffset]));
   for (const log of logs) if (log.name === consumersName) results.push(await restoreLog(context, log, ends));
   damaged.push(...results.flatMap((result) => result.damaged ?? []));
-  if (damaged.length > 0) await reportFiles(store, manifest, damaged);
+  if (damaged.length > 0) await reportFiles(store, manifest, damaged, source.notify);
 
   const placed = results.flatMap((result) => result.placed ?? []);
   await removeOtherLogs(
@@ -145,11 +146,11 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
 }
 
 /** A cold piece is intact, and a restore doesn't read it. */
-async function listArchive(store: Store): Promise<ListedPieces> {
+async function listArchive({ store, notify }: Source): Promise<ListedPieces> {
   let cold = 0;
   const listed = await ListedPieces.in(store, () => ++cold > 0);
   if (cold > 0)
-    notice(`Nodes may be unable to read ${counted(cold, "archived object")} in ${store.name}. ${coldHint}.`);
+    notify(`Nodes may be unable to read ${counted(cold, "archived object")} in ${store.name}. ${coldHint}.`);
   return listed;
 }
 
@@ -169,7 +170,7 @@ async function restoreLog(context: Context, log: CopiedLog, ends: ReadonlyMap<nu
   const kept = await writePart(context, log, part, ends);
   if (kept !== undefined) return isDamaged ? { ...kept, damaged: survey } : kept;
   const why = `its files in ${context.store.name} differ from one read to the next`;
-  throw new CommandError(`Cannot restore stream "${log.name}": ${why}. Check their disk, then run the command again.`);
+  throw new BackupError(`Cannot restore stream "${log.name}": ${why}. Check their disk, then run the command again.`);
 }
 
 /** Writes a part of a log, or all of it. Returns undefined if a piece is damaged. */
@@ -264,7 +265,9 @@ function entryOf(
 ): StoredStream | undefined {
   const stream = seen.stream(log.id);
   if (stream === undefined) {
-    notice(`Stream "${log.name}" is not restored: the backup has neither records nor settings of it. Create it again.`);
+    source.notify(
+      `Stream "${log.name}" is not restored: the backup has neither records nor settings of it. Create it again.`,
+    );
     return undefined;
   }
   // A stream that has lost all its batches continues at its old end, so that no offset is reused.
@@ -284,13 +287,13 @@ function entryOf(
 }
 
 /** The access policy of a backup whose catalogue has lost its last changes. */
-function policyOf({ policy, name }: Manifest, seen: StreamsSeen): StoredPolicy | undefined {
+function policyOf({ manifest: { policy, name }, notify }: Source, seen: StreamsSeen): StoredPolicy | undefined {
   if (policy !== undefined) return policy ?? undefined;
   const found =
     seen.facts.policy === undefined ? "without a policy" : `with version ${seen.facts.policy.version} of the policy`;
   const hint =
     'Before you let clients connect, check it with "tailrace acl show", and set your own with "tailrace acl set"';
-  notice(`Backup ${name} may have lost changes of the access policy, and is restored ${found}. ${hint}.`);
+  notify(`Backup ${name} may have lost changes of the access policy, and is restored ${found}. ${hint}.`);
   return seen.facts.policy;
 }
 
@@ -302,10 +305,10 @@ async function removeOtherLogs(disk: Disk, folder: string, ids: readonly number[
   }
 }
 
-async function rejection({ store, manifest, part }: Source, survey: Survey): Promise<CommandError> {
-  const hint = await reportFiles(store, manifest, [survey]);
-  for (const line of damageLines([survey], part)) notice(`${line}.`);
-  return new CommandError(
+async function rejection({ store, manifest, part, notify }: Source, survey: Survey): Promise<BackupError> {
+  const hint = await reportFiles(store, manifest, [survey], notify);
+  for (const line of damageLines([survey], part)) notify(`${line}.`);
+  return new BackupError(
     `Cannot restore backup ${manifest.name}: it is damaged. --check lists all damage. ${hint}. Otherwise add --accept-loss to restore the rest.`,
   );
 }

@@ -4,9 +4,9 @@
  */
 
 import type { Selection } from "../archive/manifest.ts";
-import { CommandError, exitCodes } from "../cli/common/exit.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import { coversStream } from "../model/stream-pattern.ts";
+import { BackupError } from "./backup-error.ts";
 
 export const metaName = "_meta";
 export const consumersName = "_consumers";
@@ -14,7 +14,7 @@ export const consumersName = "_consumers";
 /** Undefined if the flags choose all streams. */
 export function selectionOf({ streams = ["*"], exclude = [] }: Partial<Selection>): Selection | undefined {
   if (exclude.includes(metaName)) {
-    throw new CommandError(`Cannot exclude ${metaName}: it lists the other streams.`, exitCodes.usage);
+    throw new BackupError(`Cannot exclude ${metaName}: it lists the other streams.`, "usage");
   }
   if (streams.includes("*") && exclude.length === 0) return undefined;
   return { streams: [...new Set(streams)].sort(), exclude: [...new Set(exclude)].sort() };
@@ -36,7 +36,7 @@ export function checkMatches(selection: Selection | undefined, names: readonly s
     (pattern) => pattern !== "*" && !names.some((name) => coversStream(pattern, name)),
   );
   if (unmatched === undefined) return;
-  throw new CommandError(`No stream of ${holder} matches "${unmatched}". Correct --streams.`, exitCodes.notFound);
+  throw new BackupError(`No stream of ${holder} matches "${unmatched}". Correct --streams.`, "notFound");
 }
 
 /** The flags of a selection. Empty for all streams. */

@@ -11,8 +11,7 @@ import {
   strandedLine,
 } from "../archive/stranded.ts";
 import { readSweepNote, wholeStream } from "../archive/sweep-note.ts";
-import { openStore } from "../cli/backup/open-store.ts";
-import { CommandError, isExplained } from "../cli/common/exit.ts";
+import { BackupError, isBackupFailure } from "./backup-error.ts";
 
 /** Each line costs two downloads. */
 const linesMax = 20;
@@ -25,15 +24,16 @@ export async function findArchive(
   place: Store,
   { clusterId, archiveId = clusterId }: Manifest,
   location: string | undefined,
+  openStore: (location: string) => Store,
 ): Promise<{ readonly store: Store; readonly archiveId: string } | undefined> {
   const store = location === undefined ? place : openStore(location);
   const owner = await readOwner(store).catch((error: unknown) => {
     // A restore needs no owner.
-    if (location !== undefined || !isExplained(error)) throw error;
+    if (location !== undefined || !isBackupFailure(error)) throw error;
   });
   if (owner?.archiveId === archiveId) return { store, archiveId };
   if (location === undefined) return undefined;
-  throw new CommandError(
+  throw new BackupError(
     `${location} doesn't have the archive of cluster ${clusterId}. Correct --archive, or leave it out.`,
   );
 }
@@ -62,7 +62,7 @@ export async function strandedWarnings(store: Store, { logs }: Manifest): Promis
     return lines.length === 0 ? [] : [...lines, `${strandedHint}.${more}`];
   } catch (error) {
     // The restore itself is complete.
-    if (!isExplained(error)) throw error;
+    if (!isBackupFailure(error)) throw error;
     return [`Cannot search for archived records that are newer than the backup. ${error.message}`];
   }
 }

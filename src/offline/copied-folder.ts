@@ -6,7 +6,6 @@
 
 import * as path from "node:path";
 import { shellWord } from "../base/shell-word.ts";
-import { exitCodes } from "../cli/common/exit.ts";
 import type { DiskReads } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
 import { loadId } from "../log/format/folder-id.ts";
@@ -30,17 +29,17 @@ export function copyLines(folder: string, { original }: CopyRecord): string[] {
   ];
 }
 
-/** Runs `repair --keep-disk-id`; resolves with the exit code. */
+/** Runs `repair --keep-disk-id`. Returns false if the folder is still marked as a copy. */
 export async function keepDiskId(
   folder: string,
   { acceptLoss = false },
   print: (lines: readonly string[]) => Promise<void>,
-): Promise<number> {
+): Promise<boolean> {
   const absolute = path.resolve(folder);
   const copy = await readingFolder(absolute, ({ disk }) => copyRecordOf(disk, absolute));
   if (!copy) {
     await print(["nothing to do: this data folder is not marked as a copy"]);
-    return exitCodes.ok;
+    return true;
   }
   if (!acceptLoss) {
     await print([
@@ -48,7 +47,7 @@ export async function keepDiskId(
       "Records acknowledged only by that node would be lost, and their offsets may be reused.",
       "Nothing was changed. Stop that node permanently, then run this again with --accept-loss",
     ]);
-    return exitCodes.failed;
+    return false;
   }
   await changingFolder(absolute, async (disk) => {
     const file = await BootstrapFile.open(absolute, disk, systemHash);
@@ -57,5 +56,5 @@ export async function keepDiskId(
   await print([
     `done: a node with this data folder can join its cluster again. Never restart the node at ${copy.original} with its old data folder`,
   ]);
-  return exitCodes.ok;
+  return true;
 }

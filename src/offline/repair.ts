@@ -1,6 +1,5 @@
 /**
- * `tailrace repair DIR`: shows which data of a corrupt folder can be kept, and repairs the folder on request. A repair
- * deletes nothing, and can be run again after a kill at any step:
+ * Repairs a data folder. A repair deletes nothing, and can be run again after a kill at any step:
  * - Misplaced segments are renamed, and the folder is checked again.
  * - Data that is not kept is moved or copied to `aside/`. This step doesn't fix the corruption yet.
  * - If the journal is intact, each corrupt stream is truncated by the log's normal truncation code.
@@ -15,16 +14,11 @@
  * @module
  */
 
-import * as path from "node:path";
 import { shellWord } from "../base/shell-word.ts";
 import { counted } from "../base/units.ts";
-import { CommandError, exitCodes } from "../cli/common/exit.ts";
-import { printResult, standardOutput } from "../cli/common/output.ts";
-import { withDiskHints } from "../cli/offline/verify.ts";
 import { systemClock } from "../host/clock.ts";
 import type { Disk, DiskReads } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
-import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openToRepair, type RepairableFolder } from "../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../log/disk/files.ts";
@@ -35,10 +29,8 @@ import { DataFolderError } from "../model/disk-errors.ts";
 import { newGroup } from "../replica/cluster-replicas.ts";
 import { becomeSoleVoter } from "../replica/sole-voter.ts";
 import { type CheckedFolder, checkFolder } from "./check/folder-check.ts";
-import { changingFolder, noDataFolder, readingFolder } from "./check/open-folder.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import { isOnlyVoter, repeatSoleVoter, takeOver, VotersSeen } from "./check/voters.ts";
-import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
 import { flushLogs } from "./flush-logs.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
@@ -48,7 +40,6 @@ import {
   isChanged,
   isNeeded,
   type LogPlan,
-  losesNothing,
   planLines,
   planRepair,
   type RepairPlan,
@@ -60,103 +51,11 @@ import { consumersIdOf, isOwn, rewindConsumers } from "./rewind-consumers.ts";
 
 export interface RepairOptions extends RepairRequest {
   readonly acceptLoss?: boolean;
-  /** Only show the plan, even with `alone` or `newDiskId`. */
-  readonly dryRun?: boolean;
   /** With `newDiskId`: the new node id. */
   readonly nodeId?: string;
-  /** Make this folder the original, even though it is marked as a copy of another node's folder. */
-  readonly keepDiskId?: boolean;
-  readonly json?: boolean;
 }
 
-type Print = (lines: readonly string[]) => Promise<void>;
-
-/** Receives the command's output. */
-interface Report {
-  readonly print: Print;
-  /** The result of the check that the plan is based on, in the format of `verify --json`. */
-  check?: object;
-}
-
-/** Runs the command. Resolves with the exit code, which is 0 if the folder needs no further repair. */
-export async function repairFolder(folder: string, options: RepairOptions): Promise<number> {
-  if (!options.json)
-    return await run(folder, options, { print: (lines) => standardOutput().write(`${lines.join("\n")}\n`) });
-  const lines: string[] = [];
-  const report: Report = {
-    print: async (more) => {
-      for (const line of more) if (line !== "") lines.push(line);
-    },
-  };
-  let exitCode: number | undefined;
-  try {
-    exitCode = await run(folder, options, report);
-    return exitCode;
-  } finally {
-    // A failed repair may have made changes, so its report is printed, too.
-    const facts = {
-      folder: path.resolve(folder),
-      needsRepair: exitCode !== exitCodes.ok,
-      check: report.check,
-      report: lines,
-    };
-    if (lines.length > 0) await printResult(options, facts, "");
-  }
-}
-
-async function run(folder: string, options: RepairOptions, report: Report): Promise<number> {
-  return await withDiskHints(async () => {
-    if (options.nodeId !== undefined && !options.newDiskId) {
-      throw new CommandError("--node-id needs --new-disk-id: a data folder keeps its node id.", exitCodes.usage);
-    }
-    if (options.keepDiskId) {
-      if (options.newDiskId || options.alone) {
-        throw new CommandError("--keep-disk-id can't be combined with --new-disk-id or --alone.", exitCodes.usage);
-      }
-      return await keepDiskId(folder, options, report.print);
-    }
-    const changesFolder = !options.dryRun && (options.acceptLoss || options.newDiskId || options.alone);
-    if (!changesFolder) return await showPlan(folder, options, report);
-    const absolute = path.resolve(folder);
-    if (!(await nodeDisk().list(absolute))?.includes("id")) throw noDataFolder(absolute);
-    await changingFolder(absolute, (disk) => repairOn(disk, absolute, options, report.print));
-    return exitCodes.ok;
-  });
-}
-
-/** Prints what a repair would do, and changes nothing. */
-async function showPlan(folder: string, options: RepairOptions, report: Report): Promise<number> {
-  const { print } = report;
-  const beginMs = systemClock.monotonicMs();
-  return await readingFolder(folder, async (read) => {
-    if (await isExchangeOpen(nodeDisk(), read.path)) {
-      await print(["a repair of this folder was interrupted. Run it again with --accept-loss"]);
-      return exitCodes.failed;
-    }
-    return await checkFolder(read, { hash: systemHash, alone: options.alone }, async (checked) => {
-      requireId(checked);
-      report.check = jsonOfCheck(checked, systemClock.monotonicMs() - beginMs);
-      const plan = planRepair(checked, options, await formerOf(checked, read.disk));
-      if (!isNeeded(plan)) {
-        const copy = await copyRecordOf(read.disk, read.path);
-        await print(copy ? copyLines(read.path, copy) : ["no corruption found: there is nothing to repair"]);
-        return copy ? exitCodes.failed : exitCodes.ok;
-      }
-      const isIntact = (options.alone || options.newDiskId) && !isCorrupt(checked);
-      const flags = [...(isIntact ? [] : ["with --accept-loss"]), ...(options.dryRun ? ["without --dry-run"] : [])];
-      await print([
-        ...corruptionsIn(checked).flatMap((finding) => findingLines(checked, finding)),
-        "",
-        "A repair would do this:",
-        ...planLines(plan).map((line) => `  ${line}`),
-        "",
-        ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
-        `Nothing was changed. Back up the folder, then run the command again ${flags.join(" and ")}`,
-      ]);
-      return isIntact ? exitCodes.ok : exitCodes.failed;
-    });
-  });
-}
+export type Print = (lines: readonly string[]) => Promise<void>;
 
 /**
  * Repairs a folder that the caller has locked.
@@ -209,12 +108,12 @@ async function nextStep(disk: Disk, folder: string, options: RepairOptions, prin
     { path: folder, disk },
     { hash: systemHash, visit, alone: options.alone },
     async (checked): Promise<Step> => {
-      requireId(checked);
-      const plan = planRepair(checked, options, await formerOf(checked, disk));
+      const plan = await planFor(checked, options, disk);
       if (!isNeeded(plan)) return { kind: "intact" };
       if (!options.acceptLoss && isCorrupt(checked)) {
-        throw new CommandError(
-          `${folder} is corrupt. Run "tailrace repair ${shellWord(folder)}" to see what a repair would lose, then add --accept-loss to this command.`,
+        throw new DataFolderError(
+          `${folder} is corrupt`,
+          `Run "tailrace repair ${shellWord(folder)}" to see what a repair would lose, then add --accept-loss to this command`,
         );
       }
       if (plan.misplaced.length > 0) {
@@ -337,12 +236,9 @@ async function confirm(disk: Disk, folder: string): Promise<void> {
 }
 
 /** @throws {DataFolderError} The `id` file is beyond repair. */
-function requireId({ id, path: folder }: CheckedFolder): void {
-  if (id.id) return;
+export async function planFor(checked: CheckedFolder, request: RepairRequest, disk: DiskReads): Promise<RepairPlan> {
+  const { id, path: folder } = checked;
+  if (id.id) return planRepair(checked, request, await formerDisks(disk, folder, id.id, systemHash));
   const what = `${folder}/id is corrupt and can't be repaired: the journal can't be read without it`;
   throw new DataFolderError(what, "Restore this file from a copy of the same folder");
-}
-
-async function formerOf({ id, path: folder }: CheckedFolder, disk: DiskReads): Promise<readonly Uint8Array[]> {
-  return id.id ? await formerDisks(disk, folder, id.id, systemHash) : [];
 }

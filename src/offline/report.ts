@@ -3,7 +3,6 @@
  * @module
  */
 import { counted, formatBytes, formatRecords, formatSeconds } from "../base/units.ts";
-import { printable } from "../cli/offline/plain-text.ts";
 import { describeLoss, type Finding } from "./check/finding.ts";
 import type { CheckedFolder } from "./check/folder-check.ts";
 
@@ -80,4 +79,9 @@ function sums({ logs }: CheckedFolder): { batches: number; records: number; tail
     total.tailBatches += log.tailBatches;
   }
   return total;
+}
+
+/** Escapes control characters, which could move a terminal's cursor or forge a line. */
+export function printable(text: string): string {
+  return text.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }

@@ -53,6 +53,7 @@ const layers: readonly Layer[] = [
     imports: ["replica", "log", "host", "wire", "model", "base"],
     packages: ["node:path"],
   },
+  { part: "metrics", imports: [], packages: ["prom-client"] },
   { part: "raft", imports: ["model", "base"] },
   { part: "gossip", imports: ["model", "base"] },
   {
@@ -102,6 +103,7 @@ const layers: readonly Layer[] = [
   {
     part: "server/service",
     imports: [
+      "metrics",
       "push",
       "consumer",
       "protocol",
@@ -187,9 +189,9 @@ const layers: readonly Layer[] = [
   {
     part: "cluster",
     imports: [
+      "metrics",
       "http",
       "access",
-      "server/service",
       "routing",
       "peer",
       "stream",
@@ -268,8 +270,33 @@ const layers: readonly Layer[] = [
     imports: ["archive", "stream", "replica", "log", "host", "wire", "model", "base"],
   },
   {
+    part: "offline",
+    imports: [
+      "offline/check",
+      "access",
+      "membership",
+      "consumer",
+      "stream",
+      "replica",
+      "log",
+      "host",
+      "wire",
+      "model",
+      "base",
+    ],
+    packages: ["node:path"],
+  },
+  {
+    part: "backup",
+    imports: ["offline", "offline/check", "archive", "client", "consumer", "log", "host", "wire", "model", "base"],
+    packages: ["@connectrpc/connect", "node:crypto", "node:path"],
+    touchesWorld: true,
+  },
+  {
     part: "cli",
     imports: [
+      "backup",
+      "offline",
       "cluster/diagnosis",
       "archive",
       "cli/serve",
@@ -339,20 +366,19 @@ const layers: readonly Layer[] = [
   {
     part: "cli/backup",
     imports: [
+      "backup",
       "offline/check",
       "archive",
       "cli",
       "cli/offline",
       "cli/settings",
       "client",
-      "consumer",
-      "log",
       "host",
       "wire",
       "model",
       "base",
     ],
-    packages: ["@connectrpc/connect", "commander", "node:*"],
+    packages: ["commander", "node:*"],
     touchesWorld: true,
   },
   {
@@ -369,21 +395,7 @@ const layers: readonly Layer[] = [
   },
   {
     part: "cli/offline",
-    imports: [
-      "access",
-      "offline/check",
-      "cli",
-      "cli/settings",
-      "membership",
-      "consumer",
-      "stream",
-      "replica",
-      "log",
-      "host",
-      "wire",
-      "model",
-      "base",
-    ],
+    imports: ["offline", "offline/check", "cli", "cli/settings", "log", "host", "wire", "model", "base"],
     packages: ["commander", "node:*"],
   },
   { part: "sim", imports: "all", packages: ["@bufbuild/protobuf", "commander", "pino", "node:*"], touchesWorld: true },

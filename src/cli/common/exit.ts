@@ -2,7 +2,9 @@
  * Exit codes, and the errors that end a command. Every command loads this module, so it imports next to nothing.
  * @module
  */
-import { ArchiveError } from "../../archive/archive-error.ts";
+
+import type { ArchiveError } from "../../archive/archive-error.ts";
+import { BackupError, isBackupFailure } from "../../backup/backup-error.ts";
 
 /** Scripts depend on these codes, so they must never change. `--help` lists them. */
 export const exitCodes = {
@@ -33,11 +35,12 @@ export class OutputClosedError extends Error {
 }
 
 /** Whether the error's message is complete, and can be shown to the user as it is. */
-export function isExplained(error: unknown): error is CommandError | ArchiveError {
-  return error instanceof CommandError || error instanceof ArchiveError;
+export function isExplained(error: unknown): error is CommandError | BackupError | ArchiveError {
+  return error instanceof CommandError || isBackupFailure(error);
 }
 
-export function exitCodeOf(error: CommandError | ArchiveError): number {
+export function exitCodeOf(error: CommandError | BackupError | ArchiveError): number {
   if (error instanceof CommandError) return error.exitCode;
+  if (error instanceof BackupError) return exitCodes[error.kind];
   return error.kind === "configuration" ? exitCodes.usage : exitCodes.failed;
 }

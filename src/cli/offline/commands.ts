@@ -4,11 +4,11 @@
  */
 
 import { type Command, Option } from "commander";
-import type { RepairOptions } from "../../offline/repair.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { type Addresses, type Ended, exitCodeHelp, parseName, parseOffset, serverOption } from "../common/options.ts";
 import type { VerifyReceiptsOptions } from "../receipts/verify-receipts.ts";
 import type { InspectOptions } from "./inspect.ts";
+import type { RepairFlags } from "./repair.ts";
 import type { VerifyOptions } from "./verify.ts";
 
 interface VerifyFlags extends VerifyOptions {
@@ -117,8 +117,8 @@ Examples:
   tailrace repair /var/lib/tailrace --alone --dry-run
 ${exitCodeHelp}`,
     )
-    .action(async (folder: string, options: RepairOptions) => {
-      const { repairFolder } = await import("../../offline/repair.ts");
+    .action(async (folder: string, options: RepairFlags) => {
+      const { repairFolder } = await import("./repair.ts");
       ended(await repairFolder(folder, options));
     });
 }

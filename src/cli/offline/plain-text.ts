@@ -2,6 +2,7 @@
  * Formats nested values as text: one member on each line, and lists of flat objects as tables.
  * @module
  */
+import { printable } from "../../offline/report.ts";
 
 /** Nested members are indented. */
 export function plainLines(value: object, indent = ""): string[] {
@@ -41,11 +42,6 @@ function tableLines(rows: readonly object[], indent: string): string[] {
     });
     return `${indent}${aligned.join("  ")}`.trimEnd();
   });
-}
-
-/** Escapes control characters, which could move a terminal's cursor or forge a line. */
-export function printable(text: string): string {
-  return text.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }
 
 /** Turns a member name into a column title: `firstIndex` becomes `FIRST INDEX`. */

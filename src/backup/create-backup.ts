@@ -1,0 +1,142 @@
+/**
+ * Copies the logs of a running cluster. The logs can't be captured at a single instant, so the order
+ * matters: copy the cursors, then copy the catalogue, and only then fetch the end of each stream. That way no cursor is
+ * past the end of its stream, or belongs to a stream that the catalogue lacks.
+ * @module
+ */
+
+import { type Inventory, noteDamage, takeInventory } from "../archive/inventory.ts";
+import {
+  backupNames,
+  isStored,
+  type Manifest,
+  nameAt,
+  piecesOf,
+  removeManifest,
+  type Selection,
+  writeManifest,
+} from "../archive/manifest.ts";
+import { keyOf } from "../archive/pieces.ts";
+import type { Store } from "../archive/store.ts";
+import { present } from "../base/assert.ts";
+import { concurrently } from "../base/concurrently.ts";
+import { counted, hex } from "../base/units.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
+import { BackupError } from "./backup-error.ts";
+import { readCatalogue } from "./catalogue.ts";
+import type { CopyContext } from "./copy-context.ts";
+import { forEachLog } from "./for-each-log.ts";
+import { type Hold, hasArchived } from "./hold.ts";
+import { LogCopier } from "./log-copier.ts";
+import { type LogRange, type LogSource, NoLeaderError } from "./log-source.ts";
+import { checkMatches, consumersName, isChosen, metaName } from "./selection.ts";
+
+interface Copied {
+  readonly manifest: Manifest;
+  /** The ids in the copied catalogue, also those of the streams that were not chosen. */
+  readonly streamIds: ReadonlySet<number>;
+}
+
+const rangesAtOnce = 32;
+/** Maximum number of passes over the logs. A further pass is needed if a piece is removed or found damaged meanwhile. */
+const passesMax = 5;
+
+export type NewHold = (store: Store, name: string) => Hold;
+
+export async function createBackup(
+  context: CopyContext,
+  selection: Selection | undefined,
+  newHold: NewHold,
+): Promise<Copied> {
+  const { store } = context;
+  for (let pass = 0; pass < passesMax; pass++) {
+    const name = nameAt(new Date());
+    const hold = newHold(store, name);
+    let copied: Copied | undefined;
+    try {
+      const candidate = await copyLogs(context, { name, selection }, hold);
+      if (candidate !== undefined && (await publish(context, candidate.manifest, hold))) copied = candidate;
+    } finally {
+      if (copied === undefined) await hold.release();
+    }
+    if (copied !== undefined) return copied;
+  }
+  const why = `files that it needs were missing, damaged or being removed afterwards, ${passesMax} times in a row`;
+  const hint = "Check the destination's disk, and that nothing else deletes files there. Then run the command again";
+  throw new BackupError(`Cannot complete a backup in ${store.name}: ${why}. ${hint}.`);
+}
+
+/** Writes the manifest, and returns whether it stays. `prune.ts` explains why the pieces are checked after that. */
+async function publish({ store, replaced }: CopyContext, manifest: Manifest, hold: Hold): Promise<boolean> {
+  const { name, logs } = manifest;
+  const hasPieces = ({ usable }: Inventory) => piecesOf(manifest).every((piece) => usable.has(keyOf(piece)));
+  // For pieces, the first check only keeps a manifest that is bound to be withdrawn from ever being visible. For
+  // archived objects it is enough, because it follows their hold.
+  const inventory = await takeInventory(store, replaced);
+  const isComplete = hasPieces(inventory) && (await hasArchived(store, logs, inventory.removing));
+  if (!isComplete || (await backupNames(store)).includes(name)) return false;
+  await hold.beforeRelease(() => writeManifest(store, manifest));
+  if (hasPieces(await takeInventory(store, replaced))) return await isStored(store, manifest);
+  await removeManifest(store, name);
+  return false;
+}
+
+/** Undefined if another pass is needed: the store's copy of the catalogue is damaged, or the hold came too late. */
+async function copyLogs(
+  context: CopyContext,
+  { name, selection }: Pick<Manifest, "name" | "selection">,
+  hold: Hold,
+): Promise<Copied | undefined> {
+  const { source, store, replaced } = context;
+  const inventory = await takeInventory(store, replaced);
+  if (inventory.coldCount > 0) {
+    const what = `${store.name} has ${counted(inventory.coldCount, "file")} in a cold storage class, which a restore can't read`;
+    context.notify(`${what}. This backup copies those that it needs again. Remove the lifecycle rule that moves them.`);
+  }
+  const copier = new LogCopier(context, inventory);
+  const consumers = isChosen(selection, consumersName)
+    ? await copier.copy(await source.rangeOf(consumersName))
+    : undefined;
+  const meta = present(await copier.copy(await source.rangeOf(metaName)), "the cluster has no catalogue");
+  // Take the list of streams from the copied catalogue. ListStreams could be answered by a lagging node, and the backup
+  // would then silently omit streams.
+  const { seen, damage } = await readCatalogue(store, meta);
+  for (const { key, fault } of damage) await noteDamage(store, key, fault);
+  if (damage.length > 0) return undefined;
+  const all = [...seen.catalogue.values()].filter(({ isDeleting, fork }) => !isDeleting && !fork?.isDraft);
+  const names = all.map(({ creation }) => creation.name);
+  checkMatches(selection, names, "the cluster");
+  const streams = all.filter(({ creation: { name } }) => name !== consumersName && isChosen(selection, name));
+  const ranges = await rangesOf(source, streams);
+  const clusterId = hex(present(seen.clusterId, "the catalogue has no cluster id"));
+  // The cluster may have begun to use its archive after the catalogue was copied.
+  const ids = { clusterId, archiveId: seen.archiveId ? hex(seen.archiveId) : clusterId };
+  if (!(await hold.set(ranges, ids))) return undefined;
+  const copies = await forEachLog(
+    ranges,
+    (range) => (range?.archived ? Number.POSITIVE_INFINITY : (range?.bytes ?? 0)),
+    (range) => copier.copy(range),
+  );
+  // A copy that a trim has overtaken has a later range.
+  if (!(await hold.set(copies, ids))) return undefined;
+  const logs = [meta, consumers, ...copies].filter((log) => log !== undefined);
+  const archiveId = seen.archiveId || logs.some(({ archived }) => archived) ? ids.archiveId : undefined;
+  const manifest = { name, clusterId, archiveId, logs, selection, policy: seen.facts.policy ?? null };
+  return { manifest, streamIds: new Set(seen.catalogue.keys()) };
+}
+
+/** @throws {NoLeaderError} Names all streams without a leader, so that one `--exclude` is enough. */
+async function rangesOf(source: LogSource, streams: readonly StoredStream[]): Promise<(LogRange | undefined)[]> {
+  const leaderless: string[] = [];
+  const ranges = await concurrently(streams, rangesAtOnce, async ({ id, creation: { name } }) => {
+    try {
+      return await source.rangeOf(name, id, leaderless.length === 0);
+    } catch (error) {
+      if (!(error instanceof NoLeaderError)) throw error;
+      leaderless.push(name);
+      return undefined;
+    }
+  });
+  if (leaderless.length > 0) throw new NoLeaderError(leaderless.sort());
+  return ranges;
+}

@@ -1,0 +1,113 @@
+/**
+ * `tailrace repair DIR`: shows which data of a corrupt folder can be kept, and repairs the folder on request.
+ * @module
+ */
+
+import * as path from "node:path";
+import { systemClock } from "../../host/clock.ts";
+import { systemHash } from "../../host/hash.ts";
+import { nodeDisk } from "../../host/node-disk.ts";
+import { isExchangeOpen } from "../../log/recovery/new-journal.ts";
+import { checkFolder } from "../../offline/check/folder-check.ts";
+import { changingFolder, noDataFolder, readingFolder } from "../../offline/check/open-folder.ts";
+import { copyLines, copyRecordOf, keepDiskId } from "../../offline/copied-folder.ts";
+import { type Print, planFor, type RepairOptions, repairOn } from "../../offline/repair.ts";
+import { isNeeded, losesNothing, planLines } from "../../offline/repair-plan.ts";
+import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "../../offline/report.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { printResult, standardOutput } from "../common/output.ts";
+import { withDiskHints } from "./verify.ts";
+
+export interface RepairFlags extends RepairOptions {
+  /** Only show the plan, even with `alone` or `newDiskId`. */
+  readonly dryRun?: boolean;
+  /** Make this folder the original, even though it is marked as a copy of another node's folder. */
+  readonly keepDiskId?: boolean;
+  readonly json?: boolean;
+}
+
+/** Receives the command's output. */
+interface Report {
+  readonly print: Print;
+  /** The result of the check that the plan is based on, in the format of `verify --json`. */
+  check?: object;
+}
+
+/** Runs the command. Resolves with the exit code, which is 0 if the folder needs no further repair. */
+export async function repairFolder(folder: string, options: RepairFlags): Promise<number> {
+  if (!options.json)
+    return await run(folder, options, { print: (lines) => standardOutput().write(`${lines.join("\n")}\n`) });
+  const lines: string[] = [];
+  const report: Report = {
+    print: async (more) => {
+      for (const line of more) if (line !== "") lines.push(line);
+    },
+  };
+  let exitCode: number | undefined;
+  try {
+    exitCode = await run(folder, options, report);
+    return exitCode;
+  } finally {
+    // A failed repair may have made changes, so its report is printed, too.
+    const facts = {
+      folder: path.resolve(folder),
+      needsRepair: exitCode !== exitCodes.ok,
+      check: report.check,
+      report: lines,
+    };
+    if (lines.length > 0) await printResult(options, facts, "");
+  }
+}
+
+async function run(folder: string, options: RepairFlags, report: Report): Promise<number> {
+  return await withDiskHints(async () => {
+    if (options.nodeId !== undefined && !options.newDiskId) {
+      throw new CommandError("--node-id needs --new-disk-id: a data folder keeps its node id.", exitCodes.usage);
+    }
+    if (options.keepDiskId) {
+      if (options.newDiskId || options.alone) {
+        throw new CommandError("--keep-disk-id can't be combined with --new-disk-id or --alone.", exitCodes.usage);
+      }
+      return (await keepDiskId(folder, options, report.print)) ? exitCodes.ok : exitCodes.failed;
+    }
+    const changesFolder = !options.dryRun && (options.acceptLoss || options.newDiskId || options.alone);
+    if (!changesFolder) return await showPlan(folder, options, report);
+    const absolute = path.resolve(folder);
+    if (!(await nodeDisk().list(absolute))?.includes("id")) throw noDataFolder(absolute);
+    await changingFolder(absolute, (disk) => repairOn(disk, absolute, options, report.print));
+    return exitCodes.ok;
+  });
+}
+
+/** Prints what a repair would do, and changes nothing. */
+async function showPlan(folder: string, options: RepairFlags, report: Report): Promise<number> {
+  const { print } = report;
+  const beginMs = systemClock.monotonicMs();
+  return await readingFolder(folder, async (read) => {
+    if (await isExchangeOpen(nodeDisk(), read.path)) {
+      await print(["a repair of this folder was interrupted. Run it again with --accept-loss"]);
+      return exitCodes.failed;
+    }
+    return await checkFolder(read, { hash: systemHash, alone: options.alone }, async (checked) => {
+      const plan = await planFor(checked, options, read.disk);
+      report.check = jsonOfCheck(checked, systemClock.monotonicMs() - beginMs);
+      if (!isNeeded(plan)) {
+        const copy = await copyRecordOf(read.disk, read.path);
+        await print(copy ? copyLines(read.path, copy) : ["no corruption found: there is nothing to repair"]);
+        return copy ? exitCodes.failed : exitCodes.ok;
+      }
+      const isIntact = (options.alone || options.newDiskId) && !isCorrupt(checked);
+      const flags = [...(isIntact ? [] : ["with --accept-loss"]), ...(options.dryRun ? ["without --dry-run"] : [])];
+      await print([
+        ...corruptionsIn(checked).flatMap((finding) => findingLines(checked, finding)),
+        "",
+        "A repair would do this:",
+        ...planLines(plan).map((line) => `  ${line}`),
+        "",
+        ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
+        `Nothing was changed. Back up the folder, then run the command again ${flags.join(" and ")}`,
+      ]);
+      return isIntact ? exitCodes.ok : exitCodes.failed;
+    });
+  });
+}

@@ -50,15 +50,16 @@ const layers: readonly Layer[] = [
   {
     // It checks the folder of a stopped node, so it also reads what the layers above the log have stored.
     part: "offline/check",
-    imports: ["replica", "log", "host", "wire", "model", "base"],
+    imports: ["replica", "log", "host", "catalogue", "wire", "model", "base"],
     packages: ["node:path"],
   },
   { part: "metrics", imports: [], packages: ["prom-client"] },
+  { part: "catalogue", imports: ["access", "wire", "model", "base"], packages: ["@bufbuild/protobuf"] },
   { part: "raft", imports: ["model", "base"] },
   { part: "gossip", imports: ["model", "base"] },
   {
     part: "placement",
-    imports: ["membership", "stream", "replica", "raft", "wire", "model", "base"],
+    imports: ["membership", "stream", "replica", "raft", "catalogue", "wire", "model", "base"],
     typesOf: ["host"],
     packages: ["pino"],
   },
@@ -69,16 +70,16 @@ const layers: readonly Layer[] = [
     typesOf: ["host", "log"],
     packages: ["pino"],
   },
-  { part: "stream", imports: ["replica", "wire", "model", "base"], typesOf: ["host", "log"] },
+  { part: "stream", imports: ["replica", "catalogue", "wire", "model", "base"], typesOf: ["host", "log"] },
   {
     part: "consumer",
-    imports: ["stream", "replica", "wire", "model", "base"],
+    imports: ["stream", "replica", "catalogue", "wire", "model", "base"],
     typesOf: ["host"],
     packages: ["@bufbuild/protobuf", "node:crypto"],
   },
   {
     part: "push",
-    imports: ["consumer", "stream", "replica", "wire", "model", "base"],
+    imports: ["consumer", "stream", "replica", "catalogue", "wire", "model", "base"],
     typesOf: ["host"],
     packages: ["@bufbuild/protobuf", "node:crypto"],
   },
@@ -90,7 +91,7 @@ const layers: readonly Layer[] = [
   },
   {
     part: "routing",
-    imports: ["access", "stream", "replica", "wire", "model", "base"],
+    imports: ["access", "stream", "replica", "catalogue", "wire", "model", "base"],
     typesOf: ["host"],
     packages: ["@bufbuild/protobuf", "node:events"],
   },
@@ -139,6 +140,7 @@ const layers: readonly Layer[] = [
       "certs/identity",
       "stream",
       "replica",
+      "catalogue",
       "wire",
       "model",
       "base",
@@ -164,7 +166,18 @@ const layers: readonly Layer[] = [
   },
   {
     part: "server/api",
-    imports: ["server/front", "server/service", "protocol", "routing", "http", "stream", "wire", "model", "base"],
+    imports: [
+      "server/front",
+      "server/service",
+      "protocol",
+      "routing",
+      "http",
+      "stream",
+      "catalogue",
+      "wire",
+      "model",
+      "base",
+    ],
     typesOf: ["consumer", "host", "access"],
     packages: ["hono", "@hono/node-server", "@connectrpc/*", "prom-client", "pino"],
   },
@@ -179,6 +192,7 @@ const layers: readonly Layer[] = [
       "membership",
       "replica",
       "certs/identity",
+      "catalogue",
       "wire",
       "model",
       "base",
@@ -201,6 +215,7 @@ const layers: readonly Layer[] = [
       "raft",
       "log",
       "host",
+      "catalogue",
       "wire",
       "model",
       "base",
@@ -429,12 +444,19 @@ describe("layers", () => {
     );
   });
 
-  test("CONTRIBUTING.md lists every folder, and no other", () => {
-    const page = fs.readFileSync(path.join(source, "../CONTRIBUTING.md"), "utf8");
-    const cells = [...page.matchAll(/^\| (`src\/.*?) \|/gm)].map(([, cell]) => cell).join();
-    const listed = [...cells.matchAll(/`src\/([\w/-]+)\/`/g)].map(([, folder]) => folder);
+  test("architecture.md shows every folder, and no other", () => {
+    const page = fs.readFileSync(path.join(source, "../docs/internals/architecture.md"), "utf8");
+    const [, picture = ""] = page.split("```");
+    const cells = [...page.matchAll(/^\| `src\/([\w/-]+)\/` \| (.*)/gm)];
+    const listed = [
+      ...[...picture.matchAll(/(\w+)\/(?!\w)/g)].map(([, folder]) => folder),
+      ...cells.flatMap(([, top, cell = ""]) => [...cell.matchAll(/`([\w-]+)\/`/g)].map(([, sub]) => `${top}/${sub}`)),
+    ];
     const own = files.filter((file) => file.includes("/") && !isFree(file) && !file.startsWith("wire/gen/"));
-    assert.deepEqual(listed.sort(), [...new Set(own.map((file) => path.posix.dirname(file)))].sort());
+    assert.deepEqual(
+      listed.sort(),
+      [...new Set(own.flatMap((file) => [file.split("/")[0], path.posix.dirname(file)]))].sort(),
+    );
   });
 
   test("no files import each other in a circle, not even for types", () => {

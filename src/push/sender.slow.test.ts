@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { encodeMetaChange } from "../catalogue/change.ts";
 import { BatchKind } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
+import { builtInSettings } from "../model/stream-settings.ts";
 import { withSecret } from "./changes.ts";
 import { subscriptionOpenMax } from "./dispatcher.ts";
 import { keysOf, type Reply, refused, World } from "./testdata/world.ts";
@@ -224,6 +225,19 @@ describe("a subscription", () => {
       }
     });
   }
+
+  test("reports no loss for the draft of a fork that is abandoned while no node sends", async () => {
+    const world = await World.start();
+    await world.streams.meta.append({ kind: "featureUsed", feature: "push" });
+    await world.set("s");
+    world.sender.stop();
+    const copied = { startOffset: 0, endOffset: 0, partialBytes: 0, isAtEnd: true };
+    const fork = { ...copied, ancestors: ["a"], sourceId: 1, isDraft: true };
+    const id = await world.streams.forks.begin({ name: "orders/draft", settings: builtInSettings, fork });
+    await world.streams.forks.end({ name: "orders/draft", id, isComplete: false });
+    await world.takeOver();
+    assert.deepEqual(missed(world), [0n, 0]);
+  });
 
   test("counts once the records that come and go while no node sends", async () => {
     const world = await World.start();

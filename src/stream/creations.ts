@@ -1,3 +1,7 @@
+/**
+ * The creations of streams that the catalogue's leader has under way, and the limits on them.
+ * @module
+ */
 import { catalogueMaxBytes } from "../catalogue/entries.ts";
 import type { Clock } from "../host/clock.ts";
 import { limitExceeded } from "../model/errors.ts";

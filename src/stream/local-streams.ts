@@ -1,3 +1,14 @@
+/**
+ * The streams of a node by name, kept in sync with the catalogue.
+ * - A creation or deletion takes effect when its record in `_meta` is committed, whichever node appended it. The logs
+ *   are created and removed afterwards: `reconcile`, which also runs at startup, removes logs that are not in the
+ *   catalogue, and creates the missing ones. In a cluster, no log is created until the catalogue has caught up.
+ * - A stream whose lifetime is over can't be found, and its name is free as soon as its deletion is complete.
+ * - The draft of a fork holds its name, but only `forks` finds it.
+ * - Concurrent requests to create or delete the same stream share one record in `_meta`.
+ * @module
+ */
+
 import type { CatalogueEvent, CatalogueView } from "../catalogue/catalogue.ts";
 import type { MetaChange } from "../catalogue/change.ts";
 import { withDefaults } from "../catalogue/prefix-defaults.ts";
@@ -205,9 +216,10 @@ export class LocalStreams implements Streams<LocalStream> {
    */
   async endDeletion(id: number, closedEnd = 0): Promise<void> {
     const log = this.byId(id)?.log;
-    // A new leader may repeat a deletion. Subscriptions must count it once.
-    const isCounted = this.catalogue.uses("push") && !this.#meta.catalogue.hasUncommittedDeletion(id);
-    const extent = isCounted && log && !log.isDraft && extentOf(log, closedEnd);
+    if (log === undefined) return;
+    // A new leader may repeat a deletion. Subscriptions must count it once, and a missing extent would mean "unknown".
+    const isCounted = !log.isDraft && !this.#meta.catalogue.hasUncommittedDeletion(id);
+    const extent = this.catalogue.uses("push") && { ...extentOf(log, closedEnd), ...(!isCounted && { endOffset: 0 }) };
     await this.#meta.append({ kind: "deleted", id, ...(extent && { extent }) });
   }
 

@@ -69,7 +69,7 @@ export interface StoredCatalogue {
   readonly archiveId?: Uint8Array | undefined;
   /** The claim that the first use has chosen (`archive/owner.ts`). */
   readonly archiveClaimId?: string | undefined;
-  /** The index of the last recovery or repair that may have left a log older than its archive. */
+  /** The index of the last recovery or rebuild of the catalogue. Each starts a survey of the archive. */
   readonly shortenedIndex?: number;
 }
 

@@ -236,3 +236,27 @@ test("streams that fit into the tails are not read by a call that waits for all 
   await using client = connect("http://a", { transport });
   assert.equal((await client.follow("a/").next()).value?.stream, "a/2");
 });
+
+test("the streams of a rejected tail are polled while another tail works", { timeout: 20_000 }, async () => {
+  const listed = Array.from({ length: 101 }, (_, at) => ({ name: `a/${at}`, id: BigInt(at + 1) }));
+  const transport = createRouterTransport(({ service }) => {
+    service(StreamService, {
+      listStreams: () => ({
+        streams: listed.map((stream, at) => ({ ...stream, highWatermark: at === 100 ? 1n : 0n })),
+      }),
+    });
+    service(LogService, {
+      tail: async function* ({ streams }) {
+        if (streams[0]?.endOffset !== undefined) return yield { frame: oneRecord };
+        if (streams.length === 1) throw new ConnectError("too many tails", Code.ResourceExhausted);
+        for (;;) {
+          await new Promise((resolve) => setTimeout(resolve, 10));
+          yield { frame: { case: "heartbeat", value: {} } };
+        }
+      },
+    });
+  });
+  await using client = connect("http://a", { transport });
+  const { value } = await client.follow("a/", { tailsMax: 2 }).next();
+  assert.equal(value?.stream, "a/100");
+});

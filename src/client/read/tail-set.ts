@@ -98,8 +98,8 @@ export class TailSet {
   readonly #waker = new Waker();
   /** The positions of the latest `assign`. */
   #positions: readonly StreamPosition[] = [];
-  /** Whether the latest tail was rejected, or failed before its first frame. */
-  #isFailing = false;
+  /** The positions whose latest tail was rejected, or failed before its first frame. */
+  readonly #failing = new WeakSet<StreamPosition>();
   #isRetryDue = false;
 
   constructor(client: TailraceClient, options: TailSetOptions) {
@@ -115,7 +115,9 @@ export class TailSet {
 
   /** Whether the tails can serve this many streams without `catchUp`, in which one stream can hold up all others. */
   canServe(streams: number): boolean {
-    return !this.isLimited || (!this.#isFailing && streams <= this.tailsMax * this.packer.streamsMax);
+    if (!this.isLimited) return true;
+    const isFailing = (position: StreamPosition) => position.isChosen && this.#failing.has(position);
+    return streams <= this.tailsMax * this.packer.streamsMax && !this.#positions.some(isFailing);
   }
 
   /** The positions that are in an open tail. */
@@ -176,8 +178,8 @@ export class TailSet {
         const { done, value } = await next;
         if (done) throw new RequestError("lost", Code.Unavailable, "the tail ended early");
         part = this.#take(tail.positions, value);
+        if (!tail.hasBegun) for (const position of tail.positions) this.#failing.delete(position);
         tail.hasBegun = true;
-        this.#isFailing = false;
         if (tail.positions.every(({ hasEnded }) => hasEnded)) this.#end(tail);
         else this.#request(tail);
       } catch (error) {
@@ -223,8 +225,10 @@ export class TailSet {
     // If the streams are polled, too, `catchUp` reports a problem that persists.
     if (hasLostRecords(failure) || !(this.isLimited || isTransient(failure) || hasTooManyOpen(failure))) throw failure;
     this.#options.events.onFailed?.(failure);
-    this.#isFailing = !tail.hasBegun || failure.kind !== "lost";
-    if (this.#isFailing) return;
+    if (!tail.hasBegun || failure.kind !== "lost") {
+      for (const position of tail.positions) this.#failing.add(position);
+      return;
+    }
     // The next `assign` follows a listing, which takes seconds if the lost node has left a stream without a leader.
     void pause(backoffMs(3), undefined, true).then(() => {
       this.#isRetryDue = true;

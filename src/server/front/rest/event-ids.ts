@@ -2,7 +2,7 @@
  * Ids of Server-Sent Events. A browser sends the last id back when it reconnects, so an id holds the reader's position
  * in each stream of the request, separated by commas:
  * - `41@7.9f3c61d2a07be845`: the reader has the records up to offset 41 of the stream with id 7, and the digest of that
- *   record's batch begins with these bytes (see `handlers/history.ts`).
+ *   record's batch begins with these bytes (see `service/history.ts`).
  * - `41@7`: the same, unchecked. Before the first record, the offset is -1.
  * - `41`: the same, in whichever stream currently has the requested name.
  * - `end`: this stream has ended. If the whole id is `end`, all streams have ended.

@@ -651,7 +651,7 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
   archiveClaimId: string;
 
   /**
-   * The index in `_meta` of the last recovery or repair that may have shortened a log. 0: none since the first use of
+   * The index in `_meta` of the last recovery, or rebuild of the catalogue. 0: none since the first use of
    * "archive". Readers may ignore and drop it.
    *
    * @generated from field: uint64 shortened_index = 12;
@@ -1477,7 +1477,7 @@ export type StreamDeleted = Message<"tailrace.storage.v1.StreamDeleted"> & {
   startOffset: bigint;
 
   /**
-   * The offset after its last record.
+   * The offset after its last record. 0 for the draft of a fork, and if the deletion is repeated.
    *
    * @generated from field: uint64 end_offset = 5;
    */

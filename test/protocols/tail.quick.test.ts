@@ -294,3 +294,17 @@ test("clients that disconnect in the middle of a tail leave nothing behind", { t
   assert.match(metrics, /^tailrace_open_calls 0$/m);
   assert.deepEqual(node.logged, []);
 });
+
+test("a reader of a busy stream learns that the stream is no longer stale", { timeout: 30_000 }, async () => {
+  let isStale = true;
+  Object.assign(await node.streams.getForAppend("recovers"), { isStale: () => isStale });
+  const ended = new AbortController();
+  const told: boolean[] = [];
+  for await (const { frame } of client.log.tail({ streams: [{ stream: "recovers" }], heartbeatMs: 1000 }, ended)) {
+    if (frame.case === "heartbeat" && told.push(frame.value.stale === true) === 2) break;
+    isStale = false;
+    await append("recovers", "more");
+  }
+  ended.abort();
+  assert.deepEqual(told, [true, false]);
+});

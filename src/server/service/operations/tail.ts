@@ -306,6 +306,8 @@ class FollowedStream implements FeedReader {
   lastFrameMs = 0;
   /** The last frame was a stale heartbeat, after all local records. */
   isStuck = false;
+  /** The last heartbeat was stale. Records then don't postpone the next one, which tells the reader of the recovery. */
+  #wasStale = false;
   readonly #tail: Tail;
   readonly #number: number;
   readonly #request: TailedStream;
@@ -362,7 +364,7 @@ class FollowedStream implements FeedReader {
     }
     stream.use();
     tail.api.metrics.read(tail.call, offer.nextOffset - offer.startOffset, offer.bytes);
-    this.lastFrameMs = offer.atMs;
+    if (!this.#wasStale) this.lastFrameMs = offer.atMs;
     this.#digest &&= offer.digest;
     tail.sendAtOnce(this.#advance(offer.slices, offer), offer.bytes);
     if (stream.closed || this.#nextOffset === this.#request.endOffset) tail.wake();
@@ -401,7 +403,8 @@ class FollowedStream implements FeedReader {
     this.#wasCaughtUp ||= caughtUp;
     const stale = this.isStale || undefined;
     if (!stale) this.#tail.staysUntilMs = 0;
-    this.isStuck = stale === true && caughtUp;
+    this.#wasStale = stale === true;
+    this.isStuck = this.#wasStale && caughtUp;
     const heartbeat = {
       streamId: id,
       nextOffset: this.#nextOffset,
@@ -599,7 +602,7 @@ class FollowedStream implements FeedReader {
   }
 
   #frame(frame: TailFrame): TailFrame {
-    this.lastFrameMs = this.#tail.api.clock.monotonicMs();
+    if (!this.#wasStale || frame.kind === "heartbeat") this.lastFrameMs = this.#tail.api.clock.monotonicMs();
     return frame;
   }
 

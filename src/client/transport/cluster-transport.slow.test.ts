@@ -184,6 +184,15 @@ describe("a client of a cluster", () => {
     await assert.rejects(log.read({ stream: "s" }), { reason: "NOT_READY" });
   });
 
+  test("reports the same if the next call is lost, which is all that a browser says of a node that is down", async () => {
+    const cluster = new FakeCluster();
+    cluster.unreadable.set("a", Reason.NOT_READY);
+    const lose = () => Promise.reject(new ConnectError("Failed to fetch", Code.Unavailable));
+    const transport = (url: string) => (url === "http://a" ? cluster.transport(url) : { unary: lose, stream: lose });
+    const { log } = connect(["http://a", "http://b"], { transport }).services;
+    await assert.rejects(log.read({ stream: "s" }), { reason: "NOT_READY" });
+  });
+
   test("sends appends to the leader, also after the leader changes", async () => {
     const cluster = new FakeCluster();
     const { append } = await clientOf(cluster);

@@ -279,7 +279,7 @@ export class ClusterTransport implements Transport {
         const isRepeatable = failure.kind === "unreachable" || (isRead ? isInTime : call && failure.nothingWritten);
         const mayBeElsewhere = this.#failed(node, failure, !isRead) || (isRead && isCopyFailure(failure));
         if (!mayBeElsewhere || !isRepeatable || signal?.aborted) throw error;
-        if (tried.has(this.#anyNode(tried))) throw (failure.kind === "unreachable" && notReady) || error;
+        if (tried.has(this.#anyNode(tried))) throw (!failure.detail && notReady) || error;
         if (failure.reason === "NOT_READY") notReady = error;
       }
     }

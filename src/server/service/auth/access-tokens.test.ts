@@ -56,6 +56,14 @@ function follow(cluster: ClusterTokens) {
 }
 
 describe("access tokens", () => {
+  test("are known without a wait only once this node has them", async () => {
+    const cluster = new TestCluster();
+    const { tokens } = follow(cluster);
+    const text = cluster.create();
+    assert.deepEqual([tokens.known(text), tokens.known(text.slice(0, -1))], [undefined, undefined]);
+    assert.equal(await tokens.verify(text), tokens.known(text));
+  });
+
   test("yield a subject with the token's limits and creator", async () => {
     const cluster = new TestCluster();
     const { tokens } = follow(cluster);

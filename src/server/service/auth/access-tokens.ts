@@ -5,7 +5,7 @@
  * @module
  */
 
-import { hasSecret, parseAccessToken } from "../../../access/access-token.ts";
+import { type AccessToken, hasSecret, parseAccessToken } from "../../../access/access-token.ts";
 import type { Caller } from "../../../access/caller.ts";
 import { operations } from "../../../access/operations.ts";
 import type { Subject } from "../../../access/subject.ts";
@@ -72,24 +72,22 @@ export class AccessTokens {
    */
   verify(text: string): Caller | Promise<Caller> {
     const token = parseAccessToken(text);
-    const find = (): Caller => {
-      const stored = this.#cluster?.all?.get(token.id);
-      if (stored === undefined || !hasSecret(token, stored.secretHash)) {
-        throw new TokenError(
-          "revoked",
-          "the access token was revoked, has expired, or belongs to another cluster",
-          "Ask the token's creator for a new one",
-        );
-      }
-      if (stored.expiresMicros <= this.#clock.nowMicros()) {
-        throw new TokenError("expired", "the access token has expired", "Ask the token's creator for a new one");
-      }
-      return this.#callerOf(stored);
-    };
+    const find = () => this.#callerWith(token);
     // Before rejecting an unknown token, catch up with the cluster: the token may have just been created through
     // another node.
     if (this.#cluster?.all?.has(token.id) === true && !this.#isCutOff) return find();
     return this.#confirmCurrent().then(find);
+  }
+
+  /** The caller that `verify` would return without a wait. Undefined if it would wait or throw. */
+  known(text: string): Caller | undefined {
+    try {
+      const token = parseAccessToken(text);
+      return this.#isCutOff ? undefined : this.#callerWith(token);
+    } catch (error) {
+      if (error instanceof TokenError) return undefined;
+      throw error;
+    }
   }
 
   /**
@@ -124,6 +122,21 @@ export class AccessTokens {
 
   get #isCutOff(): boolean {
     return this.#clock.monotonicMs() > this.#currentAtMs + tokensCutOffMaxMs;
+  }
+
+  #callerWith(token: AccessToken): Caller {
+    const stored = this.#cluster?.all?.get(token.id);
+    if (stored === undefined || !hasSecret(token, stored.secretHash)) {
+      throw new TokenError(
+        "revoked",
+        "the access token was revoked, has expired, or belongs to another cluster",
+        "Ask the token's creator for a new one",
+      );
+    }
+    if (stored.expiresMicros <= this.#clock.nowMicros()) {
+      throw new TokenError("expired", "the access token has expired", "Ask the token's creator for a new one");
+    }
+    return this.#callerOf(stored);
   }
 
   #callerOf(stored: StoredToken): Caller {

@@ -75,9 +75,13 @@ export class Callers {
     return this.#admitted.get(request) ?? this.#blocked.get(request);
   }
 
-  /** Whether an `authorization` header has a JWT that needs no new check. */
+  /** Whether an `authorization` header has a token whose check needs no wait. */
   isVerified(header: string): boolean {
-    return this.#options.tokens?.isCached(bearerScheme.exec(header)?.[1] ?? "") === true;
+    const { tokens, openCalls } = this.#options;
+    const token = bearerScheme.exec(header)?.[1] ?? "";
+    if (!isAccessToken(token)) return tokens?.isCached(token) === true;
+    const caller = openCalls.accessTokens.known(token);
+    return caller !== undefined && openCalls.signers.whyNot(caller.subject) === undefined;
   }
 
   /** Whether a request was not admitted. Such a client must learn nothing about the node. */

@@ -304,6 +304,8 @@ function archiveLines({ checked, logs, catalogue, emptied, bare, isAlone }: Repa
       "archive: archived records of a stream that is missing or empty after the repair become unreachable. " +
         '"tailrace archive salvage" copies them into new streams',
     );
+  } else if (logs.some(({ lost }) => lost !== undefined)) {
+    lines.push('archive: it may still have lost records. "tailrace archive salvage" copies them into new streams');
   }
   if (catalogue !== undefined && catalogue.facts.archiveId === undefined) {
     lines.push(

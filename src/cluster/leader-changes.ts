@@ -90,7 +90,9 @@ function withNewLeader(
     throw rejected(what, `node "${to}" is not a voter of "${creation.name}"`, `Name one of ${nodes.join(", ")}`);
   }
   if (to !== undefined) checkUp(context, to);
-  const up = nodes.filter((node) => node !== current && context.isUp(node));
+  // A removed node stays in the placement until its copy has moved.
+  const { removed } = context.streams.catalogue.facts.chosen;
+  const up = nodes.filter((node) => node !== current && context.isUp(node) && !removed.includes(node));
   const led = (node: NodeId) => leads.get(node) ?? 0;
   const chosen = to ?? up.sort((a, b) => led(a) - led(b))[0];
   if (chosen === undefined) {

@@ -583,6 +583,18 @@ describe("a cluster of three", () => {
     catalogue.become("c", "alive");
   });
 
+  test("a stream's leadership doesn't go to a node that was removed", { timeout }, async () => {
+    await until(
+      async () =>
+        (await get("a")
+          .cluster.removeVoter("b", false, requester)
+          .catch(() => {})) !== undefined,
+    );
+    const request = { kind: "stream", name: "orders", to: undefined } as const;
+    await get("a").cluster.transferLeadership(request, requester);
+    assert.equal(catalogue.placements.get(1)?.[0], "c");
+  });
+
   const invalidChanges = [
     {
       name: "an unknown node",

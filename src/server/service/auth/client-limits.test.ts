@@ -9,7 +9,7 @@ import { ClientLimits } from "./client-limits.ts";
 
 const options = { clock: new ManualClock(), answerStallMaxMs: 60_000, url: "/", remoteAddress: "192.0.2.1" };
 
-/** Tokens are checked only at `endChecks`. Calls have 4 MB, so the unchecked requests of one address have 1.5 MB. */
+/** Tokens are checked only at `endChecks`. Calls have 8 MB, so the large unchecked requests of one address have 1.5 MB. */
 function slowChecks() {
   const checks: (() => void)[] = [];
   const callers = {
@@ -20,7 +20,7 @@ function slowChecks() {
   const clients = new ClientLimits({
     ...options,
     limits: defaultLimits,
-    callsMaxBytes: 4e6,
+    callsMaxBytes: 8e6,
     callers,
     proxies: undefined,
   });
@@ -37,8 +37,8 @@ function slowChecks() {
   return { admit, endChecks };
 }
 
-function upload(authorization = "new", remoteAddress = options.remoteAddress): FetchExchange {
-  const headers = { authorization, "content-length": "500000" };
+function upload(authorization = "new", remoteAddress = options.remoteAddress, length = "500000"): FetchExchange {
+  const headers = { authorization, "content-length": length };
   return new FetchExchange(new Request("http://localhost/", { headers }), { ...options, remoteAddress });
 }
 
@@ -48,9 +48,11 @@ test("requests count until their tokens are checked, even after a disconnect, an
     assert.deepEqual(admit(request), []);
     request.destroy();
   }
-  const outcomes = [upload(), upload("new", "192.0.2.2"), upload("verified")].map(admit);
+  const outcomes = [upload(), upload("new", "192.0.2.2"), upload("verified"), upload("new", undefined, "100")].map(
+    admit,
+  );
   endChecks();
-  assert.deepEqual(outcomes, [["rejected"], ["served"], ["served"]]);
+  assert.deepEqual(outcomes, [["rejected"], ["served"], ["served"], ["served"]]);
   assert.deepEqual(admit(upload()), []);
 });
 

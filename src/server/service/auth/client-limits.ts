@@ -31,6 +31,7 @@ const callBytes = 8 << 10;
 const followedStreamBytes = 2 << 10;
 /** The last eighth of the memory for calls is left to clients that hold no more than this. */
 const modestMaxBytes = 32 * callBytes;
+const smallBodyMaxBytes = 16 << 10;
 
 /** Hints for clients that reach a limit. */
 const hints = {
@@ -233,7 +234,7 @@ export class ClientLimits {
       reject(failedWaitMs === 0 ? error : this.#error("clientRequestsMaxPerS", failedWaitMs));
     };
     if (token === undefined) this.#callers.admit(channel, isByCertificate ? serve : accepted, failed);
-    else if (this.#mayWait(network) || this.#callers.isVerified(token))
+    else if (this.#mayWait(channel, network) || this.#callers.isVerified(token))
       this.#checkToken(channel, network, accepted, failed);
     else reject(this.#noMemory());
   }
@@ -264,7 +265,7 @@ export class ClientLimits {
     hold(callBytes + channel.headBytes + channel.unreadBytes);
     channel.onUnread = (bytes) => {
       hold(bytes);
-      if (!this.#mayWait(network)) decide(() => reject(this.#noMemory()));
+      if (!this.#mayWait(channel, network)) decide(() => reject(this.#noMemory()));
     };
     this.#callers.admit(
       channel,
@@ -273,9 +274,13 @@ export class ClientLimits {
     );
   }
 
-  /** Anyone can send a token, so unchecked requests get at most half of the memory for calls. */
-  #mayWait(network: string): boolean {
-    const freeBytes = Math.min(this.#callsMaxBytes / 2 - this.#uncheckedBytes, this.#callsMaxBytes - this.#callsBytes);
+  /**
+   * Anyone can send a token, so unchecked requests get at most half of the memory for calls. Large ones stop at a
+   * quarter, and so leave room for small ones.
+   */
+  #mayWait({ unreadBytes }: Arrival, network: string): boolean {
+    const maxBytes = this.#callsMaxBytes / (unreadBytes > smallBodyMaxBytes ? 4 : 2);
+    const freeBytes = Math.min(maxBytes - this.#uncheckedBytes, this.#callsMaxBytes - this.#callsBytes);
     return isWithinShare(this.#unchecked.get(network) ?? 0, freeBytes);
   }
 

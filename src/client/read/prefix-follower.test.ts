@@ -260,3 +260,20 @@ test("the streams of a rejected tail are polled while another tail works", { tim
   const { value } = await client.follow("a/", { tailsMax: 2 }).next();
   assert.equal(value?.stream, "a/100");
 });
+
+test("a follower learns that no node begins to serve its stream", async () => {
+  const transport = createRouterTransport(({ service }) => {
+    service(StreamService, { listStreams: () => ({ streams: [{ name: "a/x", id: 1n }] }) });
+    service(LogService, {
+      tail: async function* () {
+        yield await never;
+      },
+    });
+  });
+  await using client = connect("http://a", { transport });
+  const told = await quickly(
+    () =>
+      new Promise((resolve) => void client.follow("a/", { onStaleness: (name, why) => why && resolve(name) }).next()),
+  );
+  assert.equal(told, "a/x");
+});

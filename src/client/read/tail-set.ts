@@ -70,7 +70,7 @@ export interface TailSetOptions {
   readonly tailsMax: number;
   readonly skipsDeleted: boolean;
   readonly events: Partial<TailEvents>;
-  /** Called at each heartbeat. */
+  /** Called at each heartbeat, and if no node begins to serve a stream. */
   readonly onStaleness: (stream: string, why: RequestError | undefined) => void;
   readonly signal: AbortSignal;
 }
@@ -86,6 +86,8 @@ interface OpenTail {
 
 /** Maximum number of records that `catchUp` reads from one stream before the others get their turn. */
 const turnMaxRecords = 10_000;
+/** Streams count as stale if no call for them gets its first frame in this time, however many calls are tried. */
+const openMaxMs = 7_000;
 
 export class TailSet {
   tailsMax: number;
@@ -101,6 +103,8 @@ export class TailSet {
   /** The positions whose latest tail was rejected, or failed before its first frame. */
   readonly #failing = new WeakSet<StreamPosition>();
   #isRetryDue = false;
+  /** The positions whose call has had no frame yet, each with the first such call. */
+  readonly #opening = new Map<StreamPosition, object>();
 
   constructor(client: TailraceClient, options: TailSetOptions) {
     this.#client = client;
@@ -212,6 +216,7 @@ export class TailSet {
   }
 
   close(): void {
+    this.#opening.clear();
     for (const tail of this.#tails) this.#end(tail);
   }
 
@@ -263,7 +268,7 @@ export class TailSet {
   #begin(positions: readonly StreamPosition[]): void {
     const abort = new AbortController();
     const signal = AbortSignal.any([this.#options.signal, abort.signal]);
-    const frames = this.#open(positions, signal, false)[Symbol.asyncIterator]();
+    const frames = this.#open(positions, signal, false);
     const tail = { positions, frames, abort, requestedAtMs: 0 };
     this.#tails.add(tail);
     this.#request(tail);
@@ -287,14 +292,31 @@ export class TailSet {
     tail.frames.return?.().catch(() => {});
   }
 
-  #open(positions: readonly StreamPosition[], signal: AbortSignal, isToEnd: boolean): AsyncIterable<TailResponse> {
+  async *#open(
+    positions: readonly StreamPosition[],
+    signal: AbortSignal,
+    isToEnd: boolean,
+  ): AsyncGenerator<TailResponse> {
     const streams = positions.map(({ stream, streamId, next, start, end, previousDigest }) => {
       const turnEnd = start === undefined ? Math.min(Math.max(end, next), next + turnMaxRecords) : end;
       const endOffset = isToEnd ? fromPosition(turnEnd) : undefined;
       const at = start ?? atOffset(next);
       return { stream, streamId, start: create(PositionSchema, { at }), endOffset, previousDigest };
     });
-    return this.#client.log.tail({ streams, form: Form.PAYLOAD, passive: true }, { signal });
+    for (const position of positions) if (!this.#opening.has(position)) this.#opening.set(position, streams);
+    void pause(openMaxMs, undefined, true).then(() => {
+      for (const position of positions) {
+        if (this.#opening.get(position) !== streams) continue;
+        this.#opening.delete(position);
+        if (position.isListed) this.#options.onStaleness(position.stream, new StaleError("no node serves the stream"));
+      }
+    });
+    let hasBegun = false;
+    for await (const frame of this.#client.log.tail({ streams, form: Form.PAYLOAD, passive: true }, { signal })) {
+      if (!hasBegun) for (const position of positions) this.#opening.delete(position);
+      hasBegun = true;
+      yield frame;
+    }
   }
 
   #take(positions: readonly StreamPosition[], { stream, frame }: TailResponse): PartOfStream | undefined {

@@ -170,6 +170,7 @@ test("a cluster with an older founder is finalized only by the command", withRel
   const [{ url }, old] = [cluster.node("a"), cluster.node("c")];
   const finalize = ["cluster", "finalize"];
   assert.match((await run(url, finalize)).stderr, /Cannot finalize the upgrade: .* c \(version /);
+  assert.match((await run(old.url, finalize)).stderr, /this node runs an older version/);
   await old.restart({ program: cliCommand });
   assert.match(
     (await run(url, ["cluster", "status"])).stdout,

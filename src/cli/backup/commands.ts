@@ -53,8 +53,8 @@ export function addBackup(program: Command, ended: Ended): void {
     summary: "restore a backup to the data folder of a new cluster's first node",
     description: `
       Writes a backup to an empty data folder, and verifies each digest. Streams keep their ids and offsets, so readers
-      can resume at their old positions. Start a node on the folder, then let nodes with empty folders join it. An
-      interrupted restore resumes when you run it again.`,
+      can resume at positions that the backup has. Start a node on the folder, then let nodes with empty folders join
+      it. An interrupted restore resumes when you run it again.`,
     notes,
     examples: [
       "tailrace restore s3://backups/tailrace /var/lib/tailrace --node-id a",

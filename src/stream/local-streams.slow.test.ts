@@ -493,7 +493,7 @@ describe("setPolicy()", () => {
     // A few streams with large states take as much as thousands with long names.
     const streams = Array.from({ length: 97 }, (_, at) => {
       const { creation, nodes } = logs.describeNew({ ...common, name: `s${at}`, fence: new Uint8Array(80_000) }, 0);
-      return { id: at + 2, createdMicros: 1, creation, nodes, isDeleting: false };
+      return { id: at + 1000, createdMicros: 1, creation, nodes, isDeleting: false };
     });
     const catalogue = { clusterId: new Uint8Array(16), streams, chosen: noneChosen };
     const { creation } = logs.describeNew({ ...common, name: "_meta", catalogue }, 0);

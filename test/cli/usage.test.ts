@@ -200,8 +200,10 @@ describe("something else at the address", () => {
       const address = server.address();
       assert.ok(address !== null && typeof address === "object");
       const url = `${scheme}://127.0.0.1:${address.port}`;
-      const { code, stderr } = await runCli(url, ["read", "s"]);
+      const { code, stderr: printed } = await runCli(url, ["read", "s"]);
       server.close();
+      // A long wait gets a notice before its error.
+      const stderr = printed.replace(/^tailrace: still waiting for stream "s".*\n/, "");
       assert.equal(code, 3);
       assert.ok(stderr.startsWith(`tailrace: cannot connect to a node: ${url} ${why}`), stderr);
       assert.match(stderr, /^[^\n]*\n$/);

@@ -147,7 +147,12 @@ describe("the console", ifChromium, () => {
     };
     for (const [at, [type, body]] of Object.entries(documents).entries()) {
       const url = await publish(`document-${at}`, type, body);
-      await withPage(url, async (page, messages) => {
+      await withPage("about:blank", async (page, messages) => {
+        // A browser downloads markup. It must stay harmless behind a proxy that drops that header.
+        const { "content-disposition": disposition, ...headers } = Object.fromEntries((await fetch(url)).headers);
+        assert.equal(disposition, "attachment");
+        await page.route(url, (route) => route.fulfill({ headers, body }));
+        await page.goto(url);
         assert.equal(await page.evaluate("origin"), "null", type);
         // Reads of the other protocols never have the writer's content type.
         await page.goto(`${node.url}/v1/streams/document-${at}/records?format=text`);

@@ -204,6 +204,7 @@ describe("something else at the address", () => {
       server.close();
       // A long wait gets a notice before its error.
       const stderr = printed.replace(/^tailrace: still waiting for stream "s".*\n/, "");
+      if (name === "frozen") assert.notEqual(stderr, printed);
       assert.equal(code, 3);
       assert.ok(stderr.startsWith(`tailrace: cannot connect to a node: ${url} ${why}`), stderr);
       assert.match(stderr, /^[^\n]*\n$/);

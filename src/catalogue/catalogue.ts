@@ -33,7 +33,7 @@ export type CatalogueEvent =
   | { readonly kind: "changed"; readonly stream: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
 
-/** What other layers may read: the facts (policy, tokens, voters, features), the placement, and the streams. */
+/** The view for other layers: the facts (policy, tokens, voters, features), the placement, and the streams. */
 export interface CatalogueView
   extends Readonly<
     Pick<Catalogue, "end" | "facts" | "latestFacts" | "uses" | "size" | "stream" | "streams" | "nodesOf">

@@ -1,5 +1,5 @@
 /**
- * What a row of `changeKinds` says about one kind of change of the catalogue.
+ * The type of a row in `changeKinds`, which describes one kind of change of the catalogue.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -89,7 +89,7 @@ export interface Salvage<Value> {
   afterGap?(value: Value, state: ChangeState): Partial<CatalogueFacts> | undefined;
   /** The facts that a rebuilt catalogue resets. */
   readonly resets?: Partial<CatalogueFacts>;
-  /** What a rebuilt catalogue keeps of an entry. */
+  /** Returns the entry for a rebuilt catalogue. */
   entry?(stream: StoredStream): StoredStream;
 }
 

@@ -58,7 +58,7 @@ export function applyChange(change: MetaChange, state: ChangeState, isAfterGap =
   return changed ? { ...state.facts, ...changed } : state.facts;
 }
 
-/** What a catalogue that `repair` or `restore` rebuilds keeps of the facts. */
+/** The facts for a catalogue that `repair` or `restore` rebuilds. */
 export function salvagedFacts(facts: CatalogueFacts): CatalogueFacts {
   return Object.assign({}, facts, ...salvages.map(({ resets }) => resets));
 }

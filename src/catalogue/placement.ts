@@ -1,5 +1,5 @@
 /**
- * What the reconciler needs to know of all entries, kept up to date so that it never has to scan them.
+ * Totals over all entries, kept up to date so that the reconciler never has to scan them.
  * @module
  */
 import type { StoredStream } from "../wire/catalogue.ts";
@@ -7,7 +7,7 @@ import type { StoredStream } from "../wire/catalogue.ts";
 export type PlacementView = Readonly<Omit<PlacementIndex, "count" | "mark" | "unmark">>;
 
 export class PlacementIndex {
-  /** What the placements give to each node. A node without replicas has no entry. */
+  /** The replicas and preferred leaders of each node. A node without replicas has no entry. */
   readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
   /** The ids of the streams whose deletion has started. */
   readonly deleting = new Set<number>();

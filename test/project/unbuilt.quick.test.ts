@@ -1,4 +1,4 @@
-/** What a package says if it was not built. install.online.long.test.ts runs the remedies. */
+/** The messages of a package that was not built. install.online.long.test.ts runs the remedies. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";

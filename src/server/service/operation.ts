@@ -100,11 +100,11 @@ export interface RestRoute<I> {
   readonly result: string;
   readonly query: Readonly<Record<string, RestParameter<[I] extends [never] ? string : keyof I & string>>>;
   /**
-   * What the body holds, as JSON: the other fields of the request, or only its field `settings`. An empty body sets
+   * The JSON in the body: the other fields of the request, or only its field `settings`. An empty body sets
    * nothing, and is an error for `settings`.
    */
   readonly body?: "request" | "settings" | "optional settings";
-  /** What the response holds, as JSON. Default: the RPC's response. */
+  /** The JSON in the response. Default: the RPC's response. */
   readonly response?: "stream" | "page of streams";
   /** Describes a response with status 201, which a new stream gets. */
   readonly created?: string;

@@ -4,8 +4,9 @@ import fc from "../../test/support/properties.ts";
 import { coversStream } from "../model/stream-pattern.ts";
 import { Access } from "./access.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
-import { formatPolicy, type Policy, parsePolicy, type Rule } from "./policy.ts";
+import { formatPolicy, type Policy, parsePolicy } from "./policy.ts";
 import { commonRights, type Rights } from "./rights.ts";
+import type { Rule } from "./rule.ts";
 import { anonymous, type Subject } from "./subject.ts";
 
 describe("a policy", () => {

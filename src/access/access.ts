@@ -1,10 +1,11 @@
 /**
  * Authorizes subjects according to the policy. An access token has its own permissions plus those of its creator,
- * restricted by the limits that were set when the token was created.
+ * restricted by the limits that were set when the token was created. The scope of a JWT restricts both it and its tokens.
  * Everything is synchronous, and each policy has its own cache of decisions, so no decision outlives its policy.
  * @module
  */
 import { assert } from "../base/assert.ts";
+import { claimsIn, fillTemplate, hasVariable } from "../model/pattern-template.ts";
 import { coversStream } from "../model/stream-pattern.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
 import { BlockedCallers } from "./blocked-callers.ts";
@@ -12,7 +13,9 @@ import { includedIn, isClusterOperation, type Operation } from "./operations.ts"
 import { coversSubject, type Policy, rolePrefix } from "./policy.ts";
 import { RecentDecisions } from "./recent-decisions.ts";
 import { allRights, commonRights, type Rights, rightsFrom } from "./rights.ts";
-import type { Subject, SubjectLimits } from "./subject.ts";
+import { isInScope, rightsIn, type Scope, scopeClaim } from "./scope.ts";
+import type { Subject } from "./subject.ts";
+import { claimOf, type NamedClaims, namedClaims } from "./user-rules.ts";
 
 export interface Explanation {
   readonly allowed: boolean;
@@ -24,10 +27,12 @@ export interface Explanation {
 
 /** The access decisions of one policy. Stream operations require `stream`. Cluster operations omit it. */
 export class Access {
+  readonly namedClaims: NamedClaims;
   readonly #blocked: BlockedCallers;
   readonly #rules: Rules;
 
   constructor(policy: Policy) {
+    this.namedClaims = namedClaims(policy.rules);
     this.#blocked = new BlockedCallers(policy.blocked);
     this.#rules = new Rules(policy);
   }
@@ -35,7 +40,7 @@ export class Access {
   /** Whether the subject may perform the operation. */
   decide(subject: Subject, operation: Operation, stream?: string): boolean {
     assertStream(operation, stream);
-    if (this.blockOf(subject) !== undefined || !isWithin(subject.limits, operation, stream)) return false;
+    if (this.blockOf(subject) !== undefined || !isWithin(subject, operation, stream)) return false;
     if (this.#rules.allow(subject, operation, stream)) return true;
     return subject.creator !== undefined && this.#rules.allow(subject.creator, operation, stream);
   }
@@ -47,7 +52,7 @@ export class Access {
     if (entry !== undefined) {
       return { allowed: false, why: `The policy blocks ${quoted(entry)}, whatever its rules allow` };
     }
-    if (!isWithin(subject.limits, operation, stream)) {
+    if (!isWithin(subject, operation, stream)) {
       const why = `The token ${quoted(subject.name)} was not created to ${actionText(operation, stream)}`;
       return { allowed: false, why };
     }
@@ -60,10 +65,18 @@ export class Access {
   /** All that `decide` allows the subject. */
   rightsOf(subject: Subject): Rights {
     if (this.blockOf(subject) !== undefined) return new Map();
-    const { creator, limits } = subject;
+    const { creator } = subject;
     const holders = creator === undefined ? [subject] : [subject, creator];
     const granted = rightsFrom((operation) => holders.flatMap((holder) => this.#rules.patternsOf(holder, operation)));
-    return limits === undefined ? granted : commonRights(granted, scopeOf(limits));
+    return scopesOf(subject).map(rightsIn).reduce(commonRights, granted);
+  }
+
+  /**
+   * Says why a rule that is meant for the subject doesn't allow a denied request, in words that may be shown to it.
+   * Undefined if there is no such rule.
+   */
+  nearMiss(subject: Subject, operation: Operation, stream = ""): string | undefined {
+    return this.#rules.nearMiss(subject.creator ?? subject, operation, stream);
   }
 
   /** The policy's `blocked` entry that matches the subject. Undefined if the subject is not blocked. */
@@ -83,8 +96,9 @@ interface Grant {
   readonly rule: number;
   readonly subject: string;
   readonly operation: Operation;
-  /** Empty for a cluster operation. */
+  /** May have variables. Empty for a cluster operation. */
   readonly pattern: string;
+  readonly requireScope: boolean;
 }
 
 /** Evaluates the rules of a policy. Administrators need no rule. */
@@ -103,12 +117,12 @@ class Rules {
 
   constructor({ roles, rules }: Policy) {
     this.#rules = rules;
-    for (const [rule, { subject, allow, streams }] of rules.entries()) {
+    for (const [rule, { subject, allow, streams, requireScope = false }] of rules.entries()) {
       const grants = this.#grants.get(subject) ?? [];
       this.#grants.set(subject, grants);
       for (const operation of new Set(allow.flatMap(includedIn))) {
         const patterns = isClusterOperation(operation) ? [""] : streams;
-        for (const pattern of patterns) grants.push({ rule, subject, operation, pattern });
+        for (const pattern of patterns) grants.push({ rule, subject, operation, pattern, requireScope });
       }
       if (!subject.startsWith(rolePrefix)) this.#addName(subject, subject);
     }
@@ -133,7 +147,7 @@ class Rules {
     const known = this.#keys.get(subject);
     if (known !== undefined) return known;
     const roles = subject.roles.filter((role) => this.#grants.has(rolePrefix + role));
-    const key = JSON.stringify([subject.name, ...roles]);
+    const key = JSON.stringify([subject.name, subject.scope !== undefined, subject.claims, ...roles]);
     this.#keys.set(subject, key);
     return key;
   }
@@ -153,21 +167,39 @@ class Rules {
       rules.length === 0
         ? "No rule applies to this subject"
         : `Rules for this subject: ${rules.slice(0, 10).join(", ")}`;
-    return {
-      allowed: false,
-      why: `No rule allows ${quoted(subject.name)} to ${actionText(operation, stream)}. ${others}`,
-    };
+    const missing = `No rule allows ${quoted(subject.name)} to ${actionText(operation, stream)}`;
+    const sentences = [missing, this.nearMiss(subject, operation, stream), others];
+    return { allowed: false, why: sentences.filter((sentence) => sentence !== undefined).join(". ") };
+  }
+
+  nearMiss(subject: Subject, operation: Operation, stream: string): string | undefined {
+    const grants = this.#grantsOf(subject, operation);
+    if (grants.some((grant) => lacksScope(subject, grant) && covers(subject, grant, stream))) {
+      return `The policy allows this only with a JWT that has a scope (claim "${scopeClaim}")`;
+    }
+    const near = grants.find(
+      ({ pattern }) => hasVariable(pattern) && stream.startsWith(pattern.slice(0, pattern.indexOf("{"))),
+    );
+    if (near === undefined) return undefined;
+    const own = patternFor(subject, near);
+    if (own !== undefined) return `For this caller, ${quoted(near.pattern)} stands for ${quoted(own)}`;
+    const missing = claimsIn(near.pattern).find((claim) => claimOf(subject, near.subject, claim) === undefined);
+    return missing === undefined
+      ? `For this caller, ${quoted(near.pattern)} is longer than the name of a stream can be`
+      : `${quoted(near.pattern)} needs the claim ${quoted(missing)} as a string, which this caller lacks`;
   }
 
   patternsOf(subject: Subject, operation: Operation): readonly string[] {
     if (subject.isAdministrator) return allRights.get(operation) ?? [];
-    return this.#grantsOf(subject, operation).map(({ pattern }) => pattern);
+    return this.#grantsOf(subject, operation)
+      .filter((grant) => !lacksScope(subject, grant))
+      .flatMap((grant) => patternFor(subject, grant) ?? []);
   }
 
   /** The first grant, in rule order, that allows the request. */
   #firstGrant(subject: Subject, operation: Operation, stream: string): Grant | undefined {
     return this.#grantsOf(subject, operation)
-      .filter(({ pattern }) => coversStream(pattern, stream))
+      .filter((grant) => !lacksScope(subject, grant) && covers(subject, grant, stream))
       .sort((one, other) => one.rule - other.rule)[0];
   }
 
@@ -190,18 +222,27 @@ class Rules {
   }
 }
 
-/** Whether a request is within the limits of an access token. Always true without limits. */
-export function isWithin(limits: SubjectLimits | undefined, operation: Operation, stream: string | undefined): boolean {
-  if (limits === undefined) return true;
-  if (!limits.operations.some((own) => own === operation || includedIn(own).includes(operation))) return false;
-  return stream === undefined || limits.streams.some((pattern) => coversStream(pattern, stream));
+/** Whether the subject's credential permits a request, whatever the policy allows. */
+export function isWithin(subject: Subject, operation: Operation, stream: string | undefined): boolean {
+  return scopesOf(subject).every((scope) => isInScope(scope, operation, stream));
 }
 
-function scopeOf(limits: SubjectLimits): Rights {
-  return rightsFrom((operation) => {
-    if (!isWithin(limits, operation, undefined)) return [];
-    return isClusterOperation(operation) ? [""] : limits.streams;
-  });
+function scopesOf({ scope, limits, creator }: Subject): Scope[] {
+  return [scope, limits && [limits], creator?.scope].filter((each) => each !== undefined);
+}
+
+/** The streams that a grant gives to a subject. Undefined if the subject lacks a claim that the pattern needs. */
+function patternFor(subject: Subject, grant: Grant): string | undefined {
+  return fillTemplate(grant.pattern, (claim) => claimOf(subject, grant.subject, claim));
+}
+
+function covers(subject: Subject, grant: Grant, stream: string): boolean {
+  const pattern = patternFor(subject, grant);
+  return pattern !== undefined && coversStream(pattern, stream);
+}
+
+function lacksScope({ scope }: Subject, { requireScope }: Grant): boolean {
+  return requireScope && scope === undefined;
 }
 
 function assertStream(operation: Operation, stream: string | undefined): void {

@@ -11,10 +11,14 @@ import { decodeJwt, decodeProtectedHeader, errors, type JWTPayload, jwtVerify } 
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
+import { TailraceError } from "../model/errors.ts";
+import { streamNameMaxBytes } from "../model/stream-name.ts";
 import { KeySet, type KeySetStatus, unavailable } from "./key-set.ts";
 import { fileSource, parseKeySetUrl, urlSource } from "./key-set-source.ts";
+import { parseScope, type Scope, scopeClaim } from "./scope.ts";
 import type { Subject } from "./subject.ts";
 import { TokenError } from "./token-error.ts";
+import type { NamedClaims } from "./user-rules.ts";
 import { type JwtAlgorithm, jwtAlgorithms, type VerificationKeys } from "./verification-keys.ts";
 
 /** Matches the HTTP servers of Node.js, which accept 16 KiB of headers in total. */
@@ -27,6 +31,7 @@ const rolesMax = 256;
 const clockToleranceMaxMs = 600_000;
 /** Maximum number of keys to try when a token has no key id, or when several keys share its key id. */
 const triedKeysMax = 4;
+const noClaims: NamedClaims = new Map();
 const fewerClaims = "Configure the issuer to put fewer roles or claims into its tokens";
 
 /** A key set, and the issuers that it signs for. */
@@ -76,6 +81,8 @@ interface Cached {
   readonly verified: VerifiedToken;
   readonly keySet: KeySet;
   readonly keys: VerificationKeys;
+  /** The claims that the subject was given. */
+  readonly named: NamedClaims;
 }
 
 export class JwtVerifier {
@@ -134,21 +141,30 @@ export class JwtVerifier {
     this.#listeners.add(listener);
   }
 
-  /** @throws {TokenError} */
-  async verify(token: string): Promise<VerifiedToken> {
+  /**
+   * @param named The claims to copy into the subject.
+   * @throws {TokenError}
+   */
+  async verify(token: string, named = noClaims): Promise<VerifiedToken> {
     if (token.length > tokenMaxLength) {
       throw malformed(`is longer than the limit token_max_length of ${tokenMaxLength}`, fewerClaims);
     }
     const digest = hash("sha256", token, "base64url");
     const cached = this.#cached(digest);
-    if (cached !== undefined) return cached;
+    if (cached?.named === named) return cached.verified;
+    if (cached !== undefined) {
+      // The policy has changed, which is no reason to verify the signature again.
+      const verified = this.#toVerified(decodeJwt(token), cached.verified.subject.signers ?? [], named);
+      this.#cache.set(digest, { ...cached, verified, named });
+      return verified;
+    }
     const header = this.#readHeader(token);
     // The claim is not verified yet, but only a key of the issuer that it names can verify the token.
     const keySet = this.#keySetFor(claimedIssuer(token));
     const keys = await keySet.current();
     const verifyWith = async (version: VerificationKeys) => {
-      const verified = await this.#check(token, header, version);
-      this.#cache.set(digest, { verified, keySet, keys: version });
+      const verified = await this.#check(token, header, version, named);
+      this.#cache.set(digest, { verified, keySet, keys: version, named });
       return verified;
     };
     try {
@@ -168,10 +184,10 @@ export class JwtVerifier {
     return this.#cached(hash("sha256", token, "base64url")) !== undefined;
   }
 
-  #cached(digest: string): VerifiedToken | undefined {
+  #cached(digest: string): Cached | undefined {
     const cached = this.#cache.get(digest);
     const isCurrent = cached !== undefined && cached.keys === cached.keySet.usable;
-    return isCurrent && cached.verified.expiresAtMicros > this.#clock.nowMicros() ? cached.verified : undefined;
+    return isCurrent && cached.verified.expiresAtMicros > this.#clock.nowMicros() ? cached : undefined;
   }
 
   /** Whether the key that signed a subject's token is in its issuer's key set. `unknown` without a current set. */
@@ -218,8 +234,7 @@ export class JwtVerifier {
   }
 
   /**
-   * Reads `alg` and `kid`, the only header fields that are used. They select among the algorithms and keys that the
-   * node accepts.
+   * Reads `alg` and `kid`. They select among the algorithms and keys that the node accepts.
    */
   #readHeader(token: string): TokenHeader {
     if (!/^[\w-]+\.[\w-]+\.[\w-]*$/.test(token))
@@ -238,7 +253,12 @@ export class JwtVerifier {
     return { algorithm: alg, keyId: kid };
   }
 
-  async #check(token: string, header: TokenHeader, { keys }: VerificationKeys): Promise<VerifiedToken> {
+  async #check(
+    token: string,
+    header: TokenHeader,
+    { keys }: VerificationKeys,
+    named: NamedClaims,
+  ): Promise<VerifiedToken> {
     const { algorithm, keyId } = header;
     const candidates = keys
       .filter(({ id }) => keyId === undefined || keyId === id)
@@ -254,14 +274,18 @@ export class JwtVerifier {
     );
     for (const { key, fingerprint } of candidates) {
       try {
-        const { payload } = await jwtVerify(token, key, {
+        const { payload, protectedHeader } = await jwtVerify(token, key, {
           algorithms: [algorithm],
+          crit: { [scopeClaim]: true },
           requiredClaims: ["exp", "sub"],
           clockTolerance: this.#clockToleranceS,
           currentDate: new Date(this.#clock.nowMicros() / 1000),
         });
         this.#checkAudience(payload);
-        return this.#toVerified(payload, fingerprint);
+        if (scopeClaim in protectedHeader && !(scopeClaim in payload)) {
+          throw malformed(`announces a scope in its header, but has no claim "${scopeClaim}"`);
+        }
+        return this.#toVerified(payload, [fingerprint], named);
       } catch (error) {
         if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw toTokenError(error);
         failure = new TokenError(
@@ -286,15 +310,21 @@ export class JwtVerifier {
     throw new TokenError("wrong_audience", why, "Ask the issuer for a token for this cluster");
   }
 
-  #toVerified(payload: JWTPayload, signer: string): VerifiedToken {
-    const { iss, sub, exp = 0 } = payload;
+  #toVerified(payload: JWTPayload, signers: readonly string[], named: NamedClaims): VerifiedToken {
+    const { iss = "", sub, exp = 0 } = payload;
     if (!isName(sub) || sub.length > subjectMaxLength) {
       throw malformed(`has a claim "sub" that is not a string of 1 to ${subjectMaxLength} printable characters`);
     }
     const roles = this.#rolesClaim === undefined ? [] : readRoles(payload, this.#rolesClaim);
     // Round up to agree with `jwtVerify`, which compares whole seconds.
     const expiresAtMicros = toMicros(Math.ceil(exp + this.#clockToleranceS));
-    const subject = { name: `jwt:${iss}:${sub}`, roles, isAdministrator: false, signers: [signer] };
+    let subject: Subject = { name: `jwt:${iss}:${sub}`, roles, isAdministrator: false, signers };
+    const claims = [...(named.get(iss) ?? [])].flatMap((claim) => {
+      const value = readVariable(payload, claim);
+      return value === undefined ? [] : [[claim, value] as const];
+    });
+    if (claims.length > 0) subject = { ...subject, claims: Object.fromEntries(claims) };
+    if (scopeClaim in payload) subject = { ...subject, scope: readScope(payload) };
     return { subject, expiresAtMicros, statedExpiryMicros: toMicros(exp) };
   }
 }
@@ -382,6 +412,21 @@ function readRoles(payload: JWTPayload, claim: string): readonly string[] {
   if (roles.length > rolesMax)
     throw malformed(`has more roles in its claim "${claim}" than the limit roles_max of ${rolesMax}`, fewerClaims);
   return roles;
+}
+
+function readScope(payload: JWTPayload): Scope {
+  try {
+    return parseScope(payload[scopeClaim], scopeClaim, (claim) => readVariable(payload, claim));
+  } catch (error) {
+    if (!(error instanceof TailraceError)) throw error;
+    throw malformed(`has an invalid claim "${error.facts.field}": ${error.why}`, error.todo);
+  }
+}
+
+/** A value that is too long for a stream name is shortened, but stays too long. */
+function readVariable(payload: JWTPayload, claim: string): string | undefined {
+  const value = readClaim(payload, claim);
+  return typeof value === "string" ? value.slice(0, streamNameMaxBytes + 1) : undefined;
 }
 
 function readClaim(payload: JWTPayload, claim: string): unknown {

@@ -2,6 +2,8 @@
  * The operations that a policy can allow.
  * @module
  */
+import { invalidField } from "../model/errors.ts";
+import { shown } from "./json-fields.ts";
 
 /** Operations on a stream. */
 export const streamOperations = ["append", "view", "read", "create", "configure", "delete"] as const;
@@ -24,4 +26,14 @@ export function includedIn(operation: Operation): readonly Operation[] {
 
 export function isClusterOperation(operation: Operation): operation is ClusterOperation {
   return (clusterOperations as readonly Operation[]).includes(operation);
+}
+
+export function checkOperation(name: string, field: string): asserts name is Operation {
+  if (isOperation(name)) return;
+  const hint = `Use ${streamOperations.join(", ")} for streams, and ${clusterOperations.join(", ")} for the cluster`;
+  throw invalidField(field, `${shown(name)} is not an operation`, hint);
+}
+
+export function isOperation(name: string): name is Operation {
+  return (operations as readonly string[]).includes(name);
 }

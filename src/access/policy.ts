@@ -5,10 +5,20 @@
 
 import { findJsonSyntaxError } from "../base/json-syntax.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
-import { checkStreamPattern } from "../model/stream-pattern.ts";
+import { checkTemplate, hasVariable } from "../model/pattern-template.ts";
 import { accessTokenId } from "./access-token.ts";
-import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
+import { fieldsOf, flagOf, listOf, shown, textOf, textsOf } from "./json-fields.ts";
+import {
+  checkOperation,
+  clusterOperations,
+  isClusterOperation,
+  isOperation,
+  type Operation,
+  operations,
+} from "./operations.ts";
+import { type Rule, type RuleOptions, ruleOptions } from "./rule.ts";
 import { serialNumberOf, serialPrefix } from "./serial-number.ts";
+import { checkUserRules } from "./user-rules.ts";
 
 /** The permissions of all callers. Anything that no rule allows is denied. */
 export interface Policy {
@@ -20,16 +30,6 @@ export interface Policy {
    * `serial:NUMBER`. Absent if there are none.
    */
   readonly blocked?: readonly string[];
-}
-
-/** Allows the matching subjects to perform the operations on every stream that matches one of the patterns. */
-export interface Rule {
-  /** A subject pattern, or `role:NAME`. */
-  readonly subject: string;
-  /** Operations on streams, or operations on the cluster; never both. */
-  readonly allow: readonly Operation[];
-  /** Patterns of stream names; empty for operations on the cluster. */
-  readonly streams: readonly string[];
 }
 
 /** Applies until the first policy is set. It allows nothing. */
@@ -44,6 +44,8 @@ export const policyLimits = {
   policy_max_rules: 1000,
   /** Stream patterns of all rules together. */
   policy_max_patterns: 5000,
+  /** Patterns with variables. Each is compared with all others. */
+  policy_max_templates: 200,
   policy_max_blocked: 5000,
   /** Length of a subject pattern or the name of a role. */
   policy_name_max_bytes: 1024,
@@ -69,17 +71,26 @@ export function parsePolicy(text: string): Policy {
   const rules = listOf(policy["rules"], "rules");
   checkLimit("policy_max_rules", rules.length, "rules");
   const parsed = { roles, rules: rules.map((rule, at) => ruleIn(rule, `rules[${at}]`)) };
-  checkLimit("policy_max_patterns", parsed.rules.flatMap(({ streams }) => streams).length, "rules");
+  const patterns = parsed.rules.flatMap(({ streams }) => streams);
+  checkLimit("policy_max_patterns", patterns.length, "rules");
+  checkLimit("policy_max_templates", patterns.filter(hasVariable).length, "rules");
+  checkUserRules(parsed.rules);
   return blocked.length === 0 ? parsed : { ...parsed, blocked };
 }
 
-/** Whether a stored policy has a rule with the operation `view`. False if it is invalid, and so grants nothing. */
-export function grantsView(text: string): boolean {
+/** The features that a node needs to read a stored policy. None if it is invalid, and so grants nothing. */
+export function featuresOfPolicy(text: string): ("view" | "user_rules")[] {
+  let rules: readonly Rule[];
   try {
-    return parsePolicy(text).rules.some(({ allow }) => allow.includes("view"));
+    ({ rules } = parsePolicy(text));
   } catch {
-    return false;
+    return [];
   }
+  const needs = {
+    view: ({ allow }: Rule) => allow.includes("view"),
+    user_rules: (rule: Rule) => rule.streams.some(hasVariable) || ruleOptions.some((option) => rule[option]),
+  };
+  return (["view", "user_rules"] as const).filter((feature) => rules.some(needs[feature]));
 }
 
 /** Formats a policy as JSON for `parsePolicy()`, with one line for each role, rule and blocked caller. */
@@ -87,9 +98,11 @@ export function formatPolicy({ blocked = [], roles, rules }: Policy): string {
   const blockedLines = blocked.map((entry) => JSON.stringify(entry));
   const blockedList = blocked.length === 0 ? "" : `  "blocked": [${indented(blockedLines)}],\n`;
   const roleLines = [...roles].map(([name, members]) => `${JSON.stringify(name)}: ${formatList(members)}`);
-  const ruleLines = rules.map(({ subject, allow, streams }) => {
+  const ruleLines = rules.map((rule) => {
+    const { subject, allow, streams } = rule;
+    const options = ruleOptions.map((option) => (rule[option] ? `, "${option}": true` : "")).join("");
     const on = streams.length === 0 ? "" : `, "streams": ${formatList(streams)}`;
-    return `{ "subject": ${JSON.stringify(subject)}, "allow": ${formatList(allow)}${on} }`;
+    return `{ "subject": ${JSON.stringify(subject)}, "allow": ${formatList(allow)}${on}${options} }`;
   });
   return `{\n${blockedList}  "roles": {${indented(roleLines)}},\n  "rules": [${indented(ruleLines)}]\n}\n`;
 }
@@ -159,12 +172,6 @@ export function checkSubjectName(name: string, field: string): void {
   );
 }
 
-export function checkOperation(name: string, field: string): asserts name is Operation {
-  if (isOperation(name)) return;
-  const hint = `Use ${streamOperations.join(", ")} for streams, and ${clusterOperations.join(", ")} for the cluster`;
-  throw invalidField(field, `${shown(name)} is not an operation`, hint);
-}
-
 function parseJson(text: string): unknown {
   const json = text.replace(/^\uFEFF/, "");
   const error = findJsonSyntaxError(json);
@@ -194,7 +201,7 @@ function rolesIn(value: unknown): Policy["roles"] {
 }
 
 function ruleIn(value: unknown, field: string): Rule {
-  const rule = fieldsOf(value, field, ["subject", "allow", "streams"]);
+  const rule = fieldsOf(value, field, ["subject", "allow", "streams", ...ruleOptions]);
   const subject = namedSubject(textOf(rule["subject"], `${field}.subject`));
   if (subject.startsWith(rolePrefix)) checkName(subject.slice(rolePrefix.length), `${field}.subject`);
   else checkSubjectPattern(subject, `${field}.subject`);
@@ -214,15 +221,14 @@ function ruleIn(value: unknown, field: string): Rule {
       "Remove the field",
     );
   }
-  return {
-    subject,
-    allow,
-    streams: isOnCluster ? [] : nonEmptyTexts(rule["streams"], `${field}.streams`, checkStreamPattern),
-  };
-}
-
-function isOperation(name: string): name is Operation {
-  return (operations as readonly string[]).includes(name);
+  const streams = isOnCluster ? [] : nonEmptyTexts(rule["streams"], `${field}.streams`, checkTemplate);
+  const chosen = ruleOptions.filter((option) => flagOf(rule[option], `${field}.${option}`));
+  const options: RuleOptions = Object.fromEntries(chosen.map((option) => [option, true]));
+  if (options.requireScope && /^(cert:|token:|anonymous$)/.test(subject)) {
+    const why = `only JWTs have a scope, so the rule would never apply to ${shown(subject)}`;
+    throw invalidField(`${field}.requireScope`, why, "Remove the option");
+  }
+  return { subject, allow, streams, ...options };
 }
 
 function checkMember(pattern: string, field: string): void {
@@ -258,47 +264,10 @@ function checkName(name: string, field: string, plain = name): void {
   throw invalidField(field, `${shown(name)} has a * where none is allowed`, hint);
 }
 
-/** Returns the fields of an object. If `known` is given, rejects any field that is not listed in it. */
-function fieldsOf(value: unknown, field: string, known?: readonly string[]): Readonly<Record<string, unknown>> {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    throw invalidField(field, `it is ${kindOf(value)}, not an object`, "Write it in braces, {...}");
-  }
-  const unknown = known && Object.keys(value).find((name) => !known.includes(name));
-  if (unknown !== undefined) {
-    throw invalidField(field, `it has an unknown field ${shown(unknown)}`, `Use only ${known?.join(", ")}`);
-  }
-  return value as Readonly<Record<string, unknown>>;
-}
-
 function nonEmptyTexts(value: unknown, field: string, check: (text: string, field: string) => void): readonly string[] {
   const texts = textsOf(value, field, check);
   if (texts.length === 0) throw invalidField(field, "it is empty", "Name at least one, or remove the rule");
   return texts;
-}
-
-function textsOf(value: unknown, field: string, check: (text: string, field: string) => void): readonly string[] {
-  return listOf(value, field).map((item, at) => {
-    const text = textOf(item, `${field}[${at}]`);
-    check(text, `${field}[${at}]`);
-    return text;
-  });
-}
-
-function listOf(value: unknown, field: string): readonly unknown[] {
-  if (Array.isArray(value)) return value;
-  throw invalidField(field, `it is ${kindOf(value)}, not a list`, "Write it in brackets, [...]");
-}
-
-function textOf(value: unknown, field: string): string {
-  if (typeof value === "string") return value;
-  throw invalidField(field, `it is ${kindOf(value)}, not text`, 'Write it in quotes, "..."');
-}
-
-function kindOf(value: unknown): string {
-  if (value === undefined) return "missing";
-  if (value === null) return "null";
-  if (Array.isArray(value)) return "a list";
-  return typeof value === "object" ? "an object" : `a ${typeof value}`;
 }
 
 function checkLimit(name: keyof typeof policyLimits, actual: number, field: string): void {
@@ -306,10 +275,6 @@ function checkLimit(name: keyof typeof policyLimits, actual: number, field: stri
   if (actual <= value) return;
   const hint = "Shorten the policy, for example with roles and patterns";
   throw limitExceeded(`Invalid ${field}`, { name, value, actual }, hint, { field });
-}
-
-function shown(text: string): string {
-  return JSON.stringify(text.slice(0, 80));
 }
 
 function formatList(texts: readonly string[]): string {

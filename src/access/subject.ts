@@ -1,5 +1,5 @@
 import { holderOf } from "../model/holder.ts";
-import type { Operation } from "./operations.ts";
+import type { Scope, ScopeEntry } from "./scope.ts";
 
 /** The caller of a request, as identified by its credential. Immutable. */
 export interface Subject {
@@ -22,20 +22,17 @@ export interface Subject {
    * credential counts while any of them is trusted. Absent for other credentials, and if they were not recorded.
    */
   readonly signers?: readonly string[];
+  /** The string claims of a JWT that the policy's patterns named when it was verified. Absent if there are none. */
+  readonly claims?: Readonly<Record<string, string>>;
+  /** The scope of a JWT. Absent if it has none, and for other credentials. */
+  readonly scope?: Scope;
   /** The limits of an access token. Absent for other credentials. */
-  readonly limits?: SubjectLimits;
+  readonly limits?: ScopeEntry;
   /**
    * The creator of an access token, as identified when the token was created. The token has the creator's rights,
    * restricted by `limits`.
    */
   readonly creator?: Omit<Subject, "limits" | "creator">;
-}
-
-/** An upper bound for a subject's rights, regardless of the policy. */
-export interface SubjectLimits {
-  readonly operations: readonly Operation[];
-  /** Patterns of stream names. */
-  readonly streams: readonly string[];
 }
 
 /** A caller without a credential. */

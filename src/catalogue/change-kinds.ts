@@ -5,7 +5,7 @@
  * checkpoint in `wire/catalogue.ts`.
  * @module
  */
-import { grantsView } from "../access/policy.ts";
+import { featuresOfPolicy } from "../access/policy.ts";
 import { TailraceError } from "../model/errors.ts";
 import { type Lifetime, renewed } from "../model/lifetime.ts";
 import { type StreamSettings, settingsInUse, withPrefix } from "../model/stream-settings.ts";
@@ -305,7 +305,7 @@ export const changeKinds = {
     fromMessage: (message) => ({ policy: fromPolicy(message) }),
     // Of two concurrent changes, the first wins, because the second was made without knowledge of the first.
     apply: ({ policy }, { facts }) => (policy.version === versionOf(facts.policy) + 1 ? { policy } : undefined),
-    features: ({ policy }) => (grantsView(policy.text) ? ["policy", "view"] : ["policy"]),
+    features: ({ policy }) => ["policy", ...featuresOfPolicy(policy.text)],
     isAcceptedWhenFull: true,
     request: {
       action: () => settingPolicy,

@@ -1,4 +1,4 @@
-import { grantsView } from "../access/policy.ts";
+import { featuresOfPolicy } from "../access/policy.ts";
 import type { Hash } from "../host/hash.ts";
 import { firstCheckpoint } from "../log/format/batch-writer.ts";
 import { builtInSettings, type VersionedSettings } from "../model/stream-settings.ts";
@@ -41,7 +41,7 @@ export function catalogueCheckpoint(
         shortenedIndex: index,
       }),
       // The policy may come from elsewhere than the list of features.
-      features: facts.policy && grantsView(facts.policy.text) ? [...facts.features, "view"] : facts.features,
+      features: facts.policy ? [...facts.features, ...featuresOfPolicy(facts.policy.text)] : facts.features,
     },
   });
   const appendTimeMicros = Math.max(options.nowMicros, plan.sinceMicros);

@@ -21,6 +21,7 @@ const catalogueContents = ["policy", "tokens"] as const;
 /**
  * Features that an older node would get wrong without noticing. A `featureUsed` change records their first use.
  * - `view`: it would ignore a whole policy with this operation, blocks included.
+ * - `user_rules`: the same, for a rule with a variable or an option.
  * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
  * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
  * - `key_backlogs`: it would drop the backlogs of a consumer group, and never deliver their records.
@@ -30,6 +31,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  */
 const namedFeatures = [
   "view",
+  "user_rules",
   "route_setters",
   "token_signers",
   "key_backlogs",
@@ -57,6 +59,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "policy",
       "tokens",
       "view",
+      "user_rules",
       "route_setters",
       "token_signers",
       "key_backlogs",

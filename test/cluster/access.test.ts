@@ -7,7 +7,7 @@ import * as http2 from "node:http2";
 import * as path from "node:path";
 import { test } from "node:test";
 import { createAccessToken } from "../../src/access/access-token.ts";
-import type { Rule } from "../../src/access/policy.ts";
+import type { Rule } from "../../src/access/rule.ts";
 import { clockToleranceMicros } from "../../src/base/clock-tolerance.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";

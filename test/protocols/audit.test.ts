@@ -5,7 +5,7 @@ import { X509Certificate } from "node:crypto";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
-import type { Rule } from "../../src/access/policy.ts";
+import type { Rule } from "../../src/access/rule.ts";
 import { serialNumberOf } from "../../src/access/serial-number.ts";
 import { routes } from "../../src/server/front/rest/routes.ts";
 import { intervalMs } from "../../src/server/service/audit/audit-log.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, beforeEach, describe, test } from "node:test";
 import type { Operation } from "../../src/access/operations.ts";
-import type { Rule } from "../../src/access/policy.ts";
+import type { Rule } from "../../src/access/rule.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";

@@ -4,7 +4,7 @@
  */
 import type { Command } from "commander";
 import { type Ended, exitCodeHelp, parseFile, parseList, parseOffset, serverOption } from "../common/options.ts";
-import type { AclOptions, CheckOptions, SetPolicyOptions } from "./acl.ts";
+import type { AclOptions, AllowOptions, CheckOptions, SetPolicyOptions } from "./acl.ts";
 
 export function addAcl(program: Command, ended: Ended): void {
   const acl = program
@@ -115,15 +115,20 @@ function addAllow(acl: Command, ended: Ended): void {
     .argument("<subject>", "the caller or role, such as cert:billing or role:operators")
     .argument("<operations>", "comma-separated operations, such as append,read", parseList)
     .argument("[streams...]", "names, or patterns such as 'orders/*'; omit them for observe and administer")
+    .option("--require-scope", "apply the rule only to JWTs that have a scope")
+    .option("--allow-overlap", "let the rule's variables select streams that another rule gives to other users")
     .addHelpText(
       "after",
       `
 Examples:
   tailrace acl allow cert:billing append,read 'invoices/*' prices
   tailrace acl allow cert:prometheus observe
+  tailrace acl allow 'jwt:backend:*' view,append,create 'users/{sub}/*'
+  tailrace acl allow 'jwt:backend:*' view 'orgs/{claim.org_id}/*'
+  tailrace acl allow 'jwt:backend:*' view 'chats/*' --require-scope
 ${exitCodeHelp}`,
     )
-    .action(async (subject: string, operations: readonly string[], streams: string[], options: AclOptions) => {
+    .action(async (subject: string, operations: readonly string[], streams: string[], options: AllowOptions) => {
       const { allow } = await import("./acl.ts");
       ended(await allow({ subject, operations, streams }, options));
     });

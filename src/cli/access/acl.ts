@@ -3,10 +3,9 @@
  * @module
  */
 
-import { isClusterOperation, type Operation } from "../../access/operations.ts";
+import { checkOperation, isClusterOperation, type Operation } from "../../access/operations.ts";
 import {
   blockedCaller,
-  checkOperation,
   formatPolicy,
   namedSubject,
   noPolicy,
@@ -14,6 +13,7 @@ import {
   parsePolicy,
   policyLimits,
 } from "../../access/policy.ts";
+import type { RuleOptions } from "../../access/rule.ts";
 import { decodeText } from "../../base/text-file.ts";
 import { administratorRole } from "../../certs/identity.ts";
 import type { AccessPolicy } from "../../wire/gen/tailrace/v1/access_pb.ts";
@@ -36,6 +36,8 @@ export interface AclOptions {
 export interface SetPolicyOptions extends AclOptions {
   readonly expectVersion?: number;
 }
+
+export type AllowOptions = AclOptions & RuleOptions;
 
 export interface CheckOptions extends AclOptions {
   readonly role?: readonly string[];
@@ -65,7 +67,7 @@ export async function setPolicy(file: string, options: SetPolicyOptions): Promis
 }
 
 /** `tailrace acl allow`; resolves with the exit code. */
-export async function allow(given: GivenPermission, options: AclOptions): Promise<number> {
+export async function allow(given: GivenPermission, options: AllowOptions): Promise<number> {
   const { streams } = given;
   const subject = namedSubject(given.subject);
   const operations = given.operations.map(operationOf);
@@ -74,7 +76,8 @@ export async function allow(given: GivenPermission, options: AclOptions): Promis
     const message = `name the streams that ${subject} may ${onStreams}, such as 'orders/*', or '*' for all.`;
     throw new CommandError(message, exitCodes.usage);
   }
-  const rule = { subject, allow: operations, streams };
+  const { requireScope, allowOverlap } = options;
+  const rule = { subject, allow: operations, streams, requireScope, allowOverlap };
   return await changePolicy(
     options,
     (policy) => formatPolicy(withPermission(policy, rule)),

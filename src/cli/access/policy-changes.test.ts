@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Policy, Rule } from "../../access/policy.ts";
+import type { Policy } from "../../access/policy.ts";
+import type { Rule } from "../../access/rule.ts";
 import { differenceOf, withoutPermission, withPermission } from "./policy-changes.ts";
 
 const invoices: Rule = { subject: "cert:a", allow: ["append", "read"], streams: ["invoices", "prices"] };

@@ -2,7 +2,8 @@
  * Adds and removes single permissions of an access policy, and compares two policies.
  * @module
  */
-import { formatPolicy, type Policy, type Rule } from "../../access/policy.ts";
+import { formatPolicy, type Policy } from "../../access/policy.ts";
+import { type Rule, ruleOptions } from "../../access/rule.ts";
 
 /** An undefined `allow` removes all operations; an undefined `streams` matches all stream patterns. */
 export interface Removal {
@@ -17,12 +18,14 @@ export interface Removal {
  */
 export function withPermission(policy: Policy, added: Rule): Policy {
   const { rules } = policy;
-  const own = rules.filter(({ subject }) => subject === added.subject);
+  const own = rules.filter(
+    (rule) => rule.subject === added.subject && ruleOptions.every((option) => rule[option] === added[option]),
+  );
   if (own.some(({ allow, streams }) => hasAll(allow, added.allow) && hasAll(streams, added.streams))) return policy;
   const extended = own.find(({ allow, streams }) => isSame(allow, added.allow) || isSame(streams, added.streams));
   if (extended === undefined) return { ...policy, rules: [...rules, added] };
   const rule: Rule = {
-    subject: added.subject,
+    ...added,
     allow: union(extended.allow, added.allow),
     streams: union(extended.streams, added.streams),
   };

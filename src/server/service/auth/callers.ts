@@ -36,7 +36,10 @@ export interface CallersOptions {
   readonly acceptsCertificates: boolean;
   /** If absent, the node accepts only the cluster's access tokens. */
   readonly tokens?: JwtVerifier | undefined;
-  readonly permissions: Pick<Permissions, "hasPolicy" | "servesAnonymous" | "knowledge" | "isOnCopy" | "whyBlocked">;
+  readonly permissions: Pick<
+    Permissions,
+    "hasPolicy" | "servesAnonymous" | "knowledge" | "isOnCopy" | "whyBlocked" | "namedClaims"
+  >;
   readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens" | "signers">;
 }
 
@@ -168,11 +171,14 @@ export class Callers {
   }
 
   async #fromToken(header: string): Promise<Caller> {
-    const { tokens, openCalls } = this.#options;
+    const { tokens, openCalls, permissions } = this.#options;
     try {
       const token = bearerToken(header);
       if (!isAccessToken(token)) {
-        return await present(tokens, "a JWT is checked only on a node with a key set").verify(token);
+        return await present(tokens, "a JWT is checked only on a node with a key set").verify(
+          token,
+          permissions.namedClaims,
+        );
       }
       const caller = await openCalls.accessTokens.verify(token);
       const withdrawn = await openCalls.signers.confirm(caller.subject);

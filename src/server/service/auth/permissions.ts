@@ -10,6 +10,7 @@ import { noPolicy, operationsOf, type Policy } from "../../../access/policy.ts";
 import { allRights, commonRights, type Rights } from "../../../access/rights.ts";
 import { serialNumberOf, serialPrefix } from "../../../access/serial-number.ts";
 import { anonymous, nodeItself, type Subject } from "../../../access/subject.ts";
+import type { NamedClaims } from "../../../access/user-rules.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { Call } from "../call/call.ts";
 import { type CheckedCredentials, noCredential, policyUnknown } from "./caller-errors.ts";
@@ -73,6 +74,10 @@ export class Permissions {
   /** Whether any rule allows administering the cluster. Administrator certificates need no rule. */
   get namesAdministrators(): boolean {
     return this.#namesAdministrators;
+  }
+
+  get namedClaims(): NamedClaims {
+    return this.#access.namedClaims;
   }
 
   /** The entry of the policy that blocks a subject. Undefined if the subject is not blocked. */
@@ -197,18 +202,23 @@ export class Permissions {
     if (!isDenied || this.#knowledge !== "current") return policyUnknown(this.isOnCopy);
     const blocked = this.whyBlocked(caller);
     if (blocked !== undefined) return blocked;
-    const { name, creator, limits } = caller.subject;
+    const { name, creator } = caller.subject;
     const facts = stream === undefined ? {} : { stream };
     if (name === anonymous.name) return noCredential(this.checkedCredentials, facts);
     const verb = asked ?? verbs[operation] ?? operation;
     const what = stream === undefined ? `Cannot ${verb} the cluster` : `Cannot ${verb} stream "${stream}"`;
-    if (!isWithin(limits, operation, stream)) {
-      const why = `the access token "${name}" was not created for this operation`;
+    if (!isWithin(caller.subject, operation, stream)) {
+      const why =
+        creator === undefined
+          ? `the scope of the token of "${name}" doesn't include this operation${stream === undefined ? "" : " on this stream"}`
+          : `the access token "${name}" was not created for this operation`;
       return new TailraceError("denied", { what, why, todo: "Ask the token's creator for another one" }, facts);
     }
     const orCreator = creator === undefined ? "" : ` or to its creator "${creator.name}"`;
     const granted = operation === "view" ? '"view" or "read"' : `"${operation}"`;
     const why = `no rule of the access policy grants ${granted} to "${name}"${orCreator}`;
-    return new TailraceError("denied", { what, why, todo: "Ask an administrator of the cluster to allow it" }, facts);
+    const todo =
+      this.#access.nearMiss(caller.subject, operation, stream) ?? "Ask an administrator of the cluster to allow it";
+    return new TailraceError("denied", { what, why, todo }, facts);
   }
 }

@@ -5,15 +5,8 @@
 
 import { create } from "@bufbuild/protobuf";
 import { Access } from "../../../access/access.ts";
-import { isClusterOperation } from "../../../access/operations.ts";
-import {
-  checkOperation,
-  checkSubjectName,
-  formatPolicy,
-  namedSubject,
-  type Policy,
-  parsePolicy,
-} from "../../../access/policy.ts";
+import { checkOperation, isClusterOperation } from "../../../access/operations.ts";
+import { checkSubjectName, formatPolicy, namedSubject, type Policy, parsePolicy } from "../../../access/policy.ts";
 import { serialNumberOf } from "../../../access/serial-number.ts";
 import { anonymous, type Subject } from "../../../access/subject.ts";
 import { administratorRole } from "../../../certs/identity.ts";

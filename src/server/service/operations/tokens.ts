@@ -6,8 +6,7 @@
 import { create } from "@bufbuild/protobuf";
 import { accessTokenId, createAccessToken } from "../../../access/access-token.ts";
 import { type Caller, grantsEndMicros } from "../../../access/caller.ts";
-import { isClusterOperation, type Operation } from "../../../access/operations.ts";
-import { checkOperation } from "../../../access/policy.ts";
+import { checkOperation, isClusterOperation, type Operation } from "../../../access/operations.ts";
 import type { Subject } from "../../../access/subject.ts";
 import { checkTokenStreams, noSuchToken } from "../../../catalogue/token-limits.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";

@@ -407,3 +407,54 @@ describe("the claim with the audience", () => {
     );
   });
 });
+
+describe("the scope and the claims of a JWT", () => {
+  const critical = { crit: ["tailrace_scope"], tailrace_scope: true };
+  function signed(more: object, header: object = {}): Promise<string> {
+    return new CompactSign(Buffer.from(JSON.stringify({ ...claims, ...more })))
+      .setProtectedHeader({ alg: "ES256", ...header })
+      .sign(keyFor("ES256").privateKey, { crit: { tailrace_scope: true } });
+  }
+
+  test("a scope applies with or without the header, and its variables are filled", () =>
+    withVerifier(async (verifier) => {
+      for (const header of [critical, {}]) {
+        const token = await signed({ sub: "*", tailrace_scope: [{ allow: ["view"], streams: ["u/{sub}/1"] }] }, header);
+        assert.deepEqual((await verifier.verify(token)).subject.scope, [
+          { operations: ["view"], streams: ["u/_2A/1"] },
+        ]);
+      }
+    }));
+
+  test("a missing or invalid scope is never taken for no scope", () =>
+    withVerifier(async (verifier) => {
+      await assertRejected(verifier, await signed({}, critical), "malformed", 'no claim "tailrace_scope"');
+      const on = (...streams: string[]) => [{ allow: ["view"], streams }];
+      const invalid = [
+        null,
+        "",
+        false,
+        {},
+        [{ allow: ["write"] }],
+        [{ allow: ["view"], deny: [] }],
+        on("a/*/b"),
+        on("a/{claim.x}"),
+        on(...Array(101).fill("a")),
+      ];
+      for (const scope of invalid) {
+        await assertRejected(verifier, await signed({ tailrace_scope: scope }), "malformed", 'claim "tailrace_scope');
+      }
+    }));
+
+  test("the subject has the string claims that the current policy names for its issuer", () =>
+    withVerifier(async (verifier) => {
+      const token = await signed({ o: { id: "acme" }, empty: "", list: ["a"], number: 7, email: "a@b.example" });
+      const claimsFor = async (iss: string, ...names: string[]) =>
+        (await verifier.verify(token, new Map([[iss, new Set(names)]]))).subject.claims;
+      assert.equal(await claimsFor("other", "o.id"), undefined);
+      assert.deepEqual(await claimsFor(issuer, "o.id", "empty", "list", "number", "none"), {
+        "o.id": "acme",
+        empty: "",
+      });
+    }));
+});

@@ -214,3 +214,20 @@ test("a syntax error names its line", { timeout }, async () => {
   assert.equal(code, 1);
   assert.match(stderr, /expected a value at line 4, column 3/);
 });
+
+test("rules for each user are added and checked, with a warning where users aren't kept apart", {
+  timeout,
+}, async () => {
+  const allow = (...args: string[]) => acl(["allow", "jwt:backend:*", "view", ...args]);
+  const check = async (...args: string[]) => (await acl(["check", "jwt:backend:a|1", "view", ...args])).code;
+  assert.equal((await allow("users/{sub}/*")).stderr, "");
+  assert.match((await allow("orgs/{claim.org}/*", "--require-scope")).stdout, /^\+ .*"requireScope": true/);
+  const inTeam = ["orgs/acme/1", "--claim", "org=acme"];
+  const codes = [check("users/a_7C1/1"), check("users/b/1"), check(...inTeam), check(...inTeam, "--scoped")];
+  assert.deepEqual(await Promise.all(codes), [0, 1, 1, 0]);
+
+  const second = ["allow", "jwt:other:*", "view", "users/{sub}/*"];
+  assert.deepEqual([(await acl(second)).code === 0, (await acl([...second, "--allow-overlap"])).code], [false, 0]);
+  assert.match((await allow("answers/*")).stderr, /Every user of jwt:backend:\* may view all of answers\/\*/);
+  assert.match((await allow("answers/*", "--require-scope")).stderr, /Even without a scope, rules\[\d+\] still allows/);
+});

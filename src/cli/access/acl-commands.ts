@@ -2,7 +2,7 @@
  * `tailrace acl` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
-import type { Command } from "commander";
+import { type Command, InvalidArgumentError } from "commander";
 import { type Ended, exitCodeHelp, parseFile, parseList, parseOffset, serverOption } from "../common/options.ts";
 import type { AclOptions, AllowOptions, CheckOptions, SetPolicyOptions } from "./acl.ts";
 
@@ -32,6 +32,8 @@ Operations on streams (a stream name can end with a *, such as 'orders/*'):
   read                view, and also use the stream's cursors and groups
   configure           change settings, such as the retention
   delete              delete streams, and trim their oldest records
+
+In a rule for 'jwt:ISSUER:*', {sub} and {claim.NAME} stand for the caller's claims: 'users/{sub}/*'.
 
 Operations on the whole cluster:
   observe             see the cluster's status and metrics
@@ -215,6 +217,8 @@ function addCheck(acl: Command, ended: Ended): void {
     .argument("<operation>", "one operation, such as read")
     .argument("[stream]", "name of the stream; omit it for observe and administer")
     .option("--role <name>", "a role in the caller's certificate or JWT; can be repeated", collect)
+    .option("--claim <name=value>", "a string claim in the caller's JWT; can be repeated", collectClaim)
+    .option("--scoped", "the caller's JWT has a scope that includes the request")
     .option("--serial <number>", "serial number of the caller's certificate, to check whether it is blocked")
     .addOption(serverOption())
     .option("--json", "print JSON")
@@ -226,6 +230,7 @@ The rules don't apply to certificates of administrators: they may do everything 
 Examples:
   tailrace acl check cert:billing read invoices/eu
   tailrace acl check jwt:https://login.example.com:alice observe --role operators
+  tailrace acl check jwt:backend:alice view orgs/acme/news --claim org_id=acme
 ${exitCodeHelp}`,
     )
     .action(async (subject: string, operation: string, stream: string | undefined, options: CheckOptions) => {
@@ -236,4 +241,10 @@ ${exitCodeHelp}`,
 
 function collect(name: string, names: readonly string[] = []): readonly string[] {
   return [...names, name];
+}
+
+function collectClaim(text: string, claims: Readonly<Record<string, string>> = {}): Record<string, string> {
+  const at = text.indexOf("=");
+  if (at < 1) throw new InvalidArgumentError("Write NAME=VALUE, such as org_id=acme.");
+  return { ...claims, [text.slice(0, at)]: text.slice(at + 1) };
 }

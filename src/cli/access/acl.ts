@@ -26,7 +26,7 @@ import { notice } from "../common/notice.ts";
 import type { Addresses } from "../common/options.ts";
 import { standardOutput } from "../common/output.ts";
 import { differenceOf, withBlocked, withoutBlocked, withoutPermission, withPermission } from "./policy-changes.ts";
-import { liftedBlocks, policyHints, remainingBlocks, remainingGrants } from "./policy-hints.ts";
+import { liftedBlocks, policyHints, remainingBlocks, remainingGrants, unscopedGrants } from "./policy-hints.ts";
 
 export interface AclOptions {
   readonly server: Addresses;
@@ -42,6 +42,8 @@ export type AllowOptions = AclOptions & RuleOptions;
 export interface CheckOptions extends AclOptions {
   readonly role?: readonly string[];
   readonly serial?: string;
+  readonly claim?: Readonly<Record<string, string>>;
+  readonly scoped?: boolean;
 }
 
 /** A permission from the command line, not validated yet. */
@@ -81,7 +83,7 @@ export async function allow(given: GivenPermission, options: AllowOptions): Prom
   return await changePolicy(
     options,
     (policy) => formatPolicy(withPermission(policy, rule)),
-    (_, after) => remainingBlocks(after, subject),
+    (_, after) => [...remainingBlocks(after, subject), ...unscopedGrants(after, rule)],
   );
 }
 
@@ -124,9 +126,9 @@ export async function unblock(caller: string, options: AclOptions): Promise<numb
 /** `tailrace acl check`; resolves with the exit code, which is `failed` if the operation is denied. */
 export async function checkAccess(
   { subject, operation, stream = "" }: { subject: string; operation: string; stream: string | undefined },
-  { server, json, role: roles = [], serial: serialNumber = "" }: CheckOptions,
+  { server, json, role: roles = [], serial: serialNumber = "", claim: claims = {}, scoped = false }: CheckOptions,
 ): Promise<number> {
-  const request = { subject, operation, stream, serialNumber };
+  const request = { subject, operation, stream, serialNumber, claims, scoped };
   const isCertificate = subject.startsWith("cert:") && !roles.includes(administratorRole);
   const [response, asAdministrator] = await withCluster(server, async ({ access }) => {
     const first = await access.checkAccess({ ...request, roles: [...roles] });

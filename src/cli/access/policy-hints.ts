@@ -1,6 +1,8 @@
 import { includedIn, type Operation, operations } from "../../access/operations.ts";
 import { coversSubject, operationsOf, type Policy, rolePrefix } from "../../access/policy.ts";
+import type { Rule } from "../../access/rule.ts";
 import { shellWord } from "../../base/shell-word.ts";
+import { hasVariable } from "../../model/pattern-template.ts";
 import { coversStream } from "../../model/stream-pattern.ts";
 import type { Removal } from "./policy-changes.ts";
 
@@ -30,6 +32,7 @@ export function policyHints(policy: Policy): readonly string[] {
     ...tooPermissive(policy, "anonymous", "Everybody who can reach a node, even without a credential,"),
     ...(operationsOf("anonymous", policy).includes("read") ? [anonymousRead] : []),
     ...tooPermissive(policy, "*", "Everybody with any valid certificate or token"),
+    ...rules.flatMap(sharedByAllUsers),
   ];
 }
 
@@ -52,6 +55,14 @@ export function remainingGrants({ roles, rules }: Policy, { subject, allow, stre
     return [`rules[${at}] still allows ${rule.subject} to ${granted.join(", ")} ${on}${whom}.`];
   });
   return limited(warnings);
+}
+
+/** Warns of each rule that grants without a scope what a new rule grants only with one. */
+export function unscopedGrants(policy: Policy, added: Rule): readonly string[] {
+  if (!added.requireScope) return [];
+  const rules = policy.rules.map((rule) => (rule.requireScope ? { ...rule, allow: [] } : rule));
+  const removal = { ...added, streams: added.streams.length === 0 ? undefined : added.streams };
+  return remainingGrants({ ...policy, rules }, removal).map((warning) => `Even without a scope, ${warning}`);
 }
 
 /** Warns of each entry of `blocked` that applies to the subject. */
@@ -94,6 +105,16 @@ function tooPermissive(policy: Policy, subject: "anonymous" | "*", who: string):
   const risky = allowed.filter((operation) => operation === "configure" || operation === "delete");
   if (subject === "*" || risky.length === 0) return [];
   return [`${who} may ${risky.join(" and ")} streams. ${remove} ${risky.join(",")}".`];
+}
+
+/** Warns if a rule gives the same prefix to all users of an issuer. */
+function sharedByAllUsers({ subject, allow, streams, requireScope }: Rule): readonly string[] {
+  const shared = streams.find((pattern) => pattern.endsWith("*") && !hasVariable(pattern));
+  if (requireScope || shared === undefined || !/^jwt:(.*:)?\*$/.test(subject)) return [];
+  return [
+    `Every user of ${subject} may ${allow.join(", ")} all of ${shared}. ` +
+      "To keep users apart, use a pattern such as 'users/{sub}/*', or --require-scope.",
+  ];
 }
 
 /** Explains why no caller can match a subject. Returns undefined if some caller can. */

@@ -17,7 +17,7 @@ import { Loaded, Notice } from "../ui/notice.tsx";
 import { isOnCluster, itemsIn, operations } from "./operations.tsx";
 import { type LoadedPolicy, RuleTable, WithPolicy } from "./policy.tsx";
 
-type Question = Readonly<Record<"subject" | "operation" | "stream" | "roles" | "serial", string>>;
+type Question = Readonly<Record<"subject" | "operation" | "stream" | "roles" | "serial" | "claims" | "scoped", string>>;
 
 export function CheckAccess(): VNode {
   return <WithPolicy>{(policy) => <Check policy={policy} />}</WithPolicy>;
@@ -27,11 +27,12 @@ function Check({ policy }: { readonly policy: LoadedPolicy }): VNode {
   const { params } = useStore(route);
   const asked = questionIn(params);
   const { subject, operation, stream, roles, serial } = asked;
+  const jwt = { claims: claimsIn(asked.claims), scoped: asked.scoped !== "" };
   const query = useQuery(
     async (call) => {
       if (subject === "") return undefined;
       const check = (roles: string[]) =>
-        api.access.checkAccess({ subject, operation, stream, roles, serialNumber: serial }, call);
+        api.access.checkAccess({ subject, operation, stream, roles, serialNumber: serial, ...jwt }, call);
       const answer = await check(itemsIn(roles));
       // The node doesn't have the certificate, so it knows only the roles in the question.
       const isInDoubt = !answer.allowed && subject.startsWith("cert:");
@@ -83,7 +84,15 @@ function questionIn(params: URLSearchParams): Question {
     stream: text("stream"),
     roles: text("roles"),
     serial: text("serial"),
+    claims: text("claims"),
+    scoped: text("scoped"),
   };
+}
+
+function claimsIn(text: string): Record<string, string> {
+  return Object.fromEntries(
+    [...text.matchAll(/([^\s,=]+)\s*=([^,]*)/g)].map(([, name, value = ""]) => [name, value.trim()]),
+  );
 }
 
 function QuestionForm({ asked }: { readonly asked: Question }): VNode {
@@ -117,6 +126,12 @@ function QuestionForm({ asked }: { readonly asked: Question }): VNode {
       {hasStream && <Field label="Stream" required placeholder="orders/eu" {...input("stream")} />}
       <Field label="Roles in the credential" hint="Optional. Separate them with commas." {...input("roles")} />
       <Field label="Serial number" hint="Optional. The policy can block one certificate." {...input("serial")} />
+      {typed.subject.trim().startsWith("jwt:") && (
+        <>
+          <Field label="Claims" hint="Optional. Such as org_id=acme, plan=free" {...input("claims")} />
+          <Field label="Scope" options={{ "": "None", yes: "Includes the call" }} {...input("scoped")} />
+        </>
+      )}
       <Button type="submit" kind="primary">
         Check
       </Button>

@@ -32,6 +32,8 @@ interface Rule {
   readonly subject: string;
   readonly allow: readonly string[];
   readonly streams?: readonly string[];
+  readonly requireScope?: true;
+  readonly allowOverlap?: true;
 }
 
 export interface LoadedPolicy extends PolicyJson {
@@ -176,11 +178,21 @@ export function RuleTable({ rules, marked }: RuleTableProps): VNode {
         isMarked={({ index }) => index === marked}
         columns={[
           { title: "Rule", cell: number },
-          { title: "Subject", cell: ({ subject }) => <code class="access-name">{subject}</code> },
+          { title: "Subject", cell: subjectOf },
           { title: "May", cell: ({ allow }) => <OperationList allow={allow} /> },
           { title: "On", kind: "main", cell: ({ streams = [] }) => <StreamList streams={streams} /> },
         ]}
       />
     </div>
+  );
+}
+
+function subjectOf({ subject, requireScope, allowOverlap }: Rule): VNode {
+  return (
+    <>
+      <code class="access-name">{subject}</code>
+      {requireScope && <div class="muted">only with a scope</div>}
+      {allowOverlap && <div class="muted">may share with other rules' users</div>}
+    </>
   );
 }

@@ -8,7 +8,7 @@ import { Access } from "../../../access/access.ts";
 import { checkOperation, isClusterOperation } from "../../../access/operations.ts";
 import { checkSubjectName, formatPolicy, namedSubject, type Policy, parsePolicy } from "../../../access/policy.ts";
 import { serialNumberOf } from "../../../access/serial-number.ts";
-import { anonymous, type Subject } from "../../../access/subject.ts";
+import { anonymous, isFromJwt, type Subject } from "../../../access/subject.ts";
 import { administratorRole } from "../../../certs/identity.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
@@ -72,7 +72,7 @@ async function setPolicy(api: ApiContext, request: SetPolicyRequest, call: Call)
 
 async function checkAccess(
   api: ApiContext,
-  { subject: named, roles, operation, stream, serialNumber }: CheckAccessRequest,
+  { subject: named, roles, operation, stream, serialNumber, claims, scoped }: CheckAccessRequest,
   call: Call,
 ): Promise<CheckAccessResponse> {
   const name = namedSubject(named);
@@ -98,7 +98,9 @@ async function checkAccess(
     return create(CheckAccessResponseSchema, { allowed: false, why, policyVersion });
   }
   const isAdministrator = name.startsWith("cert:") && roles.includes(administratorRole);
-  const given = { name, roles, isAdministrator, ...(serial === undefined ? {} : { serialNumber: serial }) };
+  let given: Subject = { name, roles, isAdministrator, claims };
+  if (serial !== undefined) given = { ...given, serialNumber: serial };
+  if (scoped && isFromJwt(given)) given = { ...given, scope: [{ operations: [operation], streams: [stream] }] };
   const subject = token === undefined ? given : subjectOfToken(token);
   const withdrawn = api.openCalls.signers.whyNot(subject);
   if (withdrawn) return create(CheckAccessResponseSchema, { allowed: false, why: withdrawn.message, policyVersion });

@@ -6,6 +6,7 @@ import { Command, CommanderError } from "commander";
 import { version } from "../base/version.ts";
 import { addAcl } from "./access/acl-commands.ts";
 import { addCerts } from "./access/certs-commands.ts";
+import { addKeys } from "./access/keys-commands.ts";
 import { addTokens } from "./access/tokens-commands.ts";
 import { addAppend } from "./append/command.ts";
 import { addArchive } from "./archive/commands.ts";
@@ -104,6 +105,7 @@ export function createProgram(
   addDebug(program, ended);
   addAcl(program, ended);
   addTokens(program, ended);
+  addKeys(program);
   addCerts(program, ended);
   addArchive(program, ended);
   addBackup(program, ended);

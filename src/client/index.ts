@@ -3,6 +3,7 @@
  * streaming.
  * @module
  */
+export { encodeName } from "../model/name-segment.ts";
 export {
   type AppendOptions,
   appendBatch,
@@ -47,6 +48,7 @@ export {
 export type { ReadRecord, StoredRecord } from "./read/stored-record.ts";
 export type { From, StreamReadOptions } from "./read/stream-read.ts";
 export type { StreamDescription, StreamOptions } from "./settings.ts";
+export { type SignTokenOptions, signToken, type TokenScope } from "./sign-token.ts";
 export type { AppendConditions, PageStream } from "./stream.ts";
 export type { Connection } from "./transport/connection.ts";
 export { nearest, type PickedCall, type Picker, type ReachableNode } from "./transport/picker.ts";

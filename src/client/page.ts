@@ -4,6 +4,7 @@
  */
 import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
 
+export { encodeName } from "../model/name-segment.ts";
 export { bytes, json, protobuf, text } from "./common/codec.ts";
 export { RequestError } from "./common/errors.ts";
 export type * from "./index.ts";

@@ -231,7 +231,7 @@ const layers: readonly Layer[] = [
   },
   {
     part: "client",
-    imports: ["wire", "model", "base"],
+    imports: ["access", "wire", "model", "base"],
     packages: ["@bufbuild/protobuf", "@connectrpc/connect"],
     touchesWorld: true,
   },

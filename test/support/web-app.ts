@@ -18,7 +18,7 @@ export function createWebApp(): string {
   const folder = temporaryFolder();
   const installed = path.join(folder, "node_modules", "tailrace");
   // The same as `npm run build`, without the types.
-  for (const layer of ["base", "model", "wire", "host", "http", "client"]) {
+  for (const layer of ["base", "model", "access", "wire", "host", "http", "client"]) {
     fs.cpSync(path.join(root, "src", layer), path.join(installed, "src", layer), { recursive: true });
   }
   execFileSync("node", [path.join(root, "scripts/descriptors.mjs"), path.join(installed, "src/wire/gen")]);

@@ -31,6 +31,7 @@ export {
 } from "./common/errors.ts";
 export type { TokenSource } from "./common/token.ts";
 export { connect, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
+export type { ListedStream, ListOptions, StreamList } from "./list.ts";
 export { type KeptRecord, type OfflineOutbox, type OfflineOutboxOptions, offlineOutbox } from "./offline.ts";
 export type { ConnectOptions, Http, PageClient } from "./page-client.ts";
 export type { Cursor } from "./read/cursor.ts";

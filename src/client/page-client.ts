@@ -7,9 +7,11 @@ import { Outbox, type PipelinedSender } from "./append/outbox.ts";
 import { checkWhole } from "./common/arguments.ts";
 import { createClient, type NodeClient } from "./common/client.ts";
 import { bytes, type Codec } from "./common/codec.ts";
+import { checkOpen } from "./common/errors.ts";
 import { pause, stopMaxMs } from "./common/retry.ts";
 import { PendingWork, SharedAbort } from "./common/sharing.ts";
 import { Token, type TokenSource } from "./common/token.ts";
+import { type ListOptions, listPage, type StreamList } from "./list.ts";
 import { SharedTails } from "./read/shared-tails.ts";
 import { type StreamOptions, settingsOf } from "./settings.ts";
 import { PageStream, type StreamContext } from "./stream.ts";
@@ -132,6 +134,16 @@ export class PageClient {
     options: StreamOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): PageStream<never, unknown> {
     return new PageStream(this.contextOf(name, options));
+  }
+
+  /**
+   * Returns one page of the streams whose names begin with the prefix, and that the caller may view.
+   * @throws {RequestError}
+   */
+  async list(prefix = "", options: ListOptions = {}): Promise<StreamList> {
+    checkOpen(this.closed, `list "${prefix}"`);
+    const { signal, stop } = this.closed.listen(options.signal);
+    return await listPage(this.services, prefix, { ...options, signal }).finally(stop);
   }
 
   /** @internal */

@@ -136,6 +136,10 @@ export class ClusterStream implements ServedStream {
     return silent.some(context.isAlive) || 2 * silent.length >= context.holders(this.id).length;
   }
 
+  get createdMicros(): number {
+    return this.#local.log.stored.createdMicros;
+  }
+
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
   append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {

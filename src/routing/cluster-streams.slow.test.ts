@@ -89,6 +89,7 @@ function methodsOf(all: Awaited<ReturnType<typeof streamsOf>>) {
     create: all.create.bind(all),
     delete: all.delete.bind(all),
     list: all.list.bind(all),
+    names: all.names.bind(all),
     listable: all.listable.bind(all),
     onChange: all.onChange.bind(all),
   };

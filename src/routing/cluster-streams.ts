@@ -18,7 +18,15 @@ import type { LocalStream } from "../stream/local-stream.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaName } from "../stream/meta-log.ts";
 import { nameReserved, streamNotFound } from "../stream/stream-errors.ts";
-import type { CatalogueListener, Forks, Requester, StreamPage, Streams } from "../stream/types.ts";
+import type {
+  CatalogueListener,
+  Forks,
+  NamedStream,
+  PageRequest,
+  Requester,
+  StreamPage,
+  Streams,
+} from "../stream/types.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
@@ -176,16 +184,17 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.get(metaName).isStale();
   }
 
-  list(
-    request: { prefix: string; after?: string; limit: number },
-    requester: Requester = itself,
-  ): StreamPage<ClusterStream> {
+  list(request: PageRequest, requester: Requester = itself): StreamPage<ClusterStream> {
     const { streams, ...rest } = this.#local.list(request, requester);
     return { streams: streams.map((stream) => this.#served(stream, requester)), ...rest };
   }
 
-  onChange(listener: CatalogueListener): () => void {
-    return this.#local.onChange(listener);
+  names(request: PageRequest): StreamPage<NamedStream> {
+    return this.#local.names(request);
+  }
+
+  onChange(listener: CatalogueListener, patterns?: readonly string[]): () => void {
+    return this.#local.onChange(listener, patterns);
   }
 
   /** Ends all waits for a leader. Each waiting request fails with an error that states its outcome, if known. */

@@ -17,6 +17,8 @@ export interface ServedStream
   extends Omit<Stream, "fence" | "change" | "trim" | "update" | "describe" | "extent" | "readLog" | "readPage"> {
   /** The end that this node has seen in other copies than its current one. Absent on a standalone node. */
   readonly seenOffset?: number;
+  /** Known even if no replica responds. Absent on a standalone node. */
+  readonly createdMicros?: number;
   /** Like `highWatermark`, but never an end from before a loss of records. Absent on a standalone node. */
   readonly certainOffset?: number;
   /** Whether this node would not learn of new records now. Absent on a standalone node. */

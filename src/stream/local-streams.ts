@@ -22,6 +22,7 @@ import type { StoredStream } from "../wire/catalogue.ts";
 import type { UseFeature } from "../wire/features.ts";
 import { AgreedClock } from "./agreed-clock.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
+import { ChangeListeners } from "./change-listeners.ts";
 import { consumerSettings, consumersName } from "./consumer-settings.ts";
 import { Creations, cannotCreate } from "./creations.ts";
 import { Expiry } from "./expiry.ts";
@@ -46,7 +47,7 @@ import {
   systemStream,
 } from "./stream-errors.ts";
 import { type StreamContext, StreamLog } from "./stream-log.ts";
-import type { CatalogueListener, NewDraft, Requester, StreamPage, Streams } from "./types.ts";
+import type { CatalogueListener, NamedStream, NewDraft, PageRequest, Requester, StreamPage, Streams } from "./types.ts";
 import { Usage, type UsageOptions } from "./usage.ts";
 
 export interface StreamsOptions extends FirstStart {
@@ -116,7 +117,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly #logs: LocalLogs;
   /** Running removals of logs, by stream id. */
   readonly #removals = new Map<number, Promise<void>>();
-  readonly #changeListeners = new Set<CatalogueListener>();
+  readonly #changeListeners = new ChangeListeners();
   readonly forks: LocalForks;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
@@ -168,7 +169,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#byName.set(meta.state.name, metaStream(meta, this.#context));
     this.#allowDormancy();
     for (const stored of meta.catalogue.streams()) this.#add(stored);
-    this.#names = new SortedNames([...this.#byName.values()].flatMap(({ name, log }) => (log.isDraft ? [] : name)));
+    this.#names = new SortedNames([...this.#byName.values()].filter(({ log }) => !log.isDraft));
     meta.follow({
       changed: (events) => this.#changed(events),
       delayed: (retry) => clock.after(readRetryMs, retry),
@@ -255,12 +256,11 @@ export class LocalStreams implements Streams<LocalStream> {
       const log = this.byId(stream.id)?.log;
       if (log !== undefined) this.#logs.createIfPlaced(log);
     }
-    for (const listener of [...this.#changeListeners]) listener(visible);
+    this.#changeListeners.notify(visible);
   }
 
-  onChange(listener: CatalogueListener): () => void {
-    this.#changeListeners.add(listener);
-    return () => this.#changeListeners.delete(listener);
+  onChange(listener: CatalogueListener, patterns?: readonly string[]): () => void {
+    return this.#changeListeners.add(listener, patterns);
   }
 
   get(name: string, streamId?: number): LocalStream {
@@ -388,12 +388,15 @@ export class LocalStreams implements Streams<LocalStream> {
 
   async listable(): Promise<void> {}
 
-  list(request: { prefix: string; after?: string; limit: number }): StreamPage<LocalStream> {
+  list(request: PageRequest): StreamPage<LocalStream> {
+    const page = this.names(request);
+    const streams = page.streams.flatMap(({ name }) => this.#byName.get(name) ?? []);
+    return { ...page, streams: streams.filter(({ log }) => !log.hasExpired) };
+  }
+
+  names(request: PageRequest): StreamPage<NamedStream> {
     this.#checkServed();
-    const { names, hasMore } = this.#names.page(request);
-    const streams = names.flatMap((name) => this.#byName.get(name) ?? []).filter(({ log }) => !log.hasExpired);
-    const last = names.at(-1);
-    return hasMore && last !== undefined ? { streams, next: last } : { streams };
+    return this.#names.page(request);
   }
 
   /** From now on every call is rejected with `not_ready`. */
@@ -479,13 +482,13 @@ export class LocalStreams implements Streams<LocalStream> {
     switch (kind) {
       case "created": {
         const stream = this.#add(stored);
-        if (!stream.log.isDraft) this.#names.add(name);
+        if (!stream.log.isDraft) this.#names.add(stream);
         return;
       }
       case "changed": {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
-        if (stream.log.isDraft && !stored.fork?.isDraft) this.#names.add(name);
+        if (stream.log.isDraft && !stored.fork?.isDraft) this.#names.add(stream);
         stream.log.changed(stored);
         this.#logs.check(stream.log);
         return;

@@ -5,6 +5,7 @@ import { isSystemName } from "../model/stream-name.ts";
 import { SortedNames } from "./sorted-names.ts";
 
 const name = fc.stringMatching(/^[aAb_/.-]{1,5}$/);
+const withId = (name: string) => ({ name, id: name.length });
 const change = fc.record({ name, isAdded: fc.boolean() });
 
 describe("SortedNames", () => {
@@ -16,12 +17,12 @@ describe("SortedNames", () => {
         fc.record({ prefix: fc.oneof(fc.constant(""), name), after: fc.option(name, { nil: undefined }) }),
         fc.integer({ min: 1, max: 5 }),
         (first, changes, { prefix, after }, limit) => {
-          const names = new SortedNames(first);
+          const names = new SortedNames(first.map(withId));
           const model = new Set(first);
           for (const { name, isAdded } of changes) {
             if (isAdded && !model.has(name)) {
               model.add(name);
-              names.add(name);
+              names.add(withId(name));
             } else if (!isAdded && model.has(name)) {
               model.delete(name);
               names.delete(name);
@@ -33,8 +34,8 @@ describe("SortedNames", () => {
             .sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
           const request = after === undefined ? { prefix, limit } : { prefix, after, limit };
           assert.deepEqual(names.page(request), {
-            names: expected.slice(0, limit),
-            hasMore: expected.length > limit,
+            streams: expected.slice(0, limit).map(withId),
+            ...(expected.length > limit && { next: expected[limit - 1] }),
           });
         },
       ),
@@ -44,15 +45,14 @@ describe("SortedNames", () => {
   test("consecutive pages return each of 10,000 names once", () => {
     const all = Array.from({ length: 10_000 }, (_, at) => `s${(at * 7919) % 10_000}`);
     const gone = Array.from({ length: 3_000 }, (_, at) => `s5-${at}`);
-    const names = new SortedNames(all.slice(0, 2_000));
-    for (const name of [...gone, ...all.slice(2_000)]) names.add(name);
+    const names = new SortedNames(all.slice(0, 2_000).map(withId));
+    for (const name of [...gone, ...all.slice(2_000)]) names.add(withId(name));
     for (const name of gone) names.delete(name);
     const seen: string[] = [];
-    let page = names.page({ prefix: "", limit: 999 });
-    seen.push(...page.names);
-    while (page.hasMore) {
-      page = names.page({ prefix: "", after: seen.at(-1) ?? "", limit: 999 });
-      seen.push(...page.names);
+    for (let after: string | undefined = ""; after !== undefined; ) {
+      const page = names.page({ prefix: "", after, limit: 999 });
+      seen.push(...page.streams.map(({ name }) => name));
+      after = page.next;
     }
     assert.deepEqual(seen, [...all].sort());
   });

@@ -272,6 +272,18 @@ export interface BatchRange {
   readonly maxBytes: number;
 }
 
+export interface NamedStream {
+  readonly name: string;
+  readonly id: number;
+}
+
+/** Selects the names that begin with `prefix` and sort after `after`. System names need a prefix that starts with `_`. */
+export interface PageRequest {
+  readonly prefix: string;
+  readonly after?: string;
+  readonly limit: number;
+}
+
 /** A page of streams sorted bytewise by name. */
 export interface StreamPage<S = Stream> {
   readonly streams: readonly S[];
@@ -350,10 +362,14 @@ export interface Streams<S = Stream> {
   isDeleted(id: number): boolean;
   /** Resolves with the stream's id. */
   delete(name: string, streamId?: number, requester?: Requester): Promise<number>;
-  /** Lists the streams whose names begin with `prefix` and sort after `after`. An empty prefix omits system streams. */
-  list(request: { prefix: string; after?: string; limit: number }, requester?: Requester): StreamPage<S>;
-  /** Calls `listener` after each committed change of the catalogue, until the returned function is called. */
-  onChange(listener: CatalogueListener): () => void;
+  list(request: PageRequest, requester?: Requester): StreamPage<S>;
+  /** Like `list`, for long scans: it touches no stream, and so includes expired streams that aren't deleted yet. */
+  names(request: PageRequest): StreamPage<NamedStream>;
+  /**
+   * Calls `listener` after each committed change of the catalogue, until the returned function is called.
+   * @param patterns Only for changes of these streams.
+   */
+  onChange(listener: CatalogueListener, patterns?: readonly string[]): () => void;
 }
 
 /** The steps that make a fork. `model/fork.ts` describes them. */

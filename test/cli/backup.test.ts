@@ -59,6 +59,8 @@ test("a restored node has the records, ids, settings, fences, producers, cursors
     );
   const before = { streams: await described(client), trimmed: await valuesOf(client, "trimmed") };
 
+  const { nextPageToken: pageToken } = await client.list("", { order: "newest", limit: 1 });
+
   const location = newPath();
   await backUp(node, location);
   await orders.append("later");
@@ -74,6 +76,11 @@ test("a restored node has the records, ids, settings, fences, producers, cursors
   assert.equal((await again.append("new")).offset, 3);
   assert.equal((await copy.stream("empty").append(new Uint8Array(1))).offset, 0);
   assert.ok((await copy.stream("later").append(new Uint8Array(1))).streamId > later.streamId);
+  const older = await copy.list("", { order: "newest", pageToken });
+  assert.deepEqual(
+    older.streams.map(({ name }) => name),
+    ["empty", "orders", "trimmed"],
+  );
 });
 
 test("a backup copies only what is new or missing, and --keep removes what no backup needs", async () => {

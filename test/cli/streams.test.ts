@@ -188,6 +188,15 @@ describe("ls", () => {
     );
   });
 
+  test("lists the newest first, stops at a limit, and continues with the token", { timeout }, async () => {
+    const ls = (...args: string[]) => streams("ls", "--prefix", "many/", "--order", "newest", ...args);
+    const names = Array.from({ length: 130 }, (_, at) => `many/${String(129 - at).padStart(3, "0")}`);
+    const first = await ls("--limit", "110");
+    assert.deepEqual(first.stdout.match(/many\/\d+/g), names.slice(0, 110));
+    const rest = await ls("--page-token", /--page-token (\S+)/.exec(first.stderr)?.[1] ?? "");
+    assert.deepEqual([rest.stdout.match(/many\/\d+/g), rest.stderr], [names.slice(110), ""]);
+  });
+
   test("accepts the patterns of the access policy", { timeout }, async () => {
     for (const [pattern, prefix] of [
       ["many/*", "many/"],

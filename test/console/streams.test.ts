@@ -388,6 +388,22 @@ describe("the console's streams", ifChromium, () => {
     await withConsole(browser, `${secured.url}/console/`, visit, { token }).finally(() => secured.close());
   });
 
+  test("a user lists its own streams by name or newest first", options, async () => {
+    const folder = temporaryFolder();
+    const known = await Credentials.create(folder);
+    const rules = [{ subject: `jwt:${issuer}:*`, allow: ["view"], streams: ["users/{sub}/*"] }] as const;
+    const names = ["users/ada/recipes", "users/ada/trip", "users/bob/secret", "users/ada/budget"];
+    const secured = await startAuditedNode(folder, known, { roles: new Map(), rules }, names);
+    const token = present((await known.token("ada")).headers["authorization"], "it is set").replace("Bearer ", "");
+    const visit = async (page: Page) => {
+      await expectSoon(() => namesOf(page), ["users/ada/budget", "users/ada/recipes", "users/ada/trip"]);
+      await page.getByText("Newest first").click();
+      await expectSoon(() => namesOf(page), ["users/ada/budget", "users/ada/trip", "users/ada/recipes"]);
+      await checkLooks(page, "streams-newest");
+    };
+    await withConsole(browser, `${secured.url}/console/`, visit, { token }).finally(() => secured.close());
+  });
+
   test("a stream shows its replicas, and becomes unavailable when they die", options, () =>
     withCluster({ nodes: ["n0", "n1", "n2"] }, async (cluster) => {
       await rest(cluster.node(0), "PUT", "streams/single", '{"replicationFactor": 1}');

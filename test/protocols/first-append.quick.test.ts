@@ -46,7 +46,8 @@ function lagging(streams: Streams): Streams {
     defaults: streams.defaults,
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),
-    onChange: (listener) => streams.onChange(listener),
+    onChange: (listener, patterns) => streams.onChange(listener, patterns),
+    names: (request) => streams.names(request),
     list: (request) => streams.list(request),
   };
 }

@@ -47,7 +47,8 @@ function lagging(streams: Streams): Streams {
       await streams.caughtUp();
     },
     listable: () => streams.listable(),
-    onChange: (listener) => streams.onChange(listener),
+    onChange: (listener, patterns) => streams.onChange(listener, patterns),
+    names: (request) => streams.names(request),
     list: (request) => streams.list(request),
   };
 }

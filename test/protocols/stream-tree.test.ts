@@ -99,16 +99,16 @@ describe("a standalone node", () => {
 
   /** Makes the node list 100,000 names, more than a catalogue holds. @param onList Called for each part of the scan. */
   function listMany(t: { after(undo: () => void): void }, onList: () => void): void {
-    const names = new SortedNames(Array.from({ length: 100_000 }, (_, at) => `orders/eu/${at % 2}/${at}`));
+    const names = new SortedNames(
+      Array.from({ length: 100_000 }, (_, id) => ({ name: `orders/eu/${id % 2}/${id}`, id })),
+    );
     const { streams } = node;
     const original = streams.list;
     const stream = streams.get("z");
     const many: Streams["list"] = (request) => {
       onList();
       const page = names.page(request);
-      const next = page.hasMore ? page.names.at(-1) : undefined;
-      const listed = page.names.map((name) => Object.create(stream, { name: { value: name } }));
-      return next === undefined ? { streams: listed } : { streams: listed, next };
+      return { ...page, streams: page.streams.map(({ name }) => Object.create(stream, { name: { value: name } })) };
     };
     streams.list = many;
     t.after(() => {

@@ -73,7 +73,8 @@ function trimmed(streams: Streams): Streams {
     defaults: streams.defaults,
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),
-    onChange: (listener) => streams.onChange(listener),
+    onChange: (listener, patterns) => streams.onChange(listener, patterns),
+    names: (request) => streams.names(request),
     list: (request) => streams.list(request),
   };
 }

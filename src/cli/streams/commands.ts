@@ -25,14 +25,27 @@ export function addStreams(program: Command): void {
   clientCommand(streams, "ls", {
     summary: "list the streams",
     description:
-      "Lists the streams by name. System streams, whose names begin with _, are listed only with --prefix _.",
+      "Lists the streams that you may view. System streams, whose names begin with _, are listed only with --prefix _.",
     examples: [
       "tailrace streams ls --prefix logs/",
+      "tailrace streams ls --prefix users/ada/ --order newest --limit 20",
       "tailrace streams ls --watch",
       "tailrace streams ls --watch --interval 10s --json | jq -c '{name, recordsPerS}'",
     ],
   })
     .option("--prefix <text>", "list only names that begin with this text, or match a pattern such as 'logs/*'")
+    .addOption(
+      new Option("--order <order>", "by name (the default), or the newest stream first").choices([
+        "name",
+        "newest",
+      ] as const),
+    )
+    .addOption(
+      new Option("--limit <streams>", "stop after this many streams, and say how to continue")
+        .argParser(parseCount)
+        .conflicts("watch"),
+    )
+    .addOption(new Option("--page-token <token>", "continue a list that --limit has stopped").conflicts("watch"))
     .option("-w, --watch", "list the streams repeatedly, with records and bytes per second, until Ctrl-C")
     .addOption(
       new Option("--interval <time>", "time between updates; implies --watch (default: 2s)")

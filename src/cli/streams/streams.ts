@@ -9,17 +9,18 @@ import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
 import { counted, formatBytes, formatCount, hex } from "../../base/units.ts";
 import { createChecked, ignoresLocalRetention } from "../../client/append/create.ts";
 import { fenceStream as fence } from "../../client/index.ts";
+import { inOrder, orderOf } from "../../client/list.ts";
 import { systemClock } from "../../host/clock.ts";
 import { type ForkOrigin, type Stream, type StreamArchive, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
 import { withCluster } from "../common/cluster-connection.ts";
-import { pagesOf } from "../common/connection.ts";
 import { noticeIfStale } from "../common/connection-notices.ts";
 import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { isoOf, shortTime } from "../common/iso-of.ts";
+import { notice } from "../common/notice.ts";
 import { onOneLine, terminalSafeJson } from "../common/one-line.ts";
 import { jsonLine, printResult, standardOutput } from "../common/output.ts";
 import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "../common/stream-settings.ts";
@@ -27,26 +28,39 @@ import { textOrBase64 } from "../read/json-printer.ts";
 
 export interface ListOptions extends ClientOptions {
   readonly prefix?: string;
+  readonly order?: "name" | "newest";
+  readonly limit?: number;
+  readonly pageToken?: string;
   /** Milliseconds. */
   readonly interval?: number;
 }
 
+const pageStreamsMax = 100;
+
 /** Prints each page as it arrives. */
-export async function listStreams({ server, prefix = "", json }: ListOptions): Promise<void> {
+export async function listStreams(options: ListOptions): Promise<void> {
+  const { server, prefix = "", json, limit = Number.POSITIVE_INFINITY } = options;
+  if (limit === 0) throw new CommandError("--limit must be 1 or more.", exitCodes.usage);
+  const order = orderOf(options.order);
+  let { pageToken = "" } = options;
   let head = `${tableHead()}\n`;
-  let isEmpty = true;
+  let count = 0;
   let isStale = false;
   await withCluster(server, async (client) => {
-    for await (const page of pagesOf((pageToken) => client.streams.listStreams({ prefix, pageToken }))) {
+    do {
+      const pageSize = Math.min(limit - count, pageStreamsMax);
+      const page = inOrder(order, await client.streams.listStreams({ prefix, order, pageSize, pageToken }));
       const { streams } = page;
       if (!isStale) isStale = noticeIfStale(page);
       const lines = streams.map((stream) => (json ? jsonLine(jsonOf(stream)) : `${tableRow(stream)}\n`)).join("");
       await standardOutput().write(json ? lines : head + lines);
       head = "";
-      isEmpty &&= streams.length === 0;
-    }
+      count += streams.length;
+      pageToken = page.nextPageToken;
+    } while (pageToken !== "" && count < limit);
   });
-  if (isEmpty) noticeNoneReadable("stream");
+  if (count === 0) noticeNoneReadable("stream");
+  if (pageToken !== "") notice(`there are more streams: continue with --page-token ${onOneLine(pageToken)}`);
 }
 
 export async function createStream(name: string, options: ClientOptions & SettingsOptions): Promise<void> {

@@ -6,6 +6,7 @@
 import { counted, formatBytes, formatCount, formatRate } from "../../base/units.ts";
 import { type RequestError, stalenessOf, toRequestError } from "../../client/common/errors.ts";
 import { pause } from "../../client/common/retry.ts";
+import { inOrder, orderOf } from "../../client/list.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { totalBytesOf } from "../../wire/stream-size.ts";
 import { connectToCluster } from "../common/cluster-connection.ts";
@@ -43,8 +44,9 @@ export async function watchStreams(options: ListOptions): Promise<never> {
   const { prefix = "", json, interval: intervalMs = defaultIntervalMs } = options;
   exitOnSignals();
   const { client } = connectToCluster(options.server, { discovers: true });
-  const requestPage = (pageToken: string) =>
-    client.streams.listStreams({ prefix, pageSize, pageToken }, { timeoutMs: pageMaxMs });
+  const order = orderOf(options.order);
+  const requestPage = async (pageToken: string) =>
+    inOrder(order, await client.streams.listStreams({ prefix, order, pageSize, pageToken }, { timeoutMs: pageMaxMs }));
   const output = standardOutput();
   const notices = connectionNotices();
   const isLive = isTerminal() && !json;

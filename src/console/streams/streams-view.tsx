@@ -2,6 +2,7 @@
  * The tree of streams. Parameters of its URL:
  * - `prefix`: the root of the tree.
  * - `q`: a part of the names to find.
+ * - `order`: `newest` for the newest stream first.
  * - `open`: the open prefixes, separated by commas.
  * - `page`: the token of the page.
  * @module
@@ -35,7 +36,7 @@ export function StreamsView(): VNode {
 function TreePage(): VNode {
   const { params } = useStore(route);
   const place = placeOf(params);
-  const { prefix, search, pageToken, open } = place;
+  const { prefix, search, isNewestFirst, pageToken, open } = place;
   const may = useMay();
   const permissions = useStore(caller)?.permissions ?? [];
 
@@ -43,7 +44,7 @@ function TreePage(): VNode {
   const last = useRef<{ readonly place: Place; readonly tree: Tree } | undefined>(undefined);
   const { data, error } = useQuery(
     async (call) => ({ place, tree: await loadTree(place, last.current?.tree, call) }),
-    [prefix, search, pageToken, open.join()],
+    [prefix, search, isNewestFirst, pageToken, open.join()],
     { everyMs: liveMs },
   );
   if (data !== undefined || error !== undefined) last.current = data;
@@ -70,6 +71,14 @@ function TreePage(): VNode {
             onChange={(q) => navigate(hrefWith({ q, page: undefined }), { replace: true })}
           />
         )}
+        {!hasOnlyGuide && may("view") && (
+          <Choice
+            label="Order of streams"
+            options={{ "": "By name", newest: "Newest first" }}
+            value={isNewestFirst ? "newest" : ""}
+            onChange={(order) => navigate(hrefWith({ order, page: undefined }))}
+          />
+        )}
         {seesSystem && (
           <Choice
             label="Kind of streams"
@@ -92,7 +101,13 @@ function placeOf(params: URLSearchParams): Place {
   // People paste the patterns of policies, such as `orders/*`.
   const withoutStar = (name: string) => (params.get(name) ?? "").trim().replace(/^\*|\*$/g, "");
   const open = params.get("open")?.split(",") ?? [];
-  return { prefix: withoutStar("prefix"), search: withoutStar("q"), pageToken: params.get("page") ?? "", open };
+  return {
+    prefix: withoutStar("prefix"),
+    search: withoutStar("q"),
+    isNewestFirst: params.get("order") === "newest",
+    pageToken: params.get("page") ?? "",
+    open,
+  };
 }
 
 /** How many pages remember the page before them. */
@@ -126,7 +141,11 @@ function Listing({ tree, place, asked }: { readonly tree: Tree; readonly place: 
   return (
     <>
       <Card isFlush>
-        {tree.rows.length > 0 ? <TreeTable tree={tree} onOpen={setOpen} /> : <NoRows place={place} />}
+        {tree.rows.length > 0 ? (
+          <TreeTable tree={tree} showsCreation={place.isNewestFirst} onOpen={setOpen} />
+        ) : (
+          <NoRows place={place} />
+        )}
       </Card>
       {pageToken + nextPageToken !== "" && (
         <nav class="row end" aria-label="Pages">

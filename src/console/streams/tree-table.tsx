@@ -12,10 +12,11 @@ import type { Row, Tree } from "./tree.ts";
 
 export interface TreeTableProps {
   readonly tree: Tree;
+  readonly showsCreation: boolean;
   readonly onOpen: (prefix: string, isOpen: boolean) => void;
 }
 
-export function TreeTable({ tree, onOpen }: TreeTableProps): VNode {
+export function TreeTable({ tree, showsCreation, onOpen }: TreeTableProps): VNode {
   const may = useMay();
   const ofStream = (cell: (stream: Stream) => ComponentChildren) => (row: Row) =>
     row.kind === "stream" && cell(row.stream);
@@ -34,6 +35,11 @@ export function TreeTable({ tree, onOpen }: TreeTableProps): VNode {
         { title: "Records", kind: "number", cell: figure((stream) => formatCount(recordCount(stream))) },
         { title: "Rate", ...lesser, cell: figure(({ id }) => <Rate sample={tree.samples.get(id)} />) },
         { title: "Size", ...lesser, cell: figure((stream) => formatBytes(Number(totalBytesOf(stream)))) },
+        showsCreation && {
+          title: "Created",
+          ...lesser,
+          cell: ofStream(({ created }) => <Time at={created} isRelative />),
+        },
         { title: "Last append", ...lesser, cell: figure((stream) => <Time at={stream.lastAppendTime} isRelative />) },
         { title: "Expires", ...lesser, cell: ofStream((stream) => <Expiry stream={stream} />) },
         may("observe") && {

@@ -3,6 +3,7 @@
  * makes at most `descentsMax + 1 + openMax` calls, one after another.
  * @module
  */
+import { inOrder, orderOf } from "../../client/list.ts";
 import type { ListStreamsResponse, Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
 import type { RequestOptions } from "../core/query.ts";
@@ -13,6 +14,8 @@ export interface Place {
   readonly prefix: string;
   /** If not empty, the matching streams are listed without a tree. */
   readonly search: string;
+  /** This order has no tree either. */
+  readonly isNewestFirst: boolean;
   readonly pageToken: string;
   readonly open: readonly string[];
 }
@@ -45,13 +48,17 @@ const openRowsMax = 20;
 const descentsMax = 4;
 
 export async function loadTree(place: Place, earlier: Tree | undefined, call: RequestOptions): Promise<Tree> {
-  const { search: nameContains, pageToken } = place;
+  const { search: nameContains, isNewestFirst, pageToken } = place;
   const open = place.open.slice(-openMax);
-  const list = (prefix: string) =>
-    api.streams.listStreams(
-      { prefix, nameContains, fold: nameContains === "", pageSize: pageRowsMax, pageToken },
-      call,
-    );
+  const order = orderOf(isNewestFirst ? "newest" : "name");
+  const request = {
+    nameContains,
+    order,
+    fold: nameContains === "" && !isNewestFirst,
+    pageSize: pageRowsMax,
+    pageToken,
+  };
+  const list = async (prefix: string) => inOrder(order, await api.streams.listStreams({ ...request, prefix }, call));
 
   async function rowsOf({ streams, prefixes }: ListStreamsResponse, parent: string, depth: number): Promise<Row[]> {
     const at = (path: string) => ({ path, text: path.slice(parent.lastIndexOf("/") + 1), depth });
@@ -61,7 +68,8 @@ export async function loadTree(place: Place, earlier: Tree | undefined, call: Re
       const below = isOpen ? await rowsBelow(prefix, count, depth + 1) : [];
       groups.push([{ kind: "prefix", count, isOpen, ...at(prefix) }, ...below]);
     }
-    return groups.sort(([a], [b]) => (a.path < b.path ? -1 : 1)).flat();
+    if (!isNewestFirst) groups.sort(([a], [b]) => (a.path < b.path ? -1 : 1));
+    return groups.flat();
   }
 
   async function rowsBelow(prefix: string, count: bigint, depth: number): Promise<Row[]> {

@@ -60,7 +60,8 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       defaults: streams.defaults,
       caughtUp: () => streams.caughtUp(),
       listable: () => streams.listable(),
-      onChange: (listener) => streams.onChange(listener),
+      onChange: (listener, patterns) => streams.onChange(listener, patterns),
+      names: (request) => streams.names(request),
       list: (request) => streams.list(request),
     },
   };

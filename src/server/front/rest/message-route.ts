@@ -3,7 +3,15 @@
  * @module
  */
 
-import { create, type DescField, fromJsonString, type Message, ScalarType, toJson } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescEnum,
+  type DescField,
+  fromJsonString,
+  type Message,
+  ScalarType,
+  toJson,
+} from "@bufbuild/protobuf";
 import { assert, present } from "../../../base/assert.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkedJsonText } from "../../../protocol/json-text.ts";
@@ -85,7 +93,14 @@ export function fieldOf({ method }: MessageRoute, name: string): DescField {
   return present(method.input.field[name], "a parameter sets a field of the request");
 }
 
-function parameterValue(query: Query, name: string, { scalar }: DescField): unknown {
+/** The values of an enum as a query spells them: `newest` for STREAM_ORDER_NEWEST. */
+export function wordsOf({ values }: DescEnum): Record<string, number> {
+  const specified = values.filter(({ number }) => number !== 0);
+  return Object.fromEntries(specified.map(({ localName, number }) => [localName.toLowerCase(), number]));
+}
+
+function parameterValue(query: Query, name: string, { scalar, enum: choices }: DescField): unknown {
+  if (choices !== undefined) return oneOf(query, name, wordsOf(choices));
   if (scalar === ScalarType.UINT64) return bigintOf(query, name);
   if (scalar === ScalarType.UINT32) return numberOf(query, name);
   if (scalar === ScalarType.BOOL) return oneOf(query, name, { false: false, true: true });

@@ -7,7 +7,7 @@ import { ScalarType } from "@bufbuild/protobuf";
 import { restPrefix } from "../paths.ts";
 import { problemType } from "../problems.ts";
 import { eventsType } from "./format.ts";
-import { fieldOf, type MessageRoute, messageRoutes } from "./message-route.ts";
+import { fieldOf, type MessageRoute, messageRoutes, wordsOf } from "./message-route.ts";
 import { allSchemas, bodySchemaOf, digits, ref, responseSchemaOf, type Schema, text } from "./openapi-schemas.ts";
 import { appendNames } from "./query.ts";
 import { readNames } from "./read.ts";
@@ -249,8 +249,10 @@ for (const route of messageRoutes) {
 function declaredOperation(route: MessageRoute): Schema {
   const { operationId = route.method.localName, summary, result, created, query, body } = route.rest;
   const inQuery = Object.entries(query).map(([name, { field, description, ifMissing }]) => {
-    const { scalar } = fieldOf(route, field);
-    const schema = schemasByScalar[scalar ?? ScalarType.STRING] ?? text;
+    const { scalar, enum: choices } = fieldOf(route, field);
+    const schema = choices
+      ? { ...text, enum: Object.keys(wordsOf(choices)) }
+      : (schemasByScalar[scalar ?? ScalarType.STRING] ?? text);
     return { name, in: "query", required: ifMissing !== undefined, description, schema };
   });
   const { name } = responseSchemaOf(route);

@@ -1,15 +1,20 @@
 /**
  * Selects the streams and prefixes of one page of ListStreams. Streams that the caller may not view must not affect the
  * page's length, counts or token, or callers could infer their names.
+ *
+ * A token names the last item of its page: `NAME` or `PREFIX~` by name, and `ID~NAME` for newest first. Ids grow with
+ * each creation, and are the same on all nodes and after a restore, so a token is valid anywhere and for ever.
  * @module
  */
 
 import { sleep } from "../../../base/sleep.ts";
+import { invalidField, type TailraceError } from "../../../model/errors.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
-import type { Requester } from "../../../stream/types.ts";
-import type { ListStreamsRequest } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import type { NamedStream, Requester } from "../../../stream/types.ts";
+import { type ListStreamsRequest, StreamOrder } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
+import { partsOf, prefixOf, viewablePatterns } from "./viewable-streams.ts";
 
 interface ViewablePage {
   readonly streams: ServedStream[];
@@ -25,30 +30,47 @@ const scanTurnMs = 4;
 /** Sorts after every character of a name, so a page that begins after `a/~` skips all names below `a/`. */
 const afterAllNames = "~";
 
-/** @param options.limit Maximum number of streams and prefixes together. */
-export async function viewablePage(
+const nameToken = /^[\w./-]+~?$/;
+const newestToken = /^(\d{1,16})~([\w./-]+)$/;
+
+interface PageOptions {
+  /** Maximum number of streams and prefixes together. */
+  readonly limit: number;
+  readonly requester: Requester;
+}
+
+/** @throws {TailraceError} `invalid_field` */
+export function viewablePage(
   api: ApiContext,
   request: ListStreamsRequest,
-  { limit, requester }: { readonly limit: number; readonly requester: Requester },
+  options: PageOptions,
   call: Call,
 ): Promise<ViewablePage> {
-  const { clock, permissions } = api;
-  // Accepts a trailing `*`, as in policy patterns. Stream names can't contain `*`.
-  const prefix = request.prefix.replace(/\*$/, "");
+  const { order } = request;
+  if (order === StreamOrder.NEWEST) return newestPage(api, request, options, call);
+  if (order === StreamOrder.NAME || order === StreamOrder.UNSPECIFIED) return pageByName(api, request, options, call);
+  throw invalidField("order", `${order} is not a known value`, "Use STREAM_ORDER_NAME or STREAM_ORDER_NEWEST");
+}
+
+async function pageByName(
+  api: ApiContext,
+  request: ListStreamsRequest,
+  { limit, requester }: PageOptions,
+  call: Call,
+): Promise<ViewablePage> {
+  const prefix = prefixOf(request);
+  const after = request.pageToken;
+  if (after !== "" && !(nameToken.test(after) && after.startsWith(prefix))) throw foreignToken();
   const wanted = request.nameContains.toLowerCase();
   const streams: ViewablePage["streams"] = [];
   const prefixes: ViewablePage["prefixes"] = [];
   let nextPageToken = "";
-  let turnEndMs = clock.monotonicMs() + scanTurnMs;
-  for (let after: string | undefined = request.pageToken; after !== undefined; ) {
-    if (clock.monotonicMs() >= turnEndMs) {
-      await call.race(sleep(clock, 0));
-      turnEndMs = clock.monotonicMs() + scanTurnMs;
-    }
-    const some = openStreams(api).list({ prefix, after, limit: namesAtOnce }, requester);
-    for (const stream of some.streams) {
+  const patterns = viewablePatterns(api, call, prefix);
+  const parts = partsOf(patterns, { after, limit: namesAtOnce }, (part) => openStreams(api).list(part, requester));
+  for await (const part of inTurns(api, parts, call)) {
+    for (const stream of part) {
       const { name } = stream;
-      if (!name.toLowerCase().includes(wanted) || !permissions.allows(call, "view", name)) continue;
+      if (!name.toLowerCase().includes(wanted) || !api.permissions.allows(call, "view", name)) continue;
       const folded = request.fold ? name.slice(0, name.indexOf("/", prefix.length) + 1) : "";
       const last = prefixes.at(-1);
       if (last?.prefix === folded) {
@@ -60,7 +82,59 @@ export async function viewablePage(
       else prefixes.push({ prefix: folded, streams: 1n });
       nextPageToken = folded === "" ? name : folded + afterAllNames;
     }
-    after = some.next;
   }
   return { streams, prefixes, nextPageToken: "" };
+}
+
+/** Scans all names that the caller may view for the highest ids. An index by id would mix the streams of all users. */
+async function newestPage(
+  api: ApiContext,
+  request: ListStreamsRequest,
+  { limit, requester }: PageOptions,
+  call: Call,
+): Promise<ViewablePage> {
+  if (request.fold) throw invalidField("fold", "prefixes have no creation time", "Omit fold, or list by name");
+  const endId = endIdOf(request);
+  const wanted = request.nameContains.toLowerCase();
+  // One stream beyond the limit shows that there is another page.
+  const newestOf = (some: NamedStream[]) => some.sort((a, b) => b.id - a.id).slice(0, limit + 1);
+  let found: NamedStream[] = [];
+  let startId = 0;
+  const patterns = viewablePatterns(api, call, prefixOf(request));
+  const parts = partsOf(patterns, { after: "", limit: namesAtOnce }, (part) => openStreams(api).names(part));
+  for await (const part of inTurns(api, parts, call)) {
+    found.push(...part.filter(({ id, name }) => id >= startId && id < endId && name.toLowerCase().includes(wanted)));
+    if (found.length <= 2 * limit) continue;
+    found = newestOf(found);
+    startId = found.at(-1)?.id ?? 0;
+  }
+  const page = newestOf(found).slice(0, limit);
+  const streams = page.flatMap(({ name, id }) => {
+    const [stream] = openStreams(api).list({ prefix: name, limit: 1 }, requester).streams;
+    return stream?.id === id ? [stream] : [];
+  });
+  const last = found.length > limit ? page.at(-1) : undefined;
+  return { streams, prefixes: [], nextPageToken: last === undefined ? "" : `${last.id}~${last.name}` };
+}
+
+function endIdOf(request: ListStreamsRequest): number {
+  if (request.pageToken === "") return Number.POSITIVE_INFINITY;
+  const [, id, name] = newestToken.exec(request.pageToken) ?? [];
+  if (!name?.startsWith(prefixOf(request))) throw foreignToken();
+  return Number(id);
+}
+
+function foreignToken(): TailraceError {
+  const hint = "Use next_page_token of the previous page, or omit it to get the first page";
+  return invalidField("page_token", "it is not from a list with this prefix and order", hint);
+}
+
+async function* inTurns<T>({ clock }: ApiContext, parts: Iterable<T>, call: Call): AsyncGenerator<T> {
+  let turnEndMs = clock.monotonicMs() + scanTurnMs;
+  for (const part of parts) {
+    yield part;
+    if (clock.monotonicMs() < turnEndMs) continue;
+    await call.race(sleep(clock, 0));
+    turnEndMs = clock.monotonicMs() + scanTurnMs;
+  }
 }

@@ -4,6 +4,7 @@
  */
 
 import { create, fromBinary } from "@bufbuild/protobuf";
+import { settlesWithin } from "../../../base/sleep.ts";
 import { checkedPrefix } from "../../../catalogue/prefix-defaults.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
@@ -48,6 +49,7 @@ import {
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings, settingsMessage } from "../../../wire/settings.ts";
+import { fromMicros } from "../../../wire/timestamp.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { operationsOf, type RestRoute } from "../operation.ts";
@@ -65,6 +67,8 @@ const pageSizeDefault = 100;
 const describedAtOnce = 16;
 /** Time limit for describing each remaining stream, once a page has used up its time budget (see `pageRequester`). */
 const lateStreamMs = 100;
+/** The part of a page's time budget that it may spend waiting for the catalogue's leader. */
+const catchUpShare = 0.5;
 
 const streamIdParameter = { field: "streamId", description: "Fail unless the stream still has this id" } as const;
 const prefixParameter = {
@@ -170,10 +174,11 @@ export const streamService = operationsOf(StreamService, {
     rest: {
       method: "GET",
       path: "/v1/streams",
-      summary: "List streams in the order of their names",
+      summary: "List streams by name, or newest first",
       result: "A page of streams",
       query: {
         prefix: { field: "prefix", description: "Only names with this prefix" },
+        order: { field: "order", description: "By name (the default), or the newest stream first" },
         page_size: {
           field: "pageSize",
           description: `Maximum number of streams in the page: ${pageSizeDefault} by default, at most ${pageSizeMax}`,
@@ -299,7 +304,7 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
   const limit = pageSizeOf(request);
   const requester = pageRequester(api, call);
   await call.race(openStreams(api).listable(requester));
-  const stale = openStreams(api).isStale?.() || undefined;
+  const stale = !(await catchesUp(api, call)) || undefined;
   const policyChanges = api.permissions.changes;
   const { streams: listed, prefixes, nextPageToken } = await viewablePage(api, request, { limit, requester }, call);
   const streams = (await describeAll(listed, call)).map((stream) => withDetails(api, stream, call));
@@ -308,7 +313,19 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
     const why = "the access policy changed while they were counted";
     throw new TailraceError("not_ready", { what: "Cannot list the streams", why, todo: "Try again" });
   }
-  return create(ListStreamsResponseSchema, { streams, prefixes, nextPageToken, stale });
+  return create(ListStreamsResponseSchema, { streams, prefixes, nextPageToken, stale, order: request.order });
+}
+
+/** Waits for the creations and deletions that other nodes have acknowledged. False if no leader confirms them in time. */
+async function catchesUp(api: ApiContext, call: Call): Promise<boolean> {
+  if (openStreams(api).isStale?.()) return false;
+  const waitMs = Math.min(api.limits.leaderMaxWaitMs, call.remainingMs ?? Number.POSITIVE_INFINITY) * catchUpShare;
+  const caughtUp = openStreams(api).caughtUp(pageRequester(api, call));
+  if (!(await call.race(settlesWithin(api.clock, caughtUp, waitMs)))) return false;
+  return await caughtUp.then(
+    () => true,
+    (error) => (error instanceof TailraceError ? false : Promise.reject(error)),
+  );
 }
 
 /** Sets the fields that need more than the permission to view the stream. */
@@ -409,9 +426,10 @@ async function describeInList(stream: ServedStream, call: Call): Promise<StreamM
     return await call.race(describe(stream));
   } catch (error) {
     if (error instanceof TailraceError && (error.code === "not_found" || error.reason === "denied")) return undefined;
-    const { name, id, settings } = stream;
+    const { name, id, settings, createdMicros } = stream;
     if (!(error instanceof TailraceError && error.reason === "not_ready")) throw error;
     const known = { settings: settingsMessage(settings), settingsVersion: fromPosition(settings.version) };
-    return create(StreamSchema, { name, id: fromPosition(id), ...known, state: StreamState.UNAVAILABLE });
+    const created = createdMicros === undefined ? undefined : fromMicros(createdMicros);
+    return create(StreamSchema, { name, id: fromPosition(id), created, ...known, state: StreamState.UNAVAILABLE });
   }
 }

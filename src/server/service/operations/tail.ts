@@ -634,9 +634,8 @@ class MissingStream {
     this.#number = number;
     this.#request = request;
     const { api, wake } = tail;
-    const isCreation = ({ kind, stream }: CatalogueEvent) =>
-      kind === "created" && stream.creation.name === request.stream;
-    this.#stopWatching = openStreams(api).onChange((events) => events.some(isCreation) && wake());
+    const isCreation = ({ kind }: CatalogueEvent) => kind === "created";
+    this.#stopWatching = openStreams(api).onChange((events) => events.some(isCreation) && wake(), [request.stream]);
   }
 
   get isStale(): boolean {

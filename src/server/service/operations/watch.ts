@@ -13,7 +13,8 @@ import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import type { CatalogueEvent } from "../../../catalogue/catalogue.ts";
 import { limitExceeded } from "../../../model/errors.ts";
-import { coversStream } from "../../../model/stream-pattern.ts";
+import { PatternSet } from "../../../model/stream-pattern.ts";
+import type { NamedStream, Streams } from "../../../stream/types.ts";
 import {
   type StreamChange,
   StreamChangeSchema,
@@ -25,10 +26,11 @@ import { fromPosition } from "../../../wire/position.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { heartbeatMsOf } from "./requests.ts";
+import { partsOf, prefixOf, viewablePatterns } from "./viewable-streams.ts";
 
 /** Limit on the changes that are queued for a client. */
 const watchMaxChanges = 10_000;
-/** Limit on the streams that are checked for one frame (a WatchResponse): a policy decision can take 0.1 ms. */
+/** Soft limit on the streams that are checked for one frame (a WatchResponse): a policy decision can take 0.1 ms. */
 const frameMaxChanges = 100;
 /**
  * A watch remembers the streams that it has sent, which takes memory. So it counts against the client's limit on tails,
@@ -49,11 +51,11 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
   const stops = [call.onEnd(leave), api.drain.onDrain(leave)];
   try {
     const heartbeatMs = heartbeatMsOf(request, api.limits);
-    const watched = new WatchedStreams(api, call, request.prefix.replace(/\*$/, ""), waker);
+    const watched = new WatchedStreams(api, call, prefixOf(request), waker);
     call.onNewRights = () => watched.listAgain();
     stops.push(api.clients.tailing(call));
     await call.race(openStreams(api).listable(call));
-    stops.push(openStreams(api).onChange((events) => watched.add(events)));
+    stops.push(() => watched.stop());
     let heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
     for (let tails = 1; call.ended === undefined; ) {
       const wasCaughtUp = watched.isCaughtUp;
@@ -80,11 +82,13 @@ class WatchedStreams {
   readonly #call: Call;
   readonly #prefix: string;
   readonly #waker: Waker;
-  /** Ids of the streams whose creation was sent, and whose deletion wasn't. */
-  readonly #sent = new Set<number>();
+  /** Names of the streams whose creation was sent, and whose deletion wasn't, by id. */
+  readonly #sent = new Map<number, string>();
   readonly #queue: CatalogueEvent[] = [];
-  /** The name after which the listing continues. Undefined if the listing is complete. */
-  #listAfter: string | undefined = "";
+  #listing: "due" | Iterator<readonly NamedStream[], undefined> | "complete" = "due";
+  /** The streams whose changes are queued. */
+  #patterns: readonly string[] = [];
+  #stopListening: (() => void) | undefined;
 
   constructor(api: ApiContext, call: Call, prefix: string, waker: Waker) {
     this.#api = api;
@@ -98,12 +102,16 @@ class WatchedStreams {
   }
 
   get hasMore(): boolean {
-    return this.#queue.length > 0 || this.#listAfter !== undefined;
+    return this.#queue.length > 0 || this.#listing !== "complete";
   }
 
-  add(events: readonly CatalogueEvent[]): void {
+  stop(): void {
+    this.#stopListening?.();
+  }
+
+  #add(events: readonly CatalogueEvent[]): void {
     for (const event of events) {
-      if (event.kind === "changed" || !coversStream(`${this.#prefix}*`, event.stream.creation.name)) continue;
+      if (event.kind === "changed") continue;
       if (this.#queue.length === watchMaxChanges) {
         const limit = { name: "watch_max_changes", value: watchMaxChanges };
         this.#call.end(
@@ -117,7 +125,7 @@ class WatchedStreams {
   }
 
   listAgain(): void {
-    this.#listAfter = "";
+    this.#listing = "due";
     this.#waker.wake();
   }
 
@@ -126,26 +134,43 @@ class WatchedStreams {
    * @throws {TailraceError} `denied`, `not_ready`
    */
   next(): StreamChange[] {
+    // Ends the watch if the node is stopping.
     const streams = openStreams(this.#api);
+    if (this.#listing === "due") this.#listing = this.#followRights(streams);
     if (this.#queue.length > 0) {
       return this.#queue.splice(0, frameMaxChanges).flatMap(({ kind, stream: { id, creation } }) => {
         return kind === "deleted" ? this.#deleted(creation.name, id) : this.#found(creation.name, id);
       });
     }
-    if (this.#listAfter === undefined) return [];
-    const page = streams.list({ prefix: this.#prefix, after: this.#listAfter, limit: frameMaxChanges });
-    this.#listAfter = page.next;
-    this.isCaughtUp ||= page.next === undefined;
-    return page.streams.flatMap(({ name, id }) => this.#found(name, id));
+    const listed: NamedStream[] = [];
+    while (this.#listing !== "complete" && listed.length < frameMaxChanges) {
+      const { done, value } = this.#listing.next();
+      if (done) this.#listing = "complete";
+      else listed.push(...value);
+    }
+    this.isCaughtUp ||= this.#listing === "complete";
+    return listed.flatMap(({ name, id }) => this.#found(name, id));
+  }
+
+  /** Listens to the streams that the caller may view now, and returns their listing. */
+  #followRights(streams: Streams<NamedStream>): Iterator<readonly NamedStream[], undefined> {
+    this.#api.permissions.requireCurrent();
+    const patterns = viewablePatterns(this.#api, this.#call, this.#prefix);
+    const viewable = new PatternSet(patterns);
+    const isLost = (pattern: string) => viewable.covering(pattern).length === 0;
+    if (this.#patterns.some(isLost)) {
+      for (const name of this.#sent.values()) if (isLost(name)) this.#checkStillShown(name);
+    }
+    this.stop();
+    this.#patterns = patterns;
+    this.#stopListening = streams.onChange((events) => this.#add(events), patterns);
+    return partsOf(patterns, { after: "", limit: frameMaxChanges }, (part) => streams.list(part));
   }
 
   #found(name: string, id: number): StreamChange[] {
-    if (this.#sent.has(id)) {
-      this.#checkStillShown(name);
-      return [];
-    }
+    if (this.#sent.has(id)) return [];
     if (!this.#api.permissions.allows(this.#call, "view", name)) return [];
-    this.#sent.add(id);
+    this.#sent.set(id, name);
     return [create(StreamChangeSchema, { name, id: fromPosition(id) })];
   }
 

@@ -296,7 +296,9 @@ test("the rights of a subject cover exactly the requests that are allowed", () =
 function reference(policy: Policy, subject: Subject, operation: Operation, stream: string | undefined): boolean {
   const { limits } = subject;
   const grants = (allowed: readonly Operation[]) =>
-    allowed.includes(operation) || (operation === "view" && allowed.includes("read"));
+    allowed.includes(operation) ||
+    (operation === "view" && allowed.includes("read")) ||
+    (operation === "contribute" && allowed.includes("append"));
   if (limits !== undefined) {
     if (!grants(limits.operations)) return false;
     if (stream !== undefined && !limits.streams.some((pattern) => isStreamOf(pattern, stream))) return false;

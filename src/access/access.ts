@@ -9,7 +9,7 @@ import { claimsIn, fillTemplate, hasVariable } from "../model/pattern-template.t
 import { coversStream } from "../model/stream-pattern.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
 import { BlockedCallers } from "./blocked-callers.ts";
-import { includedIn, isClusterOperation, type Operation } from "./operations.ts";
+import { allowsSettings, includedIn, isClusterOperation, type Operation } from "./operations.ts";
 import { coversSubject, type Policy, rolePrefix } from "./policy.ts";
 import { RecentDecisions } from "./recent-decisions.ts";
 import { allRights, commonRights, type Rights, rightsFrom } from "./rights.ts";
@@ -43,6 +43,14 @@ export class Access {
     if (this.blockOf(subject) !== undefined || !isWithin(subject, operation, stream)) return false;
     if (this.#rules.allow(subject, operation, stream)) return true;
     return subject.creator !== undefined && this.#rules.allow(subject.creator, operation, stream);
+  }
+
+  /** Whether a subject that may create the stream may also choose its settings. */
+  decideSettings(subject: Subject, stream: string): boolean {
+    if (this.decide(subject, "append", stream)) return true;
+    const scopes = scopesOf(subject).map((scope) => scope.filter(({ operations }) => allowsSettings(operations)));
+    if (!scopes.every((scope) => isInScope(scope, "create", stream))) return false;
+    return [subject, subject.creator].some((holder) => holder && this.#rules.allowSettings(holder, stream));
   }
 
   /** Like `decide`, but also returns the reason. Slower. */
@@ -140,6 +148,13 @@ class Rules {
     const allowed = this.#firstGrant(subject, operation, stream) !== undefined;
     this.#recent.add(key, allowed);
     return allowed;
+  }
+
+  allowSettings(subject: Subject, stream: string): boolean {
+    if (subject.isAdministrator) return true;
+    return this.#grantsOf(subject, "create")
+      .filter(({ rule }) => allowsSettings(this.#rules[rule]?.allow ?? []))
+      .some((grant) => !lacksScope(subject, grant) && covers(subject, grant, stream));
   }
 
   /** The subject's cache key. JSON is self-delimiting, so no crafted name can collide with another. */

@@ -6,7 +6,7 @@ import { invalidField } from "../model/errors.ts";
 import { shown } from "./json-fields.ts";
 
 /** Operations on a stream. */
-export const streamOperations = ["append", "view", "read", "create", "configure", "delete"] as const;
+export const streamOperations = ["append", "view", "read", "create", "configure", "delete", "contribute"] as const;
 /** Operations on the whole cluster. */
 export const clusterOperations = ["observe", "administer"] as const;
 
@@ -19,9 +19,21 @@ export const operations: readonly Operation[] = [...streamOperations, ...cluster
 /** Operations that change no stream. */
 export const readingOperations: readonly Operation[] = ["view", "read", "observe"];
 
-/** The operations that a grant of `operation` allows: `read` is `view` plus the use of cursors and groups. */
+/**
+ * The operations that a grant of `operation` allows. `read` is `view` plus the use of cursors and groups. `append` is
+ * `contribute` plus the means to stop other writers.
+ */
 export function includedIn(operation: Operation): readonly Operation[] {
+  if (operation === "append") return ["append", "contribute"];
   return operation === "read" ? ["read", "view"] : [operation];
+}
+
+/**
+ * Whether a rule or a scope's entry allows creating streams with any settings. Each list is judged by itself, so a new
+ * rule takes nothing away, and a token that leaves out `contribute` gains nothing.
+ */
+export function allowsSettings(allow: readonly Operation[]): boolean {
+  return allow.includes("create") && (allow.includes("append") || !allow.includes("contribute"));
 }
 
 export function isClusterOperation(operation: Operation): operation is ClusterOperation {

@@ -88,7 +88,8 @@ export function featuresOfPolicy(text: string): ("view" | "user_rules")[] {
   }
   const needs = {
     view: ({ allow }: Rule) => allow.includes("view"),
-    user_rules: (rule: Rule) => rule.streams.some(hasVariable) || ruleOptions.some((option) => rule[option]),
+    user_rules: (rule: Rule) =>
+      rule.allow.includes("contribute") || rule.streams.some(hasVariable) || ruleOptions.some((option) => rule[option]),
   };
   return (["view", "user_rules"] as const).filter((feature) => rules.some(needs[feature]));
 }

@@ -334,7 +334,11 @@ export const changeKinds = {
       const valid = [...(facts.tokens ?? [])].filter(([, { expiresMicros }]) => expiresMicros > token.createdMicros);
       return { tokens: new Map(valid).set(token.id, token) };
     },
-    features: ({ token }) => (token.operations.includes("view") ? ["view", "tokens"] : ["tokens"]),
+    features: ({ token }) => [
+      ...(token.operations.includes("view") ? (["view"] as const) : []),
+      ...(token.operations.includes("contribute") ? (["user_rules"] as const) : []),
+      "tokens",
+    ],
     request: {
       action: () => creatingToken,
       delivery: "administration",

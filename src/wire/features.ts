@@ -21,7 +21,7 @@ const catalogueContents = ["policy", "tokens"] as const;
 /**
  * Features that an older node would get wrong without noticing. A `featureUsed` change records their first use.
  * - `view`: it would ignore a whole policy with this operation, blocks included.
- * - `user_rules`: the same, for a rule with a variable or an option.
+ * - `user_rules`: the same, for a rule with a variable, an option or the operation `contribute`.
  * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
  * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
  * - `key_backlogs`: it would drop the backlogs of a consumer group, and never deliver their records.

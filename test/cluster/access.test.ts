@@ -65,7 +65,7 @@ test("C107: a caller with rights on one stream gets the same responses from ever
           needs?.of === "response" ||
           needs?.of === "caller" ||
           needs?.of === "identity" ||
-          (stream === "mine" && ["append", "view", "read"].includes(needs?.operation ?? ""));
+          (stream === "mine" && ["append", "contribute", "view", "read"].includes(needs?.operation ?? ""));
         const isDenied = outcome.error?.code === "permission_denied";
         assert.equal(isDenied, !isAllowed, `${rpc} of ${stream} at ${url}: ${answers.at(-1)}`);
       }

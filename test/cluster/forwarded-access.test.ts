@@ -15,6 +15,7 @@ import { forwardedHeader } from "../../src/protocol/forwarded-headers.ts";
 import { OpenCalls } from "../../src/server/service/auth/open-calls.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { metaName } from "../../src/stream/meta-log.ts";
+import { lifecycle } from "../../src/wire/features.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { allRpcs, requestOn, rpcRequirements } from "../protocols/support/all-rpcs.ts";
@@ -169,5 +170,21 @@ test("a listing omits a stream if the node that holds it denies the caller acces
   assert.equal((page?.["streams"] as unknown[] | undefined)?.length, 1);
   leader.permissions.use(nothing);
   assert.deepEqual(await list(), { answers: [{}] });
+  leader.permissions.use(everything);
+});
+
+test("the leader denies a close by a contributor, though the client's node would allow it", async () => {
+  for (const name of ["first", "chat"]) await createStream(name);
+  // In this cluster, only the catalogue's leader can record the first use of a close.
+  await (await rolesFor(metaName)).leader.caller.call(StreamService.method.closeStream, { name: "first" });
+  await until(() => nodes.every(({ node }) => node.local.catalogue.facts.features?.includes(lifecycle)));
+  const { leader, follower } = await rolesFor("chat");
+  leader.permissions.use({ ...nothing, rules: [{ subject, allow: ["contribute"], streams: ["*"] }] });
+  for (const method of [LogService.method.append, LogService.method.appendStream]) {
+    for (const close of [false, true]) {
+      const { error } = await follower.caller.call(method, { stream: "chat", records, close });
+      assert.equal(error?.code, close ? "permission_denied" : undefined);
+    }
+  }
   leader.permissions.use(everything);
 });

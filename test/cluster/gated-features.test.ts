@@ -89,6 +89,8 @@ test(
       const rejections = [
         await rpc(0, "AccessService/SetPolicy", view),
         await rpc(0, "AccessService/CreateToken", { allow: ["view"], streams: ["a"] }),
+        await rpc(0, "AccessService/SetPolicy", { policy: view.policy.replace("view", "contribute") }),
+        await rpc(0, "AccessService/CreateToken", { allow: ["contribute"], streams: ["a"] }),
         await route(0, "new"),
         await rpc(0, "LogService/Append", delayed(0)),
       ];

@@ -274,7 +274,12 @@ describe("access in the console", ifChromium, () => {
       await page.getByRole("link", { name: "Tokens" }).click();
       await button(page, "Create token").click();
       const dialog = page.getByRole("dialog");
-      assert.deepEqual(await dialog.locator("label strong").allTextContents(), ["view", "read", "append"]);
+      assert.deepEqual(await dialog.locator("label strong").allTextContents(), [
+        "view",
+        "read",
+        "contribute",
+        "append",
+      ]);
       await button(page, "Create token").last().click();
       await dialog.getByText("Choose at least one operation").waitFor();
       await dialog.getByRole("checkbox", { name: /^view/ }).check();

@@ -9,7 +9,7 @@ import { until } from "../support/until.ts";
 import type { Fields } from "./requests.ts";
 
 const options = { timeout: 60_000 };
-const operations = ["create", "append", "view", "read", "delete"] as const;
+const operations = ["create", "append", "contribute", "view", "read", "delete"] as const;
 const policy = {
   blocked: [],
   roles: new Map(),
@@ -43,7 +43,7 @@ function send(caller: string, method: string, target: string, body?: string, hea
 /** A request for each route, and the callers that get through. */
 const requests: Record<keyof typeof routes | "SSE" | "catch-up", [method: string, query: string, allowed: string[]]> = {
   PUT: ["PUT", "", ["create"]],
-  POST: ["POST", "", ["append"]],
+  POST: ["POST", "", ["append", "contribute"]],
   GET: ["GET", "?offset=-1&live=long-poll", ["view", "read"]],
   "catch-up": ["GET", "?offset=-1", ["view", "read"]],
   SSE: ["GET", "?offset=-1&live=sse", ["view", "read"]],

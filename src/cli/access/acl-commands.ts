@@ -27,7 +27,9 @@ Subjects:
 The first three can end with a *, such as 'cert:billing-*'.
 
 Operations on streams (a stream name can end with a *, such as 'orders/*'):
-  append, create
+  contribute          append records
+  append              contribute, and also close and fence the stream
+  create              create streams; beside contribute, only with the default settings
   view                read records, and see the stream
   read                view, and also use the stream's cursors and groups
   configure           change settings, such as the retention

@@ -5,6 +5,7 @@
  *   stream was deleted.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import { joinBytes } from "../../base/bytes.ts";
 import type { TailraceClient } from "../common/client.ts";
 import type { Codec } from "../common/codec.ts";
@@ -27,7 +28,7 @@ import { releaseProducer, takeProducer } from "./producer-pool.ts";
 export interface WriteOptions extends RecordFields {
   /** Write only if this is the stream's next offset. With 0, a function that runs twice doesn't write twice. */
   readonly expectedOffset?: number | undefined;
-  /** Leave the stream open when the writer is closed. */
+  /** Leave the stream open when the writer is closed. A caller with only `contribute` needs this. */
   readonly keepOpen?: boolean | undefined;
 }
 
@@ -46,6 +47,8 @@ export interface WriterContext<In> {
 /** When this much is queued, a write waits until all of it is stored. So these also limit a batch. */
 const queueMaxRecords = 5_000;
 const queueMaxBytes = 1 << 20;
+/** A caller without a credential is denied as unauthenticated. */
+const deniedCodes = [Code.PermissionDenied, Code.Unauthenticated];
 
 export function createWriter<In>(context: WriterContext<In>, options: WriteOptions): WritableStream<In> {
   const { client, name: stream, codec, settings, appending, closed } = context;
@@ -59,13 +62,15 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
   /** Lowered when the node rejects a batch as too large. */
   let batchMaxRecords = queueMaxRecords;
   let isCloseDue = false;
+  /** A caller with only `contribute` may not close the stream, but its last records must still be stored. */
+  let closesSeparately = false;
   /** Stays rejected after a failure. */
   let sending: Promise<void> | undefined;
   let hasFailed = false;
 
   const sendBatch = async () => {
     const batch = queue.slice(0, batchMaxRecords);
-    const close = isCloseDue && batch.length === queue.length;
+    const close = isCloseDue && queue.length === (closesSeparately ? 0 : batch.length);
     const payload = joinBytes(batch);
     const request = { stream, payload, producer, close, settings, streamId, expectedOffset, triesMax: patientTriesMax };
     const { signal, stop } = closed.listen();
@@ -73,6 +78,10 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
       ({ streamId } = await appendBatch(client, { ...request, signal }).finally(stop));
     } catch (error) {
       const failure = toRequestError(error);
+      if (close && batch.length > 0 && deniedCodes.includes(failure.code) && failure.nothingWritten) {
+        closesSeparately = true;
+        return;
+      }
       if (batch.length < 2 || !isAboutRecords(failure)) throw stopped(stream, stored, failure);
       batchMaxRecords = batch.length >> 1;
       return;

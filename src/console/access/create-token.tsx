@@ -48,7 +48,7 @@ export function CreateToken({ caller, onCreated, onClose }: CreateTokenProps): V
   const choose = (operation: Operation, isChosen: boolean) =>
     setChosen((before) => (isChosen ? [...before, operation] : before.filter((each) => each !== operation)));
   const own = caller.permissions.flatMap(({ operation, streams }) =>
-    allow.some((each) => each === operation) ? streams : [],
+    allow.some((each) => each === operation || (each === "contribute" && operation === "append")) ? streams : [],
   );
   const examples = [...new Set(own)].slice(0, examplesMax).join(", ");
   return (

@@ -9,6 +9,7 @@ import { Badge, None } from "../ui/values.tsx";
 export const meanings: Readonly<Record<Operation, string>> = {
   view: "Read records, and see streams",
   read: "View, and use cursors and groups",
+  contribute: "Append records, but not close or fence streams",
   append: "Append records, close and fence streams",
   create: "Create streams",
   configure: "Change settings, cursors and groups",

@@ -44,7 +44,7 @@ export function LetterList({ group }: { readonly group: Group }): VNode {
   const [selected, setSelected] = useState<readonly Letter[]>([]);
   const [sending, setSending] = useState<Pick<SendDialogProps, "route" | "letters">>();
   const route = query.data?.route;
-  const mayAppend = useMay()("append", group.stream);
+  const mayAppend = useMay()("contribute", group.stream);
   const obstacle = mayAppend && route ? obstacleOf(route.stream) : undefined;
   const send =
     mayAppend && route && !obstacle

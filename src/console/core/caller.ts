@@ -6,7 +6,16 @@ import { coversStream } from "../../model/stream-pattern.ts";
 import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { Store, useStore } from "./store.ts";
 
-export type Operation = "append" | "view" | "read" | "create" | "configure" | "delete" | "observe" | "administer";
+export type Operation =
+  | "contribute"
+  | "append"
+  | "view"
+  | "read"
+  | "create"
+  | "configure"
+  | "delete"
+  | "observe"
+  | "administer";
 
 /** The caller that the views belong to. Undefined before the first response, and after a rejection ends the view. */
 export const caller = new Store<GetCallerResponse | undefined>(undefined);
@@ -25,8 +34,10 @@ export type May = (operation: Operation, stream?: string) => boolean;
 
 export function useMay(): May {
   const permissions = useStore(caller)?.permissions ?? [];
+  const patternsOf = (operation: Operation) => permissions.find((each) => each.operation === operation)?.streams;
   return (operation, stream) => {
-    const patterns = permissions.find((each) => each.operation === operation)?.streams;
+    // The node omits `contribute` if it has the same streams as `append`.
+    const patterns = patternsOf(operation) ?? (operation === "contribute" ? patternsOf("append") : undefined);
     return patterns !== undefined && (stream === undefined || patterns.some((each) => coversStream(each, stream)));
   };
 }

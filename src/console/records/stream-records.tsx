@@ -35,7 +35,7 @@ export function StreamRecords({ stream }: { readonly stream: Stream }): VNode {
   }, [stream.id, ...["offset", "time", "before"].map((name) => params.get(name)), ...Object.values(filter)]);
   const contents = typeof window === "string" ? undefined : window.state.value.contents;
   const open = params.get("record");
-  const canAppend = may("append", stream.name) && !stream.closed && !stream.name.startsWith("_");
+  const canAppend = may("contribute", stream.name) && !stream.closed && !stream.name.startsWith("_");
   const close = () => setDialog(undefined);
   return (
     <div class="stack">

@@ -30,7 +30,9 @@ const shownRecordsMax = 5;
 /** A name that the caller may create, append to and view. Undefined if there is none. */
 export function firstStreamName(permissions: readonly Permission[], may: May): string | undefined {
   const names = permissions.flatMap(({ streams }) => streams).map((pattern) => pattern.replace("*", "greetings"));
-  return names.find((name) => !isSystemName(name) && may("create", name) && may("append", name) && may("view", name));
+  return names.find(
+    (name) => !isSystemName(name) && may("create", name) && may("contribute", name) && may("view", name),
+  );
 }
 
 export function FirstRecord({ name }: { readonly name: string }): VNode {

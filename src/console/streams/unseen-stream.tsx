@@ -62,7 +62,7 @@ export function UnseenChanges({ name }: { readonly name: string }): VNode | null
   return (
     <>
       <div class="row">
-        {may("append", name) && (
+        {may("contribute", name) && (
           <Button kind="primary" icon={Plus} onClick={() => setAppending(true)}>
             Append
           </Button>

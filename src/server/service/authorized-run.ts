@@ -81,6 +81,8 @@ function runOnStreams(api: ApiContext, operation: Declared, needs: NeedsOf<"requ
   }
   api.permissions.require(call, needs.operation, name, needs.verb);
   if (needs.also !== undefined) requireOthers(api, needs.also, input, call);
+  const denial = needs.settings && api.permissions.whyNotSettings(call, name, needs.settings(input));
+  if (denial !== undefined) throw denial;
   return operation.isChange
     ? runChange(api, operation, name, input, call)
     : runGated(api, operation, name, input, call);

@@ -9,6 +9,7 @@ import type { GenService, GenServiceMethods } from "@bufbuild/protobuf/codegenv2
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import type { ClusterOperation, StreamOperation } from "../../access/operations.ts";
 import { present } from "../../base/assert.ts";
+import type { StreamSettings } from "../../model/stream-settings.ts";
 import type { Stream } from "../../stream/types.ts";
 import type { GatedFeature } from "../../wire/features.ts";
 import type { Call } from "./call/call.ts";
@@ -61,6 +62,8 @@ export type Needs<I, O> =
       readonly verb?: string;
       /** Further permissions of a unary call, each for the stream that a field names. */
       readonly also?: readonly { readonly operation: StreamOperation; readonly field: TextField<Item<I>> }[];
+      /** The settings of the stream that a unary call creates. Not every creator may choose them. */
+      settings?(input: I): Partial<StreamSettings>;
       /** Whether a unary call may stay open for long. Like a streaming call, it then ends when the permission does. */
       waits?(input: I): boolean;
       /**

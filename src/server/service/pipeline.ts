@@ -110,7 +110,7 @@ export class Pipeline {
       checkStreamName(stream, needs.field);
       call.stream = stream;
       permissions.require(call, needs.operation, stream, needs.verb);
-    } else if (isAppend && call.subject === undefined && permissions.anonymousMay?.includes("append") === false) {
+    } else if (isAppend && call.subject === undefined && permissions.deniesAnonymousAppends) {
       permissions.requireCurrent();
       throw noCredential(permissions.checkedCredentials);
     }

@@ -13,6 +13,7 @@ import { asThrowawayId } from "../../../model/throwaway-id.ts";
 import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { type CreatedStream, durableStreams } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
+import { authorizeOptions } from "../../service/operations/stream-for-append.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 import { forkPointIn, forkStream } from "./fork.ts";
@@ -39,6 +40,7 @@ export async function createStream(
   // A request that can't be completed must not leave an empty stream behind.
   const declared = settings.contentType && checkedPayload(api, body, settings.contentType);
   if (body.length > 0 || close) await api.pipeline.hold(logService.append, name, call);
+  if (close) authorizeOptions(api, name, { close }, call);
 
   const creation = { name, settings };
   const target = await (forkPoint

@@ -16,6 +16,7 @@ import { RequestBody } from "../../../protocol/request-body.ts";
 import { AppendResponseSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { receiptJson } from "../../../wire/receipt-json.ts";
 import { logService } from "../../service/operations/log-service.ts";
+import { authorizeOptions } from "../../service/operations/stream-for-append.ts";
 import { type BodyFormat, type SplitFormat, wholePayload } from "../body-splitters.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
@@ -110,6 +111,8 @@ async function appendStreamed(
 ): Promise<BodyUpload> {
   const encodings = encodingsIn(web.header(encodingHeader));
   await api.pipeline.hold(logService.append, target.stream, call);
+  // Only the last batch closes the stream, and a denial must precede the first.
+  authorizeOptions(api, target.stream, target.options, call);
   const memory = api.bodyMemory.of(call);
   const received = new RequestBody(call.channel, call, { memory: api.bodyMemory.streamed(call), framing: "none" });
   const chunks = decompressChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory });

@@ -12,13 +12,16 @@ import { serialNumberOf, serialPrefix } from "../../../access/serial-number.ts";
 import { anonymous, nodeItself, type Subject } from "../../../access/subject.ts";
 import type { NamedClaims } from "../../../access/user-rules.ts";
 import { TailraceError } from "../../../model/errors.ts";
+import type { StreamSettings } from "../../../model/stream-settings.ts";
 import type { Call } from "../call/call.ts";
 import { type CheckedCredentials, noCredential, policyUnknown } from "./caller-errors.ts";
 
 type Called = Pick<Call, "caller">;
 
 /** How errors name an operation, if not by its own name. */
-const verbs: Partial<Record<Operation, string>> = { append: "append to", view: "read" };
+const verbs: Partial<Record<Operation, string>> = { append: "append to", contribute: "append to", view: "read" };
+/** How errors name the missing grant, if not by the operation. */
+const grantNames: Partial<Record<Operation, string>> = { contribute: '"append"', view: '"view" or "read"' };
 
 /**
  * A node's knowledge of its cluster's policy. Until it is `current`, every denial is an error that clients retry.
@@ -69,6 +72,11 @@ export class Permissions {
   /** Whether the policy allows any operation without a credential. */
   get servesAnonymous(): boolean {
     return this.#anonymousMay !== undefined && this.#anonymousMay.length > 0;
+  }
+
+  get deniesAnonymousAppends(): boolean {
+    const may = this.#anonymousMay;
+    return may !== undefined && !may.includes("append") && !may.includes("contribute");
   }
 
   /** Whether any rule allows administering the cluster. Administrator certificates need no rule. */
@@ -194,6 +202,21 @@ export class Permissions {
     call.needs.push({ operation, stream, verb, checkedAt: this.#changes });
   }
 
+  /** The error if a caller who may create a stream may not give it these settings. Anyone may name the content type. */
+  whyNotSettings(call: Called, stream: string, settings: Partial<StreamSettings>): TailraceError | undefined {
+    const subject = this.#callerOf(call)?.subject;
+    if (subject === undefined || Object.keys(settings).every((name) => name === "contentType")) return undefined;
+    if (this.#access.decideSettings(subject, stream)) {
+      return this.#pending?.decideSettings(subject, stream) === false ? policyUnknown(this.isOnCopy) : undefined;
+    }
+    const words = {
+      what: `Cannot choose the lifetime or settings of stream "${stream}"`,
+      why: `"${subject.name}" has "create" with "contribute", which allows only the defaults`,
+      todo: 'Leave out all settings except the content type, or ask for the permission "append"',
+    };
+    return new TailraceError("denied", words, { stream });
+  }
+
   /** The error if the caller lacks the permission. */
   whyNot(call: Called, operation: Operation, stream: string | undefined, asked?: string): TailraceError | undefined {
     if (this.allows(call, operation, stream)) return undefined;
@@ -215,7 +238,7 @@ export class Permissions {
       return new TailraceError("denied", { what, why, todo: "Ask the token's creator for another one" }, facts);
     }
     const orCreator = creator === undefined ? "" : ` or to its creator "${creator.name}"`;
-    const granted = operation === "view" ? '"view" or "read"' : `"${operation}"`;
+    const granted = grantNames[operation] ?? `"${operation}"`;
     const why = `no rule of the access policy grants ${granted} to "${name}"${orCreator}`;
     const todo =
       this.#access.nearMiss(caller.subject, operation, stream) ?? "Ask an administrator of the cluster to allow it";

@@ -32,8 +32,9 @@ export interface CallerNeeds {
   readonly of: "caller" | "admission" | "identity" | "address" | "nothing";
 }
 
-/** The permission's name in the audit log, which has one name for all reading calls. Empty if none is needed. */
+/** The permission's name in the audit log, which has one name for all reads and one for all appends. Empty for none. */
 export function permissionOf(needs: Endpoint["needs"]): string {
   if (!("operation" in needs)) return "";
+  if (needs.operation === "contribute") return "append";
   return needs.operation === "view" ? "read" : needs.operation;
 }

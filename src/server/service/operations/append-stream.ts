@@ -18,7 +18,7 @@ import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { holdForAppend } from "./append.ts";
 import type { AppendCommand } from "./requests.ts";
-import { passGate, streamForAppend } from "./stream-for-append.ts";
+import { authorizeOptions, passGate, streamForAppend } from "./stream-for-append.ts";
 
 /**
  * An immediate rejection (a limit, a deleted stream, a full disk) arrives within this many microtask turns. The next
@@ -184,6 +184,7 @@ class Intake {
   }
 
   async #take(command: AppendCommand): Promise<void> {
+    authorizeOptions(this.#api, this.#stream?.name ?? command.stream, command.options, this.#call);
     this.#api.clients.appending(this.#call, command.payload.length, 1);
     const { body } = this.#call;
     // The payload is a view, which retains its whole request. Smaller buffers may be a socket's, with many requests.

@@ -8,7 +8,7 @@ import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import type { AppendCommand } from "./requests.ts";
 import { appendResponseBytes } from "./responses.ts";
-import { knownStream, otherMediaType, passGate, streamForAppend } from "./stream-for-append.ts";
+import { authorizeOptions, knownStream, otherMediaType, passGate, streamForAppend } from "./stream-for-append.ts";
 
 /** The result of an append: from the local stream, or a serialized AppendResponse from another node. */
 type Appended = AppendResult | Uint8Array;
@@ -19,6 +19,7 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
   const { span } = call;
   const options = span ? { ...command.options, trace: span } : command.options;
   span?.set({ "tailrace.bytes": payload.length });
+  authorizeOptions(api, command.stream, options, call);
   if (command.isRefusedElsewhere) call.refuseElsewhere();
   api.clients.appending(call, payload.length);
   const gate = passGate(api, command, call);

@@ -28,11 +28,13 @@ export function getCaller({ callers, permissions }: ApiContext, _: GetCallerRequ
   const hasCredential = subject.name !== anonymous.name;
   const mayDelegate = hasCredential && subject.creator === undefined && rights.size > 0;
   const isCurrent = permissions.knowledge === "current";
+  const contributesElsewhere = rights.get("contribute")?.join() !== rights.get("append")?.join();
+  const listed = [...rights].filter(([operation]) => operation !== "contribute" || contributesElsewhere);
   return create(GetCallerResponseSchema, {
     subject: subject.name,
     roles: [...subject.roles],
     expires: hasCredential ? fromMicros(statedExpiryMicros) : undefined,
-    permissions: [...rights].map(([operation, patterns]) => ({
+    permissions: listed.map(([operation, patterns]) => ({
       operation,
       streams: isClusterOperation(operation) ? [] : [...patterns],
     })),

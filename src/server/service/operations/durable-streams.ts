@@ -65,6 +65,7 @@ export const durableStreams = {
       of: "request",
       operation: "create",
       field: "name",
+      settings: ({ settings }) => settings,
       features: ({ settings }) => featuresOf(settingsInUse(settings)),
     },
     run: createStream,

@@ -22,8 +22,8 @@ import { tail } from "./tail.ts";
 
 const { method } = LogService;
 
-/** An append that creates its stream needs `create`, too: see `stream-for-append.ts`. */
-const appending = { of: "request", operation: "append", field: "stream" } as const;
+/** An append that creates its stream needs `create` too, and some options need `append`: see `stream-for-append.ts`. */
+const appending = { of: "request", operation: "contribute", field: "stream" } as const;
 
 export const logService = {
   append: { ...operation(method.append, { needs: appending, run: append }), isAppend: true },

@@ -18,11 +18,27 @@ import { RecordsProposal } from "../../../stream/records-proposal.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
 import { StreamMachine } from "../../../stream/stream-machine.ts";
+import type { AppendOptions } from "../../../stream/types.ts";
 import { featuresOf, type GatedFeature, lifecycle } from "../../../wire/features.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { shownError } from "../shown-error.ts";
 import type { AppendCommand } from "./requests.ts";
+
+/**
+ * Requires `append` for the options that can stop other writers: a close, and a writer sequence, which nobody could
+ * follow if it were the highest.
+ * @throws {TailraceError} `denied`
+ */
+export function authorizeOptions(
+  { permissions }: Pick<ApiContext, "permissions">,
+  stream: string,
+  options: AppendOptions,
+  call: Call,
+): void {
+  if (options.close) permissions.require(call, "append", stream, "close");
+  else if (options.writerSequence) permissions.require(call, "append", stream, "set the writer sequence of");
+}
 
 /**
  * Records the first use of the features that the append needs. That precedes the append's routing, because an older
@@ -76,7 +92,10 @@ async function findOrCreate(api: ApiContext, command: AppendCommand, call: Call)
   }
   const { newStreamSettings, limits } = api;
   const settingsOfNew = () => fillSettings(withDefaults(streams.defaults, name, settings), newStreamSettings, limits);
-  const rejection = api.permissions.whyNot(call, "create", name) ?? rejectionByNewStream(command, settingsOfNew, api);
+  const rejection =
+    api.permissions.whyNot(call, "create", name) ??
+    api.permissions.whyNotSettings(call, name, settings) ??
+    rejectionByNewStream(command, settingsOfNew, api);
   if (rejection === undefined) {
     // The call needs `create` only until the stream exists.
     const at = call.needs.push({ operation: "create", stream: name, checkedAt: api.permissions.changes }) - 1;

@@ -86,7 +86,13 @@ function alsoAtSettings<I>(operationId: string, route: RestRoute<I>): RestRoute<
 
 export const streamService = operationsOf(StreamService, {
   createStream: {
-    needs: { of: "request", operation: "create", field: "name", features: settingFeatures },
+    needs: {
+      of: "request",
+      operation: "create",
+      field: "name",
+      settings: ({ settings }) => givenSettings(settings),
+      features: settingFeatures,
+    },
     rest: {
       method: "PUT",
       path: "/v1/streams/{name}",

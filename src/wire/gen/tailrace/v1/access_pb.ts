@@ -479,7 +479,7 @@ export type GetCallerResponse = Message<"tailrace.v1.GetCallerResponse"> & {
 
   /**
    * One entry for each operation that the caller may perform at all. Rules, roles and the scope of a token are already
-   * applied, and `read` comes with `view`.
+   * applied, and `read` comes with `view`. `contribute` is listed only if it covers more streams than `append`.
    *
    * @generated from field: repeated tailrace.v1.Permission permissions = 4;
    */

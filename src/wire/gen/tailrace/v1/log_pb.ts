@@ -96,7 +96,7 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
 
   /**
    * Close the stream atomically with this batch. Later appends fail with FAILED_PRECONDITION (`stream_closed`). A request
-   * without records only closes the stream, and also succeeds if it is closed already.
+   * without records only closes the stream, and also succeeds if it is closed already. Needs the permission `append`.
    *
    * @generated from field: bool close = 10;
    */
@@ -105,7 +105,7 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
   /**
    * Append only if these 1 to 256 bytes are greater, compared bytewise, than the last writer sequence of the stream.
    * Otherwise the call fails with FAILED_PRECONDITION (`stale_writer_sequence`). The first record is stored with the
-   * header `tailrace-sequence`, which has this value.
+   * header `tailrace-sequence`, which has this value. Needs the permission `append`.
    *
    * @generated from field: optional bytes writer_sequence = 11;
    */

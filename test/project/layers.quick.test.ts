@@ -346,7 +346,7 @@ const layers: readonly Layer[] = [
   },
   {
     part: "cli/serve",
-    imports: ["node.ts", "cli", "cli/settings", "client", "host", "wire", "model", "base"],
+    imports: ["node.ts", "access", "cli", "cli/settings", "client", "host", "wire", "model", "base"],
     packages: ["commander", "pino", "pino-pretty", "node:*"],
     touchesWorld: true,
   },

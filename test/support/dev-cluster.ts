@@ -15,6 +15,7 @@ export interface DevClusterOptions {
   readonly data?: string;
   /** The first node's port. If absent, free ports are used. */
   readonly port?: number;
+  readonly auth?: boolean;
   readonly push?: boolean;
   readonly serveFlags?: readonly string[];
 }
@@ -23,6 +24,7 @@ export interface DevClusterOptions {
 export async function startDev(options: DevClusterOptions): Promise<DevCluster> {
   const { nodes, data, port = 0, push = false, serveFlags = [] } = options;
   const flags = [...(data === undefined ? [] : ["--data", data]), ...(push ? ["--push"] : [])];
+  if (options.auth) flags.push("--auth");
   const dev = new ServerProcess(
     [...cliCommand, "dev", "--nodes", `${nodes}`, "--port", `${port}`, ...flags, "--", ...serveFlags],
     {

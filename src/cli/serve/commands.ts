@@ -52,6 +52,7 @@ export function addDev(program: Command, ended: Ended): void {
       "tailrace dev",
       "tailrace dev --nodes 5 --data ./data/five",
       "tailrace dev --push",
+      "tailrace dev --auth --data ./data/users",
       "tailrace dev --port 0 -- --log-level warn",
     ],
   })
@@ -59,6 +60,7 @@ export function addDev(program: Command, ended: Ended): void {
     .option("--nodes <n>", "number of nodes", parseNodes, 3)
     .option("--port <n>", "API port of n1; each further node adds 10; 0 picks free ports", parsePort, 8400)
     .option("--data <folder>", "data folder (default: a temporary folder, removed on exit)")
+    .option("--auth", "require tokens, and give each user users/{sub}/*; keys and policy are kept in the data folder")
     .option("--push", "enable push, also to functions on this machine; the key is kept in the data folder")
     .action(async (serveFlags, options) => ended(await (await import("./dev.ts")).dev({ ...options, serveFlags })));
 }

@@ -60,7 +60,7 @@ export class Tailrace extends PageClient {
     checkOpen(this.closed, `follow "${prefix}"`);
     const { signal, stop } = this.closed.listen(options.signal);
     const context = { committing: this.committing, signal };
-    const follower = new PrefixFollower(this.services, { ...options, prefix, signal });
+    const follower = new PrefixFollower(this.servicesOf(prefix), { ...options, prefix, signal });
     /** Has an entry only for the streams that have an offset to commit. */
     const committers = new Map<bigint, Committer>();
     const committerOf = (stream: string, streamId: bigint) => {

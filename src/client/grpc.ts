@@ -6,13 +6,13 @@
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { sendPipelined } from "./append/pipelined-sender.ts";
-import type { Token } from "./common/token.ts";
 import type { Http } from "./page-client.ts";
 import { type Certificates, renewable } from "./transport/certificates.ts";
 import { CallLimit, failureOf, isRenewable, messageMaxBytes } from "./transport/fetch-transport.ts";
 import { GrpcConnection } from "./transport/grpc-connection.ts";
 import { trackCalls } from "./transport/open-calls.ts";
 import { renewedAfterFreeze } from "./transport/thaw.ts";
+import type { CallToken, Tokens } from "./transport/tokens.ts";
 
 export type { Certificates };
 
@@ -25,13 +25,13 @@ export type { Certificates };
 export function grpc(certificates: Certificates | (() => Certificates) = {}): Http {
   const files = renewable(certificates);
   return {
-    transportTo: (address, token) =>
-      renewedAfterFreeze(() => transportTo(address, new GrpcConnection(address, files), token)),
+    transportTo: (address, tokens) =>
+      renewedAfterFreeze(() => transportTo(address, new GrpcConnection(address, files), tokens)),
     pipeline: sendPipelined,
   };
 }
 
-function transportTo(baseUrl: string, connection: GrpcConnection, token: Token | undefined): Transport {
+function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens | undefined): Transport {
   const transport = createGrpcTransport({
     baseUrl,
     sessionManager: connection,
@@ -41,28 +41,33 @@ function transportTo(baseUrl: string, connection: GrpcConnection, token: Token |
   });
   const beginCall = trackCalls(() => connection.close());
   /** Tells the token if the node has rejected it, so that the next call gets a new one. */
-  const noteRejection = (error: unknown, bearer: string | undefined) => {
-    if (bearer !== undefined && ConnectError.from(error).code === Code.Unauthenticated) token?.reject(bearer);
+  const noteRejection = (error: unknown, chosen: CallToken | undefined, bearer: string | undefined) => {
+    if (bearer !== undefined && ConnectError.from(error).code === Code.Unauthenticated) chosen?.token.reject(bearer);
   };
-  const withToken = async <T>(header: HeadersInit | undefined, send: (headers: Headers) => Promise<T>) => {
-    const bearer = await token?.forCall();
+  const withToken = async <T>(
+    chosen: CallToken | undefined,
+    header: HeadersInit | undefined,
+    send: (headers: Headers) => Promise<T>,
+  ) => {
+    const bearer = await chosen?.bearer();
     const headers = new Headers(header);
     if (bearer !== undefined) headers.set("authorization", `Bearer ${bearer}`);
     try {
       return { response: await send(headers), bearer };
     } catch (error) {
-      noteRejection(error, bearer);
+      noteRejection(error, chosen, bearer);
       throw error;
     }
   };
 
   return {
-    async unary(method, signal, timeoutMs, header, input) {
+    async unary(method, signal, timeoutMs, header, input, context) {
+      const chosen = tokens?.of(context);
       const limit = new CallLimit(signal, timeoutMs);
       const endCall = beginCall();
       const send = () =>
-        withToken(header, (headers) => transport.unary(method, limit.signal, timeoutMs, headers, input));
-      const sendAgain = (error: unknown) => (isRenewable(error, token) ? send() : Promise.reject(error));
+        withToken(chosen, header, (headers) => transport.unary(method, limit.signal, timeoutMs, headers, input));
+      const sendAgain = (error: unknown) => (isRenewable(error, chosen?.token) ? send() : Promise.reject(error));
       try {
         return (await limit.run(() => send().catch(sendAgain))).response;
       } finally {
@@ -71,7 +76,8 @@ function transportTo(baseUrl: string, connection: GrpcConnection, token: Token |
       }
     },
 
-    async stream(method, signal, timeoutMs, header, input) {
+    async stream(method, signal, timeoutMs, header, input, context) {
+      const chosen = tokens?.of(context);
       const limit = new CallLimit(signal, timeoutMs);
       // Connect leaves a call open when its reader stops, so every way in which the call ends aborts this controller.
       const call = new AbortController();
@@ -82,7 +88,7 @@ function transportTo(baseUrl: string, connection: GrpcConnection, token: Token |
       call.signal.addEventListener("abort", beginCall());
       limit.signal.addEventListener("abort", end);
       const open = () =>
-        withToken(header, (headers) => transport.stream(method, call.signal, timeoutMs, headers, input));
+        withToken(chosen, header, (headers) => transport.stream(method, call.signal, timeoutMs, headers, input));
       const { response, bearer } = await limit.run(open).catch((error) => {
         end();
         throw error;
@@ -91,7 +97,7 @@ function transportTo(baseUrl: string, connection: GrpcConnection, token: Token |
         try {
           yield* response.message;
         } catch (error) {
-          noteRejection(error, bearer);
+          noteRejection(error, chosen, bearer);
           throw failureOf(error, limit.signal);
         } finally {
           end();

@@ -25,8 +25,8 @@ export type { Certificates };
 export function http2(certificates: Certificates | (() => Certificates) = {}): Http {
   const tls = { files: renewable(certificates), isRequired: true, checkServer: checkServerIdentity };
   return {
-    transportTo: (baseUrl, token) =>
-      renewedAfterFreeze(() => createFetchTransport({ baseUrl, token, post: postTo(baseUrl, tls) })),
+    transportTo: (baseUrl, tokens) =>
+      renewedAfterFreeze(() => createFetchTransport({ baseUrl, tokens, post: postTo(baseUrl, tls) })),
     pipeline: sendPipelined,
   };
 }

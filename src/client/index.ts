@@ -29,7 +29,7 @@ export {
   type ServiceError,
   toRequestError,
 } from "./common/errors.ts";
-export type { TokenSource } from "./common/token.ts";
+export type { TokenRequest, TokenSource } from "./common/token.ts";
 export { connect, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
 export type { ListedStream, ListOptions, StreamList } from "./list.ts";
 export { type KeptRecord, type OfflineOutbox, type OfflineOutboxOptions, offlineOutbox } from "./offline.ts";

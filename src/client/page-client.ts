@@ -10,7 +10,7 @@ import { bytes, type Codec } from "./common/codec.ts";
 import { checkOpen } from "./common/errors.ts";
 import { pause, stopMaxMs } from "./common/retry.ts";
 import { PendingWork, SharedAbort } from "./common/sharing.ts";
-import { Token, type TokenSource } from "./common/token.ts";
+import type { TokenRequest, TokenSource } from "./common/token.ts";
 import { type ListOptions, listPage, type StreamList } from "./list.ts";
 import { SharedTails } from "./read/shared-tails.ts";
 import { type StreamOptions, settingsOf } from "./settings.ts";
@@ -20,6 +20,7 @@ import { type Connection, observed } from "./transport/connection.ts";
 import { createFetchTransport } from "./transport/fetch-transport.ts";
 import { nearest, type Picker } from "./transport/picker.ts";
 import { clusterNodes, isPage, type Resolver } from "./transport/resolver.ts";
+import { Tokens } from "./transport/tokens.ts";
 
 export type Address = string | URL;
 
@@ -30,7 +31,7 @@ export type Address = string | URL;
 const outboxesMax = 1_000;
 
 export interface ConnectOptions {
-  /** An access token, a JWT, or a function that returns one. The function is called again before the token expires. */
+  /** An access token, a JWT, or a function that returns one. See `TokenSource`. */
   readonly token?: TokenSource | undefined;
   /**
    * Replaces `fetch`. Pass `http2()` from `tailrace/client/http2` for more throughput or a client certificate, or
@@ -61,7 +62,7 @@ export interface ConnectOptions {
  * bundles don't include their code.
  */
 export interface Http {
-  readonly transportTo: (address: string, token: Token | undefined) => Transport;
+  readonly transportTo: (address: string, tokens: Tokens | undefined) => Transport;
   readonly pipeline: PipelinedSender;
 }
 
@@ -69,7 +70,8 @@ export interface Http {
 export class PageClient {
   /** The services of the node, for RPCs that have no method in this class. */
   readonly services: NodeClient;
-  readonly #token: Token | undefined;
+  readonly #tokens: Tokens | undefined;
+  readonly #servicesFor: (request?: TokenRequest) => NodeClient;
   readonly #pipeline: PipelinedSender | undefined;
   readonly #tails: SharedTails | undefined;
   #connection: Connection = { state: "connecting" };
@@ -85,16 +87,16 @@ export class PageClient {
   /** @throws {TypeError} The connection would expose the token to others on the network. */
   constructor(address: Address | readonly Address[], options: ConnectOptions = {}) {
     const { http, region, resolver = clusterNodes, picker = nearest(region) } = options;
-    const token = options.token === undefined ? undefined : new Token(options.token);
-    this.#token = token;
+    const tokens = options.token === undefined ? undefined : new Tokens(options.token);
+    this.#tokens = tokens;
     this.#pipeline = options.transport === undefined ? http?.pipeline : undefined;
     const {
-      transport = (baseUrl: string) => http?.transportTo(baseUrl, token) ?? createFetchTransport({ baseUrl, token }),
+      transport = (baseUrl: string) => http?.transportTo(baseUrl, tokens) ?? createFetchTransport({ baseUrl, tokens }),
     } = options;
     const addresses = [address].flat().map(String);
     const wrong = addresses.find((each) => !isHttp(each));
     if (wrong !== undefined) throw new TypeError(`"${wrong}" is not a URL that starts with http:// or https://`);
-    const exposed = addresses.find((each) => token !== undefined && !isPrivate(each));
+    const exposed = addresses.find((each) => tokens !== undefined && !isPrivate(each));
     if (exposed !== undefined) {
       throw new TypeError(`Cannot send the token to ${exposed}: without TLS, others on the network can read it`);
     }
@@ -104,7 +106,7 @@ export class PageClient {
     const mayCall = (found: string) =>
       isHttp(found) &&
       protocols.includes(new URL(found).protocol) &&
-      (token === undefined || isPrivate(found)) &&
+      (tokens === undefined || isPrivate(found)) &&
       !(isPublicPage && isLocal(found));
     const closed = this.closed;
     const routed =
@@ -117,8 +119,11 @@ export class PageClient {
       // An error of the listener must not fail the call that has caused the change.
       if (isChange) Promise.resolve(connection).then(options.onConnection).catch(console.error);
     };
-    this.services = createClient(observed(routed, report));
-    this.#tails = isPage() ? new SharedTails(this.services) : undefined;
+    const reporting = observed(routed, report);
+    this.#servicesFor = (request) =>
+      createClient((!options.transport && tokens?.wrap(reporting, request)) || reporting);
+    this.services = this.#servicesFor();
+    this.#tails = isPage() ? new SharedTails(this.services, tokens, protocols.includes("http:")) : undefined;
   }
 
   /** Whether calls get through, judging by the latest one. */
@@ -146,6 +151,11 @@ export class PageClient {
     return await listPage(this.services, prefix, { ...options, signal }).finally(stop);
   }
 
+  /** The services, with the prefix's token for all calls. @internal */
+  protected servicesOf(prefix: string): NodeClient {
+    return this.#servicesFor({ prefix });
+  }
+
   /** @internal */
   protected contextOf(
     name: string,
@@ -153,10 +163,10 @@ export class PageClient {
   ): StreamContext<never, unknown> {
     const { codec = bytes } = options;
     if ("~standard" in codec) throw new TypeError("A validator is not a codec: pass json(validator)");
-    const [client, closed, token, tails] = [this.services, this.closed, this.#token, this.#tails];
+    const [client, closed, tokens, tails] = [this.services, this.closed, this.#tokens, this.#tails];
     const [appending, committing, pipeline] = [this.#appending, this.committing, this.#pipeline];
     const outbox = () => {
-      const kept = this.#outboxes.get(name) ?? new Outbox({ client, stream: name, closed, token, pipeline });
+      const kept = this.#outboxes.get(name) ?? new Outbox({ client, stream: name, closed, tokens, pipeline });
       this.#outboxes.set(name, kept);
       return kept;
     };
@@ -165,7 +175,7 @@ export class PageClient {
       client,
       name,
       codec,
-      token,
+      tokens,
       tails,
       settings,
       appending,

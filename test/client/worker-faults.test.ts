@@ -47,7 +47,7 @@ async function available(stream: string): Promise<number[]> {
 
 /** A client whose first response with records goes to `intercept` instead. */
 function intercepted(intercept: (signal: AbortSignal | undefined) => Promise<never>): Tailrace {
-  const real = createFetchTransport({ baseUrl: node.url, token: undefined });
+  const real = createFetchTransport({ baseUrl: node.url });
   let isFirst = true;
   const unary: Transport["unary"] = async (method, signal, ...rest) => {
     const response = await real.unary(method, signal, ...rest);

@@ -51,7 +51,7 @@ function changing(
   change: (method: string, request: object) => object | Promise<object>,
   responseFields = {},
 ): Tailrace {
-  const real = createFetchTransport({ baseUrl: node.url, token: undefined });
+  const real = createFetchTransport({ baseUrl: node.url });
   const unary: Transport["unary"] = async (method, signal, timeoutMs, header, input) => {
     const response = await real.unary(
       method,

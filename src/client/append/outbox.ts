@@ -16,7 +16,7 @@ import type { TailraceClient } from "../common/client.ts";
 import { inContext, isAboutRecords, isForgotten, RequestError, toRequestError } from "../common/errors.ts";
 import { patientTriesMax } from "../common/retry.ts";
 import { isWorkerd, nextPoll, PendingWork, SharedAbort, SharedWork } from "../common/sharing.ts";
-import type { Token } from "../common/token.ts";
+import type { Tokens } from "../transport/tokens.ts";
 import type { NewStreamSettings } from "./append.ts";
 import { appendBatch } from "./append.ts";
 import type { AppendBatch } from "./appender.ts";
@@ -73,7 +73,7 @@ export interface OutboxOptions {
   readonly stream: string;
   /** Aborts when the client is closed. Later appends are rejected. */
   readonly closed: SharedAbort;
-  readonly token: Token | undefined;
+  readonly tokens: Tokens | undefined;
   readonly pipeline: PipelinedSender | undefined;
 }
 
@@ -307,7 +307,7 @@ export class Outbox {
 
   /** Never rejects. */
   async #sendPipelined(pipeline: PipelinedSender, producer: PooledProducer, abandoned: AbortSignal): Promise<void> {
-    const { client, stream, token } = this.#options;
+    const { client, stream, tokens } = this.#options;
     const queue: AppendQueue<Waiting> = {
       bytes: () => this.#waitingBytes,
       take: () => this.#takeBatch(),
@@ -324,7 +324,7 @@ export class Outbox {
       streamId: this.#waiting[0]?.streamId,
       triesMax: patientTriesMax,
       // Without a token, assume that the credential is renewable: the transport may reload a client certificate.
-      renewsCredential: () => token?.isRenewable ?? true,
+      renewsCredential: () => tokens?.for({ stream }).isRenewable ?? true,
     });
     if (failure === undefined) return;
     const { error, batches } = failure;

@@ -82,3 +82,21 @@ function stream(transport: Transport, method: DescMethodStreaming, input: Messag
 export async function* once<T>(message: T): AsyncGenerator<T, void> {
   yield message;
 }
+
+/**
+ * Returns an iterable that yields `first`, then the results of `rest`. It is not a generator, because a generator can't
+ * be closed while it waits for the next request.
+ */
+export function resumed<T>(first: Promise<IteratorResult<T>>, rest: AsyncIterator<T>): AsyncIterable<T> {
+  let next: (() => Promise<IteratorResult<T>>) | undefined = () => first;
+  const iterator: AsyncIterator<T> = {
+    next() {
+      const take = next ?? (() => rest.next());
+      next = undefined;
+      return take();
+    },
+    return: async () => (await rest.return?.()) ?? { done: true, value: undefined },
+    throw: async (error) => (await rest.throw?.(error)) ?? { done: true, value: undefined },
+  };
+  return { [Symbol.asyncIterator]: () => iterator };
+}

@@ -8,9 +8,16 @@ import { SharedWork } from "./sharing.ts";
 
 /**
  * A token, or a function that returns one. The function is called again before a JWT expires, and when a node rejects a
- * token.
+ * token or denies a call.
  */
-export type TokenSource = string | (() => string | Promise<string>);
+export type TokenSource = string | ((request: TokenRequest) => string | Promise<string>);
+
+/** The call that needs a token. Both fields are absent if it concerns no stream. */
+export interface TokenRequest {
+  readonly stream?: string;
+  /** The prefix to list or follow. */
+  readonly prefix?: string;
+}
 
 /**
  * A JWT is renewed this long before it expires, or after four fifths of its lifetime if that is later. The margin
@@ -32,6 +39,7 @@ export class Token {
   #isExhausted = false;
   #asking: SharedWork<string> | undefined;
   #askedAtMs = 0;
+  #askedFor: TokenRequest = {};
 
   constructor(source: TokenSource) {
     this.#source = source;
@@ -45,15 +53,21 @@ export class Token {
     return typeof this.#source === "function" && !this.#isExhausted;
   }
 
+  /** Whether the function may return a token that serves only the request that it was given. */
+  get mayBeNarrow(): boolean {
+    return this.#source.length > 0 || "tailrace_scope" in claimsOf(this.#text ?? "");
+  }
+
   /** The token for a new call. Concurrent calls share one call of the token function. */
-  async forCall(): Promise<string> {
+  async forCall(request: TokenRequest = {}): Promise<string> {
     const [nowMs, text] = [Date.now(), this.#text];
     const isGood = text !== undefined && text !== this.#rejected;
     if (isGood && nowMs < this.#renewAtMs) return text;
     let own: Promise<string> | undefined;
     if (this.#asking === undefined || this.#asking.isLost || nowMs > this.#askedAtMs + askMaxMs) {
       this.#askedAtMs = nowMs;
-      own = this.#ask().finally(() => {
+      this.#askedFor = request;
+      own = this.#ask(request).finally(() => {
         if (this.#asking === asking) this.#asking = undefined;
       });
       own.catch(() => {});
@@ -63,9 +77,12 @@ export class Token {
     // If the old token is still valid, don't wait for the new one.
     if (isGood && expiryMs(text) > nowMs) return text;
     if (own !== undefined) return await own;
+    // The function may refuse a token for one stream, and give one for another.
+    const isSameRequest = this.#askedFor.stream === request.stream || !this.mayBeNarrow;
     const outcome = await this.#asking.outcome();
-    if (outcome?.status === "rejected") throw outcome.reason;
-    return outcome?.value ?? (await this.forCall());
+    if (outcome?.status === "fulfilled") return outcome.value;
+    if (outcome !== undefined && isSameRequest) throw outcome.reason;
+    return await this.forCall(request);
   }
 
   /** Records that a node has rejected this token. */
@@ -73,11 +90,11 @@ export class Token {
     this.#rejected = token;
   }
 
-  async #ask(): Promise<string> {
+  async #ask(request: TokenRequest): Promise<string> {
     const before = this.#text;
     let token: string;
     try {
-      token = typeof this.#source === "function" ? await this.#source() : this.#source;
+      token = typeof this.#source === "function" ? await this.#source(request) : this.#source;
       if (typeof token !== "string") throw new TypeError(`it returned type ${typeof token}`);
     } catch (error) {
       if (!before || before === this.#rejected || expiryMs(before) <= Date.now()) throw failureOf(error);
@@ -105,11 +122,16 @@ function renewalMs(token: string, nowMs: number): number {
 
 /** When a JWT expires. Infinity for other tokens. */
 function expiryMs(token: string): number {
+  const { exp } = claimsOf(token);
+  return typeof exp === "number" ? exp * 1_000 : Number.POSITIVE_INFINITY;
+}
+
+/** Empty unless the token is a JWT. */
+function claimsOf(token: string): Record<string, unknown> {
   const [, claims = ""] = token.split(".");
   try {
-    const { exp } = JSON.parse(atob(claims.replaceAll("-", "+").replaceAll("_", "/")));
-    return typeof exp === "number" ? exp * 1_000 : Number.POSITIVE_INFINITY;
+    return Object(JSON.parse(atob(claims.replaceAll("-", "+").replaceAll("_", "/"))));
   } catch {
-    return Number.POSITIVE_INFINITY;
+    return {};
   }
 }

@@ -80,12 +80,17 @@ export async function* followParts(client: TailraceClient, options: FollowOption
   let wasLost = false;
   /** The current call is a one-time retry with a newer credential or on another node. */
   let isRepeated = false;
+  /** A tail was denied, and no record has arrived since. */
+  let wasDenied = false;
   while (!signal.aborted) {
+    let hasRead = false;
     try {
       for await (const part of partsOfConnection(client, options, position, signal)) {
         if (failedTries > 0) options.onReconnected?.(part.startOffset);
         failedTries = 0;
         isRepeated = false;
+        hasRead = true;
+        wasDenied &&= part.batches.length === 0;
         yield part;
       }
       return;
@@ -99,6 +104,11 @@ export async function* followParts(client: TailraceClient, options: FollowOption
       if (position.streamId !== undefined && !isRepeated && (isRenewable || isCopyFailure(failure))) {
         isRepeated = true;
         if (!isRenewable) await pause(backoffMs(0), signal);
+        continue;
+      }
+      if (failure.reason === "DENIED" && hasRead && !wasDenied && options.hasNewCredential?.()) {
+        // The next read gets a new token if it is denied too.
+        wasDenied = true;
         continue;
       }
       if (wasLost && hasTooManyOpen(failure)) {

@@ -3,6 +3,7 @@
  * - When a reader joins or leaves, the call is replaced by one that continues after the frames received so far.
  * - A failure that concerns one stream ends only its reader.
  * - A slow reader doesn't hold up the others: it leaves the call until it has processed its frames.
+ * - Streams with different tokens need separate calls. If there are too many, the calls take turns.
  * @module
  */
 import { Waker } from "../../base/waker.ts";
@@ -10,6 +11,7 @@ import type { TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { toRequestError } from "../common/errors.ts";
 import { pause } from "../common/retry.ts";
+import type { Tokens } from "../transport/tokens.ts";
 import { openTail, type TailPosition } from "./follower.ts";
 import { recordsOf } from "./reader.ts";
 import { TailPacker } from "./tail-packer.ts";
@@ -19,6 +21,8 @@ interface Reader {
   position: TailPosition;
   readonly frames: TailResponse[];
   bytes: number;
+  /** When a call for this reader was last opened. */
+  openedAtMs: number;
   readonly waker: Waker;
   /** Defined when no more frames will arrive. */
   end?: { readonly error?: unknown };
@@ -32,9 +36,13 @@ const frameOverheadBytes = 256;
 const callMinMs = 100;
 /** The same, counted from the start of a call that has delivered no frame. */
 const firstFrameMaxMs = 3_000;
+/** Limits on the tokens with open calls. Without TLS, browsers use HTTP/1.1, and other requests need connections too. */
+const tokensMax = { http1: 4, http2: 64 };
 
 export class SharedTails {
   readonly #client: TailraceClient;
+  readonly #tokens: Tokens | undefined;
+  readonly #tokensMax: number;
   readonly #readers = new Set<Reader>();
   readonly #packer = new TailPacker();
   #calls = new AbortController();
@@ -42,13 +50,15 @@ export class SharedTails {
   #replaceable: Promise<unknown> = Promise.resolve();
   #isOutdated = false;
 
-  constructor(client: TailraceClient) {
+  constructor(client: TailraceClient, tokens?: Tokens, isHttp1 = false) {
+    this.#tokens = tokens;
+    this.#tokensMax = isHttp1 ? tokensMax.http1 : tokensMax.http2;
     this.#client = client;
   }
 
   /** Yields the frames of one stream, as its own call would. */
   async *tail(position: TailPosition, signal: AbortSignal): AsyncGenerator<TailResponse, void> {
-    const reader: Reader = { position, frames: [], bytes: 0, waker: new Waker() };
+    const reader: Reader = { position, frames: [], bytes: 0, openedAtMs: 0, waker: new Waker() };
     signal.addEventListener("abort", reader.waker.wake);
     try {
       for (;;) {
@@ -79,21 +89,38 @@ export class SharedTails {
       this.#calls.abort(why);
       this.#calls = new AbortController();
       const { signal } = this.#calls;
+      const groups = this.#byToken();
+      const served = groups.slice(0, this.#tokensMax);
+      for (const reader of served.flat()) reader.openedAtMs = Date.now();
+      const calls = served.flatMap((readers) => this.#plan(readers));
       this.#replaceable = Promise.all(
-        this.#plan().map(async (streams) => {
+        calls.map(async (streams) => {
           const begun = new AbortController();
           void this.#receive(streams, signal, begun);
           await pause(firstFrameMaxMs, begun.signal);
           await pause(callMinMs);
         }),
       );
+      if (served.length < groups.length) this.#reopen();
     });
   }
 
+  /** The readers of each token. Those that have waited longest for a call come first. */
+  #byToken(): Reader[][] {
+    const groups = new Map<unknown, Reader[]>();
+    for (const reader of [...this.#readers].sort((a, b) => a.openedAtMs - b.openedAtMs)) {
+      const token = this.#tokens?.for(reader.position);
+      const group = groups.get(token) ?? [];
+      group.push(reader);
+      groups.set(token, group);
+    }
+    return [...groups.values()];
+  }
+
   /** For each call, for each of its streams, the readers. The first reader of a stream is the furthest behind. */
-  #plan(): Reader[][][] {
+  #plan(readers: Reader[]): Reader[][][] {
     const streams: Record<string, { stream: string; readers: Reader[] }> = {};
-    for (const reader of [...this.#readers].sort((a, b) => a.position.next - b.position.next)) {
+    for (const reader of readers.sort((a, b) => a.position.next - b.position.next)) {
       const { stream, streamId } = reader.position;
       const key = `${streamId} ${stream}`;
       streams[key] ??= { stream, readers: [] };

@@ -10,7 +10,7 @@ import type { Codec } from "../common/codec.ts";
 import { checkOpen, isTokenFailure, type RequestError, toRequestError } from "../common/errors.ts";
 import { backoffMs, pause } from "../common/retry.ts";
 import type { PendingWork, SharedAbort } from "../common/sharing.ts";
-import type { Token } from "../common/token.ts";
+import type { Tokens } from "../transport/tokens.ts";
 import { Committer, Cursor } from "./cursor.ts";
 import { followParts } from "./follower.ts";
 import { atOffset, type ReadPart, readParts, type StartPosition } from "./reader.ts";
@@ -58,7 +58,7 @@ export interface ReadContext<Out> {
   readonly client: NodeClient;
   readonly name: string;
   readonly codec: Codec<never, Out>;
-  readonly token: Token | undefined;
+  readonly tokens: Tokens | undefined;
   /** Defined in pages. */
   readonly tails: SharedTails | undefined;
   /** Cursors with uncommitted progress. Closing the client commits that progress. */
@@ -150,14 +150,14 @@ export async function waitForStream({ client, name }: ReadContext<unknown>, sign
 }
 
 async function* partsOf(
-  { client, name, token, tails }: ReadContext<unknown>,
+  { client, name, tokens, tails }: ReadContext<unknown>,
   first: ReadStart,
   options: StreamReadOptions,
   callerSignal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
   const { linearizable, after, ifDeleted, limit, onCaughtUp } = options;
   // Without a token, assume that there is a new credential: the transport may have reloaded a client certificate.
-  const hasNewCredential = () => token?.isRenewable ?? true;
+  const hasNewCredential = () => tokens?.for({ stream: name }).isRenewable ?? true;
   let isStale = false;
   const onStaleness = (why: RequestError | undefined) => {
     // An error of the listener must not pass for a failure of the call.

@@ -22,7 +22,7 @@ import {
   type TailRequest,
   type TailResponse,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { createClient, once, type TailraceClient } from "../common/client.ts";
+import { createClient, once, resumed, type TailraceClient } from "../common/client.ts";
 import { isCopyFailure, type RequestError, stalenessOf, toRequestError } from "../common/errors.ts";
 import { pause, stallMinMs, unref } from "../common/retry.ts";
 import { isWorkerd, type SharedAbort } from "../common/sharing.ts";
@@ -548,24 +548,6 @@ function withFields<Message>(input: Message, fields: object): Message {
   // Drop `$typeName`, so that the copy is treated as an initializer and not as a complete message.
   const { $typeName: _, ...others } = input as { $typeName?: string };
   return { ...others, ...fields } as Message;
-}
-
-/**
- * Returns an iterable that yields `first`, then the results of `rest`. It is not a generator, because a generator can't
- * be closed while it waits for the next request.
- */
-function resumed<T>(first: Promise<IteratorResult<T>>, rest: AsyncIterator<T>): AsyncIterable<T> {
-  let next: (() => Promise<IteratorResult<T>>) | undefined = () => first;
-  const iterator: AsyncIterator<T> = {
-    next() {
-      const take = next ?? (() => rest.next());
-      next = undefined;
-      return take();
-    },
-    return: async () => (await rest.return?.()) ?? { done: true, value: undefined },
-    throw: async (error) => (await rest.throw?.(error)) ?? { done: true, value: undefined },
-  };
-  return { [Symbol.asyncIterator]: () => iterator };
 }
 
 async function* watched<T>(

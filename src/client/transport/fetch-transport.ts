@@ -24,11 +24,12 @@ import { isWorkerd } from "../common/sharing.ts";
 import type { Token } from "../common/token.ts";
 import { isPage } from "./resolver.ts";
 import { pastStaleConnections } from "./stale-connections.ts";
+import type { Tokens } from "./tokens.ts";
 
 export interface FetchTransportOptions {
   /** Address of a node or load balancer, including any path prefix. */
   readonly baseUrl: string;
-  readonly token?: Token | undefined;
+  readonly tokens?: Tokens | undefined;
   /** Used instead of `fetch`. */
   readonly post?: Post | undefined;
 }
@@ -67,19 +68,21 @@ interface FetchCall {
   readonly bearer: string | undefined;
 }
 
-export function createFetchTransport({ baseUrl, token, post = postByFetch }: FetchTransportOptions): Transport {
+export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: FetchTransportOptions): Transport {
   const base = baseUrl.replace(/\/+$/, "");
   const urlOf = (method: DescMethodUnary | DescMethodStreaming) => `${base}/${method.parent.typeName}/${method.name}`;
   // Browsers and workerd look after their connections while a script is idle.
   const mayBeStale = post === postByFetch && !isPage() && !isWorkerd;
   return {
-    async unary(method, signal, timeoutMs, header, input) {
+    async unary(method, signal, timeoutMs, header, input, context) {
+      const chosen = tokens?.of(context);
+      const token = chosen?.token;
       const body = joinBytes(serialized(method.input, input));
       const call = { url: urlOf(method), type: "application/proto", body, header, timeoutMs };
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
         const send = async () => {
-          const bearer = await token?.forCall();
+          const bearer = await chosen?.bearer();
           const exchange = async (signal: AbortSignal) => {
             const response = await open({ ...call, signal, bearer }, post, token);
             return { headers: response.headers, bytes: await bytesOf(response) };
@@ -97,14 +100,16 @@ export function createFetchTransport({ baseUrl, token, post = postByFetch }: Fet
       });
     },
 
-    async stream(method, signal, timeoutMs, header, input) {
+    async stream(method, signal, timeoutMs, header, input, context) {
+      const chosen = tokens?.of(context);
+      const token = chosen?.token;
       const requests = enveloped(method.input, input);
       const body = method.methodKind === "server_streaming" ? await joined(requests) : requests;
       const call = { url: urlOf(method), type: streamType, body, header, timeoutMs };
       const trailer = new Headers();
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
-        const bearer = await token?.forCall();
+        const bearer = await chosen?.bearer();
         const response = await open({ ...call, signal: limit.signal, bearer }, post, token);
         const rejected = () => bearer !== undefined && token?.reject(bearer);
         const message = messagesOf(method.output, response, { trailer, limit, rejected });

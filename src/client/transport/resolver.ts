@@ -2,6 +2,7 @@
  * Finds the nodes of a cluster.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import {
   type GetServersResponse,
   type Server,
@@ -10,7 +11,7 @@ import {
   type WatchServersResponse,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import type { TailraceClient } from "../common/client.ts";
+import type { NodeClient, TailraceClient } from "../common/client.ts";
 import { toRequestError } from "../common/errors.ts";
 import { Watchdog } from "../common/retry.ts";
 
@@ -48,6 +49,7 @@ const namesMax = 100;
 
 /** Asks a node for the list of the cluster's nodes, then watches that list for changes. */
 export const clusterNodes: Resolver = async function* (client, signal) {
+  if (await wouldBeDenied(client, signal, checkMaxMs)) return yield [];
   const first = await client.cluster.getServers({ namesMax }, { signal, timeoutMs: checkMaxMs });
   yield nodesIn(first);
   // Don't watch in a browser: browsers allow only a few HTTP/1.1 connections per server, and the page's readers may
@@ -75,6 +77,7 @@ export async function identityAt(
   timeoutMs: number,
 ): Promise<string | undefined> {
   try {
+    if (await wouldBeDenied(client, signal, timeoutMs)) return "";
     const { cluster, servers } = await client.cluster.getServers({ namesMax: 1 }, { signal, timeoutMs });
     return identityOf(cluster?.id, servers.find(({ isSelf }) => isSelf)?.id);
   } catch (error) {
@@ -82,6 +85,23 @@ export async function identityAt(
     if (failure.detail?.reason === Reason.NOT_READY) return undefined;
     if (failure.detail !== undefined) return "";
     throw failure;
+  }
+}
+
+/** Whether a page may not list the nodes. It asks first, because browsers log each denied request as an error. */
+async function wouldBeDenied(
+  { access }: Partial<NodeClient>,
+  signal: AbortSignal,
+  timeoutMs: number,
+): Promise<boolean> {
+  if (!isPage() || access === undefined) return false;
+  try {
+    const { permissions } = await access.getCaller({}, { signal, timeoutMs });
+    return !permissions.some(({ operation }) => operation === "observe");
+  } catch (error) {
+    // An older node, or a proxy that doesn't forward this call.
+    if (toRequestError(error, signal).code === Code.Unimplemented) return false;
+    throw error;
   }
 }
 

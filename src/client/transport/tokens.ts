@@ -1,0 +1,150 @@
+/**
+ * Chooses the token for each call. Calls share one token, until a node denies one of them. That call's stream then gets
+ * a token of its own, so that tokens with narrow scopes don't displace each other.
+ * @module
+ */
+import type { DescMethod } from "@bufbuild/protobuf";
+import { type ContextValues, createContextValues, type Transport } from "@connectrpc/connect";
+import { RecentValues } from "../../base/recent-values.ts";
+import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import { once, resumed } from "../common/client.ts";
+import { toRequestError } from "../common/errors.ts";
+import { Token, type TokenRequest, type TokenSource } from "../common/token.ts";
+
+/** Limit on the streams and prefixes with a token of their own. An evicted token costs one more denial. */
+const tokensMax = 2_000;
+
+/** The token of one call. */
+export interface CallToken {
+  readonly token: Token;
+  bearer(): Promise<string>;
+}
+
+/** The fields by which requests name their streams. */
+interface Named {
+  readonly stream?: string;
+  readonly name?: string;
+  readonly prefix?: string;
+  readonly streams?: readonly Named[];
+}
+
+export class Tokens {
+  readonly #source: TokenSource;
+  readonly #shared: Token;
+  readonly #own = new RecentValues<Token | undefined>(tokensMax);
+  readonly #calls = new WeakMap<ContextValues, CallToken>();
+  /** The latest call that got a token. Discovery borrows it, so that it needs none of its own. */
+  #latest: CallToken | undefined;
+
+  constructor(source: TokenSource) {
+    this.#source = source;
+    this.#shared = new Token(source);
+  }
+
+  /** The token for the next call that concerns a stream or prefix. */
+  for(request: TokenRequest): Token {
+    const own = this.#own.get(keyOf(request));
+    if (own !== undefined) return own;
+    // A listing is never denied: it would silently leave out the streams that the shared token doesn't cover.
+    return request.prefix !== undefined && this.#shared.mayBeNarrow ? this.#add(request) : this.#shared;
+  }
+
+  /** For the transport to a node: the token that `wrap` has chosen for a call. */
+  of(context: ContextValues | undefined): CallToken {
+    const token = this.#shared;
+    return (context && this.#calls.get(context)) ?? this.#latest ?? { token, bearer: () => token.forCall() };
+  }
+
+  /**
+   * Returns a transport that chooses each call's token, and repeats a denied call once with a new one.
+   * @param fixed Applies to all calls, whichever streams they name.
+   */
+  wrap(transport: Transport, fixed?: TokenRequest): Transport {
+    if (typeof this.#source !== "function") return transport;
+    return {
+      unary: (method, signal, timeoutMs, header, input) => {
+        const { response, again } = this.#call(fixed ?? requestOf(method, input), (context) =>
+          transport.unary(method, signal, timeoutMs, header, input, context),
+        );
+        return response.catch(again);
+      },
+      stream: async (method, signal, timeoutMs, header, input) => {
+        const requests = input[Symbol.asyncIterator]();
+        const first = requests.next();
+        const { value = {} } = await first;
+        const hasOneRequest = method.methodKind === "server_streaming";
+        const { response, again } = this.#call(fixed ?? requestOf(method, value), (context) => {
+          const messages = hasOneRequest ? once(value) : resumed(first, requests);
+          return transport.stream(method, signal, timeoutMs, header, messages, context);
+        });
+        // After a denial, pipelined appends and the readers of a shared tail continue with calls of their own.
+        if (!hasOneRequest || (!fixed && value.streams?.length > 1)) return await response;
+        const opened = await response.catch(again);
+        async function* messages() {
+          let hasBegun = false;
+          try {
+            for await (const message of opened.message) {
+              hasBegun = true;
+              yield message;
+            }
+          } catch (error) {
+            if (hasBegun) throw error;
+            yield* (await again(error)).message;
+          }
+        }
+        return { ...opened, message: messages() };
+      },
+    };
+  }
+
+  /** Sends a call. `again` repeats it after its first denial, and rethrows any other error. */
+  #call<T>(request: TokenRequest, send: (context: ContextValues) => Promise<T>) {
+    const used = this.for(request);
+    let sent: string | undefined;
+    let isRepeated = false;
+    const sendWith = (token: Token, bearer: () => Promise<string>) => {
+      const context = createContextValues();
+      const borrowed = { token, bearer: () => token.forCall(request) };
+      this.#latest ??= borrowed;
+      const noted = (text: string) => {
+        [sent, this.#latest] = [text, borrowed];
+        return text;
+      };
+      this.#calls.set(context, { token, bearer: () => bearer().then(noted) });
+      return send(context);
+    };
+    const again = (error: unknown) => {
+      const { reason, detail } = toRequestError(error);
+      if (isRepeated || reason !== "DENIED" || detail?.fate === Fate.UNKNOWN) throw error;
+      isRepeated = true;
+      const denied = sent;
+      // Calls that are denied together share one new token.
+      const token = this.for(request) === used ? this.#add(request) : this.for(request);
+      return sendWith(token, async () => {
+        const text = await token.forCall(request).catch(() => undefined);
+        if (text !== undefined && text !== denied) return text;
+        // There is no better token, and the old one may still allow other operations.
+        this.#own.set(keyOf(request), used === this.#shared ? undefined : used);
+        throw error;
+      });
+    };
+    return { response: sendWith(used, () => used.forCall(request)), again };
+  }
+
+  #add(request: TokenRequest): Token {
+    const token = new Token(this.#source);
+    this.#own.set(keyOf(request), token);
+    return token;
+  }
+}
+
+function keyOf({ stream = "", prefix }: TokenRequest): string {
+  return prefix === undefined ? stream : `${prefix}*`;
+}
+
+function requestOf(method: DescMethod, input: object): TokenRequest {
+  const { streams, name, prefix = "", stream = streams?.[0]?.stream }: Named = input;
+  if (method.input.field["prefix"]) return { prefix };
+  const named = method.parent.name === "StreamService" ? name : stream;
+  return named ? { stream: named } : {};
+}

@@ -1,0 +1,138 @@
+/** Token functions that return a token for just the stream or prefix that they are told, on `tailrace dev --auth`. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { after, before, test } from "node:test";
+import { grpc } from "../../src/client/grpc.ts";
+import { http2 } from "../../src/client/http2.ts";
+import * as library from "../../src/client/index.ts";
+import { ifChromium, startPages } from "../browser/support/pages.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { type DevCluster, startDev } from "../support/dev-cluster.ts";
+import { until } from "../support/until.ts";
+
+const { connect, signToken, text } = library;
+const timeout = 120_000;
+const data = temporaryFolder();
+const file = (name: string) => fs.readFileSync(path.join(data, name), "utf8");
+let dev: DevCluster;
+const start = async () => {
+  const serveFlags = ["--jwt-audiences=other", "--cors-origins", "*"];
+  dev = await startDev({ nodes: 1, data, auth: true, serveFlags });
+};
+before(start, { timeout });
+after(() => dev.end("SIGINT"));
+
+const asApp = () => connect(dev.urls, { token: () => signToken({ key: file("keys/service.key"), subject: "app" }) });
+
+function narrowTokens(subject: string, lifetimeMs?: number) {
+  const asked: string[] = [];
+  const token = ({ stream, prefix }: library.TokenRequest) => {
+    const pattern = stream ?? `${prefix}*`;
+    asked.push(pattern);
+    if (pattern.endsWith("refused")) throw new Error("not yours");
+    const scope = [{ allow: ["view", "append", "create"], patterns: [pattern] }] as const;
+    return signToken({ key: file("keys/backend.key"), subject, scope, lifetimeMs });
+  };
+  return { asked, token };
+}
+
+for (const [user, http] of Object.entries({ fetch: undefined, http2: http2(), grpc: grpc() })) {
+  test(`${user}: each stream and prefix costs one token, whatever the call`, { timeout }, async () => {
+    const { asked, token } = narrowTokens(user);
+    await using tailrace = connect(dev.urls, { token, http });
+    await using app = asApp();
+    const prefix = `users/${user}/`;
+    const own = (name: string) => tailrace.stream(prefix + name, { codec: text });
+    for (const name of "cd") await app.stream(prefix + name, { codec: text }).append(name);
+    for (const name of "abab") await own(name).append(name);
+    for await (const { value } of own("c").read()) assert.equal(value, "c");
+    const streams = [{ stream: `${prefix}d`, start: { at: library.atOffset(0) } }];
+    for await (const _ of tailrace.services.log.tail({ streams })) break;
+    // Enough to open a pipeline.
+    await Promise.all(Array.from({ length: 6 }, () => own("e").append("x".repeat(400_000))));
+    assert.equal((await own("e").append("last")).nextOffset, 7);
+    assert.equal((await tailrace.services.streams.listStreams({ prefix })).streams.length, 5);
+    const followed = new Set<string>();
+    for await (const { stream } of tailrace.follow(prefix, { from: "earliest" }))
+      if (followed.add(stream).size === 5) break;
+    assert.deepEqual(
+      asked,
+      [..."abcde*"].map((name) => prefix + name),
+    );
+  });
+}
+
+test("a denial stands after one more token, and leaves other streams alone", { timeout }, async () => {
+  const { asked, token } = narrowTokens("ana");
+  await using tailrace = connect(dev.urls, { token });
+  const append = (name: string) => tailrace.stream(`users/${name}`, { codec: text }).append("x");
+  await Promise.all([assert.rejects(append("ana/refused"), /not yours/), append("ana/a")]);
+  asked.length = 0;
+  await assert.rejects(append("bob/a"), { reason: "DENIED" });
+  await assert.rejects(append("ana/refused"), { reason: "DENIED" });
+  await assert.rejects(tailrace.stream("users/bob/b").read({ follow: true }).next(), { reason: "DENIED" });
+  await append("ana/a");
+  assert.deepEqual(asked, ["users/bob/a", "users/ana/refused", "users/bob/b"]);
+});
+
+test("a page follows more answers than it has connections, through renewals", { timeout, ...ifChromium }, async () => {
+  await using app = asApp();
+  const names = Array.from({ length: 10 }, (_, at) => `users/page/${at}`);
+  const write = (word: string, close = false) =>
+    Promise.all(names.map((name) => app.stream(name, { codec: text }).append(word, { close })));
+  await write("a");
+  const { asked, token } = narrowTokens("page", 2_000);
+  const pages = await startPages();
+  try {
+    const page = await pages.open();
+    const failed: string[] = [];
+    page.on("response", (response) => response.ok() || failed.push(path.basename(response.url())));
+    await page.exposeFunction("token", token);
+    const reading = page.evaluate(
+      ({ urls, names }) => {
+        const { connect, text }: typeof library = Reflect.get(globalThis, "tailrace");
+        const tailrace = connect(urls, { token: Reflect.get(globalThis, "token") });
+        const follow = async (name: string) => {
+          let words = "";
+          for await (const { value } of tailrace.stream(name, { codec: text }).read({ follow: true })) words += value;
+          return words;
+        };
+        return Promise.all(names.map(follow));
+      },
+      { urls: dev.urls, names },
+    );
+    await write("b");
+    await until(() => names.every((name) => asked.filter((each) => each === name).length >= 3));
+    await write("c", true);
+    assert.deepEqual(
+      await reading,
+      names.map(() => "abc"),
+    );
+    assert.deepEqual(new Set(asked), new Set(names));
+    // Discovery causes no error, and only the first read of each further answer does.
+    assert.deepEqual(
+      failed,
+      names.slice(1).map(() => "Read"),
+    );
+  } finally {
+    await pages.close();
+  }
+});
+
+test("no user is a service, and a restart keeps the keys and the developer's policy", { timeout }, async () => {
+  const key = file("keys/backend.key");
+  const getPolicy = async (token?: string) => (await connect(dev.urls, { token }).services.access.getPolicy({})).policy;
+  await assert.rejects(getPolicy(), { reason: "UNAUTHENTICATED" });
+  await assert.rejects(getPolicy(await signToken({ key, subject: "admin", audience: "other" })), { reason: "DENIED" });
+  await assert.rejects(getPolicy(await signToken({ key, subject: "admin", issuer: "service" })), {
+    reason: "UNAUTHENTICATED",
+  });
+  const token = file("admin.token").trim();
+  const { json, version } = (await getPolicy(token)) ?? assert.fail();
+  const change = { policy: json.replace("users/", "people/"), expectedVersion: version };
+  const { policy } = await connect(dev.urls, { token }).services.access.setPolicy(change);
+  await dev.end("SIGINT");
+  await start();
+  assert.deepEqual([await getPolicy(token), file("keys/backend.key")], [policy, key]);
+});

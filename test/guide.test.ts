@@ -80,6 +80,17 @@ describe("a reader of the guide", () => {
     assert.equal(await running.end("SIGINT"), 0);
   });
 
+  test("gives users their own streams", options, async () => {
+    const page = "guide/users.md";
+    running = await reader.dev(page);
+    await reader.follow(page);
+    for (const issuer of ["", " --issuer"]) shell.run(page, `tailrace keys create${issuer}`);
+    for (const rule of ["'jwt:backend:*' view ", "jwt:service", "'jwt:https"])
+      shell.run(page, `tailrace acl allow ${rule}`);
+    delete shell.env["TAILRACE_TOKEN_FILE"];
+    assert.equal(await running.end("SIGINT"), 0);
+  });
+
   test("secures a cluster", options, async () => {
     await reader.follow("guide/security.md", "Start a secured cluster");
     running = await reader.dev("guide/security.md");
@@ -121,9 +132,6 @@ describe("a reader of the guide", () => {
     const curl = shell.command(page, "curl -H", { "https://NAME.fly.dev": reader.adapted("http://127.0.0.1:8400") });
     assert.ok(shell.sh(`${token}; ${curl}`).includes(btoa("hello")));
     assert.equal(shell.run(page, "tailrace read"), "hello\n");
-    shell.sh("rm certs/client-app.*");
-    shell.run(page, "tailrace certs issue client app");
-    shell.run(page, "tailrace acl allow cert:app");
     assert.equal(await running.end("SIGINT"), 0);
     shell.sh("rm -r certs");
     shell.run(page, "tailrace certs init");

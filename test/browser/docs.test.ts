@@ -91,12 +91,9 @@ describe("the web application of the guide", ifChromium, () => {
     await untilShown((shown) => shown.endsWith("The writer may have stopped."));
   });
 
-  test("moves to the secured cluster", { timeout }, async () => {
+  test("moves to a cluster with users", { timeout }, async () => {
     await nodes.end("SIGINT");
-    await reader.follow("guide/security.md", "Start a secured cluster");
-    nodes = await reader.dev("guide/security.md");
-    await reader.follow("guide/security.md", "Call it as the administrator");
-    await reader.follow("guide/security.md", "Let a backend in");
+    nodes = await reader.dev(withTokens);
     await startBackend(withTokens);
   });
 
@@ -107,8 +104,11 @@ describe("the web application of the guide", ifChromium, () => {
     await untilShown((shown) => shown === answer);
   });
 
-  test("gives no token for a pattern", { timeout }, async () => {
-    assert.equal((await fetch(`${url}answers/*/token`, { method: "POST" })).status, 404);
+  test("lists the user's answers, and logs no error", { timeout }, async () => {
+    const logged: string[] = [];
+    page.on("console", (message) => logged.push(message.text()));
+    const name = await openAnswer();
+    assert.match(logged.join("\n"), new RegExp(`^My answers: users/alice_40example_2Ecom/${name} \\S+$`));
   });
 
   test("shows an answer once, although a node is killed", { timeout }, async () => {
@@ -117,18 +117,21 @@ describe("the web application of the guide", ifChromium, () => {
     await untilShown((shown) => shown === answer);
   });
 
-  test("runs as the bundles for Fly.io, with its certificates in variables", { timeout }, async () => {
-    const fly = "guide/fly.md";
-    const source = shell.read("server.ts");
-    shell.write(
-      "server.ts",
-      source.replace(/const file = .*/, () => shell.command(fly, "const file = ")),
-    );
-    for (const program of ["server", "page"]) shell.run(fly, `npx bun build ${program}.ts`);
-    const [loop = ""] = /for file in ca.crt client-app.*?done/s.exec(read(`docs/${fly}`)) ?? [];
-    const backend = shell.spawn(
-      `env -C web ${shell.sh(loop).replaceAll("\n", " ")} ${shellWord(process.execPath)} server.js`,
-    );
+  test("moves to the secured cluster, with its keys in variables", { timeout }, async () => {
+    await nodes.end("SIGINT");
+    for (const issuer of ["", " --issuer"]) shell.run(withTokens, `tailrace keys create${issuer}`);
+    await reader.follow("guide/security.md", "Start a secured cluster");
+    nodes = await reader.dev("guide/security.md", shell.command(withTokens, "--jwt-issuer-keys"));
+    await reader.follow("guide/security.md", "Call it as the administrator");
+    for (const rule of ["'jwt:backend:*' view ", "jwt:service"]) shell.run(withTokens, `tailrace acl allow ${rule}`);
+    shell.env["BACKEND_KEY"] = shell.read("keys/backend.key");
+    shell.env["SERVICE_KEY"] = shell.read("keys/service.key");
+    await startBackend(withTokens);
+  });
+
+  test("runs as the bundles for Fly.io", { timeout }, async () => {
+    for (const program of ["server", "page"]) shell.run("guide/fly.md", `npx bun build ${program}.ts`);
+    const backend = shell.spawn(`env -C web ${shellWord(process.execPath)} server.js`);
     await page.goto(await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]));
     await untilShown((shown) => shown === answer);
   });

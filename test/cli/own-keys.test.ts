@@ -1,14 +1,15 @@
 /** `tailrace keys`, and `signToken` with its keys. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { runCli } from "../support/cli.ts";
 import { startNode } from "../support/node-process.ts";
+import { hasDeno } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
-import { bundleWorker } from "../support/workerd.ts";
+import { bundleWorker, startWorker } from "../support/workerd.ts";
 import { temporaryFolder } from "./support.ts";
 
 test("a node with the printed flags accepts a key's tokens until the key is removed", {
@@ -42,9 +43,16 @@ test("a node with the printed flags accepts a key's tokens until the key is remo
   const source = path.join(folder, "worker.ts");
   const client = JSON.stringify(fileURLToPath(new URL("../../src/client/index.ts", import.meta.url)));
   const signing = `signToken({ key: ${fs.readFileSync(second, "utf8")}, subject: "alice", scope: [] })`;
-  fs.writeFileSync(source, `import { signToken } from ${client};\nconsole.log(await ${signing});`);
-  const input = bundleWorker(pathToFileURL(source));
-  assert.ok(await isKnown(execFileSync("node", ["--input-type=module"], { input, encoding: "utf8" }).trim()));
+  fs.writeFileSync(source, `import { signToken } from ${client};\nglobalThis.signed = () => ${signing};`);
+  const bundle = bundleWorker(pathToFileURL(source));
+  const input = `${bundle}console.log(await signed());`;
+  for (const command of ["node --input-type=module", ...(hasDeno ? ["npx deno run --ext=js -"] : [])]) {
+    assert.ok(await isKnown(execSync(command, { input, encoding: "utf8" }).trim()), command);
+  }
+  const script = `${bundle}export default { fetch: async () => new Response(await signed()) };`;
+  const worker = await startWorker({ folder, script });
+  assert.ok(await isKnown(await (await fetch(worker.url)).text()));
+  await worker.end("SIGKILL");
   await until(async () => !(await isKnown(old)));
   await node.end("SIGTERM");
 });

@@ -52,7 +52,7 @@ for (const [user, http] of Object.entries({ fetch: undefined, http2: http2(), gr
     // Enough to open a pipeline.
     await Promise.all(Array.from({ length: 6 }, () => own("e").append("x".repeat(400_000))));
     assert.equal((await own("e").append("last")).nextOffset, 7);
-    assert.equal((await tailrace.services.streams.listStreams({ prefix })).streams.length, 5);
+    assert.equal((await tailrace.list(prefix)).streams.length, 5);
     const followed = new Set<string>();
     for await (const { stream } of tailrace.follow(prefix, { from: "earliest" }))
       if (followed.add(stream).size === 5) break;

@@ -31,8 +31,9 @@ export class Reader {
   }
 
   /** Starts the page's `tailrace dev`. */
-  async dev(page: string): Promise<ServerProcess> {
-    const nodes = this.shell.start(page, "tailrace dev", { "tailrace dev": "tailrace dev --port 0" });
+  async dev(page: string, moreFlags = ""): Promise<ServerProcess> {
+    const command = this.shell.command(page, "tailrace dev", { "tailrace dev": "tailrace dev --port 0" });
+    const nodes = this.shell.spawn(`${command} ${moreFlags}`);
     const listed = () => [...nodes.output().matchAll(/^ {2}n\d {2}\S+:(\d+)$/gm)].map(([, port = ""]) => port);
     this.#usePorts(await nodes.until("its nodes were ready", () => (listed().length === 3 ? listed() : undefined)));
     return nodes;

@@ -346,6 +346,14 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     assert.match(helm(["template", "1log", chart]).output, /Cannot name a Service 1log-tailrace/);
   });
 
+  test("mounts a key set of one's own with the values of docs/reference/kubernetes.md", { timeout }, () => {
+    const file = path.join(temporaryFolder(), "values.yaml");
+    fs.writeFileSync(file, /^extraVolumes:[^`]+/m.exec(page)?.[0] ?? "");
+    const { output } = helm(["template", chart, "--values", file]);
+    assert.match(output, /TAILRACE_JWT_ISSUER_KEYS\n +value: "backend=\/jwt-keys\/backend.jwks.json"/);
+    assert.match(output, /mountPath: \/jwt-keys\n.*configMap:\n +name: jwt-keys/s);
+  });
+
   test("accepts the values in the Helm commands of docs/reference/kubernetes.md", { timeout }, () => {
     const changes = commands.filter((line) => /^helm (install|upgrade) /.test(line));
     assert.ok(changes.length > 5);

@@ -70,10 +70,10 @@ export class Catalogue {
     return this.#byId.size;
   }
 
-  /** An upper bound for the size of all stream entries and defaults in a checkpoint. */
+  /** An upper bound for the size of all stream entries, defaults and quotas in a checkpoint. */
   get streamBytes(): number {
     const entryBytes = this.uses("many_streams") ? this.#entries.compactBytes : this.#entries.plainBytes;
-    return entryBytes + this.facts.defaults.size * defaultsMaxBytes;
+    return entryBytes + (this.facts.defaults.size + this.facts.quotas.length) * defaultsMaxBytes;
   }
 
   /** In the order of their ids. */
@@ -103,6 +103,14 @@ export class Catalogue {
   /** Whether an uncommitted change deletes the stream. */
   hasUncommittedDeletion(id: number): boolean {
     return this.#uncommitted.some(({ change }) => change?.kind === "deleted" && change.id === id);
+  }
+
+  /** The names that uncommitted changes create. */
+  uncommittedNames(): string[] {
+    return this.#uncommitted
+      .map(({ change }) => change)
+      .filter((change) => change?.kind === "created")
+      .map(({ creation }) => creation.name);
   }
 
   /** Adds a change that is not committed yet. */
@@ -235,5 +243,5 @@ export function differences(before: Catalogue, after: Catalogue): CatalogueEvent
   return events;
 }
 
-/** A prefix and a content type of 255 bytes each, and all other settings. */
+/** A prefix and a content type of 255 bytes each, and all other settings. A quota is smaller. */
 const defaultsMaxBytes = 620;

@@ -5,9 +5,11 @@
  * checkpoint in `wire/catalogue.ts`.
  * @module
  */
+
 import { featuresOfPolicy } from "../access/policy.ts";
-import { TailraceError } from "../model/errors.ts";
+import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { type Lifetime, renewed } from "../model/lifetime.ts";
+import { type Quota, quotasMax, withQuota } from "../model/quota.ts";
 import { type StreamSettings, settingsInUse, withPrefix } from "../model/stream-settings.ts";
 import {
   type ChosenVoters,
@@ -32,8 +34,10 @@ import {
 } from "../wire/catalogue.ts";
 import { archiveFeature, featuresOf, type GatedFeature, gatedFeature, lifecycle } from "../wire/features.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
+import { quotaIn, quotaMessage } from "../wire/quota.ts";
 import { givenSettings, settingsMessage } from "../wire/settings.ts";
 import { changeKind } from "./change-kind.ts";
+import { catalogueMaxBytes } from "./entries.ts";
 import { checkRoomFor } from "./prefix-defaults.ts";
 import { checkTokenLimits, creatingToken, noSuchToken } from "./token-limits.ts";
 
@@ -56,6 +60,7 @@ interface OfStream {
 }
 
 const settingPolicy = "Cannot set the access policy";
+const settingQuota = ({ prefix }: Quota) => `Cannot set the quota of "${prefix}*"`;
 
 export const changeKinds = {
   created: changeKind({
@@ -278,6 +283,29 @@ export const changeKinds = {
       delivery: "once",
       admit({ prefix, settings }, { facts, streamBytes }) {
         if (Object.keys(settings).length > 0) checkRoomFor(prefix, facts.defaults, streamBytes);
+      },
+    },
+  }),
+
+  /** A quota without limits is removed. */
+  quotaSet: changeKind({
+    field: "quotaSet",
+    toMessage: ({ quota }: { readonly quota: Quota }) => quotaMessage(quota),
+    fromMessage: (message) => ({ quota: quotaIn(message) }),
+    apply: ({ quota }, { facts }) => ({ quotas: withQuota(facts.quotas, quota) }),
+    features: ({ quota }) => (quota.maxLifetimeS > 0 ? ["quotas", lifecycle] : ["quotas"]),
+    // A full disk is a reason to set a quota.
+    isAcceptedWhenFull: true,
+    request: {
+      action: ({ quota }) => settingQuota(quota),
+      delivery: "once",
+      admit({ quota }, { facts: { quotas }, pending, streamBytes }) {
+        if (withQuota(quotas, quota).length <= quotas.length) return;
+        const hint = "Remove quotas that you don't need. One with a variable, such as users/{sub}/, covers all users";
+        if (quotas.length + pending.length >= quotasMax)
+          throw limitExceeded(settingQuota(quota), { name: "quotas_max", value: quotasMax }, hint);
+        if (streamBytes >= catalogueMaxBytes)
+          throw limitExceeded(settingQuota(quota), { name: "catalogue_max_bytes", value: catalogueMaxBytes }, hint);
       },
     },
   }),

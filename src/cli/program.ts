@@ -2,6 +2,7 @@
  * Assembles the commands, runs one, and turns its result into a message and an exit code.
  * @module
  */
+
 import { Command, CommanderError } from "commander";
 import { version } from "../base/version.ts";
 import { addAcl } from "./access/acl-commands.ts";
@@ -29,6 +30,7 @@ import { addRead, addTail } from "./read/commands.ts";
 import { addDev, addServe } from "./serve/commands.ts";
 import { addConfig } from "./settings/command.ts";
 import { addStreams } from "./streams/commands.ts";
+import { addQuotas } from "./streams/quotas-commands.ts";
 import { addTop } from "./top/command.ts";
 
 /** Runs one command line; resolves with its exit code when all output is written. Never rejects. */
@@ -104,6 +106,7 @@ export function createProgram(
   addTop(program);
   addDebug(program, ended);
   addAcl(program, ended);
+  addQuotas(program);
   addTokens(program, ended);
   addKeys(program);
   addCerts(program, ended);

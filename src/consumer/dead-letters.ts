@@ -1,6 +1,7 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { parseDue } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
+import { isQuotaLimit } from "../model/quota-limits.ts";
 import { dueHeader } from "../model/records.ts";
 import type { Stream } from "../stream/types.ts";
 import { type Header, HeaderSchema, RecordSchema, RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
@@ -27,6 +28,7 @@ export async function appendDead(
     await append([...record.headers, ...added]);
   } catch (error) {
     if (!(error instanceof TailraceError) || error.reason !== "limit") throw error;
+    if (isQuotaLimit(error.facts.limit?.name)) throw error;
     // The extra headers exceed a limit.
     await append(record.headers);
   }

@@ -11,7 +11,7 @@
 import type { StreamSettings } from "./stream-settings.ts";
 
 export interface Lifetime {
-  /** 0 for an idle lifetime. */
+  /** 0 for an idle lifetime, unless a quota bounds it. The earlier end then counts. */
   readonly expiresAtMicros: number;
   /** 0 for a fixed time. */
   readonly idleTtlS: number;
@@ -23,6 +23,7 @@ export interface Lifetime {
 
 /** Time for a renewal to reach the catalogue's leader, and for an append to be committed. */
 const transitMicros = 1e6;
+const never = Number.POSITIVE_INFINITY;
 
 /** The lifetime of a new stream. Undefined if it never expires. */
 export function lifetimeOf({ expiresAt, idleTtlS }: StreamSettings, nowMicros = 0): Lifetime | undefined {
@@ -35,13 +36,13 @@ export function deadlineOf(lifetime: Lifetime): number | undefined {
   const keptUntil = keptUntilOf(lifetime);
   if (keptUntil === undefined || lifetime.idleTtlS === 0) return keptUntil;
   // rule deadline-covers-unrecorded-uses: otherwise a use soon after a renewal would not count
-  return keptUntil + lifetime.idleTtlS * 1e5 + transitMicros;
+  return Math.min(keptUntil + lifetime.idleTtlS * 1e5 + transitMicros, lifetime.expiresAtMicros || never);
 }
 
 /** The time until which clients can count on the stream. Undefined if that is not known. */
 export function keptUntilOf({ expiresAtMicros, idleTtlS, renewedMicros }: Lifetime): number | undefined {
   if (idleTtlS === 0) return expiresAtMicros;
-  return renewedMicros === 0 ? undefined : renewedMicros + idleTtlS * 1e6;
+  return renewedMicros === 0 ? undefined : Math.min(renewedMicros + idleTtlS * 1e6, expiresAtMicros || never);
 }
 
 /** Whether the stream is gone for clients, although its deletion may not be complete. */

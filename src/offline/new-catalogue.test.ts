@@ -6,13 +6,15 @@ import { batchHeaderBytes } from "../model/batch.ts";
 import { noneChosen } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../wire/checkpoint.ts";
 import { lifecycle } from "../wire/features.ts";
+import { quotaIn } from "../wire/quota.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
 
-test("a restore renews every idle lifetime, and keeps the defaults and the features that it or its policy uses", () => {
+test("a restore renews every idle lifetime, and keeps the defaults, the quotas and the features that it or its policy uses", () => {
   const lifetime = { expiresAtMicros: 0, idleTtlS: 60, renewedMicros: 5e6, hasExpired: false };
   const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
   const streams = [{ id: 1, createdMicros: 5e6, creation, nodes: [], isDeleting: false, lifetime }].map(salvagedEntry);
-  const kept = { defaults: new Map([["a/", { idleTtlS: 1 }]]), features: [lifecycle] };
+  const quotas = [{ ...quotaIn(), prefix: "a/{sub}/", maxBytes: 1 }];
+  const kept = { quotas, defaults: new Map([["a/", { idleTtlS: 1 }]]), features: ["quotas" as const, lifecycle] };
   const facts = { ...kept, chosen: noneChosen };
   const position = { index: 9, offset: 9, term: 1, sinceMicros: 0 };
   const lost = { old: undefined, clusterId: undefined, settings: undefined, emptied: [] };
@@ -21,7 +23,7 @@ test("a restore renews every idle lifetime, and keeps the defaults and the featu
   const batch = catalogueCheckpoint({ ...position, ...lost, facts, streams }, voter, options);
   const { catalogue } = decodeCheckpoint(batch.subarray(batchHeaderBytes + checkpointPrefixBytes));
   assert.deepEqual(catalogue?.streams[0]?.lifetime, { ...lifetime, renewedMicros: 0 });
-  assert.deepEqual({ defaults: catalogue.defaults, features: catalogue.features }, kept);
+  assert.deepEqual({ quotas: catalogue.quotas, defaults: catalogue.defaults, features: catalogue.features }, kept);
 
   for (const operation of ["read", "view"]) {
     const text = JSON.stringify({ rules: [{ subject: "*", allow: [operation], streams: ["view"] }] });

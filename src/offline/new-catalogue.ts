@@ -40,8 +40,12 @@ export function catalogueCheckpoint(
         archiveId: facts.archiveId ?? clusterId,
         shortenedIndex: index,
       }),
-      // The policy may come from elsewhere than the list of features.
-      features: facts.policy ? [...facts.features, ...featuresOfPolicy(facts.policy.text)] : facts.features,
+      // The policy and the quotas may have outlived the record of their features.
+      features: [
+        ...facts.features,
+        ...(facts.policy ? featuresOfPolicy(facts.policy.text) : []),
+        ...(facts.quotas.length > 0 ? ["quotas" as const] : []),
+      ],
     },
   });
   const appendTimeMicros = Math.max(options.nowMicros, plan.sinceMicros);

@@ -54,10 +54,10 @@ export async function askLogEnds(
   return { disk, cursor: cursorIn(page), ends: groups.map(endAt), nextGroup };
 }
 
-function cursorIn({ startedUs, change }: { startedUs: bigint; change: bigint }): Cursor {
+export function cursorIn({ startedUs, change }: { startedUs: bigint; change: bigint }): Cursor {
   return { startedMicros: toPosition(startedUs, "started_us"), change: toPosition(change, "change") };
 }
 
-function cursorMessage({ startedMicros, change }: Cursor) {
+export function cursorMessage({ startedMicros, change }: Cursor) {
   return { startedUs: fromPosition(startedMicros), change: fromPosition(change) };
 }

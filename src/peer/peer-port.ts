@@ -34,6 +34,7 @@ import { type IsBlocked, nodeIdOf, whyNoPeer } from "./peer-certificate.ts";
 import { messageMaxBytes } from "./peer-client.ts";
 import type { PeerSessions } from "./peer-service.ts";
 import { serveSession, sessionPath } from "./session-stream.ts";
+import { sizesService } from "./stream-sizes.ts";
 import { endsService } from "./watch-ends.ts";
 
 export interface PeerPortOptions {
@@ -227,6 +228,7 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     ...proposalsService(proposals, errorMapper(logger, messageMaxBytes)),
     ...latestCallersService(latestCallers),
     ...endsService(ends),
+    ...sizesService((clusterId) => ends(clusterId)?.streams.quotas),
     ...logEndsService(logEnds),
     call: (request, context) => ready().call(request, context),
     range: (request, context) => ready().range(request, context),

@@ -154,6 +154,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     }
   }
 
+  get quotas(): Streams["quotas"] {
+    return this.#local.quotas;
+  }
+
   get defaults(): PrefixDefaults {
     return this.#local.defaults;
   }

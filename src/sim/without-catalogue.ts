@@ -1,9 +1,17 @@
+import { QuotaBounds } from "../stream/quotas/bounds.ts";
 import type { StreamContext } from "../stream/stream-log.ts";
 
 /** The part of a `StreamContext` that comes from the catalogue, for a stream that runs without one and never expires. */
 export const withoutCatalogue = {
   replicaLost: () => {},
   markFactor: async () => {},
+  quotas: {
+    covers: () => false,
+    admit: (_id, _bytes, write) => write(),
+    resized: () => {},
+    boundsOf: () => new QuotaBounds([], undefined),
+    checkCreation: () => {},
+  },
   renewals: { use: () => {}, hold: () => () => {}, admit: (_, append) => append.proceed() },
   time: { now: () => undefined },
   mayTrimCatalogue: () => false,

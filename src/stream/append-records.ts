@@ -46,9 +46,24 @@ async function appendPipelined(
 
 /** @param number Position of the append in its pipeline. */
 function appendOne(log: StreamLog, payload: Uint8Array, options: AppendOptions, number: number): Promise<AppendResult> {
-  if (log.stored.lifetime === undefined) return appendNow(log, payload, options, number);
+  const { quotas } = log.context;
+  if (!quotas.covers(log.stored.id)) return appendRenewed(log, payload, options, number);
+  // A close without records is always admitted.
+  return quotas.admit(log.stored.id, payload.length || undefined, (overQuota) =>
+    appendRenewed(log, payload, options, number, overQuota),
+  );
+}
+
+function appendRenewed(
+  log: StreamLog,
+  payload: Uint8Array,
+  options: AppendOptions,
+  number: number,
+  overQuota?: TailraceError,
+): Promise<AppendResult> {
+  if (log.stored.lifetime === undefined) return appendNow(log, payload, options, number, overQuota);
   return new Promise((resolve, reject) => {
-    const proceed = () => resolve(appendNow(log, payload, options, number));
+    const proceed = () => resolve(appendNow(log, payload, options, number, overQuota));
     const fail = (error: TailraceError) => {
       if (options.pipeline) breakPipeline(options.pipeline, number);
       reject(error);
@@ -65,6 +80,7 @@ async function appendNow(
   given: Uint8Array,
   options: AppendOptions,
   number: number,
+  overQuota: TailraceError | undefined,
 ): Promise<AppendResult> {
   const { pipeline } = options;
   // The stream's own limits are stored in its log. After a restart, the log is not read until the first append. Until
@@ -77,6 +93,7 @@ async function appendNow(
     log.checkServed();
     if (log.isSystem && options.bySystem !== true) throw systemStream(log.name, "stream", "appended to");
     checked = checkedRecords(given, options, limits, log.machine.settings);
+    if (overQuota) throw overQuota;
     const isExempt = options.isUnlimited === true || checked.recordCount === 0;
     if (!isExempt) usage.check(checked.payload.length, "append to", log.name);
   } catch (error) {

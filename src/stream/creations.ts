@@ -6,7 +6,6 @@ import { catalogueMaxBytes } from "../catalogue/entries.ts";
 import type { Clock } from "../host/clock.ts";
 import { limitExceeded } from "../model/errors.ts";
 import { draftLifetime } from "../model/fork.ts";
-import { lifetimeOf } from "../model/lifetime.ts";
 import { limitName, streamsMaxHint } from "../model/limits.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
@@ -75,6 +74,7 @@ export class Creations {
       throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
     }
     this.#context.usage.check(0, "create", name);
+    this.#context.quotas.checkCreation(name, (prefix) => this.#othersUnder(prefix, name));
     if (requester !== undefined) this.#rate.take(requester.subject ?? requester.address, name);
     return this.begin(name, settings, draft);
   }
@@ -84,6 +84,12 @@ export class Creations {
     const creation = { settings, stream };
     this.#running.set(name, creation);
     return creation;
+  }
+
+  /** The other creations under a prefix that may still be committed, including those of an earlier leader. */
+  #othersUnder(prefix: string, own: string): number {
+    const names = [...this.#running.keys(), ...this.#meta.catalogue.uncommittedNames()];
+    return new Set(names.filter((name) => name.startsWith(prefix) && name !== own && !this.#streams.named(name))).size;
   }
 
   async #create(name: string, settings: StreamSettings, draft: NewDraft | undefined): Promise<LocalStream> {
@@ -100,7 +106,7 @@ export class Creations {
     this.#placed.add(placed);
     try {
       const nowMicros = this.#context.time.now()?.latestMicros;
-      const lifetime = draft ? draftLifetime(nowMicros) : lifetimeOf(settings, nowMicros);
+      const lifetime = draft ? draftLifetime(nowMicros) : this.#context.quotas.boundsOf(name).lifetime(name, settings);
       const id = await this.#meta.append({
         kind: "created",
         ...placed,

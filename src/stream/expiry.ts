@@ -12,7 +12,7 @@ import { every } from "../base/every.ts";
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 import type { ExpiredStream } from "../catalogue/change-kinds.ts";
 import type { Clock, Timer } from "../host/clock.ts";
-import { deadlineOf, type Lifetime } from "../model/lifetime.ts";
+import { deadlineOf, isOver, type Lifetime } from "../model/lifetime.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import type { AgreedClock, AgreedTime } from "./agreed-clock.ts";
 import type { MetaLog } from "./meta-log.ts";
@@ -129,7 +129,8 @@ export class Expiry {
         this.#queued.add(id);
         continue;
       }
-      const waitMicros = this.#waitMicros(id, lifetime, this.#resumedAtMs);
+      // A quota gives an idle lifetime a fixed end too, which no use defers.
+      const waitMicros = isOver(lifetime, nowMicros) ? 0 : this.#waitMicros(id, lifetime, this.#resumedAtMs);
       if (waitMicros === 0) expired.push({ id, renewedMicros: lifetime.renewedMicros });
       this.#deadlines.set(id, nowMicros + (waitMicros || retryMicros));
     }
@@ -140,7 +141,6 @@ export class Expiry {
   /** How long a stream whose deadline has passed must still be kept. */
   #waitMicros(id: number, { idleTtlS, renewedMicros }: Lifetime, resumedAtMs: number): number {
     const { renewals } = this.#options;
-    if (idleTtlS === 0) return 0;
     if (renewedMicros === 0) renewals.use(id);
     // rule waiting-renewal-defers-expiry: a full disk rejects renewals, but accepts deletions
     const isUsed = renewals.isWaiting(id);

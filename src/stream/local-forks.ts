@@ -4,16 +4,15 @@
  * @module
  */
 import type { Fork } from "../model/fork.ts";
-import { lifetimeOf } from "../model/lifetime.ts";
-import type { AgreedClock } from "./agreed-clock.ts";
 import type { LocalStream } from "./local-stream.ts";
 import type { MetaLog } from "./meta-log.ts";
+import type { Quotas } from "./quotas/quotas.ts";
 import { orDiskFull, streamNotFound } from "./stream-errors.ts";
 import type { DraftEnding, Forks, NewDraft, Requester } from "./types.ts";
 
 export interface LocalForksOptions {
   readonly meta: Pick<MetaLog, "catalogue" | "append">;
-  readonly time: Pick<AgreedClock, "now">;
+  readonly quotas: Pick<Quotas, "boundsOf">;
   /** The stream or draft that has a name. */
   readonly named: (name: string) => LocalStream | undefined;
   /** Creates a draft within the limits on streams, unless the name is taken. Returns the holder of the name. */
@@ -51,11 +50,11 @@ export class LocalForks implements Forks<LocalStream> {
   }
 
   async end({ name, id, isComplete }: DraftEnding): Promise<boolean> {
-    const { meta, time, remove } = this.#options;
+    const { meta, quotas, remove } = this.#options;
     const draft = await this.find(name, id);
     if (!draft.log.isDraft) return false;
     const isFirst = !this.#ending.has(id);
-    const lifetime = lifetimeOf(draft.settings, time.now()?.latestMicros);
+    const lifetime = isComplete && quotas.boundsOf(name).lifetime(name, draft.settings);
     const change = isComplete
       ? ({ kind: "forkCompleted", id, ...(lifetime && { lifetime }) } as const)
       : ({ kind: "forkAbandoned", id } as const);

@@ -110,7 +110,10 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   fence(token: Uint8Array): Promise<number> {
-    return this.change(controlKinds.fence, token);
+    // Otherwise a writer could fill the disk with fences.
+    return this.log.context.quotas.admit(this.id, token.length, (overQuota) =>
+      overQuota ? Promise.reject(overQuota) : this.change(controlKinds.fence, token),
+    );
   }
 
   change<Value>(kind: StateChange<Value>, value: Value): Promise<number> {

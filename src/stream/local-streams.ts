@@ -31,6 +31,7 @@ import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream, type StreamArchive } from "./local-stream.ts";
 import { type FirstStart, MetaLog, metaGroup } from "./meta-log.ts";
 import { RecentBatches } from "./producers.ts";
+import { Quotas } from "./quotas/quotas.ts";
 import { type Renew, StreamRenewals } from "./renewals.ts";
 import { RetentionSchedule } from "./retention-schedule.ts";
 import { fillSettings, sameSettings } from "./settings.ts";
@@ -119,6 +120,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly #removals = new Map<number, Promise<void>>();
   readonly #changeListeners = new ChangeListeners();
   readonly forks: LocalForks;
+  readonly quotas: Quotas;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
     const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster, archive } = options;
@@ -129,10 +131,13 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#meta = meta;
     this.#renewals = renewals;
     this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
+    const streams = () => this.#byName.values();
+    this.quotas = new Quotas({ clock, time, streams, catalogue: () => meta.catalogue });
     this.#context = {
       logs,
       limits,
       usage: new Usage({ maxBytes: limits.storedMaxBytes, nearLimit: options.nearLimit }),
+      quotas: this.quotas,
       recentBatches: new RecentBatches(),
       idOf: (name) => this.#byName.get(name)?.id,
       segmentStarted: (log) => this.#segmentStarted(log),
@@ -155,13 +160,12 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#creations = new Creations(meta, this.#context, clock, { count: () => this.count, named });
     // rule retention-uses-agreed-time: otherwise a leader whose clock is ahead would delete records early
     const nowMicros = () => time.now()?.earliestMicros;
-    const streams = () => this.#byName.values();
     this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams, broken: options.broken });
     const remove = async (id: number) => await this.#deleteOnce(this.byId(id));
     this.#expiry = new Expiry({ meta, clock, time, renewals, remove, failed });
     this.forks = new LocalForks({
       meta,
-      time,
+      quotas: this.quotas,
       named,
       reserve: (draft, requester) => this.#reserve(draft, requester),
       remove,
@@ -170,6 +174,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#allowDormancy();
     for (const stored of meta.catalogue.streams()) this.#add(stored);
     this.#names = new SortedNames([...this.#byName.values()].filter(({ log }) => !log.isDraft));
+    this.quotas.catalogueChanged();
     meta.follow({
       changed: (events) => this.#changed(events),
       delayed: (retry) => clock.after(readRetryMs, retry),
@@ -250,6 +255,7 @@ export class LocalStreams implements Streams<LocalStream> {
       this.#apply(event);
       this.#expiry.changed(event);
     }
+    this.quotas.catalogueChanged();
     this.#options.logs.known(this.#meta.catalogue.end);
     // Create logs only now: a later event may have deleted the stream, or moved it away.
     for (const { stream } of events) {
@@ -286,7 +292,7 @@ export class LocalStreams implements Streams<LocalStream> {
     if (!mayCreate || this.#byName.has(name)) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
     checkNoSecret(name, "stream");
-    const creation = this.#creations.get(name) ?? this.#creations.start(name, this.#settingsOf(name, given), requester);
+    const creation = this.#creations.get(name) ?? this.#start(name, given, requester);
     const stream = await creation.stream;
     checkNoDraft(stream);
     return stream;
@@ -302,7 +308,8 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#checkServed();
     checkStreamName(name, "name");
     if (isSystemName(name)) throw systemStream(name, "name", "created");
-    const settings = this.#settingsOf(name, given);
+    const asked = this.#settingsOf(name, given);
+    const settings = this.quotas.boundsOf(name).settings(asked, given);
     if (this.#byName.get(name)?.log.hasExpired) await this.#deleteOnce(this.#byName.get(name));
     const existing = this.#byName.get(name);
     checkNoDraft(existing);
@@ -315,16 +322,23 @@ export class LocalStreams implements Streams<LocalStream> {
         existing.deleted ? undefined : Promise.reject(error),
       );
       if (found === undefined) return await this.create(name, given, requester, current);
-      if (!sameSettings(found, settings)) throw streamExists(name, found, settings);
+      if (!this.quotas.boundsOf(name).explains(found, asked, given)) throw streamExists(name, found, settings);
     } else if (pending !== undefined && !sameSettings(pending.settings, settings)) {
       // The other creation may fail. Its error is then thrown here too.
       checkNoDraft(await pending.stream);
       throw streamExists(name, pending.settings, settings);
     }
-    const stream = existing ?? (await (pending ?? this.#creations.start(name, settings, requester)).stream);
+    const stream = existing ?? (await (pending ?? this.#start(name, given, requester)).stream);
     checkNoDraft(stream);
     await this.#createLog(stream);
     return { stream, created: isNew };
+  }
+
+  #start(name: string, given: Partial<StreamSettings>, requester: Requester | undefined) {
+    const bounds = this.quotas.boundsOf(name);
+    const settings = bounds.settings(this.#settingsOf(name, given), given);
+    bounds.checkCreation(given);
+    return this.#creations.start(name, settings, requester);
   }
 
   /** Creates a draft, unless the name is taken. Returns the stream or draft that has the name. */
@@ -419,6 +433,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#byName.set(stream.name, stream);
     // A new stream's log exists if the node restarted before it knew that the creation was committed.
     stream.log.open();
+    this.quotas.added(stream.log);
     this.#logs.check(stream.log);
     return stream;
   }
@@ -497,6 +512,7 @@ export class LocalStreams implements Streams<LocalStream> {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
         this.#byName.delete(name);
+        this.quotas.removed(stored.id);
         if (!stream.log.isDraft) this.#names.delete(name);
         // The stream is deleted even if its log can't be removed now.
         const removal = succeeds(stream.log.end())

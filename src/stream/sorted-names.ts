@@ -65,7 +65,7 @@ export class SortedNames {
 }
 
 /** A binary search for the first of `length` indexes that is not below. */
-function countBelow(length: number, isBelow: (index: number) => boolean): number {
+export function countBelow(length: number, isBelow: (index: number) => boolean): number {
   let low = 0;
   let high = length;
   while (low < high) {

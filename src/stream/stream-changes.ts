@@ -19,7 +19,7 @@ import type { StreamLog } from "./stream-log.ts";
 
 /**
  * A trim of all records also removes the active segment if it has at least this size. A smaller segment is kept,
- * because starting a new one costs as much as ten trims.
+ * because starting a new one costs as much as ten trims, unless it counts against a quota.
  */
 const emptiedSegmentMinBytes = 1 << 20;
 
@@ -122,6 +122,7 @@ export class StreamChanges {
     }
     const settings = changeSettings(given, now, log.context.limits);
     if (sameSettings(settings, now)) return;
+    log.context.quotas.boundsOf(name).checkChange(now, settings);
     const features = featuresOf(settingsInUse(settings));
     const changesFactor = settings.replicationFactor !== now.replicationFactor;
     if (features.length > 0 || changesFactor) {
@@ -143,7 +144,8 @@ export class StreamChanges {
     if (replica === undefined) return before;
     const logStart = Math.max(offset, before);
     const active = replica.segmentSizes().at(-1);
-    if (logStart === highWatermark && active !== undefined && active.sizeBytes >= emptiedSegmentMinBytes) {
+    const minBytes = log.context.quotas.boundsOf(name).limitsBytes ? 0 : emptiedSegmentMinBytes;
+    if (logStart === highWatermark && active !== undefined && active.sizeBytes >= minBytes) {
       await this.#empty(replica, logStart);
       return log.logStart;
     }

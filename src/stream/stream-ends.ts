@@ -20,7 +20,7 @@ export interface StreamEnd {
 
 export interface EndsSource {
   readonly folder: Pick<DataFolder, "groups" | "log" | "onCommit">;
-  readonly streams: Pick<LocalStreams, "byId" | "onChange">;
+  readonly streams: Pick<LocalStreams, "byId" | "onChange" | "quotas">;
 }
 
 /** A report with this many of the longest names has about 300 KB. */

@@ -27,6 +27,7 @@ import { AppendTimes } from "./append-times.ts";
 import { type ArchiveReads, isBaseLogStart } from "./archived-log.ts";
 import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
+import type { Quotas } from "./quotas/quotas.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
 import type { StreamRenewals } from "./renewals.ts";
 import { StreamRetention } from "./retention.ts";
@@ -39,6 +40,7 @@ export interface StreamContext {
   readonly logs: Replicas;
   readonly limits: Limits;
   readonly usage: Usage;
+  readonly quotas: Pick<Quotas, "covers" | "admit" | "resized" | "boundsOf" | "checkCreation">;
   readonly recentBatches: RecentBatches;
   /** Id of the stream that has this name now. */
   readonly idOf: (name: string) => number | undefined;
@@ -261,6 +263,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   recount(): void {
     this.context.usage.count(this, this.#replica?.storedBytes ?? 0);
+    this.context.quotas.resized(this.#stored.id);
   }
 
   /**

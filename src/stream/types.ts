@@ -15,6 +15,7 @@ import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model
 import type { Span, WriteTrace } from "../model/trace.ts";
 import type { SegmentSize } from "../replica/types.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
+import type { Quotas } from "./quotas/quotas.ts";
 
 /** The response to a committed append. */
 export interface Receipt {
@@ -332,6 +333,7 @@ export interface Streams<S = Stream> {
   getForAppend(name: string, streamId?: number, requester?: Requester, settings?: Partial<StreamSettings>): Promise<S>;
   /** The defaults of prefixes, as far as this node knows. */
   readonly defaults: PrefixDefaults;
+  readonly quotas: Pick<Quotas, "all" | "refresh" | "usageOf" | "largest" | "boundsOf">;
   /**
    * Resolves once this node knows all creations and deletions that any node acknowledged before the call.
    * @param name The stream that is looked up, for errors.

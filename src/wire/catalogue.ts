@@ -7,6 +7,7 @@
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import type { Fork } from "../model/fork.ts";
 import type { Lifetime } from "../model/lifetime.ts";
+import type { Quota } from "../model/quota.ts";
 import type { PrefixDefaults } from "../model/stream-settings.ts";
 import { decodeCompactStreams, encodeCompactStreams } from "./compact-streams.ts";
 import { type GatedFeature, gatedFeatures, storedFeatures, usedFeatures } from "./features.ts";
@@ -33,6 +34,7 @@ import {
   type VotersChosenSchema,
 } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
+import { quotaIn, quotaMessage } from "./quota.ts";
 import { givenSettings, settingsMessage } from "./settings.ts";
 import { splitCreation } from "./split-creation.ts";
 import type { SoleVoter, StoredCreation, StoredStream } from "./stored-stream.ts";
@@ -65,6 +67,8 @@ export interface StoredCatalogue {
   /** Undefined until the first token is created. */
   readonly tokens?: StoredTokens | undefined;
   readonly defaults?: PrefixDefaults | undefined;
+  /** Sorted by prefix. */
+  readonly quotas?: readonly Quota[] | undefined;
   /** The cluster's id at the first use of its archive. Undefined before that. */
   readonly archiveId?: Uint8Array | undefined;
   /** The claim that the first use has chosen (`archive/owner.ts`). */
@@ -77,15 +81,17 @@ export interface StoredCatalogue {
 export interface CatalogueFacts extends Omit<StoredCatalogue, "streams"> {
   readonly features: readonly GatedFeature[];
   readonly defaults: PrefixDefaults;
+  readonly quotas: readonly Quota[];
 }
 
 export function catalogueFacts({
   streams: _,
   features = [],
   defaults = new Map(),
+  quotas = [],
   ...facts
 }: StoredCatalogue): CatalogueFacts {
-  return { ...facts, features, defaults };
+  return { ...facts, features, defaults, quotas };
 }
 
 /** Access tokens by id. Immutable: a change creates a new map. */
@@ -154,6 +160,7 @@ export function encodeCatalogue({
   policy,
   tokens,
   defaults = new Map(),
+  quotas,
   archiveId,
   archiveClaimId = "",
   shortenedIndex = 0,
@@ -174,6 +181,7 @@ export function encodeCatalogue({
     policy: policy && toPolicy(policy),
     tokens: [...(tokens?.values() ?? [])].map(toToken),
     defaults: [...defaults].map(([prefix, settings]) => ({ prefix, settings: settingsMessage(settings) })),
+    quotas: quotas?.map(quotaMessage) ?? [],
     chosen: isNoneChosen ? undefined : toChosen(chosen),
     ...(isCompact ? { compactStreams: encodeCompactStreams(streams) } : { streams: streams.map(toEntry) }),
   });
@@ -205,6 +213,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(features.length === 0 ? {} : { features }),
     ...(policy === undefined ? {} : { policy: fromPolicy(policy) }),
     ...(needs.includes("tokens") ? { tokens: new Map(tokens.map((token) => [token.id, fromToken(token)])) } : {}),
+    ...(catalogue.quotas.length > 0 && { quotas: catalogue.quotas.map(quotaIn) }),
     ...(defaults.size === 0 ? {} : { defaults }),
     ...(catalogue.archiveId.length === 0 ? {} : { archiveId: new Uint8Array(catalogue.archiveId) }),
     ...(catalogue.archiveClaimId === "" ? {} : { archiveClaimId: catalogue.archiveClaimId }),

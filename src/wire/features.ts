@@ -28,6 +28,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `forks`: it would serve a fork whose copy is not complete.
  * - `push`: it would send nothing for subscriptions, deliver delayed records early, and drop those that were set aside.
  * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
+ * - `quotas`: it would drop the quotas at its next checkpoint, and enforce none.
  */
 const namedFeatures = [
   "view",
@@ -38,6 +39,7 @@ const namedFeatures = [
   "forks",
   "push",
   "many_streams",
+  "quotas",
 ] as const;
 
 /**
@@ -66,6 +68,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "forks",
       "push",
       "many_streams",
+      "quotas",
       "archive",
       "lifecycle",
       "event_digests",

@@ -44,6 +44,7 @@ function lagging(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
+    quotas: streams.quotas,
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),
     onChange: (listener, patterns) => streams.onChange(listener, patterns),

@@ -42,6 +42,7 @@ function lagging(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
+    quotas: streams.quotas,
     caughtUp: async () => {
       known.clear();
       await streams.caughtUp();

@@ -71,6 +71,7 @@ function trimmed(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
+    quotas: streams.quotas,
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),
     onChange: (listener, patterns) => streams.onChange(listener, patterns),

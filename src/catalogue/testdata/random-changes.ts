@@ -27,7 +27,7 @@ const lifetime = fc
     renewedMicros: time,
     hasExpired: fc.constant(false),
   })
-  .map((drawn) => ({ ...drawn, idleTtlS: drawn.expiresAtMicros > 0 ? 0 : drawn.idleTtlS }));
+  .map((drawn) => ({ ...drawn }));
 const fork = fc
   .record({
     ancestors: fc.array(fc.oneof(name, fc.constant("")), { minLength: 1, maxLength: 16 }),
@@ -59,6 +59,14 @@ const token = fc.tuple(tokenId, time, time).map(([id, createdMicros, expiresMicr
   createdMicros,
   expiresMicros,
 }));
+const quota = fc.tuple(tokenId, fc.nat(2)).map(([prefix, scale]) => ({
+  prefix,
+  maxStreams: scale,
+  maxBytes: 2 * scale,
+  maxLifetimeS: 3 * scale,
+  maxRetentionAgeS: 4 * scale,
+  maxRetentionBytes: 5 * scale,
+}));
 const kind = fc.constantFrom;
 
 export const change = fc.oneof(
@@ -77,6 +85,7 @@ export const change = fc.oneof(
   fc.record({ kind: kind("featureUsed"), feature: fc.constantFrom("many_streams", "archive"), archiveClaimId: name }),
   fc.record({ kind: kind("chosen"), added: nodes, removed: nodes, lostDisks: nodes }),
   fc.record({ kind: kind("defaultsSet"), prefix: name, settings: fc.constantFrom({}, { idleTtlS: 60 }) }),
+  fc.record({ kind: kind("quotaSet"), quota }),
   fc.record({ kind: kind("policySet"), policy: fc.record({ version: fc.nat(3), text: name }) }),
   fc.record({ kind: kind("tokenCreated"), token }),
   fc.record({ kind: kind("tokenRevoked"), id: tokenId }),

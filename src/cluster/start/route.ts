@@ -2,10 +2,12 @@
  * The fourth stage of the cluster: request forwarding, the reconciler and readiness, on top of the open catalogue.
  * @module
  */
+
 import { sleep } from "../../base/sleep.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Forward } from "../../peer/forward.ts";
 import { askWhetherReads } from "../../peer/health.ts";
+import { askSizes } from "../../peer/stream-sizes.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
 import { DormantSweep } from "../../placement/sweep.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
@@ -49,15 +51,23 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     answerMaxMs: limits.forwardMaxMs,
   });
   disposal.defer("peers", () => forward.close());
+  const alive = () =>
+    others
+      .mayBeUp()
+      .map(({ id }) => id)
+      .filter((peer) => membership.isAlive(peer));
+  const sizePoll = streams.quotas.connect({ nodes: alive, ask: (peer, after) => askSizes(forward, peer, after) });
+  disposal.defer("streams", () => sizePoll.cancel());
+  // Followers count too, because the leader may fail before any node has asked it.
+  disposal.defer(
+    "streams",
+    driver.options.folder.onCommit((id) => streams.quotas.resized(id)),
+  );
   const contacts: Contacts = new Contacts({
     clock: systemClock,
     // Any response will do. This question waits longer than the one for health, which a far node may miss.
     ping: async (peer) => (await others.ask(peer, (to) => askWhetherReads(to, peer, "many_streams"))) !== undefined,
-    alive: () =>
-      others
-        .mayBeUp()
-        .map(({ id }) => id)
-        .filter((peer) => membership.isAlive(peer)),
+    alive,
     regained: (peer) => sweep.regained(peer),
   });
   disposal.defer("streams", () => contacts.stop());

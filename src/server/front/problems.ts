@@ -2,6 +2,7 @@ import { type JsonValue, toJson } from "@bufbuild/protobuf";
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-connect";
 import { type Limits, limitName } from "../../model/limits.ts";
+import { quotaLimits } from "../../model/quota-limits.ts";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import { acceptedEncodings, isUnsupportedEncoding } from "../../protocol/compression.ts";
 import { detailOf, reasonOf, withDetail } from "../../protocol/errors.ts";
@@ -89,6 +90,7 @@ const requestLimits: Readonly<Partial<Record<keyof Limits, number>>> = {
 };
 const statusByLimit = new Map([
   ...Object.entries(requestLimits).map(([limit, status]) => [limitName(limit as keyof Limits), status] as const),
+  ...Object.values(quotaLimits).map((name) => [name, 413] as const),
   [bodyTimeoutName, 408],
   [requestMaxFieldsName, 413],
 ]);

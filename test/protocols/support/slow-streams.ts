@@ -58,6 +58,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       cursors: () => streams.cursors(),
       isDeleted: (id) => streams.isDeleted(id),
       defaults: streams.defaults,
+      quotas: streams.quotas,
       caughtUp: () => streams.caughtUp(),
       listable: () => streams.listable(),
       onChange: (listener, patterns) => streams.onChange(listener, patterns),

@@ -22,7 +22,7 @@ import { describeAtLeader, settingsIn } from "../../../routing/describe.ts";
 import { itself } from "../../../routing/peers.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { checkedRecords } from "../../../stream/append-records.ts";
-import { fillSettings, limitsOf, sameSettings } from "../../../stream/settings.ts";
+import { fillSettings, limitsOf } from "../../../stream/settings.ts";
 import { nameReserved, streamExists, streamNotFound, systemStream } from "../../../stream/stream-errors.ts";
 import type { NewDraft } from "../../../stream/types.ts";
 import { AppendToForkRequestSchema } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -67,7 +67,7 @@ export async function forkStream(api: ApiContext, request: ForkStreamRequest, ca
   const fork = forks.originOf(id);
   if (fork === undefined) throw otherOrigin(name);
   const settings = fork.isDraft ? stream.settings : settingsIn(await describeLatest(stream, call));
-  const conflict = conflictOf(command, fork, settings, api.limits);
+  const conflict = conflictOf(command, fork, settings, api);
   if (conflict !== undefined) throw fork.isDraft ? nameReserved(name) : conflict;
   const created = fork.isDraft && (await complete(api, stream, fork, call));
   const described = api.permissions.allows(call, "view", name)
@@ -109,7 +109,9 @@ async function planDraft(api: ApiContext, command: ForkCommand, call: Call): Pro
   const source = await call.race(streams.find(command.source, command.sourceId, call));
   const described = await asUse(source, describeLatest(source, call));
   const inherited = settingsIn(described);
-  const settings = settingsOver(inherited, command.settings, api.limits);
+  const bounds = streams.quotas.boundsOf(name);
+  const settings = bounds.settings(settingsOver(inherited, command.settings, api.limits), command.settings);
+  bounds.checkCreation(command.settings);
   if (settings.contentType !== inherited.contentType) throw otherContentType(command, inherited);
   const logStart = toPosition(described.logStart, "log_start");
   const nextOffset = toPosition(described.highWatermark, "high_watermark");
@@ -147,13 +149,14 @@ function settingsOver(base: StreamSettings, given: Partial<StreamSettings>, limi
 }
 
 /** Undefined if the request describes this fork. The source may be gone, so only the given settings are compared. */
-function conflictOf(command: ForkCommand, fork: Fork, has: StreamSettings, limits: Limits): TailraceError | undefined {
+function conflictOf(command: ForkCommand, fork: Fork, has: StreamSettings, api: ApiContext): TailraceError | undefined {
   const { name, source, sourceId = fork.sourceId, endOffset, partialBytes } = command;
   const isSameSource = source === fork.ancestors[0] && sourceId === fork.sourceId;
   const isSameEnd = endOffset === undefined ? fork.isAtEnd : endOffset === fork.endOffset;
   if (!isSameSource || !isSameEnd || partialBytes !== fork.partialBytes) return otherOrigin(name);
-  const asked = settingsOver(has, command.settings, limits);
-  return sameSettings(has, asked) ? undefined : streamExists(name, has, asked);
+  const asked = settingsOver(has, command.settings, api.limits);
+  const isSame = openStreams(api).quotas.boundsOf(name).explains(has, asked, command.settings);
+  return isSame ? undefined : streamExists(name, has, asked);
 }
 
 /** Fills a draft, and completes it. Resolves with false if another call has completed it. */

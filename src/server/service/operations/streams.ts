@@ -56,6 +56,7 @@ import { operationsOf, type RestRoute } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
 import { forkStream, withOrigin } from "./fork.ts";
+import { getQuotaUsage, listQuotas, listQuotaUsage, setQuota } from "./quotas.ts";
 import { readLog } from "./read-log.ts";
 import { conditionsOf, requestedStreamId } from "./requests.ts";
 import { viewablePage } from "./stream-page.ts";
@@ -271,6 +272,11 @@ export const streamService = operationsOf(StreamService, {
     },
     run: listDefaults,
   },
+  setQuota: { needs: { of: "cluster", operation: "administer" }, run: setQuota },
+  listQuotas: { needs: { of: "cluster", operation: "observe" }, run: listQuotas },
+  listQuotaUsage: { needs: { of: "cluster", operation: "observe" }, run: listQuotaUsage },
+  // Each prefix ends with `*`, so only a pattern that covers all its streams matches it.
+  getQuotaUsage: { needs: { of: "response", operation: "view", field: "usage.prefix" }, run: getQuotaUsage },
   // The response includes records that a trim has hidden from readers.
   readLog: { needs: { of: "cluster", operation: "administer" }, run: readLog },
 });

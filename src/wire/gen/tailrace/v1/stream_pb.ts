@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/stream.proto.
  */
 export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIv4ECg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBAUIUChJfc2VnbWVudF9tYXhfYnl0ZXNCFAoSX3NlZ21lbnRfbWF4X2FnZV9zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEgoQX3JldGVudGlvbl9hZ2Vfc0ITChFfcmVjb3JkX21heF9ieXRlc0ISChBfYmF0Y2hfbWF4X2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCDwoNX2NvbnRlbnRfdHlwZUINCgtfaWRsZV90dGxfc0IYChZfbG9jYWxfcmV0ZW50aW9uX2J5dGVzQhgKFl9sb2NhbF9yZXRlbnRpb25fYWdlX3Mi7AQKBlN0cmVhbRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEisKB2NyZWF0ZWQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi0KCHNldHRpbmdzGAQgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAUgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAYgASgEEjUKEWZpcnN0X2FwcGVuZF90aW1lGAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBI0ChBsYXN0X2FwcGVuZF90aW1lGAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxzdG9yZWRfYnl0ZXMYCSABKAQSDgoGZGlnZXN0GAogASgMEhIKCm5leHRfaW5kZXgYCyABKAQSJwoFc3RhdGUYDCABKA4yGC50YWlscmFjZS52MS5TdHJlYW1TdGF0ZRIYChBzZXR0aW5nc192ZXJzaW9uGA0gASgEEg0KBWZlbmNlGA4gASgMEg4KBmNsb3NlZBgPIAEoCBIuCgprZXB0X3VudGlsGBAgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIsCgtmb3JrZWRfZnJvbRgRIAEoCzIXLnRhaWxyYWNlLnYxLkZvcmtPcmlnaW4SLQoIcmVwbGljYXMYEiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1SZXBsaWNhcxIrCgdhcmNoaXZlGBMgASgLMhoudGFpbHJhY2UudjEuU3RyZWFtQXJjaGl2ZSJxCg1TdHJlYW1BcmNoaXZlEg0KBWJ5dGVzGAEgASgEEhIKCmVuZF9vZmZzZXQYAiABKAQSEwoLbG9jYWxfc3RhcnQYAyABKAQSEwoLc3RhcnRfaW5kZXgYBCABKAQSEwoLdG90YWxfYnl0ZXMYBSABKAQiMAoOU3RyZWFtUmVwbGljYXMSDgoGdm90ZXJzGAEgAygJEg4KBmxlYWRlchgCIAEoCSJaCgpGb3JrT3JpZ2luEg4KBnNvdXJjZRgBIAEoCRIRCglzb3VyY2VfaWQYAiABKAQSEgoKZW5kX29mZnNldBgDIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAQgASgNIlIKE0NyZWF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkwKFENyZWF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIIsUBChFGb3JrU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEg4KBnNvdXJjZRgCIAEoCRIWCglzb3VyY2VfaWQYAyABKARIAIgBARIXCgplbmRfb2Zmc2V0GAQgASgESAGIAQESFQoNcGFydGlhbF9ieXRlcxgFIAEoDRItCghzZXR0aW5ncxgGIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzQgwKCl9zb3VyY2VfaWRCDQoLX2VuZF9vZmZzZXQiXgoSRm9ya1N0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIEhIKCmVuZF9vZmZzZXQYAyABKAQivgEKE1VwZGF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARItCghzZXR0aW5ncxgDIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEiYKGWV4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24YBCABKARIAYgBAUIMCgpfc3RyZWFtX2lkQhwKGl9leHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uIjsKFFVwZGF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSIgChBHZXRTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkiVgoRR2V0U3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEhIKBXN0YWxlGAIgASgISACIAQFCCAoGX3N0YWxlIpkBChJMaXN0U3RyZWFtc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJEgwKBGZvbGQYBCABKAgSFQoNbmFtZV9jb250YWlucxgFIAEoCRInCgVvcmRlchgGIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbU9yZGVyIsgBChNMaXN0U3RyZWFtc1Jlc3BvbnNlEiQKB3N0cmVhbXMYASADKAsyEy50YWlscmFjZS52MS5TdHJlYW0SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEisKCHByZWZpeGVzGAMgAygLMhkudGFpbHJhY2UudjEuU3RyZWFtUHJlZml4EhIKBXN0YWxlGAQgASgISACIAQESJwoFb3JkZXIYBSABKA4yGC50YWlscmFjZS52MS5TdHJlYW1PcmRlckIICgZfc3RhbGUiLwoMU3RyZWFtUHJlZml4Eg4KBnByZWZpeBgBIAEoCRIPCgdzdHJlYW1zGAIgASgEIjQKDFdhdGNoUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSFAoMaGVhcnRiZWF0X21zGAIgASgNImwKDVdhdGNoUmVzcG9uc2USKgoHY2hhbmdlcxgBIAMoCzIZLnRhaWxyYWNlLnYxLlN0cmVhbUNoYW5nZRIRCgljYXVnaHRfdXAYAiABKAgSEgoFc3RhbGUYAyABKAhIAIgBAUIICgZfc3RhbGUiOQoMU3RyZWFtQ2hhbmdlEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSDwoHZGVsZXRlZBgDIAEoCCJJChNEZWxldGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQFCDAoKX3N0cmVhbV9pZCIpChREZWxldGVTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQiWgoRVHJpbVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIRCglsb2dfc3RhcnQYAyABKARCDAoKX3N0cmVhbV9pZCI6ChJUcmltU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhEKCWxvZ19zdGFydBgCIAEoBCKYAQoSQ2xvc2VTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAMgASgESAGIAQESEgoFZmVuY2UYBCABKAxIAogBAUIMCgpfc3RyZWFtX2lkQhIKEF9leHBlY3RlZF9vZmZzZXRCCAoGX2ZlbmNlIlAKE0Nsb3NlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhEKCWR1cGxpY2F0ZRgDIAEoCCJPCg5QcmVmaXhEZWZhdWx0cxIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJTChJTZXREZWZhdWx0c1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiRAoTU2V0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAEoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIhUKE0xpc3REZWZhdWx0c1JlcXVlc3QiRQoUTGlzdERlZmF1bHRzUmVzcG9uc2USLQoIZGVmYXVsdHMYASADKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cyKAAQoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARITCgtzdGFydF9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSEgoKcGFnZV9sZXZlbBgFIAEoDUIMCgpfc3RyZWFtX2lkIpsCCg9SZWFkTG9nUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB2JhdGNoZXMYAiABKAwSEgoKYmFzZV9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSDgoGZGlnZXN0GAUgASgMEhgKC25leHRfb2Zmc2V0GAYgASgESACIAQESGQoMc3RvcmVkX2J5dGVzGAcgASgESAGIAQESFwoPc2VnbWVudF9pbmRleGVzGAggAygEEhoKEmxhc3Rfc2VnbWVudF9ieXRlcxgJIAEoBBIUCgxhcmNoaXZlX2xpc3QYCiABKAwSDAoEcGFnZRgLIAEoDEIOCgxfbmV4dF9vZmZzZXRCDwoNX3N0b3JlZF9ieXRlcyqAAQoLU3RyZWFtU3RhdGUSHAoYU1RSRUFNX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWU1RSRUFNX1NUQVRFX1JFQURfT05MWRABEhkKFVNUUkVBTV9TVEFURV9ERUxFVElORxACEhwKGFNUUkVBTV9TVEFURV9VTkFWQUlMQUJMRRADKlsKC1N0cmVhbU9yZGVyEhwKGFNUUkVBTV9PUkRFUl9VTlNQRUNJRklFRBAAEhUKEVNUUkVBTV9PUkRFUl9OQU1FEAESFwoTU1RSRUFNX09SREVSX05FV0VTVBACMt8HCg1TdHJlYW1TZXJ2aWNlElMKDENyZWF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5DcmVhdGVTdHJlYW1SZXNwb25zZRJNCgpGb3JrU3RyZWFtEh4udGFpbHJhY2UudjEuRm9ya1N0cmVhbVJlcXVlc3QaHy50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVzcG9uc2USUwoMVXBkYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlc3BvbnNlEk8KCUdldFN0cmVhbRIdLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlcXVlc3QaHi50YWlscmFjZS52MS5HZXRTdHJlYW1SZXNwb25zZSIDkAIBElUKC0xpc3RTdHJlYW1zEh8udGFpbHJhY2UudjEuTGlzdFN0cmVhbXNSZXF1ZXN0GiAudGFpbHJhY2UudjEuTGlzdFN0cmVhbXNSZXNwb25zZSIDkAIBEkAKBVdhdGNoEhkudGFpbHJhY2UudjEuV2F0Y2hSZXF1ZXN0GhoudGFpbHJhY2UudjEuV2F0Y2hSZXNwb25zZTABElMKDERlbGV0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXNwb25zZRJNCgpUcmltU3RyZWFtEh4udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlcXVlc3QaHy50YWlscmFjZS52MS5UcmltU3RyZWFtUmVzcG9uc2USUAoLQ2xvc2VTdHJlYW0SHy50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlcXVlc3QaIC50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlc3BvbnNlElAKC1NldERlZmF1bHRzEh8udGFpbHJhY2UudjEuU2V0RGVmYXVsdHNSZXF1ZXN0GiAudGFpbHJhY2UudjEuU2V0RGVmYXVsdHNSZXNwb25zZRJYCgxMaXN0RGVmYXVsdHMSIC50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXF1ZXN0GiEudGFpbHJhY2UudjEuTGlzdERlZmF1bHRzUmVzcG9uc2UiA5ACARJJCgdSZWFkTG9nEhsudGFpbHJhY2UudjEuUmVhZExvZ1JlcXVlc3QaHC50YWlscmFjZS52MS5SZWFkTG9nUmVzcG9uc2UiA5ACAUI4Cg9jb20udGFpbHJhY2UudjFCC1N0cmVhbVByb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIv4ECg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBAUIUChJfc2VnbWVudF9tYXhfYnl0ZXNCFAoSX3NlZ21lbnRfbWF4X2FnZV9zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEgoQX3JldGVudGlvbl9hZ2Vfc0ITChFfcmVjb3JkX21heF9ieXRlc0ISChBfYmF0Y2hfbWF4X2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCDwoNX2NvbnRlbnRfdHlwZUINCgtfaWRsZV90dGxfc0IYChZfbG9jYWxfcmV0ZW50aW9uX2J5dGVzQhgKFl9sb2NhbF9yZXRlbnRpb25fYWdlX3Mi7AQKBlN0cmVhbRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEisKB2NyZWF0ZWQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi0KCHNldHRpbmdzGAQgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAUgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAYgASgEEjUKEWZpcnN0X2FwcGVuZF90aW1lGAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBI0ChBsYXN0X2FwcGVuZF90aW1lGAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxzdG9yZWRfYnl0ZXMYCSABKAQSDgoGZGlnZXN0GAogASgMEhIKCm5leHRfaW5kZXgYCyABKAQSJwoFc3RhdGUYDCABKA4yGC50YWlscmFjZS52MS5TdHJlYW1TdGF0ZRIYChBzZXR0aW5nc192ZXJzaW9uGA0gASgEEg0KBWZlbmNlGA4gASgMEg4KBmNsb3NlZBgPIAEoCBIuCgprZXB0X3VudGlsGBAgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIsCgtmb3JrZWRfZnJvbRgRIAEoCzIXLnRhaWxyYWNlLnYxLkZvcmtPcmlnaW4SLQoIcmVwbGljYXMYEiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1SZXBsaWNhcxIrCgdhcmNoaXZlGBMgASgLMhoudGFpbHJhY2UudjEuU3RyZWFtQXJjaGl2ZSJxCg1TdHJlYW1BcmNoaXZlEg0KBWJ5dGVzGAEgASgEEhIKCmVuZF9vZmZzZXQYAiABKAQSEwoLbG9jYWxfc3RhcnQYAyABKAQSEwoLc3RhcnRfaW5kZXgYBCABKAQSEwoLdG90YWxfYnl0ZXMYBSABKAQiMAoOU3RyZWFtUmVwbGljYXMSDgoGdm90ZXJzGAEgAygJEg4KBmxlYWRlchgCIAEoCSJaCgpGb3JrT3JpZ2luEg4KBnNvdXJjZRgBIAEoCRIRCglzb3VyY2VfaWQYAiABKAQSEgoKZW5kX29mZnNldBgDIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAQgASgNIlIKE0NyZWF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkwKFENyZWF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIIsUBChFGb3JrU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEg4KBnNvdXJjZRgCIAEoCRIWCglzb3VyY2VfaWQYAyABKARIAIgBARIXCgplbmRfb2Zmc2V0GAQgASgESAGIAQESFQoNcGFydGlhbF9ieXRlcxgFIAEoDRItCghzZXR0aW5ncxgGIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzQgwKCl9zb3VyY2VfaWRCDQoLX2VuZF9vZmZzZXQiXgoSRm9ya1N0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIEhIKCmVuZF9vZmZzZXQYAyABKAQivgEKE1VwZGF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARItCghzZXR0aW5ncxgDIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEiYKGWV4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24YBCABKARIAYgBAUIMCgpfc3RyZWFtX2lkQhwKGl9leHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uIjsKFFVwZGF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSIgChBHZXRTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkiVgoRR2V0U3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEhIKBXN0YWxlGAIgASgISACIAQFCCAoGX3N0YWxlIpkBChJMaXN0U3RyZWFtc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJEgwKBGZvbGQYBCABKAgSFQoNbmFtZV9jb250YWlucxgFIAEoCRInCgVvcmRlchgGIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbU9yZGVyIsgBChNMaXN0U3RyZWFtc1Jlc3BvbnNlEiQKB3N0cmVhbXMYASADKAsyEy50YWlscmFjZS52MS5TdHJlYW0SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEisKCHByZWZpeGVzGAMgAygLMhkudGFpbHJhY2UudjEuU3RyZWFtUHJlZml4EhIKBXN0YWxlGAQgASgISACIAQESJwoFb3JkZXIYBSABKA4yGC50YWlscmFjZS52MS5TdHJlYW1PcmRlckIICgZfc3RhbGUiLwoMU3RyZWFtUHJlZml4Eg4KBnByZWZpeBgBIAEoCRIPCgdzdHJlYW1zGAIgASgEIjQKDFdhdGNoUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSFAoMaGVhcnRiZWF0X21zGAIgASgNImwKDVdhdGNoUmVzcG9uc2USKgoHY2hhbmdlcxgBIAMoCzIZLnRhaWxyYWNlLnYxLlN0cmVhbUNoYW5nZRIRCgljYXVnaHRfdXAYAiABKAgSEgoFc3RhbGUYAyABKAhIAIgBAUIICgZfc3RhbGUiOQoMU3RyZWFtQ2hhbmdlEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSDwoHZGVsZXRlZBgDIAEoCCJJChNEZWxldGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQFCDAoKX3N0cmVhbV9pZCIpChREZWxldGVTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQiWgoRVHJpbVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIRCglsb2dfc3RhcnQYAyABKARCDAoKX3N0cmVhbV9pZCI6ChJUcmltU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhEKCWxvZ19zdGFydBgCIAEoBCKYAQoSQ2xvc2VTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAMgASgESAGIAQESEgoFZmVuY2UYBCABKAxIAogBAUIMCgpfc3RyZWFtX2lkQhIKEF9leHBlY3RlZF9vZmZzZXRCCAoGX2ZlbmNlIlAKE0Nsb3NlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhEKCWR1cGxpY2F0ZRgDIAEoCCJPCg5QcmVmaXhEZWZhdWx0cxIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJTChJTZXREZWZhdWx0c1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiRAoTU2V0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAEoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIhUKE0xpc3REZWZhdWx0c1JlcXVlc3QiRQoUTGlzdERlZmF1bHRzUmVzcG9uc2USLQoIZGVmYXVsdHMYASADKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cyKAAQoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARITCgtzdGFydF9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSEgoKcGFnZV9sZXZlbBgFIAEoDUIMCgpfc3RyZWFtX2lkIpsCCg9SZWFkTG9nUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB2JhdGNoZXMYAiABKAwSEgoKYmFzZV9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSDgoGZGlnZXN0GAUgASgMEhgKC25leHRfb2Zmc2V0GAYgASgESACIAQESGQoMc3RvcmVkX2J5dGVzGAcgASgESAGIAQESFwoPc2VnbWVudF9pbmRleGVzGAggAygEEhoKEmxhc3Rfc2VnbWVudF9ieXRlcxgJIAEoBBIUCgxhcmNoaXZlX2xpc3QYCiABKAwSDAoEcGFnZRgLIAEoDEIOCgxfbmV4dF9vZmZzZXRCDwoNX3N0b3JlZF9ieXRlcyKRAQoFUXVvdGESDgoGcHJlZml4GAEgASgJEhMKC21heF9zdHJlYW1zGAIgASgEEhEKCW1heF9ieXRlcxgDIAEoBBIWCg5tYXhfbGlmZXRpbWVfcxgEIAEoBBIbChNtYXhfcmV0ZW50aW9uX2FnZV9zGAUgASgEEhsKE21heF9yZXRlbnRpb25fYnl0ZXMYBiABKAQiZgoKUXVvdGFVc2FnZRIOCgZwcmVmaXgYASABKAkSDwoHc3RyZWFtcxgCIAEoBBIUCgxzdG9yZWRfYnl0ZXMYAyABKAQSIQoFcXVvdGEYBCABKAsyEi50YWlscmFjZS52MS5RdW90YSI0Cg9TZXRRdW90YVJlcXVlc3QSIQoFcXVvdGEYASABKAsyEi50YWlscmFjZS52MS5RdW90YSJGChBTZXRRdW90YVJlc3BvbnNlEiEKBXF1b3RhGAEgASgLMhIudGFpbHJhY2UudjEuUXVvdGESDwoHZXhpc3RlZBgCIAEoCCITChFMaXN0UXVvdGFzUmVxdWVzdCI4ChJMaXN0UXVvdGFzUmVzcG9uc2USIgoGcXVvdGFzGAEgAygLMhIudGFpbHJhY2UudjEuUXVvdGEiNQoVTGlzdFF1b3RhVXNhZ2VSZXF1ZXN0Eg0KBXF1b3RhGAEgASgJEg0KBWxpbWl0GAIgASgNIk8KFkxpc3RRdW90YVVzYWdlUmVzcG9uc2USJgoFdXNhZ2UYASADKAsyFy50YWlscmFjZS52MS5RdW90YVVzYWdlEg0KBXRvdGFsGAIgASgNIiYKFEdldFF1b3RhVXNhZ2VSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCSI/ChVHZXRRdW90YVVzYWdlUmVzcG9uc2USJgoFdXNhZ2UYASADKAsyFy50YWlscmFjZS52MS5RdW90YVVzYWdlKoABCgtTdHJlYW1TdGF0ZRIcChhTVFJFQU1fU1RBVEVfVU5TUEVDSUZJRUQQABIaChZTVFJFQU1fU1RBVEVfUkVBRF9PTkxZEAESGQoVU1RSRUFNX1NUQVRFX0RFTEVUSU5HEAISHAoYU1RSRUFNX1NUQVRFX1VOQVZBSUxBQkxFEAMqWwoLU3RyZWFtT3JkZXISHAoYU1RSRUFNX09SREVSX1VOU1BFQ0lGSUVEEAASFQoRU1RSRUFNX09SREVSX05BTUUQARIXChNTVFJFQU1fT1JERVJfTkVXRVNUEAIyuQoKDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlEk0KCkZvcmtTdHJlYW0SHi50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLkZvcmtTdHJlYW1SZXNwb25zZRJTCgxVcGRhdGVTdHJlYW0SIC50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVzcG9uc2USTwoJR2V0U3RyZWFtEh0udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlc3BvbnNlIgOQAgESVQoLTGlzdFN0cmVhbXMSHy50YWlscmFjZS52MS5MaXN0U3RyZWFtc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0U3RyZWFtc1Jlc3BvbnNlIgOQAgESQAoFV2F0Y2gSGS50YWlscmFjZS52MS5XYXRjaFJlcXVlc3QaGi50YWlscmFjZS52MS5XYXRjaFJlc3BvbnNlMAESUwoMRGVsZXRlU3RyZWFtEiAudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlc3BvbnNlEk0KClRyaW1TdHJlYW0SHi50YWlscmFjZS52MS5UcmltU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXNwb25zZRJQCgtDbG9zZVN0cmVhbRIfLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVxdWVzdBogLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVzcG9uc2USUAoLU2V0RGVmYXVsdHMSHy50YWlscmFjZS52MS5TZXREZWZhdWx0c1JlcXVlc3QaIC50YWlscmFjZS52MS5TZXREZWZhdWx0c1Jlc3BvbnNlElgKDExpc3REZWZhdWx0cxIgLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1JlcXVlc3QaIS50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXNwb25zZSIDkAIBEkcKCFNldFF1b3RhEhwudGFpbHJhY2UudjEuU2V0UXVvdGFSZXF1ZXN0Gh0udGFpbHJhY2UudjEuU2V0UXVvdGFSZXNwb25zZRJSCgpMaXN0UXVvdGFzEh4udGFpbHJhY2UudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy50YWlscmFjZS52MS5MaXN0UXVvdGFzUmVzcG9uc2UiA5ACARJeCg5MaXN0UXVvdGFVc2FnZRIiLnRhaWxyYWNlLnYxLkxpc3RRdW90YVVzYWdlUmVxdWVzdBojLnRhaWxyYWNlLnYxLkxpc3RRdW90YVVzYWdlUmVzcG9uc2UiA5ACARJbCg1HZXRRdW90YVVzYWdlEiEudGFpbHJhY2UudjEuR2V0UXVvdGFVc2FnZVJlcXVlc3QaIi50YWlscmFjZS52MS5HZXRRdW90YVVzYWdlUmVzcG9uc2UiA5ACARJJCgdSZWFkTG9nEhsudGFpbHJhY2UudjEuUmVhZExvZ1JlcXVlc3QaHC50YWlscmFjZS52MS5SZWFkTG9nUmVzcG9uc2UiA5ACAUI4Cg9jb20udGFpbHJhY2UudjFCC1N0cmVhbVByb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
 
 /**
  * Settings of a stream. At creation, an absent field gets the default of the name's prefix (see SetDefaults) or of
@@ -1340,6 +1340,288 @@ export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_stream, 31);
 
 /**
+ * Limits for the streams whose names have a prefix. In each limit, 0 means none. All quotas that match a name apply.
+ *
+ * @generated from message tailrace.v1.Quota
+ */
+export type Quota = Message<"tailrace.v1.Quota"> & {
+  /**
+   * Such as "trial/*", or "*" for all streams. With a variable, as in "users/{sub}/*", each of its values has these
+   * limits. A request may omit the "*" after a prefix.
+   *
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+
+  /**
+   * The number of streams.
+   *
+   * @generated from field: uint64 max_streams = 2;
+   */
+  maxStreams: bigint;
+
+  /**
+   * The sum of their `stored_bytes`.
+   *
+   * @generated from field: uint64 max_bytes = 3;
+   */
+  maxBytes: bigint;
+
+  /**
+   * A new stream is deleted at this age at the latest, even if it is in use.
+   *
+   * @generated from field: uint64 max_lifetime_s = 4;
+   */
+  maxLifetimeS: bigint;
+
+  /**
+   * Upper bound for `retention_age_s`.
+   *
+   * @generated from field: uint64 max_retention_age_s = 5;
+   */
+  maxRetentionAgeS: bigint;
+
+  /**
+   * Upper bound for `retention_bytes`.
+   *
+   * @generated from field: uint64 max_retention_bytes = 6;
+   */
+  maxRetentionBytes: bigint;
+};
+
+/**
+ * Describes the message tailrace.v1.Quota.
+ * Use `create(QuotaSchema)` to create a new message.
+ */
+export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 32);
+
+/**
+ * The streams that share the limits of a quota.
+ *
+ * @generated from message tailrace.v1.QuotaUsage
+ */
+export type QuotaUsage = Message<"tailrace.v1.QuotaUsage"> & {
+  /**
+   * The quota's prefix with the values of its variables, such as "users/alice/*".
+   *
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+
+  /**
+   * The number of streams.
+   *
+   * @generated from field: uint64 streams = 2;
+   */
+  streams: bigint;
+
+  /**
+   * Their size on disk, counting one copy of each.
+   *
+   * @generated from field: uint64 stored_bytes = 3;
+   */
+  storedBytes: bigint;
+
+  /**
+   * The limits.
+   *
+   * @generated from field: tailrace.v1.Quota quota = 4;
+   */
+  quota?: Quota | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.QuotaUsage.
+ * Use `create(QuotaUsageSchema)` to create a new message.
+ */
+export const QuotaUsageSchema: GenMessage<QuotaUsage> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 33);
+
+/**
+ * Parameters of SetQuota.
+ *
+ * @generated from message tailrace.v1.SetQuotaRequest
+ */
+export type SetQuotaRequest = Message<"tailrace.v1.SetQuotaRequest"> & {
+  /**
+   * The prefix, and all its limits.
+   *
+   * @generated from field: tailrace.v1.Quota quota = 1;
+   */
+  quota?: Quota | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.SetQuotaRequest.
+ * Use `create(SetQuotaRequestSchema)` to create a new message.
+ */
+export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 34);
+
+/**
+ * Result of SetQuota.
+ *
+ * @generated from message tailrace.v1.SetQuotaResponse
+ */
+export type SetQuotaResponse = Message<"tailrace.v1.SetQuotaResponse"> & {
+  /**
+   * The new quota.
+   *
+   * @generated from field: tailrace.v1.Quota quota = 1;
+   */
+  quota?: Quota | undefined;
+
+  /**
+   * Whether the prefix had a quota before.
+   *
+   * @generated from field: bool existed = 2;
+   */
+  existed: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.SetQuotaResponse.
+ * Use `create(SetQuotaResponseSchema)` to create a new message.
+ */
+export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 35);
+
+/**
+ * Parameters of ListQuotas.
+ *
+ * @generated from message tailrace.v1.ListQuotasRequest
+ */
+export type ListQuotasRequest = Message<"tailrace.v1.ListQuotasRequest"> & {
+};
+
+/**
+ * Describes the message tailrace.v1.ListQuotasRequest.
+ * Use `create(ListQuotasRequestSchema)` to create a new message.
+ */
+export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 36);
+
+/**
+ * Result of ListQuotas.
+ *
+ * @generated from message tailrace.v1.ListQuotasResponse
+ */
+export type ListQuotasResponse = Message<"tailrace.v1.ListQuotasResponse"> & {
+  /**
+   * Sorted by prefix.
+   *
+   * @generated from field: repeated tailrace.v1.Quota quotas = 1;
+   */
+  quotas: Quota[];
+};
+
+/**
+ * Describes the message tailrace.v1.ListQuotasResponse.
+ * Use `create(ListQuotasResponseSchema)` to create a new message.
+ */
+export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 37);
+
+/**
+ * Parameters of ListQuotaUsage.
+ *
+ * @generated from message tailrace.v1.ListQuotaUsageRequest
+ */
+export type ListQuotaUsageRequest = Message<"tailrace.v1.ListQuotaUsageRequest"> & {
+  /**
+   * The prefix of one quota. Empty: all quotas.
+   *
+   * @generated from field: string quota = 1;
+   */
+  quota: string;
+
+  /**
+   * Maximum number of prefixes: 20 by default, at most 1,000.
+   *
+   * @generated from field: uint32 limit = 2;
+   */
+  limit: number;
+};
+
+/**
+ * Describes the message tailrace.v1.ListQuotaUsageRequest.
+ * Use `create(ListQuotaUsageRequestSchema)` to create a new message.
+ */
+export const ListQuotaUsageRequestSchema: GenMessage<ListQuotaUsageRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 38);
+
+/**
+ * Result of ListQuotaUsage.
+ *
+ * @generated from message tailrace.v1.ListQuotaUsageResponse
+ */
+export type ListQuotaUsageResponse = Message<"tailrace.v1.ListQuotaUsageResponse"> & {
+  /**
+   * The largest first.
+   *
+   * @generated from field: repeated tailrace.v1.QuotaUsage usage = 1;
+   */
+  usage: QuotaUsage[];
+
+  /**
+   * The number of prefixes that have streams, including those beyond the limit.
+   *
+   * @generated from field: uint32 total = 2;
+   */
+  total: number;
+};
+
+/**
+ * Describes the message tailrace.v1.ListQuotaUsageResponse.
+ * Use `create(ListQuotaUsageResponseSchema)` to create a new message.
+ */
+export const ListQuotaUsageResponseSchema: GenMessage<ListQuotaUsageResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 39);
+
+/**
+ * Parameters of GetQuotaUsage.
+ *
+ * @generated from message tailrace.v1.GetQuotaUsageRequest
+ */
+export type GetQuotaUsageRequest = Message<"tailrace.v1.GetQuotaUsageRequest"> & {
+  /**
+   * A prefix without variables, such as "users/alice/", or the name of a stream.
+   *
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+};
+
+/**
+ * Describes the message tailrace.v1.GetQuotaUsageRequest.
+ * Use `create(GetQuotaUsageRequestSchema)` to create a new message.
+ */
+export const GetQuotaUsageRequestSchema: GenMessage<GetQuotaUsageRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 40);
+
+/**
+ * Result of GetQuotaUsage.
+ *
+ * @generated from message tailrace.v1.GetQuotaUsageResponse
+ */
+export type GetQuotaUsageResponse = Message<"tailrace.v1.GetQuotaUsageResponse"> & {
+  /**
+   * One for each quota that applies. It is omitted unless the caller may view every name with its prefix.
+   *
+   * @generated from field: repeated tailrace.v1.QuotaUsage usage = 1;
+   */
+  usage: QuotaUsage[];
+};
+
+/**
+ * Describes the message tailrace.v1.GetQuotaUsageResponse.
+ * Use `create(GetQuotaUsageResponseSchema)` to create a new message.
+ */
+export const GetQuotaUsageResponseSchema: GenMessage<GetQuotaUsageResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 41);
+
+/**
  * Which requests a stream accepts.
  *
  * @generated from enum tailrace.v1.StreamState
@@ -1559,6 +1841,46 @@ export const StreamService: GenService<{
     methodKind: "unary";
     input: typeof ListDefaultsRequestSchema;
     output: typeof ListDefaultsResponseSchema;
+  },
+  /**
+   * Replaces the quota of a prefix. A quota without limits is removed.
+   *
+   * @generated from rpc tailrace.v1.StreamService.SetQuota
+   */
+  setQuota: {
+    methodKind: "unary";
+    input: typeof SetQuotaRequestSchema;
+    output: typeof SetQuotaResponseSchema;
+  },
+  /**
+   * Lists the quotas.
+   *
+   * @generated from rpc tailrace.v1.StreamService.ListQuotas
+   */
+  listQuotas: {
+    methodKind: "unary";
+    input: typeof ListQuotasRequestSchema;
+    output: typeof ListQuotasResponseSchema;
+  },
+  /**
+   * Lists the prefixes that store the most under their quotas.
+   *
+   * @generated from rpc tailrace.v1.StreamService.ListQuotaUsage
+   */
+  listQuotaUsage: {
+    methodKind: "unary";
+    input: typeof ListQuotaUsageRequestSchema;
+    output: typeof ListQuotaUsageResponseSchema;
+  },
+  /**
+   * Reports the usage of the quotas that apply to one prefix.
+   *
+   * @generated from rpc tailrace.v1.StreamService.GetQuotaUsage
+   */
+  getQuotaUsage: {
+    methodKind: "unary";
+    input: typeof GetQuotaUsageRequestSchema;
+    output: typeof GetQuotaUsageResponseSchema;
   },
   /**
    * Reads the log of a stream as stored, for backups: committed batches of all kinds, from the checkpoint at which its

@@ -1,0 +1,102 @@
+/**
+ * `tailrace quotas`: the limits of prefixes, and their usage.
+ * @module
+ */
+import { formatBytes, formatCount, formatDuration } from "../../base/units.ts";
+import { hasVariable } from "../../model/pattern-template.ts";
+import type { Quota, QuotaUsage } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { quotaIn } from "../../wire/quota.ts";
+import { withCluster } from "../common/cluster-connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
+import { jsonLine, printResult, standardOutput } from "../common/output.ts";
+import { columns } from "../common/table.ts";
+
+type LimitOptions = { readonly [Flag in "streams" | "bytes" | "lifetime" | "retention" | "retentionBytes"]?: number };
+
+export async function setQuota(prefix: string, options: ClientOptions & LimitOptions): Promise<void> {
+  const limits = {
+    maxStreams: limitOf(options.streams),
+    maxBytes: limitOf(options.bytes),
+    maxLifetimeS: limitOf(options.lifetime),
+    maxRetentionAgeS: limitOf(options.retention),
+    maxRetentionBytes: limitOf(options.retentionBytes),
+  };
+  if (Object.values(limits).every((limit) => limit === 0n)) {
+    throw new CommandError("no limit was given. Add --help to see the limits.", exitCodes.usage);
+  }
+  const { quota } = await withCluster(options.server, ({ streams }) =>
+    streams.setQuota({ quota: { prefix, ...limits } }),
+  );
+  await printResult(options, jsonOf(quota), `set the quota of ${lineOf(quota)}`);
+}
+
+export async function removeQuota(prefix: string, options: ClientOptions): Promise<void> {
+  const { quota, existed } = await withCluster(options.server, ({ streams }) =>
+    streams.setQuota({ quota: { prefix } }),
+  );
+  const text = existed ? `removed the quota of ${quota?.prefix}` : `${quota?.prefix} has no quota`;
+  await printResult(options, { prefix: quota?.prefix, existed }, text);
+}
+
+export async function listQuotas({ server, json }: ClientOptions): Promise<void> {
+  const { quotas } = await withCluster(server, ({ streams }) => streams.listQuotas({}));
+  await standardOutput().write(quotas.map((each) => (json ? jsonLine(jsonOf(each)) : `${lineOf(each)}\n`)).join(""));
+  if (quotas.length === 0 && !json) notice("no prefix has a quota");
+}
+
+export async function showUsage(
+  prefix: string | undefined,
+  { server, json, limit }: ClientOptions & { readonly limit: number },
+): Promise<void> {
+  const isList = prefix === undefined || hasVariable(prefix);
+  const { usage, total = 0 } = await withCluster<{ usage: QuotaUsage[]; total?: number }>(server, ({ streams }) =>
+    isList ? streams.listQuotaUsage({ quota: prefix ?? "", limit }) : streams.getQuotaUsage({ prefix }),
+  );
+  const rows = usage.map(({ prefix, streams, storedBytes, quota }) => ({
+    prefix,
+    streams: Number(streams),
+    storedBytes: Number(storedBytes),
+    quota: jsonOf(quota),
+  }));
+  if (json) return await standardOutput().write(rows.map((row) => jsonLine(row)).join(""));
+  if (rows.length === 0)
+    return notice(
+      isList ? "no stream counts against such a quota" : "the prefix has no quota, or you may not view all its streams",
+    );
+  const cells = rows.map(({ prefix, streams, storedBytes, quota }) => [
+    prefix,
+    shareOf(streams, quota.maxStreams, formatCount),
+    shareOf(storedBytes, quota.maxBytes, formatBytes),
+    quota.prefix,
+  ]);
+  await standardOutput().write(`${columns([["PREFIX", "STREAMS", "STORED", "QUOTA"], ...cells])}\n`);
+  if (total > rows.length) notice(`these are the largest of ${formatCount(total)} prefixes. Raise --limit to see more`);
+}
+
+/** In a request, 0 means no limit, which is the opposite of what `--bytes 0` says. */
+function limitOf(flag: number | undefined): bigint {
+  if (flag === 0) throw new CommandError("a limit can't be 0. For no limit, omit its flag.", exitCodes.usage);
+  return BigInt(flag ?? 0);
+}
+
+function shareOf(used: number, max: number, format: (value: number) => string): string {
+  return max === 0 ? format(used) : `${format(used)} of ${format(max)}`;
+}
+
+function jsonOf(message: Quota | undefined) {
+  return { ...quotaIn(message), prefix: message?.prefix ?? "" };
+}
+
+function lineOf(message: Quota | undefined): string {
+  const { prefix, maxStreams, maxBytes, maxLifetimeS, maxRetentionAgeS, maxRetentionBytes } = jsonOf(message);
+  const limits = [
+    maxStreams && `streams ${formatCount(maxStreams)}`,
+    maxBytes && `bytes ${formatBytes(maxBytes)}`,
+    maxLifetimeS && `lifetime ${formatDuration(maxLifetimeS * 1000)}`,
+    maxRetentionAgeS && `retention ${formatDuration(maxRetentionAgeS * 1000)}`,
+    maxRetentionBytes && `retention bytes ${formatBytes(maxRetentionBytes)}`,
+  ];
+  return `${prefix}: ${limits.filter(Boolean).join(", ")}`;
+}

@@ -1,0 +1,96 @@
+/**
+ * The bounds that quotas put on a stream's lifetime and retention. A caller who asks for more gets an error. A value
+ * that is unset, a default or inherited is lowered to the bound.
+ * @module
+ */
+
+import { invalidField, TailraceError } from "../../model/errors.ts";
+import { type Lifetime, lifetimeOf } from "../../model/lifetime.ts";
+import type { Quota } from "../../model/quota.ts";
+import { settingName } from "../../model/setting-name.ts";
+import { type StreamSettings, streamSettings } from "../../model/stream-settings.ts";
+import { differentSettings } from "../settings.ts";
+
+/** A caller may compute the latest allowed time with a clock that is this far ahead. */
+const callerAheadMaxS = 5;
+/** Trims and retention free whole segments, so a quota must have room for several. */
+const segmentsPerQuota = 8;
+const lowered = new Set<keyof StreamSettings>(["retentionAgeS", "retentionBytes", "segmentMaxBytes"]);
+
+export class QuotaBounds {
+  readonly #quotas: readonly Quota[];
+  readonly #nowMicros: number | undefined;
+
+  /** @param quotas Those of one stream. @param nowMicros Undefined while the voters don't agree on the time. */
+  constructor(quotas: readonly Quota[], nowMicros: number | undefined) {
+    this.#quotas = quotas;
+    this.#nowMicros = nowMicros;
+  }
+
+  get limitsBytes(): boolean {
+    return this.#quotas.some(({ maxBytes }) => maxBytes > 0);
+  }
+
+  /** Checks the settings that a creator has given. @throws {TailraceError} `invalid_field` */
+  checkCreation({ expiresAt = 0, idleTtlS, retentionAgeS, retentionBytes }: Partial<StreamSettings>): void {
+    this.#check("expiresAt", (expiresAt - (this.#nowMicros ?? expiresAt)) / 1e6 - callerAheadMaxS, "maxLifetimeS");
+    this.#check("idleTtlS", idleTtlS, "maxLifetimeS");
+    this.#check("retentionAgeS", retentionAgeS, "maxRetentionAgeS");
+    this.#check("retentionBytes", retentionBytes, "maxRetentionBytes");
+  }
+
+  /** A stream that is older than its quota may keep its values. @throws {TailraceError} `invalid_field` */
+  checkChange(before: StreamSettings, after: StreamSettings): void {
+    const changed = (name: "retentionAgeS" | "retentionBytes") =>
+      after[name] === before[name] ? undefined : after[name] || Number.POSITIVE_INFINITY;
+    this.#check("retentionAgeS", changed("retentionAgeS"), "maxRetentionAgeS");
+    this.#check("retentionBytes", changed("retentionBytes"), "maxRetentionBytes");
+  }
+
+  /** The settings of a new stream. @param given Those that its creator has chosen. */
+  settings(settings: StreamSettings, given: Partial<StreamSettings>): StreamSettings {
+    let { retentionAgeS, retentionBytes, segmentMaxBytes } = settings;
+    for (const quota of this.#quotas) {
+      retentionAgeS = lower(retentionAgeS, quota.maxRetentionAgeS);
+      retentionBytes = lower(retentionBytes, quota.maxRetentionBytes);
+      const share = Math.ceil(lower(quota.maxBytes, quota.maxRetentionBytes) / segmentsPerQuota);
+      segmentMaxBytes = lower(segmentMaxBytes, share && Math.max(share, streamSettings.segmentMaxBytes.min));
+    }
+    return { ...settings, retentionAgeS, retentionBytes, segmentMaxBytes: given.segmentMaxBytes ?? segmentMaxBytes };
+  }
+
+  /** Whether a repeated creation matches a stream. The quota may have changed since it chose settings for it. */
+  explains(found: StreamSettings, asked: StreamSettings, given: Partial<StreamSettings>): boolean {
+    const isChosen = (name: keyof StreamSettings) => this.#quotas.length > 0 && lowered.has(name) && !given[name];
+    return differentSettings(found, asked).every(({ name }) => isChosen(name));
+  }
+
+  /**
+   * The lifetime of a new stream. The bound is not a setting, so a repeated creation finds equal settings.
+   * @throws {TailraceError} `not_ready`
+   */
+  lifetime(name: string, settings: StreamSettings): Lifetime | undefined {
+    const nowMicros = this.#nowMicros;
+    const maxS = this.#quotas.map(({ maxLifetimeS }) => maxLifetimeS).reduce(lower, 0);
+    if (maxS === 0) return lifetimeOf(settings, nowMicros);
+    if (nowMicros === undefined) {
+      const why = "a quota limits its lifetime, and the voters don't agree on the time";
+      const words = { what: `Cannot create stream "${name}"`, why, todo: "Try again, or check the nodes' clocks" };
+      throw new TailraceError("not_ready", words, { stream: name, retryAfterMs: 200, fate: "nothing_written" });
+    }
+    return lifetimeOf({ ...settings, expiresAt: lower(settings.expiresAt, nowMicros + maxS * 1e6) }, nowMicros);
+  }
+
+  #check(setting: keyof StreamSettings, value: number | undefined, limit: Exclude<keyof Quota, "prefix">): void {
+    const exceeded = this.#quotas.filter((quota) => quota[limit] > 0 && (value ?? 0) > quota[limit]);
+    const [quota] = exceeded.sort((a, b) => a[limit] - b[limit]);
+    if (quota === undefined) return;
+    const why = `it exceeds the quota "${quota.prefix}*", whose ${settingName(limit)} is ${quota[limit]}`;
+    throw invalidField(`settings.${settingName(setting)}`, why, "Use a value within the quota, or omit the setting");
+  }
+}
+
+/** The stricter of two limits, where 0 means none. */
+function lower(one: number, other: number): number {
+  return Math.min(one || other, other || one);
+}

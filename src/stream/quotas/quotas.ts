@@ -1,0 +1,216 @@
+/**
+ * Enforces the quotas on one node.
+ *
+ * The leader of a stream admits appends by its own ledger. After a share of a quota, it must ask the other nodes for
+ * their sizes before it admits more. A round that begins when the quota is full finds it full, so each node overshoots
+ * by at most that share and one batch, however fast the writers are.
+ * @module
+ */
+import { every } from "../../base/every.ts";
+import { counted } from "../../base/units.ts";
+import type { CatalogueView } from "../../catalogue/catalogue.ts";
+import type { Clock } from "../../host/clock.ts";
+import { batchHeaderBytes } from "../../model/batch.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { Quota, QuotaUsage } from "../../model/quota.ts";
+import { quotaLimits } from "../../model/quota-limits.ts";
+import type { AgreedClock } from "../agreed-clock.ts";
+import { countBelow } from "../sorted-names.ts";
+import { QuotaBounds } from "./bounds.ts";
+import { type Entry, Ledger, type QuotaLog, type SizePage } from "./ledger.ts";
+import { type SizeCursor, type SizePeers, SizePoll } from "./size-poll.ts";
+
+export interface QuotasOptions {
+  readonly clock: Clock;
+  readonly time: Pick<AgreedClock, "now">;
+  readonly catalogue: () => { readonly end: number; readonly facts: Pick<CatalogueView["facts"], "quotas"> };
+  readonly streams: () => Iterable<{ readonly log: QuotaLog }>;
+}
+
+/** Must take the write's place in the log before it returns. With a rejection, it must store nothing. */
+type Write<T> = (rejection?: TailraceError) => Promise<T>;
+
+interface WaitingWrite {
+  readonly bytes: number;
+  readonly start: (rejection?: TailraceError) => void;
+}
+
+/** The share of a quota's bytes that a node admits without asking the others. */
+export const unpolledShare = 0.02;
+const pollEveryMs = 1_000;
+
+export class Quotas {
+  readonly #options: QuotasOptions;
+  readonly #ledger = new Ledger();
+  readonly #poll: SizePoll;
+  readonly #startedMicros: number;
+  /** By stream id, in the order of their arrival. The limits on calls and request bodies bound them. */
+  readonly #waiting = new Map<number, WaitingWrite[]>();
+  #all: readonly Quota[] = [];
+
+  constructor(options: QuotasOptions) {
+    this.#options = options;
+    this.#poll = new SizePoll(this.#ledger, () => options.catalogue().end);
+    this.#startedMicros = options.clock.nowMicros();
+  }
+
+  /** Sorted by prefix. */
+  get all(): readonly Quota[] {
+    return this.#all;
+  }
+
+  /** Follows the sizes on the other nodes, until it is cancelled. */
+  connect(peers: SizePeers): { cancel(): void } {
+    this.#poll.peers = peers;
+    return every(this.#options.clock, pollEveryMs, () => this.refresh());
+  }
+
+  /** Resolves once the usage includes all writes that reachable nodes have acknowledged. */
+  async refresh(): Promise<void> {
+    if (this.#all.length > 0) await this.#poll.refresh();
+  }
+
+  /** Answers another node's poll. */
+  sizesAfter({ startedMicros, change }: SizeCursor): SizePage & SizeCursor {
+    const page = this.#ledger.sizesAfter(startedMicros === this.#startedMicros ? change : 0);
+    return { ...page, startedMicros: this.#startedMicros };
+  }
+
+  /** Must follow the calls of `added` and `removed` for a change of the catalogue. */
+  catalogueChanged(): void {
+    const { quotas } = this.#options.catalogue().facts;
+    if (quotas !== this.#all) this.#ledger.setQuotas(quotas, this.#options.streams());
+    this.#all = quotas;
+    this.#poll.catalogueChanged();
+  }
+
+  added(log: QuotaLog): void {
+    this.#ledger.add(log);
+  }
+
+  removed(id: number): void {
+    this.#ledger.remove(id);
+  }
+
+  /** Called when the size of a local log may have changed. */
+  resized(id: number): void {
+    const entry = this.#ledger.entry(id);
+    if (entry !== undefined) this.#ledger.measure(entry);
+  }
+
+  usageOf(name: string): QuotaUsage[] {
+    return this.#ledger.usageOf(name);
+  }
+
+  /** The prefixes with the most bytes, and the number of all that have streams. @param quota Default: all. */
+  largest(count: number, quota?: string): { usage: QuotaUsage[]; total: number } {
+    const usage: QuotaUsage[] = [];
+    let total = 0;
+    for (const book of this.#ledger.books) {
+      if (quota !== undefined && quota !== book.quota.prefix) continue;
+      total += book.accounts.size;
+      for (const { prefix, streams, bytes } of book.accounts.values()) {
+        if (bytes <= (usage[count - 1]?.bytes ?? -1)) continue;
+        const rank = countBelow(usage.length, (at) => (usage[at]?.bytes ?? 0) >= bytes);
+        usage.splice(rank, 0, { quota: book.quota, prefix, streams, bytes });
+        if (usage.length > count) usage.pop();
+      }
+    }
+    return { usage, total };
+  }
+
+  boundsOf(name: string): QuotaBounds {
+    const quotas = this.usageOf(name).map(({ quota }) => quota);
+    return new QuotaBounds(quotas, this.#options.time.now()?.latestMicros);
+  }
+
+  /**
+   * @param pending The number of other creations under a prefix that may still be committed.
+   * @throws {TailraceError} `limit`
+   */
+  checkCreation(name: string, pending: (prefix: string) => number): void {
+    for (const usage of this.usageOf(name)) {
+      const { maxStreams, maxBytes } = usage.quota;
+      if (maxStreams > 0 && usage.streams + pending(usage.prefix) >= maxStreams)
+        throw overQuota("create", name, usage, "maxStreams");
+      if (maxBytes > 0 && usage.bytes >= maxBytes) throw overQuota("create", name, usage, "maxBytes");
+    }
+  }
+
+  /** Whether the writes to a stream must pass `admit`. */
+  covers(id: number): boolean {
+    return this.#ledger.entry(id) !== undefined || this.#waiting.has(id);
+  }
+
+  /**
+   * Runs a write once it is known whether it fits. The writes to a stream keep their order.
+   * @param payloadBytes Undefined for a write that no quota rejects.
+   */
+  admit<T>(id: number, payloadBytes: number | undefined, write: Write<T>): Promise<T> {
+    const bytes = payloadBytes === undefined ? 0 : batchHeaderBytes + payloadBytes;
+    const waiting = this.#waiting.get(id);
+    const entry = this.#ledger.entry(id);
+    if (waiting === undefined && this.#verdict(entry, bytes) === "fits") return this.#run(entry, bytes, write);
+    // A rejection waits for a round too, because another node may have freed space.
+    return new Promise((resolve) => {
+      const start = (rejection?: TailraceError) =>
+        resolve(rejection ? write(rejection) : this.#run(entry, bytes, write));
+      if (waiting) waiting.push({ bytes, start });
+      else void this.#drain(id, [{ bytes, start }]);
+    });
+  }
+
+  async #drain(id: number, waiting: WaitingWrite[]): Promise<void> {
+    this.#waiting.set(id, waiting);
+    while (waiting.length > 0) {
+      await this.#poll.refresh();
+      for (let next = waiting[0]; next !== undefined; next = waiting[0]) {
+        const verdict = this.#verdict(this.#ledger.entry(id), next.bytes);
+        if (verdict === "unknown") break;
+        waiting.shift();
+        next.start(verdict === "fits" ? undefined : verdict);
+      }
+    }
+    this.#waiting.delete(id);
+  }
+
+  #verdict(entry: Entry | undefined, bytes: number): "fits" | "unknown" | TailraceError {
+    if (entry === undefined || bytes === 0) return "fits";
+    let isKnown = true;
+    for (const account of entry.accounts) {
+      const { quota, isComplete } = account.book;
+      if (quota.maxBytes === 0) continue;
+      if (account.bytes + bytes > quota.maxBytes)
+        return overQuota("write to", entry.log.name, { quota, prefix: account.prefix }, "maxBytes");
+      if (this.#poll.peers) isKnown &&= isComplete && this.#poll.spent(account) < quota.maxBytes * unpolledShare;
+    }
+    return isKnown ? "fits" : "unknown";
+  }
+
+  #run<T>(entry: Entry | undefined, bytes: number, write: Write<T>): Promise<T> {
+    if (entry === undefined) return write();
+    for (const account of entry.accounts) this.#poll.spend(account, bytes);
+    this.#ledger.reserve(entry, bytes);
+    const writing = write();
+    const release = () => this.#ledger.release(entry, bytes);
+    writing.then(release, release);
+    return writing;
+  }
+}
+
+/** It doesn't quote the usage, which may include streams that the caller can't view. */
+function overQuota(
+  verb: string,
+  stream: string,
+  { quota, prefix }: Pick<QuotaUsage, "quota" | "prefix">,
+  key: keyof typeof quotaLimits,
+): TailraceError {
+  const limit = { name: quotaLimits[key], value: quota[key] };
+  const [unit, remedy] = key === "maxBytes" ? ["byte", "Delete or trim"] : ["stream", "Delete"];
+  const words = {
+    what: `Cannot ${verb} stream "${stream}"`,
+    why: `the quota "${quota.prefix}*" allows ${counted(limit.value, unit)} in "${prefix}*" (${limit.name})`,
+    todo: `${remedy} streams there, or ask an administrator of the cluster to raise the quota. Reads still work`,
+  };
+  return new TailraceError("limit", words, { stream, limit, fate: "nothing_written" });
+}

@@ -208,7 +208,9 @@ async function writePart(
   });
   if (placed === undefined) return undefined;
   const facts = present(replayed.facts, "a log begins with a checkpoint");
-  const kept = { ...facts, settings: keptSettings(facts.settings, context) };
+  // A quota may have given the stream an earlier end than its settings have.
+  const expiresAt = seen.stream(log.id)?.lifetime?.expiresAtMicros || facts.settings.expiresAt;
+  const kept = { ...facts, settings: keptSettings({ ...facts.settings, expiresAt }, context) };
   const expiring = await expiry.expiring(log.name, kept, systemClock.nowMicros(), piecesOf(store, log));
   return { log: restored, placed, expiring, factor: facts.settings.replicationFactor };
 }
@@ -273,8 +275,8 @@ function entryOf(
   // A stream that has lost all its batches continues at its old end, so that no offset is reused.
   const startOffset = damaged && placed === undefined ? log.nextOffset : stream.creation.startOffset;
   const { lifetime, ...lasting } = stream;
-  const isRemoved = !source.lifetimes || (!source.retention && Boolean(lifetime?.expiresAtMicros));
-  const kept = isRemoved && !lifetime?.hasExpired ? lasting : stream;
+  const idle = source.lifetimes && lifetime?.idleTtlS ? { lifetime: { ...lifetime, expiresAtMicros: 0 } } : {};
+  const kept = (source.lifetimes && source.retention) || lifetime?.hasExpired ? stream : { ...lasting, ...idle };
   const creation = splitCreation(placed === undefined ? withKeptSettings(stream.creation, source) : stream.creation);
   // Otherwise the new cluster would have to poll the settings of all streams.
   const hasInitialFactor = factor === creation.factor;

@@ -1,4 +1,4 @@
-import { Compass, KeyRound, Layers, type LucideIcon, Network, Users, Webhook } from "lucide-preact";
+import { Compass, Gauge, KeyRound, Layers, type LucideIcon, Network, Users, Webhook } from "lucide-preact";
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useErrorBoundary } from "preact/hooks";
 import { AccessView } from "./access/access-view.tsx";
@@ -7,6 +7,7 @@ import { ConsumersView } from "./consumers/consumers-view.tsx";
 import { caller, isSuspended, type Operation, useMay } from "./core/caller.ts";
 import { href, route } from "./core/route.ts";
 import { useStore } from "./core/store.ts";
+import { QuotasView } from "./quotas/quotas-view.tsx";
 import { Frame } from "./shell/frame.tsx";
 import { sessionError } from "./shell/session.ts";
 import { SignIn, SignInOffer, useNeedsSignIn } from "./shell/sign-in.tsx";
@@ -29,6 +30,7 @@ const views: readonly View[] = [
   { view: "consumers", title: "Consumers", icon: Users, needs: "read", component: ConsumersView },
   { view: "subscriptions", title: "Subscriptions", icon: Webhook, needs: "read", component: SubscriptionsView },
   { view: "cluster", title: "Cluster", icon: Network, needs: "observe", component: ClusterView },
+  { view: "quotas", title: "Quotas", icon: Gauge, component: QuotasView },
   { view: "access", title: "Access", icon: KeyRound, component: AccessView },
 ];
 

@@ -996,7 +996,7 @@ export const ForkSchema: GenMessage<Fork> = /*@__PURE__*/
  */
 export type Lifetime = Message<"tailrace.storage.v1.Lifetime"> & {
   /**
-   * A fixed time. 0 if `idle_ttl_s` is set.
+   * A fixed time. 0 if `idle_ttl_s` is set, unless a quota bounds the lifetime. The earlier end then counts.
    *
    * @generated from field: uint64 expires_at_us = 1;
    */

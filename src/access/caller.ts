@@ -29,16 +29,32 @@ export function grantsEndMicros(caller: Caller, clock: Clock): number {
 /** Caches encoded callers, because all requests of a connection with a client certificate share one `Caller`. */
 const encoded = new WeakMap<Caller, string>();
 
+/** An older node would ignore a scope. It sees this subject instead, which may do nothing, and renews no call. */
+const powerless: Subject = {
+  name: "scoped",
+  roles: [],
+  isAdministrator: false,
+  limits: { operations: [], streams: [] },
+};
+
 /** Encodes a caller as a header value for another node. The credential is not included. */
 export function encodeCaller(caller: Caller): string {
-  const known = encoded.get(caller) ?? encodeURIComponent(JSON.stringify(caller));
-  encoded.set(caller, known);
-  return known;
+  const known = encoded.get(caller);
+  if (known !== undefined) return known;
+  const { subject } = caller;
+  const json = JSON.stringify(
+    subject.scope === undefined ? caller : { ...caller, subject: powerless, scoped: subject },
+  );
+  // Escaping punctuation too could triple the size of a scope.
+  const value = json.replace(/[^!-~]+|%/g, (text) => encodeURIComponent(text));
+  encoded.set(caller, value);
+  return value;
 }
 
 /** @param value The result of `encodeCaller` on a node of this cluster. */
 export function decodeCaller(value: string): Caller {
-  return JSON.parse(decodeURIComponent(value));
+  const { scoped, ...caller }: Caller & { readonly scoped?: Subject } = JSON.parse(decodeURIComponent(value));
+  return scoped === undefined ? caller : { ...caller, subject: scoped };
 }
 
 /** The identity of a node's own requests to other nodes. */

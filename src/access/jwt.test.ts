@@ -310,6 +310,20 @@ describe("a forged JWT (C099)", () => {
 });
 
 describe("a verified JWT", () => {
+  test("counts in the cache by its size", async () => {
+    await withVerifier(async (verifier) => {
+      const scope = [{ allow: ["view"], streams: Array.from({ length: 100 }, (_, at) => `u/{sub}/${at}`) }];
+      const sign = (at: number) =>
+        signToken(keyFor("ES256"), { ...claims, sub: `${at}`.padEnd(245, "u"), tailrace_scope: scope });
+      const tokens = await Promise.all(Array.from({ length: 200 }, (_, at) => sign(at)));
+      for (const token of tokens) await verifier.verify(token);
+      assert.deepEqual(
+        [0, 199].map((at) => verifier.isCached(tokens[at] ?? "")),
+        [false, true],
+      );
+    });
+  });
+
   test("is cached, but not beyond its expiry", async () => {
     await withVerifier(async (verifier, clock) => {
       const token = await signToken(keyFor("ES256"), { ...claims, exp: nowS + 10 });

@@ -16,7 +16,7 @@ import { streamNameMaxBytes } from "../model/stream-name.ts";
 import { KeySet, type KeySetStatus, unavailable } from "./key-set.ts";
 import { fileSource, parseKeySetUrl, urlSource } from "./key-set-source.ts";
 import { parseScope, type Scope, scopeClaim } from "./scope.ts";
-import type { Subject } from "./subject.ts";
+import { type Subject, subjectBytes } from "./subject.ts";
 import { TokenError } from "./token-error.ts";
 import type { NamedClaims } from "./user-rules.ts";
 import { type JwtAlgorithm, jwtAlgorithms, type VerificationKeys } from "./verification-keys.ts";
@@ -24,7 +24,7 @@ import { type JwtAlgorithm, jwtAlgorithms, type VerificationKeys } from "./verif
 /** Matches the HTTP servers of Node.js, which accept 16 KiB of headers in total. */
 export const tokenMaxLength = 16 << 10;
 /** Size of the cache of verified tokens. Eviction keeps at least the most recently used half. */
-const cacheMax = 8_192;
+const cacheMaxBytes = 8 << 20;
 const subjectMaxLength = 1_024;
 const rolesMax = 256;
 /** The clock tolerance is capped because it extends the lifetime of every token. */
@@ -94,7 +94,9 @@ export class JwtVerifier {
   readonly #clock: Clock;
   readonly #keySets: readonly { readonly keySet: KeySet; readonly issuers: readonly string[] }[];
   /** Keyed by hash, so that no token stays in memory. */
-  readonly #cache = new RecentValues<Cached>(cacheMax);
+  readonly #cache = new RecentValues<Cached>(cacheMaxBytes, undefined, ({ verified }) =>
+    subjectBytes(verified.subject),
+  );
   /** Caches `#keySetOf`, because open calls are checked again and again. */
   readonly #bySubject = new WeakMap<Subject, KeySet>();
   readonly #listeners = new Set<() => void>();

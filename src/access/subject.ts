@@ -1,4 +1,5 @@
 import { holderOf } from "../model/holder.ts";
+import { isOperation } from "./operations.ts";
 import type { Scope, ScopeEntry } from "./scope.ts";
 
 /** The caller of a request, as identified by its credential. Immutable. */
@@ -40,6 +41,25 @@ export const anonymous: Subject = { name: "anonymous", roles: [], isAdministrato
 
 /** The subject of requests that a node makes for itself. No credential yields it, and no policy blocks it. */
 export const nodeItself: Subject = { name: "node", roles: [], isAdministrator: true };
+
+/** An estimate of the memory that a cache needs for a subject. Scopes and roles make it vary a hundredfold. */
+export function subjectBytes(subject: Subject): number {
+  return 512 + 2 * JSON.stringify(subject).length;
+}
+
+/** A later version may have stored operations that this one doesn't know. */
+interface StoredSubject extends Omit<Subject, "scope"> {
+  readonly scope?: readonly Readonly<Record<keyof ScopeEntry, readonly string[]>>[];
+}
+
+/** The subject that has created a token, a subscription or a dead-letter route. */
+export function storedSubject({ scope, ...identity }: StoredSubject): Subject {
+  if (scope === undefined) return identity;
+  return {
+    ...identity,
+    scope: scope.map(({ operations, streams }) => ({ operations: operations.filter(isOperation), streams })),
+  };
+}
 
 export function isFromJwt({ name }: Pick<Subject, "name">): boolean {
   return name.startsWith("jwt:");

@@ -5,20 +5,25 @@
 
 /**
  * Keeps at least the `max / 2` most recently used values, and at most `max`. Values that are in use are never evicted,
- * and may exceed `max`.
+ * and may exceed `max`. With `weightOf`, `max` is their total weight. The weight of a value must not change.
  */
 export class RecentValues<Value> {
   readonly #max: number;
   readonly #isInUse: (value: Value) => boolean;
+  readonly #weightOf: (value: Value) => number;
   #latest = new Map<string, Value>();
   #earlier = new Map<string, Value>();
-  /** When `#latest` reaches this size, `#earlier` is evicted. */
-  #fullSize: number;
+  /** The weight that `#latest` has gained since the last eviction. At `max / 2`, `#earlier` is evicted. */
+  #addedWeight = 0;
 
-  constructor(max: number, isInUse: (value: Value) => boolean = () => false) {
+  constructor(
+    max: number,
+    isInUse: (value: Value) => boolean = () => false,
+    weightOf: (value: Value) => number = () => 1,
+  ) {
     this.#max = max;
     this.#isInUse = isInUse;
-    this.#fullSize = max / 2;
+    this.#weightOf = weightOf;
   }
 
   get size(): number {
@@ -39,7 +44,14 @@ export class RecentValues<Value> {
 
   set(key: string, value: Value): void {
     this.#earlier.delete(key);
-    if (!this.#latest.has(key) && this.#latest.size >= this.#fullSize) this.#evict();
+    const replaced = this.#latest.get(key);
+    const weight = this.#weightOf(value);
+    const gain = replaced === undefined ? weight : weight - this.#weightOf(replaced);
+    if (gain > 0 && this.#addedWeight >= this.#max / 2) {
+      this.#latest.delete(key);
+      this.#evict();
+      this.#addedWeight = weight;
+    } else this.#addedWeight += gain;
     this.#latest.set(key, value);
   }
 
@@ -47,6 +59,5 @@ export class RecentValues<Value> {
     const kept = [...this.#earlier].filter(([, value]) => this.#isInUse(value));
     this.#earlier = this.#latest;
     this.#latest = new Map(kept);
-    this.#fullSize = kept.length + this.#max / 2;
   }
 }

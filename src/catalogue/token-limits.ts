@@ -31,7 +31,8 @@ const fewerStreams = "List fewer streams, for example by using a pattern such as
 
 /** @param stored Includes the tokens that are being created. @throws {TailraceError} `limit`. */
 export function checkTokenLimits(token: StoredToken, stored: readonly StoredToken[], limits: Limits): void {
-  const ownBytes = tokenBytes({ ...token, creator: { ...token.creator, roles: [], signers: [] } });
+  const { scope: _, ...unscoped } = token.creator;
+  const ownBytes = tokenBytes({ ...token, creator: { ...unscoped, roles: [], signers: [], claims: {} } });
   check("token_max_bytes", ownBytes, fewerStreams);
   // Expired tokens don't count, because this creation removes them.
   const others = stored.filter(({ expiresMicros }) => expiresMicros > token.createdMicros);

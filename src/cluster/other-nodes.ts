@@ -73,7 +73,7 @@ export class OtherNodes {
 
   /**
    * Asks the other nodes about these clients' tokens, to learn whether a client has renewed its token elsewhere. For
-   * each subject (a client's name), a node returns the identity from the token that expires last. Never rejects.
+   * each subject (a client's name), a node returns the identities from its newest tokens. Never rejects.
    */
   async latestCallers(subjects: readonly string[]): Promise<readonly Caller[]> {
     const { transports } = this.#options;

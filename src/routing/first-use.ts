@@ -12,6 +12,7 @@ import {
   currentLevel,
   type GatedFeature,
   gatedFeature,
+  isGuaranteed,
   type StoredFeature,
   type TransientFeature,
   usedFeatures,
@@ -104,6 +105,11 @@ export class Features {
       });
       if (row.isAwaited) await nodes.untilListed(feature);
     }
+  }
+
+  /** Whether the catalogue proves that all nodes support a feature, and always will. */
+  isGuaranteed(feature: StoredFeature): boolean {
+    return isGuaranteed(feature, this.#node.streams.catalogue.facts);
   }
 
   /** Like `use`, for the features of a change of the catalogue. */

@@ -121,6 +121,10 @@ export interface TokenCreator {
   readonly serialNumber?: string;
   /** Fingerprints of the keys that vouch for the credential. Absent if they were not recorded. */
   readonly signers?: readonly string[];
+  /** The scope of a JWT. Absent if it had none. */
+  readonly scope?: readonly Pick<StoredToken, "operations" | "streams">[];
+  /** The claims of a JWT that the policy named. Absent if there are none. */
+  readonly claims?: Readonly<Record<string, string>>;
 }
 
 /** The access policy as JSON. `_meta` stores it without parsing it. */
@@ -368,7 +372,23 @@ export function fromToken({
 
 export function toCreator(creator: TokenCreator): MessageInitShape<typeof TokenCreatorSchema> {
   const { name, roles, isAdministrator: administrator, serialNumber = "", signers = [] } = creator;
-  return { name, roles: [...roles], administrator, serialNumber, signers: [...signers] };
+  const entries = creator.scope?.map(({ operations, streams }) => ({
+    operations: [...operations],
+    streams: [...streams],
+  }));
+  const claims = Object.entries(creator.claims ?? {}).map(([name, value]) => ({
+    name,
+    valueJson: JSON.stringify(value),
+  }));
+  return {
+    name,
+    roles: [...roles],
+    administrator,
+    serialNumber,
+    signers: [...signers],
+    scope: entries && { entries },
+    claims,
+  };
 }
 
 export function fromCreator(creator: StoredCreator | undefined): TokenCreator {
@@ -378,6 +398,8 @@ export function fromCreator(creator: StoredCreator | undefined): TokenCreator {
     administrator: isAdministrator = false,
     serialNumber = "",
     signers = [],
+    scope,
+    claims = [],
   } = creator ?? {};
   return {
     name,
@@ -385,6 +407,10 @@ export function fromCreator(creator: StoredCreator | undefined): TokenCreator {
     isAdministrator,
     ...(serialNumber === "" ? {} : { serialNumber }),
     ...(signers.length === 0 ? {} : { signers }),
+    ...(scope && { scope: scope.entries.map(({ operations, streams }) => ({ operations, streams })) }),
+    ...(claims.length > 0 && {
+      claims: Object.fromEntries(claims.map((claim) => [claim.name, String(JSON.parse(claim.valueJson))])),
+    }),
   };
 }
 

@@ -24,6 +24,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `user_rules`: the same, for a rule with a variable, an option or the operation `contribute`.
  * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
  * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
+ * - `scopes`: it would drop the scope of the JWT that has created a token, a subscription or a dead-letter route.
  * - `key_backlogs`: it would drop the backlogs of a consumer group, and never deliver their records.
  * - `forks`: it would serve a fork whose copy is not complete.
  * - `push`: it would send nothing for subscriptions, deliver delayed records early, and drop those that were set aside.
@@ -35,6 +36,7 @@ const namedFeatures = [
   "user_rules",
   "route_setters",
   "token_signers",
+  "scopes",
   "key_backlogs",
   "forks",
   "push",
@@ -64,6 +66,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "user_rules",
       "route_setters",
       "token_signers",
+      "scopes",
       "key_backlogs",
       "forks",
       "push",

@@ -23,7 +23,7 @@ export async function signingKey(id: string, algorithm = "ES256"): Promise<Signi
 export async function signToken(key: SigningKey, claims: JWTPayload, header: object = {}): Promise<string> {
   return await new SignJWT(claims)
     .setProtectedHeader({ alg: key.algorithm, kid: key.id, ...header })
-    .sign(key.privateKey);
+    .sign(key.privateKey, { crit: { tailrace_scope: true } });
 }
 
 /** Encodes the header or payload of a JWT. */

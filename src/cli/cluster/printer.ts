@@ -71,6 +71,7 @@ const blockerWords = new Map([
   ["view", 'the operation "view" was granted'],
   ["token_signers", "an access token was bound to its creator's key"],
   ["route_setters", "a dead-letter stream was bound to the caller that set it"],
+  ["scopes", "a JWT with a scope was accepted"],
   ["many_streams", "the cluster has had more than 10,000 streams"],
   ["key_backlogs", "a group skipped the records of a blocked key"],
   ["lifecycle", "a close, a lifetime, a content type, a writer sequence or defaults for a prefix were used"],

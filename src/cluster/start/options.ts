@@ -29,10 +29,7 @@ export interface ClusterNodeOptions {
   readonly tls?: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
   /** Whether the access policy blocks a certificate, by its serial number. */
   readonly isBlocked: (serialNumber: string) => boolean;
-  /**
-   * For each subject (a client's name), returns the identity from that client's token. If this node has seen several
-   * tokens of the client, it uses the one that expires last.
-   */
+  /** For each subject (a client's name), returns the identities from the newest tokens that this node has seen. */
   readonly latestCallers: (subjects: readonly string[]) => readonly Caller[];
   readonly logger: Logger;
   /** Undefined if tracing is off. */

@@ -139,10 +139,12 @@ export function createApi(options: ApiOptions): Api {
     busiestClientConnections: () => clients.mostConnections,
     clientConnectionsMax: limits.clientConnectionsMax,
   });
-  openCalls.accessTokens.follow(() => {
+  const cluster = () => {
     const state = options.state();
-    return state.kind === "serving" ? state.cluster.tokens : undefined;
-  });
+    return state.kind === "serving" ? state.cluster : undefined;
+  };
+  callers.scopeGate.follow(() => cluster()?.features);
+  openCalls.accessTokens.follow(() => cluster()?.tokens);
   openCalls.signers.follow({ files: options.tls?.files, tokens: options.tokens });
   const clients = new ClientLimits({
     limits,

@@ -8,7 +8,7 @@
 import { type AccessToken, hasSecret, parseAccessToken } from "../../../access/access-token.ts";
 import type { Caller } from "../../../access/caller.ts";
 import { operations } from "../../../access/operations.ts";
-import type { Subject } from "../../../access/subject.ts";
+import { type Subject, storedSubject } from "../../../access/subject.ts";
 import { TokenError } from "../../../access/token-error.ts";
 import { every } from "../../../base/every.ts";
 import { waitAtMost } from "../../../base/sleep.ts";
@@ -224,7 +224,7 @@ export function subjectOfToken({ id, operations: allowed, streams, creator }: St
     roles: [],
     isAdministrator: false,
     limits: { operations: operations.filter((operation) => allowed.includes(operation)), streams },
-    creator,
+    creator: storedSubject(creator),
   };
 }
 

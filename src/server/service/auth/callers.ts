@@ -22,6 +22,7 @@ import { hasIgnoredSession, sessionToken } from "./browser-session.ts";
 import { cannotAuthenticateYet, expired, noCredential, policyUnknown, unauthenticated } from "./caller-errors.ts";
 import type { OpenCalls } from "./open-calls.ts";
 import type { Permissions } from "./permissions.ts";
+import { ScopeGate } from "./scope-gate.ts";
 
 /** The parts of a request that authentication reads. */
 export type Credentials = Pick<Exchange, "certificate" | "header" | "isForwarded"> &
@@ -47,6 +48,7 @@ const useClientCertificate = 'Use a client certificate, such as one from "tailra
 const bearerScheme = /^bearer +(.*)/i;
 
 export class Callers {
+  readonly scopeGate: ScopeGate;
   readonly #options: CallersOptions;
   /** Cached, so that all requests on a connection share one `Caller` for the connection's certificate. */
   readonly #byCertificate = new WeakMap<ClientCertificate, Caller>();
@@ -55,6 +57,7 @@ export class Callers {
 
   constructor(options: CallersOptions) {
     this.#options = options;
+    this.scopeGate = new ScopeGate(options.clock);
   }
 
   /** Whether the node is open: it can't authenticate callers and has no policy, so it allows everything. */
@@ -175,10 +178,11 @@ export class Callers {
     try {
       const token = bearerToken(header);
       if (!isAccessToken(token)) {
-        return await present(tokens, "a JWT is checked only on a node with a key set").verify(
-          token,
-          permissions.namedClaims,
-        );
+        const verifier = present(tokens, "a JWT is checked only on a node with a key set");
+        const verified = await verifier.verify(token, permissions.namedClaims);
+        const isGated = verified.subject.scope !== undefined && permissions.whyBlocked(verified) === undefined;
+        if (isGated && permissions.knowledge === "current") await this.scopeGate.pass();
+        return verified;
       }
       const caller = await openCalls.accessTokens.verify(token);
       const withdrawn = await openCalls.signers.confirm(caller.subject);

@@ -15,15 +15,18 @@ import { expired } from "./caller-errors.ts";
 import type { Permissions } from "./permissions.ts";
 import { isRenewable, Renewals } from "./renewals.ts";
 import { Signers } from "./signers.ts";
+import { successorOf } from "./successor.ts";
 
-/** An ongoing operation of an open call. */
-interface Use {
+interface OpenCall {
   readonly call: Call;
-  /** Returns the error if the operation is no longer allowed. */
-  readonly whyNot: () => TailraceError | undefined;
+  /** One for each ongoing operation of the call. */
+  readonly checks: Check[];
   /** Cancels the timer for the expiry of the caller's credential. */
   stop: () => void;
 }
+
+/** Returns the error if an operation is no longer allowed. */
+type Check = () => TailraceError | undefined;
 
 /**
  * How long before a token expires the node starts to look for a newer token of the same subject. The margin leaves time
@@ -39,24 +42,25 @@ export class OpenCalls {
   readonly signers: Signers;
   readonly #clock: Clock;
   readonly #permissions: Permissions;
-  readonly #open = new Set<Use>();
+  readonly #open = new Map<Call, OpenCall>();
 
   constructor(clock: Clock, permissions: Permissions) {
     this.#clock = clock;
     this.#permissions = permissions;
-    const endRevoked = () => void this.#review(({ call }) => this.#whyRevoked(call));
+    const endRevoked = () => void this.#review(({ call }) => [() => this.#whyRevoked(call)]);
     this.accessTokens = new AccessTokens(clock, endRevoked);
     this.signers = new Signers(endRevoked);
     this.renewals = new Renewals(clock, this.signers);
-    permissions.onChange = () => void this.#review((use) => use.whyNot());
+    permissions.onChange = () => void this.#review(({ checks }) => checks);
   }
 
-  /** Ends the open calls for which `whyNot` returns a reason. */
-  async #review(whyNot: (use: Use) => TailraceError | undefined): Promise<void> {
-    for (const [at, use] of [...this.#open].entries()) {
+  /** Ends the open calls that fail a check. */
+  async #review(checksOf: (open: OpenCall) => readonly Check[]): Promise<void> {
+    const all = [...this.#open.values()].flatMap((open) => checksOf(open).map((check) => ({ call: open.call, check })));
+    for (const [at, { call, check }] of all.entries()) {
       if (at > 0 && at % checkedPerTurnMax === 0) await sleep(this.#clock, 0);
-      const why = this.#open.has(use) ? whyNot(use) : undefined;
-      if (why !== undefined) use.call.end(why);
+      const why = this.#open.has(call) ? check() : undefined;
+      if (why !== undefined) call.end(why);
     }
   }
 
@@ -82,21 +86,33 @@ export class OpenCalls {
     });
   }
 
-  async #follow(call: Call, whyNot: Use["whyNot"]): Promise<void> {
+  async #follow(call: Call, whyNot: Check): Promise<void> {
     call.isFollowed = true;
     if (call.caller !== undefined && this.#hasExpired(call.caller)) {
-      call.renew(await call.race(this.#latest(call.caller)));
+      const expiring = call.caller;
+      await call.race(this.#seek(call, expiring));
+      const successor = this.#successor(call, expiring);
+      if (successor === undefined) throw expired();
+      call.renew(successor);
     }
     const why = whyNot() ?? this.#whyRevoked(call);
     if (why !== undefined) throw why;
+    const open = this.#open.get(call) ?? this.#add(call);
+    open.checks.push(whyNot);
+  }
+
+  #add(call: Call): OpenCall {
     const { caller, channel } = call;
-    const use: Use = { call, whyNot, stop: () => {} };
-    this.#open.add(use);
-    if (caller !== undefined) this.#endAtExpiry(use, caller);
+    const open: OpenCall = { call, checks: [], stop: () => {} };
+    this.#open.set(call, open);
+    if (caller !== undefined) this.#endAtExpiry(open, caller);
+    const release = caller && isRenewable(caller) ? this.renewals.hold(call.firstCaller ?? caller) : undefined;
     channel.whenClosed(() => {
-      this.#open.delete(use);
-      use.stop();
+      release?.();
+      this.#open.delete(call);
+      open.stop();
     });
+    return open;
   }
 
   /**
@@ -114,8 +130,8 @@ export class OpenCalls {
     }
     const { caller, channel } = call;
     if (caller === undefined || channel.isForwarded) return;
-    const latest = (call.isFollowed && this.renewals.after(caller)) || caller;
-    const why = this.#hasExpired(latest) ? expired() : (this.#whyRevoked(call) ?? permissions.whyBlocked(caller));
+    const isOver = this.#hasExpired(caller) && !(call.isFollowed && this.#successor(call, caller));
+    const why = isOver ? expired() : (this.#whyRevoked(call) ?? permissions.whyBlocked(caller));
     if (why !== undefined) throw why;
   }
 
@@ -131,50 +147,46 @@ export class OpenCalls {
     return expiresAtMicros <= this.#clock.nowMicros();
   }
 
-  /**
-   * Returns the `Caller` for the newest token of the same subject. The client may have presented that token to another
-   * node.
-   * @throws {TailraceError} `unauthenticated`: that token has expired too.
-   */
-  async #latest(caller: Caller): Promise<Caller> {
-    const known = this.renewals.after(caller) ?? caller;
-    if (this.#hasExpired(known) && isRenewable(known)) await this.renewals.seek(known);
-    const latest = this.renewals.after(known) ?? known;
-    if (this.#hasExpired(latest)) throw expired();
-    return latest;
+  #successor(call: Call, expiring: Caller): Caller | undefined {
+    return successorOf(call, this.renewals.after(expiring), this.#permissions);
   }
 
-  #endAtExpiry(use: Use, caller: Caller): void {
+  /** Asks the other nodes, unless this one knows a token that renews the call. */
+  async #seek(call: Call, expiring: Caller): Promise<void> {
+    if (isRenewable(expiring) && this.#successor(call, expiring) === undefined) await this.renewals.seek(expiring);
+  }
+
+  #endAtExpiry(open: OpenCall, caller: Caller): void {
     const { expiresAtMicros } = caller;
     const endThen = () => {
-      use.stop = this.#at(expiresAtMicros, () => {
-        if (!this.#renew(use, caller)) use.call.end(expired());
+      open.stop = this.#at(expiresAtMicros, () => {
+        if (!this.#renew(open, caller)) open.call.end(expired());
       });
     };
     if (!isRenewable(caller)) {
       endThen();
       return;
     }
-    use.stop = this.#at(expiresAtMicros - renewBeforeMicros, () => {
+    open.stop = this.#at(expiresAtMicros - renewBeforeMicros, () => {
       endThen();
-      void this.renewals.seek(caller).then(() => this.#renew(use, caller));
+      void this.#seek(open.call, caller).then(() => this.#renew(open, caller));
     });
   }
 
   /**
    * Switches the call to a newer credential of its caller, and to that credential's permissions. Returns false if there
-   * is no newer credential.
+   * is none that renews it.
    */
-  #renew(use: Use, expiring: Caller): boolean {
-    const { call } = use;
-    // A call may have several `Use` entries. The first to get here renews the credential for the whole call.
-    const caller = call.caller === expiring ? this.renewals.after(expiring) : call.caller;
+  #renew(open: OpenCall, expiring: Caller): boolean {
+    const { call } = open;
+    // The call may have been renewed while the other nodes were asked.
+    const caller = call.caller === expiring ? this.#successor(call, expiring) : call.caller;
     if (caller === undefined) return false;
-    use.stop();
-    if (!this.#open.has(use)) return true;
+    open.stop();
+    if (!this.#open.has(call)) return true;
     call.renew(caller);
-    const why = use.whyNot();
-    if (why === undefined) this.#endAtExpiry(use, caller);
+    const why = open.checks.map((check) => check()).find((error) => error !== undefined);
+    if (why === undefined) this.#endAtExpiry(open, caller);
     else call.end(why);
     return true;
   }

@@ -1,10 +1,13 @@
 /**
  * A subscription sends records under the node's own identity, so it works only while its owner could read them. The
- * expiry of the owner's credential doesn't stop it. That is why only the policy gives an owner its rights.
+ * expiry of the owner's credential doesn't stop it. That is why only the policy gives an owner its rights:
+ * its roles and claims may have changed since. Its scope still applies.
  * @module
  */
+
+import { isWithin } from "../../../access/access.ts";
 import type { Caller } from "../../../access/caller.ts";
-import { anonymous } from "../../../access/subject.ts";
+import { anonymous, isFromJwt, storedSubject } from "../../../access/subject.ts";
 import { clientIdOf } from "../../../consumer/consumer-log.ts";
 import { type ErrorWords, TailraceError } from "../../../model/errors.ts";
 import { holderOf } from "../../../model/holder.ts";
@@ -46,19 +49,25 @@ export class PushOwners implements Owners {
     return certificates || tokens ? clientIdOf(holderOf(owner)) : undefined;
   }
 
-  whyNot(owner: TokenCreator, operation: "read" | "append", stream: string): ErrorWords | undefined {
+  whyNot(stored: TokenCreator, operation: "read" | "append", stream: string): ErrorWords | undefined {
     if (this.#callers.isOpen) return undefined;
+    const owner = storedSubject(stored);
     const caller = { subject: owner, expiresAtMicros: Number.MAX_SAFE_INTEGER };
     const distrust = this.#openCalls.signers.whyNot(owner);
     if (distrust === undefined && this.#permissions.allows({ caller }, operation, stream)) return undefined;
     const what = `The owner "${owner.name}" may not ${operation === "read" ? "read" : "append to"} "${stream}"`;
     if (distrust !== undefined) return { what, why: distrust.why, todo: `If you trust its URL, ${takeOverHint}` };
+    if (!isWithin(owner, operation, stream)) {
+      const why = "the scope of the token that set the subscription doesn't include that";
+      return { what, why, todo: `Use a token with a wider scope, and ${takeOverHint}` };
+    }
     const isBlocked = this.#permissions.blockOf(owner) !== undefined;
+    const norClaims = isFromJwt(owner) ? ', nor do claims other than "sub"' : "";
     return {
       what,
       why: isBlocked
         ? "the access policy blocks it"
-        : "no rule grants that, and roles in a credential don't count for push",
+        : `no rule grants that, and roles in a credential don't count for push${norClaims}`,
       todo: `Allow it in the access policy, or remove the subscription. If you trust its URL, ${takeOverHint}`,
     };
   }
@@ -66,7 +75,7 @@ export class PushOwners implements Owners {
 
 /** The caller as the owner of a subscription. @throws {TailraceError} `denied` */
 export function asOwner(caller: Caller | undefined, what: string): TokenCreator {
-  const subject = caller?.subject ?? anonymous;
+  const { claims: _, ...subject } = caller?.subject ?? anonymous;
   if (subject.creator === undefined) return { ...subject, roles: [] };
   const why = "an access token can't own a subscription, which would outlive it";
   throw new TailraceError("denied", { what, why, todo: "Use a certificate or a JWT" });

@@ -6,21 +6,33 @@
  */
 
 import type { Caller } from "../../../access/caller.ts";
-import { isFromJwt } from "../../../access/subject.ts";
+import { purposeOf } from "../../../access/narrowing.ts";
+import { isFromJwt, subjectBytes } from "../../../access/subject.ts";
 import { RecentValues } from "../../../base/recent-values.ts";
 import { sleep } from "../../../base/sleep.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { Signers } from "./signers.ts";
 
-/** Limit on the subjects whose newest token is remembered. */
-const subjectsMax = 10_000;
+/** Limit on the memory for the tokens of users without an open call on this node. */
+const rememberedMaxBytes = 16 << 20;
+/** Limit on the memory for one user's tokens, besides the newest and those with the purpose of an open call. */
+export const userMaxBytes = 96 << 10;
+/** Limit on the tokens in a response to a peer. */
+const responseMaxBytes = 4 << 20;
 /** Lookups within this interval are combined into one query, because many calls may share one token. */
 const batchDelayMs = 100;
 /** Limit on the subjects in one query. */
 export const querySubjectsMax = 200;
 
-/** Asks the other nodes for the `Caller` of the newest token of each named subject. Never rejects. */
+/** Asks the other nodes for the newest tokens of each named subject. Never rejects. */
 export type AskOthers = (names: readonly string[]) => Promise<readonly Caller[]>;
+
+interface User {
+  readonly name: string;
+  /** The token that expires last for each purpose. The one that was added last comes first. */
+  readonly tokens: readonly { readonly caller: Caller; readonly purpose: string; readonly bytes: number }[];
+  readonly bytes: number;
+}
 
 interface Query {
   readonly names: Set<string>;
@@ -30,7 +42,13 @@ interface Query {
 export class Renewals {
   readonly #clock: Clock;
   readonly #signers: Signers;
-  readonly #latest = new RecentValues<Caller>(subjectsMax);
+  /** The number of open calls, by user and purpose. */
+  readonly #held = new Map<string, Map<string, number>>();
+  readonly #users = new RecentValues<User>(
+    rememberedMaxBytes,
+    ({ name }) => this.#held.has(name),
+    ({ bytes }) => bytes,
+  );
   /** The query that is still collecting names, and has not been sent yet. */
   #next: Query | undefined;
   /** The default suits a standalone node. In a cluster, it is replaced with a function that queries the peers. */
@@ -45,38 +63,69 @@ export class Renewals {
   add(caller: Caller): void {
     const { name } = caller.subject;
     if (!isRenewable(caller)) return;
-    const known = this.#latestOf(name);
-    if (known === undefined || known.expiresAtMicros < caller.expiresAtMicros) this.#latest.set(name, caller);
+    const purpose = purposeOf(caller.subject);
+    const known = this.#users.get(name)?.tokens ?? [];
+    const same = known.find((token) => token.purpose === purpose);
+    if (same && same.caller.expiresAtMicros >= caller.expiresAtMicros && this.#isValid(same.caller)) return;
+    let bytes = subjectBytes(caller.subject);
+    const tokens = [{ caller, purpose, bytes }];
+    const nowMicros = this.#clock.nowMicros();
+    for (const token of known) {
+      if (token === same || token.caller.expiresAtMicros <= nowMicros) continue;
+      if (bytes + token.bytes > userMaxBytes && !this.#held.get(name)?.has(token.purpose)) continue;
+      tokens.push(token);
+      bytes += token.bytes;
+    }
+    this.#users.set(name, { name, tokens, bytes });
   }
 
-  /**
-   * Returns the `Caller` for the subject's newest token. Undefined if this node has seen no token that expires later
-   * than the given caller's.
-   */
-  after({ subject, expiresAtMicros }: Caller): Caller | undefined {
-    const latest = this.#latestOf(subject.name);
-    return latest !== undefined && latest.expiresAtMicros > expiresAtMicros ? latest : undefined;
+  /** Keeps other tokens from displacing the renewal of an open call, until the returned function is called. */
+  hold({ subject }: Caller): () => void {
+    const purpose = purposeOf(subject);
+    const counts = this.#held.get(subject.name) ?? new Map<string, number>();
+    this.#held.set(subject.name, counts.set(purpose, (counts.get(purpose) ?? 0) + 1));
+    return () => {
+      const left = (counts.get(purpose) ?? 0) - 1;
+      if (left > 0) counts.set(purpose, left);
+      else counts.delete(purpose);
+      if (counts.size === 0) this.#held.delete(subject.name);
+    };
   }
 
-  /** Answers a peer's query. */
+  /** The subject's valid tokens that expire later than the given one. The one that expires last comes first. */
+  after({ subject, expiresAtMicros }: Caller): readonly Caller[] {
+    return this.#validOf(this.#users.get(subject.name))
+      .filter((caller) => caller.expiresAtMicros > expiresAtMicros)
+      .sort((one, other) => other.expiresAtMicros - one.expiresAtMicros);
+  }
+
+  /** Answers a peer's query. If the response would be too large, it omits the users with the most tokens. */
   latest(names: readonly string[]): readonly Caller[] {
-    return names.slice(0, querySubjectsMax).flatMap((name) => this.#latestOf(name) ?? []);
+    const users = names.slice(0, querySubjectsMax).flatMap((name) => this.#users.get(name) ?? []);
+    let bytes = 0;
+    return users
+      .sort((one, other) => one.bytes - other.bytes)
+      .flatMap((user) => {
+        bytes += user.bytes;
+        // The peer adds them in this order.
+        return bytes > responseMaxBytes ? [] : this.#validOf(user).reverse();
+      });
   }
 
-  /**
-   * Asks the other nodes for a newer token of the caller. If they have seen one, `after()` then returns its `Caller`.
-   */
+  /** Asks the other nodes for newer tokens of the caller, which `after()` then returns. */
   async seek(caller: Caller): Promise<void> {
-    if (this.after(caller) !== undefined) return;
     if (this.#next === undefined || this.#next.names.size >= querySubjectsMax) this.#next = this.#ask();
     this.#next.names.add(caller.subject.name);
     await this.#next.answered;
   }
 
+  #validOf(user: User | undefined): Caller[] {
+    return (user?.tokens ?? []).map(({ caller }) => caller).filter((caller) => this.#isValid(caller));
+  }
+
   /** A token of a withdrawn key renews nothing, and must not hide newer tokens that expire before it. */
-  #latestOf(name: string): Caller | undefined {
-    const latest = this.#latest.get(name);
-    return latest !== undefined && this.#signers.whyNot(latest.subject) === undefined ? latest : undefined;
+  #isValid({ subject, expiresAtMicros }: Caller): boolean {
+    return expiresAtMicros > this.#clock.nowMicros() && this.#signers.whyNot(subject) === undefined;
   }
 
   #ask(): Query {

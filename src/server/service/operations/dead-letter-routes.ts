@@ -5,7 +5,9 @@
  */
 
 import { create } from "@bufbuild/protobuf";
-import { anonymous, type Subject } from "../../../access/subject.ts";
+import { commonScope } from "../../../access/narrowing.ts";
+import { streamOperations } from "../../../access/operations.ts";
+import { anonymous, type Subject, storedSubject } from "../../../access/subject.ts";
 import { sleep } from "../../../base/sleep.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { holderOf } from "../../../model/holder.ts";
@@ -34,13 +36,24 @@ export async function checkDeadLetterStream(api: ApiContext, name: string, call:
   throw invalidField("dead_letter_stream", `"${name}" is closed, and accepts no records`, "Use an open stream");
 }
 
-/** The caller as the setter of a route. Undefined if the node allows everything. */
-export function setterOf({ permissions }: ApiContext, { caller }: Call): RouteSetter | undefined {
+/**
+ * The caller as the setter of a route. Undefined if the node allows everything.
+ * @param streams The ends of the route. The rest of a scope is not stored, because it may be large.
+ */
+export function setterOf(
+  { permissions }: ApiContext,
+  { caller }: Call,
+  streams: readonly string[],
+): RouteSetter | undefined {
   if (caller === undefined) return permissions.hasPolicy ? { holder: anonymous } : undefined;
   const { subject, expiresAtMicros: expiresMicros } = caller;
-  if (subject.creator === undefined) return { holder: subject };
+  const { scope, ...identity } = subject.creator ?? subject;
+  const holder = scope
+    ? { ...identity, scope: commonScope(scope, [{ operations: streamOperations, streams }]) }
+    : identity;
+  if (subject.creator === undefined) return { holder };
   const id = subject.name.slice(tokenPrefix.length);
-  return { holder: subject.creator, token: { id, expiresMicros, isRevoked: false } };
+  return { holder, token: { id, expiresMicros, isRevoked: false } };
 }
 
 /**
@@ -60,7 +73,8 @@ export function setterAfter(
 /** Whether a group's route must not move records now. A route without a known setter always works. */
 export function isRouteStopped(api: ApiContext, { stream, deadLetterStream, setter }: StoredConsumerGroup): boolean {
   if (setter === undefined) return false;
-  const { holder, token } = setter;
+  const { token } = setter;
+  const holder = storedSubject(setter.holder);
   if (token !== undefined && (token.isRevoked || isMissing(api, token))) return true;
   // A token's own limits never change, and were checked when it set the route.
   const subject: Subject =
@@ -84,7 +98,7 @@ export function isSetterUnknown(
   { deadLetterStream, setter }: StoredConsumerGroup,
   call: Call,
 ): boolean {
-  if (deadLetterStream === "" || setterOf(api, call) === undefined) return false;
+  if (deadLetterStream === "" || (call.caller === undefined && !api.permissions.hasPolicy)) return false;
   return setter === undefined || (setter.holder.name !== anonymous.name && setter.holder.signers === undefined);
 }
 

@@ -204,7 +204,7 @@ async function checkRoute(
   api.permissions.require(call, "read", stream, routing);
   api.permissions.require(call, "append", name);
   if (call.routing !== "forwarded") await checkDeadLetterStream(api, name, call);
-  const setter = setterOf(api, call);
+  const setter = setterOf(api, call, [stream, name]);
   if (setter === undefined) return undefined;
   const cluster = openCluster(api);
   // Another node may have accepted a token that this one doesn't know yet.

@@ -4,9 +4,10 @@
  */
 
 import { create } from "@bufbuild/protobuf";
+import { isWithin } from "../../../access/access.ts";
 import { accessTokenId, createAccessToken } from "../../../access/access-token.ts";
 import { type Caller, grantsEndMicros } from "../../../access/caller.ts";
-import { checkOperation, isClusterOperation, type Operation } from "../../../access/operations.ts";
+import { checkOperation, isClusterOperation, isOperation, type Operation } from "../../../access/operations.ts";
 import type { Subject } from "../../../access/subject.ts";
 import { checkTokenStreams, noSuchToken } from "../../../catalogue/token-limits.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
@@ -49,7 +50,11 @@ export async function createToken(
   const rights = rightsIn(request);
   const caller = creatorOf(call);
   checkOwnRights(api, call, rights);
-  const creator = await storedCreator(api, call, caller.subject);
+  // The rights are within the creator's scope. The rest of that scope would only take up room.
+  const creator = await storedCreator(api, call, {
+    ...caller.subject,
+    ...(caller.subject.scope && { scope: [rights] }),
+  });
   const { id, text, secretHash } = createAccessToken();
   const createdMicros = api.clock.nowMicros();
   const endMicros = grantsEndMicros(caller, api.clock);
@@ -98,10 +103,26 @@ async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredTok
   call.authorize();
   const nowMicros = api.clock.nowMicros();
   const seesAll = api.permissions.allows(call, "administer");
-  const own = call.caller && holderOf(call.caller.subject);
   return [...(tokens.all?.values() ?? [])].filter(
-    ({ creator, expiresMicros }) => expiresMicros > nowMicros && (seesAll || holderOf(creator) === own),
+    (token) => token.expiresMicros > nowMicros && (seesAll || isOwn(api, call, token)),
   );
+}
+
+/** Whether the caller has created the token, and its present credential reaches as far as the token does. */
+function isOwn({ permissions }: ApiContext, call: Call, { creator, operations, streams }: StoredToken): boolean {
+  const subject = call.caller?.subject;
+  if (subject === undefined || holderOf(creator) !== holderOf(subject)) return false;
+  const isAlike =
+    (creator.scope === undefined || subject.scope !== undefined) &&
+    Object.entries(creator.claims ?? {}).every(([claim, value]) => subject.claims?.[claim] === value);
+  // With a credential like the one that it used, a creator can revoke a token even after it has lost its own rules.
+  const reaches = (operation: Operation, pattern?: string) =>
+    isAlike ? isWithin(subject, operation, pattern) : permissions.allows(call, operation, pattern);
+  return operations
+    .filter(isOperation)
+    .every((operation) =>
+      isClusterOperation(operation) ? reaches(operation) : streams.every((pattern) => reaches(operation, pattern)),
+    );
 }
 
 /** Tokens can be created during a rolling upgrade, too: without signers, as the earlier release stores them. */

@@ -451,7 +451,8 @@ export const LatestCallersRequestSchema: GenMessage<LatestCallersRequest> = /*@_
  */
 export type LatestCallersResponse = Message<"tailrace.peer.v1.LatestCallersResponse"> & {
   /**
-   * For each known subject, the caller whose token expires last, encoded as in the header tailrace-forwarded-caller.
+   * For each known subject, and each of its scopes and sets of claims, the caller whose token expires last.
+   * Encoded as in the header tailrace-forwarded-caller.
    *
    * @generated from field: repeated string callers = 1;
    */

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/storage/v1/storage.proto.
  */
 export const file_tailrace_storage_v1_storage: GenFile = /*@__PURE__*/
-  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSLqAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBBIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYDCABKAQSHQoVbG9jYWxfcmV0ZW50aW9uX2FnZV9zGA0gASgEIpMECgpDaGVja3BvaW50EgwKBG5hbWUYASABKAkSLAoGdm90ZXJzGAIgAygLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhEi8KCHNldHRpbmdzGAMgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5TZXR0aW5ncxIRCglsb2dfc3RhcnQYBCABKAQSMwoLdGVybV9zdGFydHMYBSADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlRlcm1TdGFydBI1Cglwcm9kdWNlcnMYBiADKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlByb2R1Y2VyU3RhdGUSDQoFZmVuY2UYByABKAwSMQoJY2F0YWxvZ3VlGAggASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5DYXRhbG9ndWUSOgoSZXh0ZW5kZWRfY2F0YWxvZ3VlGAkgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5DYXRhbG9ndWUSDgoGY2xvc2VkGAogASgIEhcKD3dyaXRlcl9zZXF1ZW5jZRgLIAEoDBI/ChNkaXNwbGFjZWRfcHJvZHVjZXJzGAwgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEjEKB2FyY2hpdmUYDSABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVMaXN0IoABCgtBcmNoaXZlTGlzdBIPCgd2ZXJzaW9uGAEgASgEEi4KBHJvb3QYAiABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQYWdlEjAKBWZpcnN0GAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRmlyc3QidgoLQXJjaGl2ZVBhZ2USMwoFc3RhcnQYASABKAsyJC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQb3NpdGlvbhIyCgdlbnRyaWVzGAIgAygLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRW50cnkiXgoMQXJjaGl2ZUVudHJ5EjEKA2VuZBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg0KBWxldmVsGAIgASgNEgwKBGhhc2gYAyABKAwingEKDEFyY2hpdmVGaXJzdBIzCgVzdGFydBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEjEKA2VuZBgCIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg4KBm9mZnNldBgDIAEoBBIWCg5hcHBlbmRfdGltZV91cxgEIAEoBCJ1Cg9BcmNoaXZlUG9zaXRpb24SDQoFaW5kZXgYASABKAQSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDgoGZGlnZXN0GAQgASgMEhYKDmFwcGVuZF90aW1lX3VzGAUgASgEEg0KBWJ5dGVzGAYgASgEIigKCVRlcm1TdGFydBIMCgR0ZXJtGAEgASgEEg0KBWluZGV4GAIgASgEIp8BCg1Qcm9kdWNlclN0YXRlEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgNEhAKCHNlcXVlbmNlGAMgASgEEg0KBWluZGV4GAQgASgEEhQKDHN0YXJ0X29mZnNldBgFIAEoBBIUCgxyZWNvcmRfY291bnQYBiABKA0SFgoOYXBwZW5kX3RpbWVfdXMYByABKAQSDgoGZGlnZXN0GAggASgMIugDCglDYXRhbG9ndWUSEgoKY2x1c3Rlcl9pZBgBIAEoDBIxCgdzdHJlYW1zGAIgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1FbnRyeRIxCgZjaG9zZW4YAyABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbhIxCgZwb2xpY3kYBCABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeRINCgVuZWVkcxgFIAMoCRIwCgZ0b2tlbnMYBiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuEi0KCGRlZmF1bHRzGAcgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMSPAoPY29tcGFjdF9zdHJlYW1zGAggASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5Db21wYWN0U3RyZWFtcxISCgphcmNoaXZlX2lkGAkgASgMEhUKDWNyZWF0b3JfbGV2ZWwYCiABKAkSGAoQYXJjaGl2ZV9jbGFpbV9pZBgLIAEoCRIXCg9zaG9ydGVuZWRfaW5kZXgYDCABKAQSIgoGcXVvdGFzGA0gAygLMhIudGFpbHJhY2UudjEuUXVvdGEiUAoOQ29tcGFjdFN0cmVhbXMSDgoGdm90ZXJzGAEgAygMEg4KBnN0YXRlcxgCIAMoDBINCgVub2RlcxgDIAMoCRIPCgdlbnRyaWVzGAQgASgMIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIpUCCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgIIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayKMAQoERm9yaxIRCglhbmNlc3RvcnMYASADKAkSEQoJc291cmNlX2lkGAIgASgEEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SDgoGYXRfZW5kGAYgASgIEg0KBWRyYWZ0GAcgASgIIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiLQoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCLaBgoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAEjwKDmZvcmtfY29tcGxldGVkGAwgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrQ29tcGxldGVkSAASGAoOZm9ya19hYmFuZG9uZWQYDSABKARIABIXCg1mYWN0b3JfbWFya2VkGA4gASgESAASJwoJcXVvdGFfc2V0GBIgASgLMhIudGFpbHJhY2UudjEuUXVvdGFIABIYChBhcmNoaXZlX2NsYWltX2lkGBEgASgJQggKBmNoYW5nZSKzAQoNU3RyZWFtQ3JlYXRlZBIMCgRuYW1lGAEgASgJEhQKDHN0YXJ0X29mZnNldBgCIAEoBBISCgpjaGVja3BvaW50GAMgASgMEhAKCG5vZGVfaWRzGAQgAygJEi8KCGxpZmV0aW1lGAUgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZRInCgRmb3JrGAYgASgLMhkudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrIkwKDUZvcmtDb21wbGV0ZWQSCgoCaWQYASABKAQSLwoIbGlmZXRpbWUYAiABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lIjEKDlN0cmVhbXNSZW5ld2VkEgsKA2lkcxgBIAMoBBISCgpyZW5ld2VkX3VzGAIgASgEIjEKDlN0cmVhbXNFeHBpcmVkEgsKA2lkcxgBIAMoBBISCgpyZW5ld2VkX3VzGAIgAygEImcKDVN0cmVhbURlbGV0ZWQSCgoCaWQYASABKAQSDAoEbmFtZRgCIAEoCRISCgpjcmVhdGVkX3VzGAMgASgEEhQKDHN0YXJ0X29mZnNldBgEIAEoBBISCgplbmRfb2Zmc2V0GAUgASgEIhwKDlN0cmVhbURlbGV0aW5nEgoKAmlkGAEgASgEIkMKDVN0cmVhbXNQbGFjZWQSMgoKcGxhY2VtZW50cxgBIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuUGxhY2VtZW50Il0KCVBsYWNlbWVudBIKCgJpZBgBIAEoBBIQCghub2RlX2lkcxgCIAMoCRIyCgpzb2xlX3ZvdGVyGAMgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXIiVAoMVm90ZXJzQ2hvc2VuEhYKDmFkZGVkX25vZGVfaWRzGAEgAygJEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAkSEgoKbG9zdF9kaXNrcxgDIAMoCSJmCgZDdXJzb3ISDgoGc3RyZWFtGAEgASgJEg4KBm9mZnNldBgCIAEoBBINCgVvd25lchgIIAEoBhIUCgxjb21taXR0ZWRfdXMYAyABKAQSFwoPcHJldmlvdXNfZGlnZXN0GAQgASgMIvEECgVHcm91cBIOCgZzdHJlYW0YASABKAkSEAoIbGVhc2VfbXMYAiABKA0SGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAMgASgJEhYKDmRlbGl2ZXJpZXNfbWF4GAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEhUKDWxhc3RfbGVhc2VfaWQYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIQCghjbG9ja19pZBgIIAEoBBISCgp3cml0dGVuX21zGAkgASgEEhQKDG9mZnNldF9zdGVwcxgKIAMoBBIMCgRrZXlzGAsgAygGEg0KBWJ5dGVzGAwgAygNEhIKCmRlbGl2ZXJpZXMYDSADKA0SEwoLbGVhc2Vfc3RlcHMYDiADKAQSEQoJZHVlX3N0ZXBzGA8gAygSEg0KBW93bmVyGBAgASgGEjAKBnNldHRlchgRIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuUm91dGVTZXR0ZXISCgoCaWQYEiABKAQSEgoKdW5yZWxlYXNlZBgTIAMoDRIUCgxkZWFkX29mZnNldHMYFCADKAQSMQoIYmFja2xvZ3MYFSADKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLktleUJhY2tsb2cSDwoHZGVsYXllZBgWIAEoBBIbChNkZWxheWVkX21heF9yZWFjaGVkGBcgASgIEhAKCHBhZ2VzX2lkGBggASgEEhUKDXBhZ2VzX3ZlcnNpb24YGSABKAQSFAoMdGltZWRfb2Zmc2V0GBogASgEEhUKDXRpbWVkX2luZGV4ZXMYGyADKA0SEgoKZW5kX29mZnNldBgcIAEoBCI+CgpQYWdlc093bmVyEg0KBW93bmVyGBAgASgGEg8KB2RlbGF5ZWQYFiABKAQSEAoIcGFnZXNfaWQYGCABKAQiOAoKS2V5QmFja2xvZxILCgNrZXkYASABKAYSDgoGb2Zmc2V0GAIgASgEEg0KBWNvdW50GAMgASgEIoMBCgtSb3V0ZVNldHRlchIxCgZob2xkZXIYASABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIQCgh0b2tlbl9pZBgCIAEoCRIYChB0b2tlbl9leHBpcmVzX3VzGAMgASgEEhUKDXRva2VuX3Jldm9rZWQYBCABKAgixgQKDFN1YnNjcmlwdGlvbhIKCgJpZBgBIAEoBBISCgpnZW5lcmF0aW9uGAIgASgNEhIKCmNsdXN0ZXJfaWQYAyABKAkSDwoHc3RyZWFtcxgEIAEoCRIPCgdmcm9tX3VzGAUgASgEEjAKBW93bmVyGAYgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISDgoGc2VhbGVkGAcgASgMEg4KBm9yaWdpbhgIIAEoCRIUCgxoZWFkZXJfbmFtZXMYCSADKAkSIAoYcHJldmlvdXNfc2VjcmV0X3VudGlsX3VzGAogASgEEg0KBWJhdGNoGAsgASgNEhMKC2NvbmN1cnJlbmN5GAwgASgNEhIKCnRpbWVvdXRfbXMYDSABKA0SFQoNb3JkZXJzX3N0cmVhbRgOIAEoCBIaChJkZWFkX2xldHRlcl9zdHJlYW0YDyABKAkSFgoOZGVsaXZlcmllc19tYXgYECABKA0SFAoMcGF1c2VfcmVhc29uGBEgASgJEhoKEnJlcGxheWVkX3N0cmVhbV9pZBgSIAEoBBIbChNyZXBsYXllZF9lbmRfb2Zmc2V0GBMgASgEEg8KB2RlbGV0ZWQYFCABKAQSLAoKbGFzdF9lcnJvchgVIAEoCzIYLnRhaWxyYWNlLnYxLlB1c2hGYWlsdXJlEhUKDWNvdW50ZWRfaW5kZXgYFiABKAQSGAoQdW5jb3VudGVkX2xvc3NlcxgXIAEoDRIUCgxtb3ZlX2ZhaWx1cmUYGCABKAkibgoMUHVzaEVuZHBvaW50EgsKA3VybBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcudGFpbHJhY2UudjEuUHVzaEhlYWRlchIOCgZzZWNyZXQYAyABKAwSFwoPcHJldmlvdXNfc2VjcmV0GAQgASgMQkgKF2NvbS50YWlscmFjZS5zdG9yYWdlLnYxQgxTdG9yYWdlUHJvdG9QAVoddGFpbHJhY2Uvc3RvcmFnZS92MTtzdG9yYWdldjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
+  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSLqAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBBIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYDCABKAQSHQoVbG9jYWxfcmV0ZW50aW9uX2FnZV9zGA0gASgEIpMECgpDaGVja3BvaW50EgwKBG5hbWUYASABKAkSLAoGdm90ZXJzGAIgAygLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhEi8KCHNldHRpbmdzGAMgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5TZXR0aW5ncxIRCglsb2dfc3RhcnQYBCABKAQSMwoLdGVybV9zdGFydHMYBSADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlRlcm1TdGFydBI1Cglwcm9kdWNlcnMYBiADKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlByb2R1Y2VyU3RhdGUSDQoFZmVuY2UYByABKAwSMQoJY2F0YWxvZ3VlGAggASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5DYXRhbG9ndWUSOgoSZXh0ZW5kZWRfY2F0YWxvZ3VlGAkgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5DYXRhbG9ndWUSDgoGY2xvc2VkGAogASgIEhcKD3dyaXRlcl9zZXF1ZW5jZRgLIAEoDBI/ChNkaXNwbGFjZWRfcHJvZHVjZXJzGAwgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEjEKB2FyY2hpdmUYDSABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVMaXN0IoABCgtBcmNoaXZlTGlzdBIPCgd2ZXJzaW9uGAEgASgEEi4KBHJvb3QYAiABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQYWdlEjAKBWZpcnN0GAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRmlyc3QidgoLQXJjaGl2ZVBhZ2USMwoFc3RhcnQYASABKAsyJC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQb3NpdGlvbhIyCgdlbnRyaWVzGAIgAygLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRW50cnkiXgoMQXJjaGl2ZUVudHJ5EjEKA2VuZBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg0KBWxldmVsGAIgASgNEgwKBGhhc2gYAyABKAwingEKDEFyY2hpdmVGaXJzdBIzCgVzdGFydBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEjEKA2VuZBgCIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg4KBm9mZnNldBgDIAEoBBIWCg5hcHBlbmRfdGltZV91cxgEIAEoBCJ1Cg9BcmNoaXZlUG9zaXRpb24SDQoFaW5kZXgYASABKAQSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDgoGZGlnZXN0GAQgASgMEhYKDmFwcGVuZF90aW1lX3VzGAUgASgEEg0KBWJ5dGVzGAYgASgEIigKCVRlcm1TdGFydBIMCgR0ZXJtGAEgASgEEg0KBWluZGV4GAIgASgEIp8BCg1Qcm9kdWNlclN0YXRlEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgNEhAKCHNlcXVlbmNlGAMgASgEEg0KBWluZGV4GAQgASgEEhQKDHN0YXJ0X29mZnNldBgFIAEoBBIUCgxyZWNvcmRfY291bnQYBiABKA0SFgoOYXBwZW5kX3RpbWVfdXMYByABKAQSDgoGZGlnZXN0GAggASgMIugDCglDYXRhbG9ndWUSEgoKY2x1c3Rlcl9pZBgBIAEoDBIxCgdzdHJlYW1zGAIgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1FbnRyeRIxCgZjaG9zZW4YAyABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbhIxCgZwb2xpY3kYBCABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeRINCgVuZWVkcxgFIAMoCRIwCgZ0b2tlbnMYBiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuEi0KCGRlZmF1bHRzGAcgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMSPAoPY29tcGFjdF9zdHJlYW1zGAggASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5Db21wYWN0U3RyZWFtcxISCgphcmNoaXZlX2lkGAkgASgMEhUKDWNyZWF0b3JfbGV2ZWwYCiABKAkSGAoQYXJjaGl2ZV9jbGFpbV9pZBgLIAEoCRIXCg9zaG9ydGVuZWRfaW5kZXgYDCABKAQSIgoGcXVvdGFzGA0gAygLMhIudGFpbHJhY2UudjEuUXVvdGEiUAoOQ29tcGFjdFN0cmVhbXMSDgoGdm90ZXJzGAEgAygMEg4KBnN0YXRlcxgCIAMoDBINCgVub2RlcxgDIAMoCRIPCgdlbnRyaWVzGAQgASgMIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCLLAQoMVG9rZW5DcmVhdG9yEgwKBG5hbWUYASABKAkSDQoFcm9sZXMYAiADKAkSFQoNYWRtaW5pc3RyYXRvchgDIAEoCBIVCg1zZXJpYWxfbnVtYmVyGAQgASgJEg8KB3NpZ25lcnMYBSADKAkSLgoFc2NvcGUYBiABKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuU2NvcGUSLwoGY2xhaW1zGAcgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNsYWltIkMKClRva2VuU2NvcGUSNQoHZW50cmllcxgBIAMoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5TY29wZUVudHJ5IjYKD1Rva2VuU2NvcGVFbnRyeRISCgpvcGVyYXRpb25zGAEgAygJEg8KB3N0cmVhbXMYAiADKAkiLgoKVG9rZW5DbGFpbRIMCgRuYW1lGAEgASgJEhIKCnZhbHVlX2pzb24YAiABKAkiLQoMQWNjZXNzUG9saWN5Eg8KB3ZlcnNpb24YASABKAQSDAoEdGV4dBgCIAEoCSKVAgoLU3RyZWFtRW50cnkSCgoCaWQYASABKAQSEgoKY3JlYXRlZF91cxgCIAEoBBI0CghjcmVhdGlvbhgDIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZBIQCghub2RlX2lkcxgEIAMoCRIQCghkZWxldGluZxgFIAEoCBIyCgpzb2xlX3ZvdGVyGAYgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXISLwoIbGlmZXRpbWUYByABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lEicKBGZvcmsYCCABKAsyGS50YWlscmFjZS5zdG9yYWdlLnYxLkZvcmsijAEKBEZvcmsSEQoJYW5jZXN0b3JzGAEgAygJEhEKCXNvdXJjZV9pZBgCIAEoBBIUCgxzdGFydF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAUgASgNEg4KBmF0X2VuZBgGIAEoCBINCgVkcmFmdBgHIAEoCCJaCghMaWZldGltZRIVCg1leHBpcmVzX2F0X3VzGAEgASgEEhIKCmlkbGVfdHRsX3MYAiABKAQSEgoKcmVuZXdlZF91cxgDIAEoBBIPCgdleHBpcmVkGAQgASgIIj8KCVNvbGVWb3RlchIPCgdyZXBsaWNhGAEgASgJEhEKCWVuZF9pbmRleBgCIAEoBBIOCgZudW1iZXIYAyABKAQiPAoMTGVhZGVyQ2hhbmdlEiwKBmxlYWRlchgBIAEoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYSI2CgZWb3RlcnMSLAoGdm90ZXJzGAEgAygLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIi0KBFRyaW0SEQoJbG9nX3N0YXJ0GAEgASgEEhIKCmJhc2VfaW5kZXgYAiABKAQiFgoFRmVuY2USDQoFdG9rZW4YASABKAwi2gYKCk1ldGFDaGFuZ2USPAoOc3RyZWFtX2NyZWF0ZWQYASABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbUNyZWF0ZWRIABI8Cg5zdHJlYW1fZGVsZXRlZBgCIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRlZEgAEj4KD3N0cmVhbV9kZWxldGluZxgDIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRpbmdIABI8Cg5zdHJlYW1zX3BsYWNlZBgEIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1BsYWNlZEgAEjoKDXZvdGVyc19jaG9zZW4YBSABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbkgAEhYKDGZlYXR1cmVfdXNlZBgQIAEoCUgAEjcKCnBvbGljeV9zZXQYBiABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeUgAEjkKDXRva2VuX2NyZWF0ZWQYByABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuSAASFwoNdG9rZW5fcmV2b2tlZBgIIAEoCUgAEj4KD3N0cmVhbXNfcmVuZXdlZBgJIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1JlbmV3ZWRIABI+Cg9zdHJlYW1zX2V4cGlyZWQYCiABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbXNFeHBpcmVkSAASMwoMZGVmYXVsdHNfc2V0GAsgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHNIABI8Cg5mb3JrX2NvbXBsZXRlZBgMIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9ya0NvbXBsZXRlZEgAEhgKDmZvcmtfYWJhbmRvbmVkGA0gASgESAASFwoNZmFjdG9yX21hcmtlZBgOIAEoBEgAEicKCXF1b3RhX3NldBgSIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhSAASGAoQYXJjaGl2ZV9jbGFpbV9pZBgRIAEoCUIICgZjaGFuZ2UiswEKDVN0cmVhbUNyZWF0ZWQSDAoEbmFtZRgBIAEoCRIUCgxzdGFydF9vZmZzZXQYAiABKAQSEgoKY2hlY2twb2ludBgDIAEoDBIQCghub2RlX2lkcxgEIAMoCRIvCghsaWZldGltZRgFIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgGIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayJMCg1Gb3JrQ29tcGxldGVkEgoKAmlkGAEgASgEEi8KCGxpZmV0aW1lGAIgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCJnCg1TdHJlYW1EZWxldGVkEgoKAmlkGAEgASgEEgwKBG5hbWUYAiABKAkSEgoKY3JlYXRlZF91cxgDIAEoBBIUCgxzdGFydF9vZmZzZXQYBCABKAQSEgoKZW5kX29mZnNldBgFIAEoBCIcCg5TdHJlYW1EZWxldGluZxIKCgJpZBgBIAEoBCJDCg1TdHJlYW1zUGxhY2VkEjIKCnBsYWNlbWVudHMYASADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlBsYWNlbWVudCJdCglQbGFjZW1lbnQSCgoCaWQYASABKAQSEAoIbm9kZV9pZHMYAiADKAkSMgoKc29sZV92b3RlchgDIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuU29sZVZvdGVyIlQKDFZvdGVyc0Nob3NlbhIWCg5hZGRlZF9ub2RlX2lkcxgBIAMoCRIYChByZW1vdmVkX25vZGVfaWRzGAIgAygJEhIKCmxvc3RfZGlza3MYAyADKAkiZgoGQ3Vyc29yEg4KBnN0cmVhbRgBIAEoCRIOCgZvZmZzZXQYAiABKAQSDQoFb3duZXIYCCABKAYSFAoMY29tbWl0dGVkX3VzGAMgASgEEhcKD3ByZXZpb3VzX2RpZ2VzdBgEIAEoDCLxBAoFR3JvdXASDgoGc3RyZWFtGAEgASgJEhAKCGxlYXNlX21zGAIgASgNEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgDIAEoCRIWCg5kZWxpdmVyaWVzX21heBgEIAEoDRITCgtuZXh0X29mZnNldBgFIAEoBBIVCg1sYXN0X2xlYXNlX2lkGAYgASgEEg8KB2RlbGV0ZWQYByABKAQSEAoIY2xvY2tfaWQYCCABKAQSEgoKd3JpdHRlbl9tcxgJIAEoBBIUCgxvZmZzZXRfc3RlcHMYCiADKAQSDAoEa2V5cxgLIAMoBhINCgVieXRlcxgMIAMoDRISCgpkZWxpdmVyaWVzGA0gAygNEhMKC2xlYXNlX3N0ZXBzGA4gAygEEhEKCWR1ZV9zdGVwcxgPIAMoEhINCgVvd25lchgQIAEoBhIwCgZzZXR0ZXIYESABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLlJvdXRlU2V0dGVyEgoKAmlkGBIgASgEEhIKCnVucmVsZWFzZWQYEyADKA0SFAoMZGVhZF9vZmZzZXRzGBQgAygEEjEKCGJhY2tsb2dzGBUgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5LZXlCYWNrbG9nEg8KB2RlbGF5ZWQYFiABKAQSGwoTZGVsYXllZF9tYXhfcmVhY2hlZBgXIAEoCBIQCghwYWdlc19pZBgYIAEoBBIVCg1wYWdlc192ZXJzaW9uGBkgASgEEhQKDHRpbWVkX29mZnNldBgaIAEoBBIVCg10aW1lZF9pbmRleGVzGBsgAygNEhIKCmVuZF9vZmZzZXQYHCABKAQiPgoKUGFnZXNPd25lchINCgVvd25lchgQIAEoBhIPCgdkZWxheWVkGBYgASgEEhAKCHBhZ2VzX2lkGBggASgEIjgKCktleUJhY2tsb2cSCwoDa2V5GAEgASgGEg4KBm9mZnNldBgCIAEoBBINCgVjb3VudBgDIAEoBCKDAQoLUm91dGVTZXR0ZXISMQoGaG9sZGVyGAEgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISEAoIdG9rZW5faWQYAiABKAkSGAoQdG9rZW5fZXhwaXJlc191cxgDIAEoBBIVCg10b2tlbl9yZXZva2VkGAQgASgIIsYECgxTdWJzY3JpcHRpb24SCgoCaWQYASABKAQSEgoKZ2VuZXJhdGlvbhgCIAEoDRISCgpjbHVzdGVyX2lkGAMgASgJEg8KB3N0cmVhbXMYBCABKAkSDwoHZnJvbV91cxgFIAEoBBIwCgVvd25lchgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEg4KBnNlYWxlZBgHIAEoDBIOCgZvcmlnaW4YCCABKAkSFAoMaGVhZGVyX25hbWVzGAkgAygJEiAKGHByZXZpb3VzX3NlY3JldF91bnRpbF91cxgKIAEoBBINCgViYXRjaBgLIAEoDRITCgtjb25jdXJyZW5jeRgMIAEoDRISCgp0aW1lb3V0X21zGA0gASgNEhUKDW9yZGVyc19zdHJlYW0YDiABKAgSGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGA8gASgJEhYKDmRlbGl2ZXJpZXNfbWF4GBAgASgNEhQKDHBhdXNlX3JlYXNvbhgRIAEoCRIaChJyZXBsYXllZF9zdHJlYW1faWQYEiABKAQSGwoTcmVwbGF5ZWRfZW5kX29mZnNldBgTIAEoBBIPCgdkZWxldGVkGBQgASgEEiwKCmxhc3RfZXJyb3IYFSABKAsyGC50YWlscmFjZS52MS5QdXNoRmFpbHVyZRIVCg1jb3VudGVkX2luZGV4GBYgASgEEhgKEHVuY291bnRlZF9sb3NzZXMYFyABKA0SFAoMbW92ZV9mYWlsdXJlGBggASgJIm4KDFB1c2hFbmRwb2ludBILCgN1cmwYASABKAkSKAoHaGVhZGVycxgCIAMoCzIXLnRhaWxyYWNlLnYxLlB1c2hIZWFkZXISDgoGc2VjcmV0GAMgASgMEhcKD3ByZXZpb3VzX3NlY3JldBgEIAEoDEJIChdjb20udGFpbHJhY2Uuc3RvcmFnZS52MUIMU3RvcmFnZVByb3RvUAFaHXRhaWxyYWNlL3N0b3JhZ2UvdjE7c3RvcmFnZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
 
 /**
  * A copy of a stream's log on one disk. A different disk, or a new generation on the same disk, is a different replica.
@@ -818,6 +818,20 @@ export type TokenCreator = Message<"tailrace.storage.v1.TokenCreator"> & {
    * @generated from field: repeated string signers = 5;
    */
   signers: string[];
+
+  /**
+   * The scope of a JWT, or the part of it that is needed. Absent if it had none. Needs "scopes" or "user_rules".
+   *
+   * @generated from field: tailrace.storage.v1.TokenScope scope = 6;
+   */
+  scope?: TokenScope | undefined;
+
+  /**
+   * The claims of a JWT that the policy named. Empty for the owner of a subscription. Needs "user_rules".
+   *
+   * @generated from field: repeated tailrace.storage.v1.TokenClaim claims = 7;
+   */
+  claims: TokenClaim[];
 };
 
 /**
@@ -826,6 +840,83 @@ export type TokenCreator = Message<"tailrace.storage.v1.TokenCreator"> & {
  */
 export const TokenCreatorSchema: GenMessage<TokenCreator> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 13);
+
+/**
+ * An upper bound for the rights of a JWT.
+ *
+ * @generated from message tailrace.storage.v1.TokenScope
+ */
+export type TokenScope = Message<"tailrace.storage.v1.TokenScope"> & {
+  /**
+   * A request must be within one of them.
+   *
+   * @generated from field: repeated tailrace.storage.v1.TokenScopeEntry entries = 1;
+   */
+  entries: TokenScopeEntry[];
+};
+
+/**
+ * Describes the message tailrace.storage.v1.TokenScope.
+ * Use `create(TokenScopeSchema)` to create a new message.
+ */
+export const TokenScopeSchema: GenMessage<TokenScope> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 14);
+
+/**
+ * Operations that a scope permits on some streams.
+ *
+ * @generated from message tailrace.storage.v1.TokenScopeEntry
+ */
+export type TokenScopeEntry = Message<"tailrace.storage.v1.TokenScopeEntry"> & {
+  /**
+   * Such as `view`.
+   *
+   * @generated from field: repeated string operations = 1;
+   */
+  operations: string[];
+
+  /**
+   * Patterns of stream names, without variables.
+   *
+   * @generated from field: repeated string streams = 2;
+   */
+  streams: string[];
+};
+
+/**
+ * Describes the message tailrace.storage.v1.TokenScopeEntry.
+ * Use `create(TokenScopeEntrySchema)` to create a new message.
+ */
+export const TokenScopeEntrySchema: GenMessage<TokenScopeEntry> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 15);
+
+/**
+ * A string claim of a JWT.
+ *
+ * @generated from message tailrace.storage.v1.TokenClaim
+ */
+export type TokenClaim = Message<"tailrace.storage.v1.TokenClaim"> & {
+  /**
+   * Such as `org_id`.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * As a JSON string, because UTF-8 would make different unpaired surrogates equal.
+   *
+   * @generated from field: string value_json = 2;
+   */
+  valueJson: string;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.TokenClaim.
+ * Use `create(TokenClaimSchema)` to create a new message.
+ */
+export const TokenClaimSchema: GenMessage<TokenClaim> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 16);
 
 /**
  * The access policy (docs/reference/access.md).
@@ -853,7 +944,7 @@ export type AccessPolicy = Message<"tailrace.storage.v1.AccessPolicy"> & {
  * Use `create(AccessPolicySchema)` to create a new message.
  */
 export const AccessPolicySchema: GenMessage<AccessPolicy> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 14);
+  messageDesc(file_tailrace_storage_v1_storage, 17);
 
 /**
  * One stream of the catalogue.
@@ -923,7 +1014,7 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
  * Use `create(StreamEntrySchema)` to create a new message.
  */
 export const StreamEntrySchema: GenMessage<StreamEntry> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 15);
+  messageDesc(file_tailrace_storage_v1_storage, 18);
 
 /**
  * The origin of a stream that began as a copy of another. Needs "forks".
@@ -987,7 +1078,7 @@ export type Fork = Message<"tailrace.storage.v1.Fork"> & {
  * Use `create(ForkSchema)` to create a new message.
  */
 export const ForkSchema: GenMessage<Fork> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 16);
+  messageDesc(file_tailrace_storage_v1_storage, 19);
 
 /**
  * When a stream expires. Times are microseconds since 1970, by the clock on which the voters agree. Needs "lifecycle".
@@ -1029,7 +1120,7 @@ export type Lifetime = Message<"tailrace.storage.v1.Lifetime"> & {
  * Use `create(LifetimeSchema)` to create a new message.
  */
 export const LifetimeSchema: GenMessage<Lifetime> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 17);
+  messageDesc(file_tailrace_storage_v1_storage, 20);
 
 /**
  * Recovers a stream that has permanently lost a majority of its replicas. One replica becomes the only voter, and other
@@ -1066,7 +1157,7 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
  * Use `create(SoleVoterSchema)` to create a new message.
  */
 export const SoleVoterSchema: GenMessage<SoleVoter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 18);
+  messageDesc(file_tailrace_storage_v1_storage, 21);
 
 /**
  * Payload of a leader change batch: the first of a term.
@@ -1087,7 +1178,7 @@ export type LeaderChange = Message<"tailrace.storage.v1.LeaderChange"> & {
  * Use `create(LeaderChangeSchema)` to create a new message.
  */
 export const LeaderChangeSchema: GenMessage<LeaderChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 19);
+  messageDesc(file_tailrace_storage_v1_storage, 22);
 
 /**
  * Payload of a voters batch.
@@ -1108,7 +1199,7 @@ export type Voters = Message<"tailrace.storage.v1.Voters"> & {
  * Use `create(VotersSchema)` to create a new message.
  */
 export const VotersSchema: GenMessage<Voters> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 20);
+  messageDesc(file_tailrace_storage_v1_storage, 23);
 
 /**
  * Payload of a trim batch.
@@ -1136,7 +1227,7 @@ export type Trim = Message<"tailrace.storage.v1.Trim"> & {
  * Use `create(TrimSchema)` to create a new message.
  */
 export const TrimSchema: GenMessage<Trim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 21);
+  messageDesc(file_tailrace_storage_v1_storage, 24);
 
 /**
  * Payload of a fence batch.
@@ -1157,7 +1248,7 @@ export type Fence = Message<"tailrace.storage.v1.Fence"> & {
  * Use `create(FenceSchema)` to create a new message.
  */
 export const FenceSchema: GenMessage<Fence> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 22);
+  messageDesc(file_tailrace_storage_v1_storage, 25);
 
 /**
  * Value of a record of `_meta`: one change of the catalogue. A batch holds one.
@@ -1313,7 +1404,7 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
  * Use `create(MetaChangeSchema)` to create a new message.
  */
 export const MetaChangeSchema: GenMessage<MetaChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 23);
+  messageDesc(file_tailrace_storage_v1_storage, 26);
 
 /**
  * Everything a replica needs to build batch 0 of a new group, byte for byte. The batch's header is derived from these
@@ -1370,7 +1461,7 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
  * Use `create(StreamCreatedSchema)` to create a new message.
  */
 export const StreamCreatedSchema: GenMessage<StreamCreated> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 24);
+  messageDesc(file_tailrace_storage_v1_storage, 27);
 
 /**
  * Makes a draft visible to clients. It has no effect on any other stream, or on a draft that is being deleted.
@@ -1398,7 +1489,7 @@ export type ForkCompleted = Message<"tailrace.storage.v1.ForkCompleted"> & {
  * Use `create(ForkCompletedSchema)` to create a new message.
  */
 export const ForkCompletedSchema: GenMessage<ForkCompleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 25);
+  messageDesc(file_tailrace_storage_v1_storage, 28);
 
 /**
  * Renews streams. It has no effect on a stream that is being deleted.
@@ -1426,7 +1517,7 @@ export type StreamsRenewed = Message<"tailrace.storage.v1.StreamsRenewed"> & {
  * Use `create(StreamsRenewedSchema)` to create a new message.
  */
 export const StreamsRenewedSchema: GenMessage<StreamsRenewed> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 26);
+  messageDesc(file_tailrace_storage_v1_storage, 29);
 
 /**
  * Starts the deletion of streams that have expired.
@@ -1454,7 +1545,7 @@ export type StreamsExpired = Message<"tailrace.storage.v1.StreamsExpired"> & {
  * Use `create(StreamsExpiredSchema)` to create a new message.
  */
 export const StreamsExpiredSchema: GenMessage<StreamsExpired> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 27);
+  messageDesc(file_tailrace_storage_v1_storage, 30);
 
 /**
  * Completes the deletion of a stream.
@@ -1504,7 +1595,7 @@ export type StreamDeleted = Message<"tailrace.storage.v1.StreamDeleted"> & {
  * Use `create(StreamDeletedSchema)` to create a new message.
  */
 export const StreamDeletedSchema: GenMessage<StreamDeleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 28);
+  messageDesc(file_tailrace_storage_v1_storage, 31);
 
 /**
  * Starts the deletion of a stream.
@@ -1525,7 +1616,7 @@ export type StreamDeleting = Message<"tailrace.storage.v1.StreamDeleting"> & {
  * Use `create(StreamDeletingSchema)` to create a new message.
  */
 export const StreamDeletingSchema: GenMessage<StreamDeleting> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 29);
+  messageDesc(file_tailrace_storage_v1_storage, 32);
 
 /**
  * New placements of streams.
@@ -1546,7 +1637,7 @@ export type StreamsPlaced = Message<"tailrace.storage.v1.StreamsPlaced"> & {
  * Use `create(StreamsPlacedSchema)` to create a new message.
  */
 export const StreamsPlacedSchema: GenMessage<StreamsPlaced> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 30);
+  messageDesc(file_tailrace_storage_v1_storage, 33);
 
 /**
  * The nodes of one stream.
@@ -1581,7 +1672,7 @@ export type Placement = Message<"tailrace.storage.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 31);
+  messageDesc(file_tailrace_storage_v1_storage, 34);
 
 /**
  * The nodes that an operator explicitly added to or removed from the voters, regardless of `voters_wanted`. Replaces
@@ -1617,7 +1708,7 @@ export type VotersChosen = Message<"tailrace.storage.v1.VotersChosen"> & {
  * Use `create(VotersChosenSchema)` to create a new message.
  */
 export const VotersChosenSchema: GenMessage<VotersChosen> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 32);
+  messageDesc(file_tailrace_storage_v1_storage, 35);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/cursor/NAME`.
@@ -1666,7 +1757,7 @@ export type Cursor = Message<"tailrace.storage.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 33);
+  messageDesc(file_tailrace_storage_v1_storage, 36);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/group/NAME`.
@@ -1881,7 +1972,7 @@ export type Group = Message<"tailrace.storage.v1.Group"> & {
  * Use `create(GroupSchema)` to create a new message.
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 34);
+  messageDesc(file_tailrace_storage_v1_storage, 37);
 
 /**
  * The fields of `Group` that decide about its pages. A value of `Group` is much cheaper to read as this message.
@@ -1910,7 +2001,7 @@ export type PagesOwner = Message<"tailrace.storage.v1.PagesOwner"> & {
  * Use `create(PagesOwnerSchema)` to create a new message.
  */
 export const PagesOwnerSchema: GenMessage<PagesOwner> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 35);
+  messageDesc(file_tailrace_storage_v1_storage, 38);
 
 /**
  * All records of one key from `offset` up to the group's `next_offset`. They were never leased.
@@ -1945,7 +2036,7 @@ export type KeyBacklog = Message<"tailrace.storage.v1.KeyBacklog"> & {
  * Use `create(KeyBacklogSchema)` to create a new message.
  */
 export const KeyBacklogSchema: GenMessage<KeyBacklog> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 36);
+  messageDesc(file_tailrace_storage_v1_storage, 39);
 
 /**
  * The caller that set the dead-letter stream of a group.
@@ -1987,7 +2078,7 @@ export type RouteSetter = Message<"tailrace.storage.v1.RouteSetter"> & {
  * Use `create(RouteSetterSchema)` to create a new message.
  */
 export const RouteSetterSchema: GenMessage<RouteSetter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 37);
+  messageDesc(file_tailrace_storage_v1_storage, 40);
 
 /**
  * Value of a record in `_consumers` with the key `0/subscription/NAME`. Needs "push".
@@ -2169,7 +2260,7 @@ export type Subscription = Message<"tailrace.storage.v1.Subscription"> & {
  * Use `create(SubscriptionSchema)` to create a new message.
  */
 export const SubscriptionSchema: GenMessage<Subscription> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 38);
+  messageDesc(file_tailrace_storage_v1_storage, 41);
 
 /**
  * The secret part of a subscription.
@@ -2211,5 +2302,5 @@ export type PushEndpoint = Message<"tailrace.storage.v1.PushEndpoint"> & {
  * Use `create(PushEndpointSchema)` to create a new message.
  */
 export const PushEndpointSchema: GenMessage<PushEndpoint> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 39);
+  messageDesc(file_tailrace_storage_v1_storage, 42);
 

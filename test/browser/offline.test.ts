@@ -192,6 +192,18 @@ describe("an offline outbox", ifChromium, () => {
     await assertStored(tab, "token", ["a"]);
   });
 
+  test("keeps records pending while their prefix is over its quota", { timeout }, async () => {
+    await using client = connect(node.url);
+    await atNode("over").create();
+    await client.services.streams.setQuota({ quota: { prefix: "over", maxBytes: 1n } });
+    const tab = await openTab("over");
+    await append(tab, "a", "b");
+    await until(async () => (await errorsOf(tab)) > 1);
+    await keeps(tab, "a", "b");
+    await client.services.streams.setQuota({ quota: { prefix: "over" } });
+    await assertStored(tab, "over", ["a", "b"]);
+  });
+
   test("sets a rejected record aside until it is discarded, and sends the others", { timeout }, async () => {
     const tab = await openTab("rejected");
     treat = () => "reject the token";

@@ -192,3 +192,10 @@ async function keepOnlyFirstBatch({ data }: ClusterNode): Promise<void> {
   await createMeta(opened, firstBatch);
   await opened.close();
 }
+
+test("no quota is set beside a node that would ignore it", withRelease, async () => {
+  await using cluster = await startCluster({ nodes: ["a", { program: released }] });
+  const { code, stderr } = await run(cluster.node("a").url, ["quotas", "set", "users/", "--streams", "1"]);
+  assert.notEqual(code, 0);
+  assert.match(stderr, /Cannot set the quota of "users\/\*".*node b/);
+});

@@ -74,7 +74,7 @@ test("a caller with read on one prefix sees nothing else, and causes no denied c
     }
     for (const [fragment, text] of Object.entries(forbiddenViews)) await visit(fragment, text);
     const links = await page.getByRole("navigation", { name: "Main" }).getByRole("link").allTextContents();
-    assert.deepEqual(links, ["Streams", "Consumers", "Subscriptions", "Access"]);
+    assert.deepEqual(links, ["Streams", "Consumers", "Subscriptions", "Quotas", "Access"]);
 
     await until(() => responses.some((text) => text.includes("value of orders/eu")));
     const isDenial = (text: string) => /grpc-status: ?(7|16)\b/.test(text);

@@ -1,7 +1,9 @@
 /** Quotas on a standalone node. */
+
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
+import { batchHeaderBytes } from "../../src/model/batch.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
 import { until } from "../support/until.ts";
 import { type RealNode, startRealNode } from "./support/real-node.ts";
@@ -86,10 +88,11 @@ test("a pipelined producer stores just the acknowledged records, without a gap",
 
 test("a dead letter waits for room, and keeps its origin", async () => {
   await rpcs.create("jobs", [large]);
-  await rpcs.create("d/dead", []);
+  await rpcs.create("d/dead", ["a"]);
   await rpcs.create("d/same", [large]);
+  await setQuota("d/", { maxStreams: 2 });
   // The record would fit without its headers.
-  await setQuota("d/", { maxBytes: 2 * (await rpcs.get("d/same")).stream.storedBytes + 20 });
+  await setQuota("d/", { maxBytes: Number((await usageOf("d/")).storedBytes) + batchHeaderBytes + large.length + 20 });
   const group = { stream: "jobs", group: "g" };
   await succeeds(
     rpcs.call("ConsumerService/SetGroup", { ...group, deliveriesMax: 1, leaseMs: 1000, deadLetterStream: "d/dead" }),
@@ -97,7 +100,7 @@ test("a dead letter waits for room, and keeps its origin", async () => {
   const receive = () => rpcs.call("ConsumerService/ReceiveRecords", group);
   await until(async () => /quota_max_bytes/.test((await receive()).message));
   await succeeds(call("DeleteStream", { name: "d/same" }));
-  await until(async () => (await receive()) && (await rpcs.records("d/dead")).length > 0);
+  await until(async () => (await receive()) && (await rpcs.records("d/dead")).length > 1);
   assert.match(JSON.stringify(await rpcs.records("d/dead")), /tailrace-offset/);
 });
 

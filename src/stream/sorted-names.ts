@@ -4,6 +4,7 @@
  * Names are ASCII, so strings compare like their bytes.
  * @module
  */
+import { countBelow } from "../base/binary-search.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import type { NamedStream, PageRequest, StreamPage } from "./types.ts";
 
@@ -62,16 +63,4 @@ export class SortedNames {
     const names = runs[run] ?? [];
     return { run, names, at: countBelow(names.length, (index) => (names[index]?.name ?? "") < name) };
   }
-}
-
-/** A binary search for the first of `length` indexes that is not below. */
-export function countBelow(length: number, isBelow: (index: number) => boolean): number {
-  let low = 0;
-  let high = length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (isBelow(middle)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

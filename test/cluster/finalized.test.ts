@@ -197,5 +197,5 @@ test("no quota is set beside a node that would ignore it", withRelease, async ()
   await using cluster = await startCluster({ nodes: ["a", { program: released }] });
   const { code, stderr } = await run(cluster.node("a").url, ["quotas", "set", "users/", "--streams", "1"]);
   assert.notEqual(code, 0);
-  assert.match(stderr, /Cannot set the quota of "users\/\*".*node b/);
+  assert.match(stderr, /Cannot set the quota of "users\/\*".*these nodes can't: b/);
 });

@@ -8,8 +8,7 @@ import { invalidField, TailraceError } from "../../model/errors.ts";
 import { type Lifetime, lifetimeOf } from "../../model/lifetime.ts";
 import type { Quota } from "../../model/quota.ts";
 import { settingName } from "../../model/setting-name.ts";
-import { type StreamSettings, streamSettings } from "../../model/stream-settings.ts";
-import { differentSettings } from "../settings.ts";
+import { type StreamSettings, settingRows, streamSettings } from "../../model/stream-settings.ts";
 
 /** A caller may compute the latest allowed time with a clock that is this far ahead. */
 const callerAheadMaxS = 5;
@@ -62,7 +61,7 @@ export class QuotaBounds {
   /** Whether a repeated creation matches a stream. The quota may have changed since it chose settings for it. */
   explains(found: StreamSettings, asked: StreamSettings, given: Partial<StreamSettings>): boolean {
     const isChosen = (name: keyof StreamSettings) => this.#quotas.length > 0 && lowered.has(name) && !given[name];
-    return differentSettings(found, asked).every(({ name }) => isChosen(name));
+    return settingRows.every(({ name }) => found[name] === asked[name] || isChosen(name));
   }
 
   /**

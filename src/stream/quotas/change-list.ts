@@ -1,4 +1,4 @@
-import { countBelow } from "../sorted-names.ts";
+import { countBelow } from "../../base/binary-search.ts";
 
 /**
  * Items in the order of their last changes, for readers that each keep their own position. An item's `change` is the

@@ -6,6 +6,8 @@
  * by at most that share and one batch, however fast the writers are.
  * @module
  */
+
+import { countBelow } from "../../base/binary-search.ts";
 import { every } from "../../base/every.ts";
 import { counted } from "../../base/units.ts";
 import type { CatalogueView } from "../../catalogue/catalogue.ts";
@@ -14,15 +16,13 @@ import { batchHeaderBytes } from "../../model/batch.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { Quota, QuotaUsage } from "../../model/quota.ts";
 import { quotaLimits } from "../../model/quota-limits.ts";
-import type { AgreedClock } from "../agreed-clock.ts";
-import { countBelow } from "../sorted-names.ts";
 import { QuotaBounds } from "./bounds.ts";
 import { type Entry, Ledger, type QuotaLog, type SizePage } from "./ledger.ts";
 import { type SizeCursor, type SizePeers, SizePoll } from "./size-poll.ts";
 
 export interface QuotasOptions {
   readonly clock: Clock;
-  readonly time: Pick<AgreedClock, "now">;
+  readonly time: { now(): { readonly latestMicros: number } | undefined };
   readonly catalogue: () => { readonly end: number; readonly facts: Pick<CatalogueView["facts"], "quotas"> };
   readonly streams: () => Iterable<{ readonly log: QuotaLog }>;
 }

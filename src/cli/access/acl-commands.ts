@@ -245,8 +245,8 @@ function collect(name: string, names: readonly string[] = []): readonly string[]
   return [...names, name];
 }
 
-function collectClaim(text: string, claims: Readonly<Record<string, string>> = {}): Record<string, string> {
+function collectClaim(text: string, claims: CheckOptions["claim"] = []): CheckOptions["claim"] {
   const at = text.indexOf("=");
   if (at < 1) throw new InvalidArgumentError("Write NAME=VALUE, such as org_id=acme.");
-  return { ...claims, [text.slice(0, at)]: text.slice(at + 1) };
+  return [...claims, { name: text.slice(0, at), value: text.slice(at + 1) }];
 }

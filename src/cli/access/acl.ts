@@ -42,7 +42,7 @@ export type AllowOptions = AclOptions & RuleOptions;
 export interface CheckOptions extends AclOptions {
   readonly role?: readonly string[];
   readonly serial?: string;
-  readonly claim?: Readonly<Record<string, string>>;
+  readonly claim?: { name: string; value: string }[];
   readonly scoped?: boolean;
 }
 
@@ -126,7 +126,7 @@ export async function unblock(caller: string, options: AclOptions): Promise<numb
 /** `tailrace acl check`; resolves with the exit code, which is `failed` if the operation is denied. */
 export async function checkAccess(
   { subject, operation, stream = "" }: { subject: string; operation: string; stream: string | undefined },
-  { server, json, role: roles = [], serial: serialNumber = "", claim: claims = {}, scoped = false }: CheckOptions,
+  { server, json, role: roles = [], serial: serialNumber = "", claim: claims = [], scoped = false }: CheckOptions,
 ): Promise<number> {
   const request = { subject, operation, stream, serialNumber, claims, scoped };
   const isCertificate = subject.startsWith("cert:") && !roles.includes(administratorRole);

@@ -89,10 +89,11 @@ function questionIn(params: URLSearchParams): Question {
   };
 }
 
-function claimsIn(text: string): Record<string, string> {
-  return Object.fromEntries(
-    [...text.matchAll(/([^\s,=]+)\s*=([^,]*)/g)].map(([, name, value = ""]) => [name, value.trim()]),
-  );
+function claimsIn(text: string): { name: string; value: string }[] {
+  return [...text.matchAll(/([^\s,=]+)\s*=([^,]*)/g)].map(([, name = "", value = ""]) => ({
+    name,
+    value: value.trim(),
+  }));
 }
 
 function QuestionForm({ asked }: { readonly asked: Question }): VNode {

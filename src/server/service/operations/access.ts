@@ -98,7 +98,8 @@ async function checkAccess(
     return create(CheckAccessResponseSchema, { allowed: false, why, policyVersion });
   }
   const isAdministrator = name.startsWith("cert:") && roles.includes(administratorRole);
-  let given: Subject = { name, roles, isAdministrator, claims };
+  const values = Object.fromEntries(claims.map((claim) => [claim.name, claim.value]));
+  let given: Subject = { name, roles, isAdministrator, claims: values };
   if (serial !== undefined) given = { ...given, serialNumber: serial };
   if (scoped && isFromJwt(given)) given = { ...given, scope: [{ operations: [operation], streams: [stream] }] };
   const subject = token === undefined ? given : subjectOfToken(token);

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/access.proto.
  */
 export const file_tailrace_v1_access: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9hY2Nlc3MucHJvdG8SC3RhaWxyYWNlLnYxIi0KDEFjY2Vzc1BvbGljeRIPCgd2ZXJzaW9uGAEgASgEEgwKBGpzb24YAiABKAkiEgoQR2V0UG9saWN5UmVxdWVzdCI+ChFHZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiPAoQU2V0UG9saWN5UmVxdWVzdBIOCgZwb2xpY3kYASABKAkSGAoQZXhwZWN0ZWRfdmVyc2lvbhgCIAEoBCI+ChFTZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3ki6gEKEkNoZWNrQWNjZXNzUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEg0KBXJvbGVzGAIgAygJEhEKCW9wZXJhdGlvbhgDIAEoCRIOCgZzdHJlYW0YBCABKAkSFQoNc2VyaWFsX251bWJlchgFIAEoCRI7CgZjbGFpbXMYBiADKAsyKy50YWlscmFjZS52MS5DaGVja0FjY2Vzc1JlcXVlc3QuQ2xhaW1zRW50cnkSDgoGc2NvcGVkGAcgASgIGi0KC0NsYWltc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiZwoTQ2hlY2tBY2Nlc3NSZXNwb25zZRIPCgdhbGxvd2VkGAEgASgIEgsKA3doeRgCIAEoCRIRCgRydWxlGAMgASgNSACIAQESFgoOcG9saWN5X3ZlcnNpb24YBCABKARCBwoFX3J1bGUitQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEg0KBWFsbG93GAIgAygJEg8KB3N0cmVhbXMYAyADKAkSDwoHY3JlYXRvchgEIAEoCRIrCgdjcmVhdGVkGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIrCgdleHBpcmVzGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdibG9ja2VkGAcgASgJIkoKEkNyZWF0ZVRva2VuUmVxdWVzdBINCgVhbGxvdxgBIAMoCRIPCgdzdHJlYW1zGAIgAygJEhQKDGV4cGlyZXNfaW5fcxgDIAEoDSJUChNDcmVhdGVUb2tlblJlc3BvbnNlEg0KBXRva2VuGAEgASgJEi4KDGFjY2Vzc190b2tlbhgCIAEoCzIYLnRhaWxyYWNlLnYxLkFjY2Vzc1Rva2VuIhMKEUxpc3RUb2tlbnNSZXF1ZXN0Ij4KEkxpc3RUb2tlbnNSZXNwb25zZRIoCgZ0b2tlbnMYASADKAsyGC50YWlscmFjZS52MS5BY2Nlc3NUb2tlbiIgChJSZXZva2VUb2tlblJlcXVlc3QSCgoCaWQYASABKAkiFQoTUmV2b2tlVG9rZW5SZXNwb25zZSISChBHZXRDYWxsZXJSZXF1ZXN0IpUCChFHZXRDYWxsZXJSZXNwb25zZRIPCgdzdWJqZWN0GAEgASgJEg0KBXJvbGVzGAIgAygJEisKB2V4cGlyZXMYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEiwKC3Blcm1pc3Npb25zGAQgAygLMhcudGFpbHJhY2UudjEuUGVybWlzc2lvbhIUCgx1bnJlc3RyaWN0ZWQYBSABKAgSGQoRbWF5X2NyZWF0ZV90b2tlbnMYBiABKAgSHAoUYWNjZXB0c19jZXJ0aWZpY2F0ZXMYByABKAgSFgoOYWNjZXB0c190b2tlbnMYCCABKAgSHgoWcGVybWlzc2lvbnNfaW5jb21wbGV0ZRgJIAEoCCIwCgpQZXJtaXNzaW9uEhEKCW9wZXJhdGlvbhgBIAEoCRIPCgdzdHJlYW1zGAIgAygJMswECg1BY2Nlc3NTZXJ2aWNlEk8KCUdldFBvbGljeRIdLnRhaWxyYWNlLnYxLkdldFBvbGljeVJlcXVlc3QaHi50YWlscmFjZS52MS5HZXRQb2xpY3lSZXNwb25zZSIDkAIBEkoKCVNldFBvbGljeRIdLnRhaWxyYWNlLnYxLlNldFBvbGljeVJlcXVlc3QaHi50YWlscmFjZS52MS5TZXRQb2xpY3lSZXNwb25zZRJVCgtDaGVja0FjY2VzcxIfLnRhaWxyYWNlLnYxLkNoZWNrQWNjZXNzUmVxdWVzdBogLnRhaWxyYWNlLnYxLkNoZWNrQWNjZXNzUmVzcG9uc2UiA5ACARJQCgtDcmVhdGVUb2tlbhIfLnRhaWxyYWNlLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLnRhaWxyYWNlLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USUgoKTGlzdFRva2VucxIeLnRhaWxyYWNlLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8udGFpbHJhY2UudjEuTGlzdFRva2Vuc1Jlc3BvbnNlIgOQAgESUAoLUmV2b2tlVG9rZW4SHy50YWlscmFjZS52MS5SZXZva2VUb2tlblJlcXVlc3QaIC50YWlscmFjZS52MS5SZXZva2VUb2tlblJlc3BvbnNlEk8KCUdldENhbGxlchIdLnRhaWxyYWNlLnYxLkdldENhbGxlclJlcXVlc3QaHi50YWlscmFjZS52MS5HZXRDYWxsZXJSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILQWNjZXNzUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9hY2Nlc3MucHJvdG8SC3RhaWxyYWNlLnYxIi0KDEFjY2Vzc1BvbGljeRIPCgd2ZXJzaW9uGAEgASgEEgwKBGpzb24YAiABKAkiEgoQR2V0UG9saWN5UmVxdWVzdCI+ChFHZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiPAoQU2V0UG9saWN5UmVxdWVzdBIOCgZwb2xpY3kYASABKAkSGAoQZXhwZWN0ZWRfdmVyc2lvbhgCIAEoBCI+ChFTZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiogEKEkNoZWNrQWNjZXNzUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEg0KBXJvbGVzGAIgAygJEhEKCW9wZXJhdGlvbhgDIAEoCRIOCgZzdHJlYW0YBCABKAkSFQoNc2VyaWFsX251bWJlchgFIAEoCRIiCgZjbGFpbXMYBiADKAsyEi50YWlscmFjZS52MS5DbGFpbRIOCgZzY29wZWQYByABKAgiJAoFQ2xhaW0SDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJnChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSCwoDd2h5GAIgASgJEhEKBHJ1bGUYAyABKA1IAIgBARIWCg5wb2xpY3lfdmVyc2lvbhgEIAEoBEIHCgVfcnVsZSK1AQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDQoFYWxsb3cYAiADKAkSDwoHc3RyZWFtcxgDIAMoCRIPCgdjcmVhdG9yGAQgASgJEisKB2NyZWF0ZWQYBSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKB2V4cGlyZXMYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB2Jsb2NrZWQYByABKAkiSgoSQ3JlYXRlVG9rZW5SZXF1ZXN0Eg0KBWFsbG93GAEgAygJEg8KB3N0cmVhbXMYAiADKAkSFAoMZXhwaXJlc19pbl9zGAMgASgNIlQKE0NyZWF0ZVRva2VuUmVzcG9uc2USDQoFdG9rZW4YASABKAkSLgoMYWNjZXNzX3Rva2VuGAIgASgLMhgudGFpbHJhY2UudjEuQWNjZXNzVG9rZW4iEwoRTGlzdFRva2Vuc1JlcXVlc3QiPgoSTGlzdFRva2Vuc1Jlc3BvbnNlEigKBnRva2VucxgBIAMoCzIYLnRhaWxyYWNlLnYxLkFjY2Vzc1Rva2VuIiAKElJldm9rZVRva2VuUmVxdWVzdBIKCgJpZBgBIAEoCSIVChNSZXZva2VUb2tlblJlc3BvbnNlIhIKEEdldENhbGxlclJlcXVlc3QilQIKEUdldENhbGxlclJlc3BvbnNlEg8KB3N1YmplY3QYASABKAkSDQoFcm9sZXMYAiADKAkSKwoHZXhwaXJlcxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoLcGVybWlzc2lvbnMYBCADKAsyFy50YWlscmFjZS52MS5QZXJtaXNzaW9uEhQKDHVucmVzdHJpY3RlZBgFIAEoCBIZChFtYXlfY3JlYXRlX3Rva2VucxgGIAEoCBIcChRhY2NlcHRzX2NlcnRpZmljYXRlcxgHIAEoCBIWCg5hY2NlcHRzX3Rva2VucxgIIAEoCBIeChZwZXJtaXNzaW9uc19pbmNvbXBsZXRlGAkgASgIIjAKClBlcm1pc3Npb24SEQoJb3BlcmF0aW9uGAEgASgJEg8KB3N0cmVhbXMYAiADKAkyzAQKDUFjY2Vzc1NlcnZpY2USTwoJR2V0UG9saWN5Eh0udGFpbHJhY2UudjEuR2V0UG9saWN5UmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFBvbGljeVJlc3BvbnNlIgOQAgESSgoJU2V0UG9saWN5Eh0udGFpbHJhY2UudjEuU2V0UG9saWN5UmVxdWVzdBoeLnRhaWxyYWNlLnYxLlNldFBvbGljeVJlc3BvbnNlElUKC0NoZWNrQWNjZXNzEh8udGFpbHJhY2UudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAudGFpbHJhY2UudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZSIDkAIBElAKC0NyZWF0ZVRva2VuEh8udGFpbHJhY2UudjEuQ3JlYXRlVG9rZW5SZXF1ZXN0GiAudGFpbHJhY2UudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJSCgpMaXN0VG9rZW5zEh4udGFpbHJhY2UudjEuTGlzdFRva2Vuc1JlcXVlc3QaHy50YWlscmFjZS52MS5MaXN0VG9rZW5zUmVzcG9uc2UiA5ACARJQCgtSZXZva2VUb2tlbhIfLnRhaWxyYWNlLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLnRhaWxyYWNlLnYxLlJldm9rZVRva2VuUmVzcG9uc2USTwoJR2V0Q2FsbGVyEh0udGFpbHJhY2UudjEuR2V0Q2FsbGVyUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldENhbGxlclJlc3BvbnNlIgOQAgFCOAoPY29tLnRhaWxyYWNlLnYxQgtBY2Nlc3NQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp]);
 
 /**
  * The access policy.
@@ -174,9 +174,9 @@ export type CheckAccessRequest = Message<"tailrace.v1.CheckAccessRequest"> & {
   /**
    * String claims of the caller's JWT, for patterns with `{claim.NAME}`.
    *
-   * @generated from field: map<string, string> claims = 6;
+   * @generated from field: repeated tailrace.v1.Claim claims = 6;
    */
-  claims: { [key: string]: string };
+  claims: Claim[];
 
   /**
    * Whether the caller's JWT has a scope that includes the request, for rules with `requireScope`.
@@ -192,6 +192,34 @@ export type CheckAccessRequest = Message<"tailrace.v1.CheckAccessRequest"> & {
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_access, 5);
+
+/**
+ * A string claim of a JWT.
+ *
+ * @generated from message tailrace.v1.Claim
+ */
+export type Claim = Message<"tailrace.v1.Claim"> & {
+  /**
+   * Its name, as a pattern has it: `org_id`.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Its value, not encoded.
+   *
+   * @generated from field: string value = 2;
+   */
+  value: string;
+};
+
+/**
+ * Describes the message tailrace.v1.Claim.
+ * Use `create(ClaimSchema)` to create a new message.
+ */
+export const ClaimSchema: GenMessage<Claim> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_access, 6);
 
 /**
  * The decision.
@@ -233,7 +261,7 @@ export type CheckAccessResponse = Message<"tailrace.v1.CheckAccessResponse"> & {
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 6);
+  messageDesc(file_tailrace_v1_access, 7);
 
 /**
  * An access token, without its secret.
@@ -297,7 +325,7 @@ export type AccessToken = Message<"tailrace.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 7);
+  messageDesc(file_tailrace_v1_access, 8);
 
 /**
  * Limits and lifetime of the new token.
@@ -333,7 +361,7 @@ export type CreateTokenRequest = Message<"tailrace.v1.CreateTokenRequest"> & {
  * Use `create(CreateTokenRequestSchema)` to create a new message.
  */
 export const CreateTokenRequestSchema: GenMessage<CreateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 8);
+  messageDesc(file_tailrace_v1_access, 9);
 
 /**
  * The new token.
@@ -361,7 +389,7 @@ export type CreateTokenResponse = Message<"tailrace.v1.CreateTokenResponse"> & {
  * Use `create(CreateTokenResponseSchema)` to create a new message.
  */
 export const CreateTokenResponseSchema: GenMessage<CreateTokenResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 9);
+  messageDesc(file_tailrace_v1_access, 10);
 
 /**
  * Parameters of ListTokens.
@@ -376,7 +404,7 @@ export type ListTokensRequest = Message<"tailrace.v1.ListTokensRequest"> & {
  * Use `create(ListTokensRequestSchema)` to create a new message.
  */
 export const ListTokensRequestSchema: GenMessage<ListTokensRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 10);
+  messageDesc(file_tailrace_v1_access, 11);
 
 /**
  * Valid tokens, the oldest first.
@@ -397,7 +425,7 @@ export type ListTokensResponse = Message<"tailrace.v1.ListTokensResponse"> & {
  * Use `create(ListTokensResponseSchema)` to create a new message.
  */
 export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 11);
+  messageDesc(file_tailrace_v1_access, 12);
 
 /**
  * The token to revoke.
@@ -418,7 +446,7 @@ export type RevokeTokenRequest = Message<"tailrace.v1.RevokeTokenRequest"> & {
  * Use `create(RevokeTokenRequestSchema)` to create a new message.
  */
 export const RevokeTokenRequestSchema: GenMessage<RevokeTokenRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 12);
+  messageDesc(file_tailrace_v1_access, 13);
 
 /**
  * The token was revoked.
@@ -433,7 +461,7 @@ export type RevokeTokenResponse = Message<"tailrace.v1.RevokeTokenResponse"> & {
  * Use `create(RevokeTokenResponseSchema)` to create a new message.
  */
 export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 13);
+  messageDesc(file_tailrace_v1_access, 14);
 
 /**
  * Parameters of GetCaller.
@@ -448,7 +476,7 @@ export type GetCallerRequest = Message<"tailrace.v1.GetCallerRequest"> & {
  * Use `create(GetCallerRequestSchema)` to create a new message.
  */
 export const GetCallerRequestSchema: GenMessage<GetCallerRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 14);
+  messageDesc(file_tailrace_v1_access, 15);
 
 /**
  * The caller, its permissions, and the credentials that the node accepts.
@@ -526,7 +554,7 @@ export type GetCallerResponse = Message<"tailrace.v1.GetCallerResponse"> & {
  * Use `create(GetCallerResponseSchema)` to create a new message.
  */
 export const GetCallerResponseSchema: GenMessage<GetCallerResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 15);
+  messageDesc(file_tailrace_v1_access, 16);
 
 /**
  * An operation that the caller may perform.
@@ -555,7 +583,7 @@ export type Permission = Message<"tailrace.v1.Permission"> & {
  * Use `create(PermissionSchema)` to create a new message.
  */
 export const PermissionSchema: GenMessage<Permission> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_access, 16);
+  messageDesc(file_tailrace_v1_access, 17);
 
 /**
  * Reads and changes the cluster's access policy, and issues access tokens. Any node serves these calls.

@@ -39,7 +39,7 @@ import { givenSettings, settingsMessage } from "../wire/settings.ts";
 import { changeKind } from "./change-kind.ts";
 import { catalogueMaxBytes } from "./entries.ts";
 import { checkRoomFor } from "./prefix-defaults.ts";
-import { checkTokenLimits, creatingToken, noSuchToken } from "./token-limits.ts";
+import { checkTokenLimits, checkUsersTokens, creatingToken, noSuchToken } from "./token-limits.ts";
 
 /** The records that a deleted stream has had. */
 export interface DeletedExtent {
@@ -370,8 +370,11 @@ export const changeKinds = {
     request: {
       action: () => creatingToken,
       delivery: "administration",
-      admit: ({ token }, { facts, pending, limits }) =>
-        checkTokenLimits(token, [...(facts.tokens?.values() ?? []), ...pending.map((other) => other.token)], limits),
+      admit: ({ token }, { facts, pending, limits }) => {
+        const stored = [...(facts.tokens?.values() ?? []), ...pending.map((other) => other.token)];
+        checkTokenLimits(token, stored, limits);
+        if (facts.features.includes("user_rules")) checkUsersTokens(token, stored);
+      },
     },
     // A token's revocation may be lost, or newer than the backup.
     salvage: { resets: { tokens: undefined } },

@@ -2,6 +2,7 @@
  * The limits on the access tokens in the catalogue.
  * @module
  */
+import { isFromJwt } from "../access/subject.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
 import { shareOf, shareUsed } from "../model/limit-share.ts";
@@ -22,6 +23,8 @@ export const tokenLimits = {
   token_streams_max: 100,
   /** Total size of all tokens. */
   tokens_max_bytes: 384 << 10,
+  /** Total size of the tokens that JWTs created. Anyone may be able to sign up for more JWTs, and so for more shares. */
+  tokens_of_users_max_bytes: 288 << 10,
   /** Unexpired tokens per creator. */
   tokens_of_creator_max: 1000,
 } as const;
@@ -46,6 +49,16 @@ export function checkTokenLimits(token: StoredToken, stored: readonly StoredToke
   if (creatorBytes > shareOf(all.value, limits)) {
     throw shareUsed(creatingToken, all, limits, "Revoke tokens that are no longer needed");
   }
+}
+
+/** Keeps room for operators in a cluster that serves an application's users. Throws like `checkTokenLimits`. */
+export function checkUsersTokens(token: StoredToken, stored: readonly StoredToken[]): void {
+  if (!isFromJwt(token.creator)) return;
+  const others = stored.filter(
+    ({ creator, expiresMicros }) => isFromJwt(creator) && expiresMicros > token.createdMicros,
+  );
+  const bytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
+  check("tokens_of_users_max_bytes", bytes, "Sign JWTs with a scope instead, or create the token with a certificate");
 }
 
 /** @throws {TailraceError} `limit`: the token lists too many streams. */

@@ -137,3 +137,21 @@ test("a session keeps the scope", async () => {
   await rpc("LogService/Read", { stream: a }, session);
   await rpc("LogService/Read", { stream: b }, session, 403);
 });
+
+test("users can't take all the room for access tokens, however many sign up", async () => {
+  const create = (user: string, by: Credential) => {
+    const streams = Array.from({ length: 16 }, (_, at) => `users/${user}/${"x".repeat(220)}${at}`);
+    return askRpc(node.url, "AccessService/CreateToken", { allow: ["view"], streams }, by);
+  };
+  const rule = { subject: `jwt:${issuer}:*`, allow, streams: ["users/{sub}/*"] };
+  const { policy } = await rpc("AccessService/GetPolicy", {}, admin);
+  await rpc(
+    "AccessService/SetPolicy",
+    { policy: JSON.stringify({ rules: [rule] }), expectedVersion: policy.version },
+    admin,
+  );
+  let last = { status: 200, body: "" };
+  for (let at = 0; last.status === 200; at++) last = await create(`u${at}`, await known.token(`u${at}`));
+  assert.match(last.body, /tokens_of_users_max_bytes/);
+  assert.equal((await create("operator", admin)).status, 200);
+});

@@ -14,7 +14,7 @@ export type StreamOperation = (typeof streamOperations)[number];
 export type ClusterOperation = (typeof clusterOperations)[number];
 export type Operation = StreamOperation | ClusterOperation;
 
-export const operations: readonly Operation[] = [...streamOperations, ...clusterOperations];
+export const operations: readonly Operation[] = /* @__PURE__ */ [streamOperations, clusterOperations].flat();
 
 /** Operations that change no stream. */
 export const readingOperations: readonly Operation[] = ["view", "read", "observe"];

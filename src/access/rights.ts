@@ -18,7 +18,9 @@ export function rightsFrom(patternsOf: (operation: Operation) => readonly string
   return rights;
 }
 
-export const allRights: Rights = rightsFrom((operation) => (isClusterOperation(operation) ? [""] : ["*", "_*"]));
+export const allRights: Rights = /* @__PURE__ */ rightsFrom((operation) =>
+  isClusterOperation(operation) ? [""] : ["*", "_*"],
+);
 
 /** The rights that both have. Two patterns either have no name in common, or one of them covers the other. */
 export function commonRights(one: Rights, other: Rights): Rights {

@@ -45,8 +45,14 @@ test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }
 
 test("a page doesn't load the exports that it doesn't import", { timeout: 60_000 }, () => {
   const bytesOf = (names: string) => gzipSync(bundlePage(folder, `export { ${names} } from "tailrace/client";`)).length;
+  assert.doesNotMatch(bundlePage(folder, 'export { connect } from "tailrace/client";'), /ES256|"administer"/);
   const basic = bytesOf("connect, json");
-  for (const [name, bytesMin] of Object.entries({ Appender: 1000, offlineOutbox: 1000, protobuf: 10 })) {
+  for (const [name, bytesMin] of Object.entries({
+    Appender: 1000,
+    offlineOutbox: 1000,
+    signToken: 2500,
+    protobuf: 10,
+  })) {
     const added = bytesOf(`connect, json, ${name}`) - basic;
     assert.ok(added > bytesMin, `${name} adds only ${added} bytes, so the page has it anyway`);
   }

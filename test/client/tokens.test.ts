@@ -9,6 +9,7 @@ import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { Credentials, issuer } from "../protocols/support/secured-node.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { until } from "../support/until.ts";
 
 const folder = temporaryFolder();
 let known: Credentials;
@@ -110,4 +111,40 @@ test("a call can be aborted while the token function hangs", async () => {
   const tailrace = connect(node.url, { token: () => new Promise<string>(() => {}) });
   const reading = tailrace.stream("a").read({ signal: AbortSignal.timeout(50) });
   assert.equal((await reading.next()).done, true);
+});
+
+test("readers with a token for each stream continue when the node ends their tails", { timeout: 60_000 }, async () => {
+  const names = ["one", "two", "three"];
+  const rules = names.map((name) => ({
+    subject: `jwt:${issuer}:${name}`,
+    allow: ["append", "read", "create"] as const,
+    streams: [name],
+  }));
+  const permissions = new Permissions();
+  permissions.use({ roles: new Map(), rules });
+  const openCalls = new OpenCalls(systemClock, permissions);
+  const own = await startTestNode({ tokens: known.verifier(systemClock), permissions, openCalls });
+  try {
+    const asked: string[] = [];
+    await using tailrace = connect(own.url, {
+      token({ stream = "" }) {
+        asked.push(stream);
+        return tokenOf(stream, 2);
+      },
+    });
+    const follow = async (name: string) => {
+      const stream = tailrace.stream(name, { codec: text });
+      await stream.append("a");
+      const isRenewed = () => asked.filter((each) => each === name).length >= 3;
+      const closing = until(isRenewed).then(() => stream.append("b", { close: true }));
+      let words = "";
+      for await (const { value } of stream.read({ follow: true })) words += value;
+      await closing;
+      return words;
+    };
+    assert.deepEqual(await Promise.all(names.map(follow)), ["ab", "ab", "ab"]);
+    assert.deepEqual(new Set(asked), new Set(names));
+  } finally {
+    await own.close();
+  }
 });

@@ -109,11 +109,16 @@ function Usage({ seesAll }: { readonly seesAll: boolean }): VNode {
               rows={usage}
               keyOf={(row) => `${row.prefix} ${row.quota?.prefix}`}
               columns={[
-                { title: "Prefix", kind: "main", cell: (row) => row.prefix },
+                {
+                  title: "Prefix",
+                  kind: "main",
+                  cell: (row) => <a href={hrefWith({ q: row.prefix })}>{row.prefix}</a>,
+                },
                 { title: "Quota", isOptional: true, cell: ({ quota }) => quota?.prefix },
                 {
                   title: "Streams",
                   kind: "number",
+                  isOptional: true,
                   cell: (row) => share(formatCount, row.streams, row.quota?.maxStreams),
                 },
                 {

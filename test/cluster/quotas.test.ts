@@ -76,7 +76,13 @@ test("without the catalogue's leader, the quota holds, and trims and deletions m
   assert.match((await rpcs.append("users/al/more", ["a"])).message, /quota_max_streams/);
   await rpcs.call("StreamService/DeleteStream", { name: names.pop() });
   for (const name of names) {
-    const logStart = (await rpcs.records(name)).length;
+    const logStart = (
+      await rpcs.call("LogService/Read", {
+        stream: name,
+        start: { latest: true },
+        consistency: "CONSISTENCY_LINEARIZABLE",
+      })
+    ).highWatermark;
     await rpcs.call("StreamService/TrimStream", { name, logStart });
   }
   await until(async () => (await agreedBytes()) < value.length);

@@ -4,12 +4,13 @@
  * `cluster` and `peers`.
  * - `peers` runs the groups `small`, `three-nodes`, `bulk` and `web`, or only those that are named too. They accept
  *   `--install` and `--json FILE`.
- * - These groups, `client`, `released` and `tracing` accept `--rounds N` and `--seconds N`.
+ * - These groups, `client`, `released`, `secured` and `tracing` accept `--rounds N` and `--seconds N`.
  * - `web` accepts `--loads append,readers,streams,memory` and `--servers rest,durable-streams,electric,ursula`.
  * - `released` accepts `--commit COMMIT` and `--loads appends,reads,cluster,start`.
  * - `lifecycle` accepts `--seconds N`, `--cycles N`, `--streams N` and `--idle N`. `--idle` accepts
  *   `--servers standalone,three-nodes`, and `--data FOLDER`, which keeps the filled data folders for later runs.
  * - `push` accepts `--seconds N`, `--loads requests,batches,latency,delayed` and `--servers standalone,three-nodes`.
+ * - `secured` accepts `--loads decisions,tls,quota,listing,tokens`, `--users N` and `--tokens N`.
  * - `archive` accepts `--megabytes N`.
  * - `soak` accepts `--minutes N` and `--runtime bun|node|deno`.
  * @module
@@ -50,6 +51,8 @@ const { values, positionals } = parseArgs({
     servers: { type: "string" },
     commit: { type: "string" },
     megabytes: { type: "string", default: "1000" },
+    users: { type: "string", default: "100000" },
+    tokens: { type: "string", default: "1000000" },
     minutes: { type: "string", default: "10" },
     runtime: { type: "string", default: "bun" },
   },
@@ -73,12 +76,18 @@ const lifecycleOptions = {
   data: values.data,
   servers: peersOptions.servers,
 };
+const securedOptions = {
+  ...rounds,
+  loads,
+  users: Math.ceil(positive("users", values.users)),
+  tokens: Math.ceil(positive("tokens", values.tokens)),
+};
 
 const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["log", benchLog],
   ["freeing", benchReclamation],
   ["start", benchStart],
-  ["secured", benchSecured],
+  ["secured", (folder) => benchSecured(folder, securedOptions)],
   ["tracing", (folder) => benchTracing(folder, rounds)],
   ["raft", benchRaft],
   ["gossip", benchGossip],
@@ -102,7 +111,7 @@ const groups = Object.keys(peerGroups);
 const peers = words.some((word) => groups.includes(word)) ? [] : groups;
 const named = words.flatMap((word) => (word === "peers" ? peers : [word]));
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
-const onRequest = ["archive", "client", "cluster", "lifecycle", "push", "released", "soak", ...groups];
+const onRequest = ["archive", "client", "cluster", "lifecycle", "push", "released", "secured", "soak", ...groups];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);

@@ -1,130 +1,209 @@
 /**
- * `npm run bench -- secured`: compares a node with TLS, tokens and an access policy to one without, alternating on the
- * same machine. Also times a repeated policy decision.
+ * `npm run bench -- secured`: the cost of TLS, tokens, rules for each user and quotas, and of having many users. A ratio
+ * compares two nodes that take turns on the same machine.
  * @module
  */
-import { execFileSync } from "node:child_process";
+
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { fileURLToPath } from "node:url";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { Access } from "../src/access/access.ts";
 import { parsePolicy } from "../src/access/policy.ts";
 import type { Subject } from "../src/access/subject.ts";
-import { administratorRole } from "../src/certs/identity.ts";
 import { AppendStreamRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
-import { TestAuthority } from "../test/support/certificates.ts";
+import { issuer } from "../test/protocols/support/secured-node.ts";
 import { startCluster } from "../test/support/cluster.ts";
-import type { ClusterNode } from "../test/support/cluster-node.ts";
-import { keySetText, signingKey, signToken } from "../test/support/key-server.ts";
+import { chosen } from "./chosen.ts";
 import { type Credentials, grpcStreams } from "./cluster/grpc-method.ts";
 import { measure } from "./cluster/load.ts";
 import { oneNode } from "./cluster/setups.ts";
 import { batchOf } from "./cluster.ts";
+import { median } from "./peers/report.ts";
+import { homeOf, policyWith, type SecuredNode, startSecured } from "./secured/node.ts";
 
-const rounds = 7;
-const duration = { warmMs: 300, measuredMs: 2_000 };
+export interface SecuredOptions {
+  readonly loads: readonly string[] | undefined;
+  readonly rounds: number;
+  readonly seconds: number;
+  readonly users: number;
+  readonly tokens: number;
+}
+
+interface Writer {
+  readonly url: string;
+  readonly credentials?: Credentials;
+}
+
+const warmMs = 300;
 const decisions = 1_000_000;
-const [issuer, audience] = ["https://login.example.com", "tailrace"];
-/** Rules for other callers, as in a company's policy. */
-const otherRules = 100;
-const policy = JSON.stringify({
-  rules: [
-    ...Array.from({ length: otherRules }, (_, i) => ({
-      ...{ subject: `cert:service-${i}`, allow: ["append", "read"], streams: [`service-${i}/*`] },
-    })),
-    { subject: `jwt:${issuer}:*`, allow: ["append", "create"], streams: ["bench/*"] },
-  ],
-});
+const fewUsers = 100;
+const memorySamples = 10;
+const callsAtOnce = 64;
+const plainRule = ["users/*"];
+const userRule = ["users/{sub}/*"];
+/** The user who is measured: one of the oldest, whose name sorts near the middle. */
+const measuredUser = 50;
 
 const works = [
   { name: "batches of 100 KB (1,000 records)", records: 1_000, inFlight: 16 },
   { name: "batches of 100 B (1 record)", records: 1, inFlight: 64 },
 ] as const;
 
+const loads = {
+  decisions: timeDecisions,
+  tls: compareTls,
+  quota: compareQuota,
+  listing: compareListing,
+  tokens: sampleMemory,
+};
+
 /** Prints a line for each figure. */
-export async function benchSecured(parent: string): Promise<void> {
-  timeDecisions();
-  const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
-  try {
-    const [plain, secured] = [(await startCluster({ ...oneNode, folder })).node(0), await startSecured(folder)];
-    for (const { name, records, inFlight } of works) {
-      const ratios: number[] = [];
-      for (let round = 0; round < rounds; round++) {
-        // Alternate the order, because a node may be slowed down by the other node's pending disk writes.
-        const rates = new Map<ClusterNode, number>();
-        const order = [plain, secured.node];
-        for (const node of round % 2 === 0 ? order : order.reverse()) {
-          const credentials = node === plain ? undefined : secured.credentials;
-          rates.set(node, await appendRate(node.url, { records, inFlight }, credentials));
-        }
-        ratios.push((rates.get(secured.node) ?? Number.NaN) / (rates.get(plain) ?? Number.NaN));
-      }
-      const median = ratios.toSorted((a, b) => a - b)[Math.floor(rounds / 2)] ?? Number.NaN;
-      say(`appends with TLS, token and policy, ${name}`, `${median.toFixed(2)} of the rate without`);
+export async function benchSecured(parent: string, options: SecuredOptions): Promise<void> {
+  for (const load of chosen("loads", loads, options.loads)) {
+    const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
+    try {
+      await load(folder, options);
+    } finally {
+      fs.rmSync(folder, { recursive: true });
     }
-    for (const node of [plain, secured.node]) await node.end("SIGTERM");
-  } finally {
-    fs.rmSync(folder, { recursive: true });
   }
 }
 
-/** Starts a node whose policy allows the token to append to `bench/*`. */
-async function startSecured(folder: string): Promise<{ node: ClusterNode; credentials: Credentials }> {
-  const certificates = await TestAuthority.create(path.join(folder, "certs"));
-  const server = await certificates.server();
-  const administrator = certificates.write(
-    "admin",
-    await certificates.make({ kind: "client", name: "admin", roles: [administratorRole] }),
-  );
-  const key = await signingKey("bench");
-  const [keys, rules] = [path.join(folder, "keys.json"), path.join(folder, "policy.json")];
-  fs.writeFileSync(keys, keySetText(key.jwk));
-  fs.writeFileSync(rules, policy);
-  const secured = { id: "secured", serverCertificate: server, clientCa: certificates.ca, ca: certificates.pem };
-  const args = ["--jwt-keys", keys, "--jwt-issuers", issuer, "--jwt-audiences", audience];
-  const node = (await startCluster({ ...oneNode, nodes: [secured], folder, args })).node(0);
-  const main = fileURLToPath(new URL("../src/cli/main.ts", import.meta.url));
-  const call = [
-    "--server",
-    node.url,
-    "--ca",
-    certificates.ca,
-    "--cert",
-    administrator.cert,
-    "--key",
-    administrator.key,
-  ];
-  execFileSync(process.execPath, [main, "acl", "set", rules, ...call], { stdio: ["ignore", "ignore", "inherit"] });
-  const exp = Math.floor(Date.now() / 1000) + 3_600;
-  const token = await signToken(key, { iss: issuer, aud: audience, sub: "bench", exp });
-  return { node, credentials: { ca: certificates.pem, token } };
+function timeDecisions(): void {
+  const access = new Access(parsePolicy(policyWith(plainRule)));
+  const subject: Subject = { name: `jwt:${issuer}:bench`, roles: [], isAdministrator: false };
+  let allowed = 0;
+  const beginMs = performance.now();
+  for (let i = 0; i < decisions; i++) if (access.decide(subject, "append", `users/${i % 100}`)) allowed++;
+  const micros = (1000 * (performance.now() - beginMs)) / decisions;
+  if (allowed !== decisions) throw new Error(`The policy allowed ${allowed} of ${decisions} appends`);
+  say("a repeated decision of the policy", `${micros.toFixed(2)} µs`);
+}
+
+async function compareTls(folder: string, options: SecuredOptions): Promise<void> {
+  await using plain = await startCluster({ ...oneNode, folder });
+  await using secured = await startSecured(folder, plainRule);
+  const writers = { base: plain.node(0), other: await writerOf(secured) };
+  for (const work of works) {
+    const { ratio } = await alternate<Writer>(writers, options, (writer) => appendRate(writer, work, options));
+    say(`appends with TLS, token and policy, ${work.name}`, `${ratio.toFixed(2)} of the rate without`);
+  }
+}
+
+async function compareQuota(folder: string, options: SecuredOptions): Promise<void> {
+  await using plain = await startSecured(folder, plainRule);
+  await using limited = await startSecured(folder, userRule);
+  await limited.command("quotas", "set", "users/{sub}/", "--streams", "100", "--bytes", "1000GiB");
+  const writers = { base: await writerOf(plain), other: await writerOf(limited) };
+  for (const work of works) {
+    const { ratio } = await alternate(writers, options, (writer) => appendRate(writer, work, options));
+    say(
+      `appends under a {sub} rule and a quota, ${work.name}`,
+      `${ratio.toFixed(2)} of the rate under a plain rule (goal: 0.9)`,
+    );
+  }
+}
+
+async function compareListing(folder: string, options: SecuredOptions): Promise<void> {
+  const users = Math.max(options.users, fewUsers);
+  await using few = await startSecured(folder, userRule);
+  await using many = await startSecured(folder, userRule);
+  for (const [node, end] of [
+    [few, fewUsers],
+    [many, users],
+  ] as const) {
+    await forEachUser({ start: 0, end }, async (user) => {
+      await node.rest(await node.token(user), "POST", `/v1/streams/${homeOf(user)}chat/records`);
+    });
+  }
+  for (const prefix of [homeOf(measuredUser), ""]) {
+    for (const order of ["name", "newest"]) {
+      const { ratio, base, other } = await alternate({ base: few, other: many }, options, async (node) => {
+        const token = await node.token(measuredUser);
+        const list = async () => {
+          const page = await node.rest(token, "GET", `/v1/streams?prefix=${prefix}&order=${order}`);
+          if (JSON.parse(page).streams.length !== 1) throw new Error(`A user's list should have one stream: ${page}`);
+        };
+        return (await measure(1, list, { warmMs, measuredMs: 1_000 * options.seconds })).p50Ms;
+      });
+      say(
+        `listing among ${users.toLocaleString("en")} users, order=${order}, ${prefix ? "with" : "without"} the user's prefix`,
+        `${ratio.toFixed(2)} of the time among ${fewUsers} (goal: 2), ${other.toFixed(2)} ms against ${base.toFixed(2)} ms`,
+      );
+    }
+  }
+}
+
+/** Each token has another subject and scope. The first sample is the base, so that caches have filled before it. */
+async function sampleMemory(folder: string, { tokens }: SecuredOptions): Promise<void> {
+  await using node = await startSecured(folder, [...userRule, "news"], { reportsHeap: true });
+  await node.command("streams", "create", "news");
+  const step = Math.ceil(tokens / memorySamples);
+  let first: Awaited<ReturnType<SecuredNode["memory"]>> | undefined;
+  for (let start = 0; start < tokens; start += step) {
+    const end = Math.min(start + step, tokens);
+    await forEachUser({ start, end }, async (user) => {
+      const token = await node.token(user, [{ allow: ["view"], patterns: [`${homeOf(user)}*`, "news"] }]);
+      await node.rest(token, "GET", user % 2 === 0 ? "/v1/streams" : "/v1/streams/news/records");
+    });
+    const now = await node.memory();
+    first ??= now;
+    const shown = (bytes: number, base: number) =>
+      `${(bytes / 1e6).toFixed(0)} MB (${(bytes / base).toFixed(2)} of the first)`;
+    say(
+      `memory after ${end.toLocaleString("en")} different tokens`,
+      `live heap ${shown(now.heapBytes, first.heapBytes)}, resident ${shown(now.residentBytes, first.residentBytes)}`,
+    );
+  }
+}
+
+/** Returns the median figure of each side, and the median of the rounds' ratios. */
+async function alternate<T>(
+  sides: { base: T; other: T },
+  { rounds }: SecuredOptions,
+  figureOf: (side: T) => Promise<number>,
+) {
+  const results: { base: number; other: number }[] = [];
+  for (let round = 0; round < rounds; round++) {
+    // Alternate the order, because a node may be slowed down by the other node's pending disk writes.
+    if (round % 2 === 0) results.push({ base: await figureOf(sides.base), other: await figureOf(sides.other) });
+    else results.push({ other: await figureOf(sides.other), base: await figureOf(sides.base) });
+  }
+  return {
+    base: median(results.map(({ base }) => base)),
+    other: median(results.map(({ other }) => other)),
+    ratio: median(results.map(({ base, other }) => other / base)),
+  };
+}
+
+async function writerOf(node: SecuredNode): Promise<Writer> {
+  return { url: node.url, credentials: { ca: node.ca, token: await node.token(measuredUser) } };
 }
 
 async function appendRate(
-  url: string,
+  { url, credentials }: Writer,
   { records, inFlight }: { records: number; inFlight: number },
-  credentials?: Credentials,
+  { seconds }: SecuredOptions,
 ): Promise<number> {
   const connection = grpcStreams(url, "/tailrace.v1.LogService/AppendStream", credentials);
   const call = connection.open();
-  const request = create(AppendStreamRequestSchema, { stream: `bench/${records}`, batch: batchOf(records) });
+  const request = create(AppendStreamRequestSchema, {
+    stream: `${homeOf(measuredUser)}${records}`,
+    batch: batchOf(records),
+  });
   const message = toBinary(AppendStreamRequestSchema, request);
-  const { perS } = await measure(inFlight, () => call.send(message), duration);
+  const { perS } = await measure(inFlight, () => call.send(message), { warmMs, measuredMs: 1_000 * seconds });
   call.close();
   connection.close();
   return perS;
 }
 
-function timeDecisions(): void {
-  const access = new Access(parsePolicy(policy));
-  const subject: Subject = { name: `jwt:${issuer}:bench`, roles: [], isAdministrator: false };
-  let allowed = 0;
-  const beginMs = performance.now();
-  for (let i = 0; i < decisions; i++) if (access.decide(subject, "append", `bench/${i % 100}`)) allowed++;
-  const micros = (1000 * (performance.now() - beginMs)) / decisions;
-  if (allowed !== decisions) throw new Error(`The policy allowed ${allowed} of ${decisions} appends`);
-  say("a repeated decision of the policy", `${micros.toFixed(2)} µs`);
+async function forEachUser({ start, end }: { start: number; end: number }, call: (user: number) => Promise<void>) {
+  let next = start;
+  const work = async () => {
+    while (next < end) await call(next++);
+  };
+  await Promise.all(Array.from({ length: callsAtOnce }, work));
 }
 
 function say(what: string, figure: string): void {

@@ -1,6 +1,6 @@
 /**
- * The command line, which also prints its live heap every minute. `tailrace debug heap` would distort the soak: it
- * stops the node for seconds, and on Deno it doubles the resident memory.
+ * The command line, which also prints its live heap every minute, and on SIGWINCH. `tailrace debug heap` would distort
+ * the figures: it stops the node for seconds, and on Deno it doubles the resident memory.
  * @module
  */
 import { setFlagsFromString } from "node:v8";
@@ -8,7 +8,9 @@ import { runInNewContext } from "node:vm";
 
 declare const Bun: { gc(isSynchronous: boolean): number } | undefined;
 
-setInterval(() => console.log(`live heap: ${liveBytes()}`), 60_000);
+const print = () => console.log(`live heap: ${liveBytes()}`);
+setInterval(print, 60_000);
+process.on("SIGWINCH", print);
 await import("../../src/cli/main.ts");
 
 /** Includes buffers. */

@@ -13,7 +13,7 @@ import { allowsSettings, includedIn, isClusterOperation, type Operation } from "
 import { coversSubject, type Policy, rolePrefix } from "./policy.ts";
 import { RecentDecisions } from "./recent-decisions.ts";
 import { allRights, commonRights, type Rights, rightsFrom } from "./rights.ts";
-import { isInScope, rightsIn, type Scope, scopeClaim } from "./scope.ts";
+import { hasSettingsInScope, isInScope, rightsIn, type Scope, scopeClaim, scopePatternsMax } from "./scope.ts";
 import type { Subject } from "./subject.ts";
 import { claimOf, type NamedClaims, namedClaims } from "./user-rules.ts";
 
@@ -30,6 +30,8 @@ export class Access {
   readonly namedClaims: NamedClaims;
   readonly #blocked: BlockedCallers;
   readonly #rules: Rules;
+  /** Only for subjects with a scope, and rights no larger than a scope, so that the cache of tokens bounds this one. */
+  readonly #rights = new WeakMap<Subject, Rights>();
 
   constructor(policy: Policy) {
     this.namedClaims = namedClaims(policy.rules);
@@ -48,8 +50,7 @@ export class Access {
   /** Whether a subject that may create the stream may also choose its settings. */
   decideSettings(subject: Subject, stream: string): boolean {
     if (this.decide(subject, "append", stream)) return true;
-    const scopes = scopesOf(subject).map((scope) => scope.filter(({ operations }) => allowsSettings(operations)));
-    if (!scopes.every((scope) => isInScope(scope, "create", stream))) return false;
+    if (!scopesOf(subject).every((scope) => hasSettingsInScope(scope, stream))) return false;
     return [subject, subject.creator].some((holder) => holder && this.#rules.allowSettings(holder, stream));
   }
 
@@ -73,10 +74,15 @@ export class Access {
   /** All that `decide` allows the subject. */
   rightsOf(subject: Subject): Rights {
     if (this.blockOf(subject) !== undefined) return new Map();
+    const known = this.#rights.get(subject);
+    if (known !== undefined) return known;
     const { creator } = subject;
     const holders = creator === undefined ? [subject] : [subject, creator];
     const granted = rightsFrom((operation) => holders.flatMap((holder) => this.#rules.patternsOf(holder, operation)));
-    return scopesOf(subject).map(rightsIn).reduce(commonRights, granted);
+    const rights = scopesOf(subject).map(rightsIn).reduce(commonRights, granted);
+    const isSmall = [...rights.values()].every(({ length }) => length <= scopePatternsMax);
+    if (subject.scope !== undefined && isSmall) this.#rights.set(subject, rights);
+    return rights;
   }
 
   /**

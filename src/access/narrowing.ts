@@ -2,9 +2,9 @@
  * Compares and combines the JWTs of one user, which may differ in their scopes and claims.
  * @module
  */
-import type { Operation } from "./operations.ts";
+import { allowsSettings, type Operation } from "./operations.ts";
 import { commonRights } from "./rights.ts";
-import { rightsIn, type Scope } from "./scope.ts";
+import { hasSettingsInScope, rightsIn, type Scope, type ScopeEntry } from "./scope.ts";
 import type { Subject } from "./subject.ts";
 
 const purposes = new WeakMap<Subject, string>();
@@ -36,14 +36,31 @@ export function narrowedTo(bound: Subject, subject: Subject): Subject | undefine
   };
 }
 
-/** The requests that are within both scopes. The result names each pattern once. */
+/** The creator's scope to store with an access token. It is valid only together with `limits`, which are within `scope`. */
+export function scopeForToken(scope: Scope, limits: ScopeEntry): Scope {
+  const { operations, streams } = limits;
+  const withDefaults = streams.filter((pattern) => !hasSettingsInScope(scope, pattern));
+  if (!allowsSettings(operations) || withDefaults.length === 0) return [limits];
+  return [
+    { operations, streams: streams.filter((pattern) => !withDefaults.includes(pattern)) },
+    { operations: operations.filter((operation) => operation !== "create"), streams: withDefaults },
+    { operations: ["contribute", "create"], streams: withDefaults },
+  ];
+}
+
+/**
+ * The requests that are within both scopes. The result names each pattern once, so it omits a `create` that would gain
+ * the choice of settings in its new entry.
+ */
 export function commonScope(one: Scope, other: Scope): Scope {
   const byPattern = new Map<string, Operation[]>();
   for (const [operation, patterns] of commonRights(rightsIn(one), rightsIn(other))) {
     for (const pattern of patterns) byPattern.set(pattern, [...(byPattern.get(pattern) ?? []), operation]);
   }
   const entries = new Map<string, { operations: Operation[]; streams: string[] }>();
-  for (const [pattern, operations] of byPattern) {
+  for (const [pattern, common] of byPattern) {
+    const gains = allowsSettings(common) && ![one, other].every((scope) => hasSettingsInScope(scope, pattern));
+    const operations = gains ? common.filter((operation) => operation !== "create") : common;
     const entry = entries.get(operations.join()) ?? { operations, streams: [] };
     if (pattern !== "") entry.streams.push(pattern);
     entries.set(operations.join(), entry);

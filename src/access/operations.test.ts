@@ -41,3 +41,10 @@ test("a scope or an access token can take away the choice of settings, but never
 test("only a policy that names `contribute` needs newer nodes", () => {
   assert.deepEqual([featuresOfPolicy(policyOf(member)), featuresOfPolicy(policyOf(owner))], [["user_rules"], []]);
 });
+
+test("the rights of a scoped subject are computed once for each policy", () => {
+  const scoped = { ...user, scope: [{ operations: owner, streams: ["a"] }] };
+  const access = new Access(parsePolicy(policyOf(owner)));
+  assert.equal(access.rightsOf(scoped), access.rightsOf(scoped));
+  assert.equal(new Access(parsePolicy(policyOf(member))).rightsOf(scoped).has("append"), false);
+});

@@ -2,7 +2,7 @@
  * All that a subject may do, as a value that can be shown to the subject.
  * @module
  */
-import { coversStream } from "../model/stream-pattern.ts";
+import { PatternSet } from "../model/stream-pattern.ts";
 import { isClusterOperation, type Operation, operations } from "./operations.ts";
 
 /** The stream patterns of each allowed operation. A cluster operation has only the empty pattern. */
@@ -13,7 +13,7 @@ export function rightsFrom(patternsOf: (operation: Operation) => readonly string
   const rights = new Map<Operation, readonly string[]>();
   for (const operation of operations) {
     const all = new Set(patternsOf(operation));
-    if (all.size > 0) rights.set(operation, [...all].filter((pattern) => !hasWider(all, pattern)).sort());
+    if (all.size > 0) rights.set(operation, widest(all).sort());
   }
   return rights;
 }
@@ -26,20 +26,15 @@ export const allRights: Rights = /* @__PURE__ */ rightsFrom((operation) =>
 export function commonRights(one: Rights, other: Rights): Rights {
   return rightsFrom((operation) => {
     const [ones, others] = [one.get(operation) ?? [], other.get(operation) ?? []];
-    return [...covered(ones, new Set(others)), ...covered(others, new Set(ones))];
+    return [...covered(ones, new PatternSet(others)), ...covered(others, new PatternSet(ones))];
   });
 }
 
-function covered(patterns: readonly string[], by: ReadonlySet<string>): readonly string[] {
-  return patterns.filter((pattern) => by.has(pattern) || hasWider(by, pattern));
+function covered(patterns: readonly string[], by: PatternSet): readonly string[] {
+  return patterns.filter((pattern) => by.covering(pattern).length > 0);
 }
 
-/** Looks up each prefix, because comparing all pairs of a policy's 5,000 patterns would stall the node. */
-function hasWider(patterns: ReadonlySet<string>, pattern: string): boolean {
-  const prefixMaxLength = pattern.endsWith("*") ? pattern.length - 2 : pattern.length;
-  for (let length = 0; length <= prefixMaxLength; length++) {
-    const wider = `${pattern.slice(0, length)}*`;
-    if (patterns.has(wider) && coversStream(wider, pattern)) return true;
-  }
-  return false;
+function widest(patterns: ReadonlySet<string>): string[] {
+  const all = new PatternSet(patterns);
+  return [...patterns].filter((pattern) => all.covering(pattern).every((other) => other === pattern));
 }

@@ -6,7 +6,14 @@ import { invalidField, limitExceeded } from "../model/errors.ts";
 import { checkTemplate, fillTemplate } from "../model/pattern-template.ts";
 import { coversStream } from "../model/stream-pattern.ts";
 import { fieldsOf, listOf, textsOf } from "./json-fields.ts";
-import { checkOperation, includedIn, isClusterOperation, isOperation, type Operation } from "./operations.ts";
+import {
+  allowsSettings,
+  checkOperation,
+  includedIn,
+  isClusterOperation,
+  isOperation,
+  type Operation,
+} from "./operations.ts";
 import { type Rights, rightsFrom } from "./rights.ts";
 
 /**
@@ -57,6 +64,11 @@ export function isInScope(scope: Scope, operation: Operation, stream: string | u
       includes(entry, operation) &&
       (stream === undefined || entry.streams.some((pattern) => coversStream(pattern, stream))),
   );
+}
+
+/** Whether one entry, by itself, allows creating the stream with any settings. */
+export function hasSettingsInScope(scope: Scope, stream: string): boolean {
+  return scope.some((entry) => allowsSettings(entry.operations) && isInScope([entry], "create", stream));
 }
 
 /** All that `isInScope` is true for. */

@@ -7,6 +7,7 @@ import { grpc } from "../../src/client/grpc.ts";
 import { http2 } from "../../src/client/http2.ts";
 import * as library from "../../src/client/index.ts";
 import { ifChromium, startPages } from "../browser/support/pages.ts";
+import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type DevCluster, startDev } from "../support/dev-cluster.ts";
 import { until } from "../support/until.ts";
@@ -27,7 +28,8 @@ const asApp = () => connect(dev.urls, { token: () => signToken({ key: file("keys
 
 function narrowTokens(subject: string, lifetimeMs?: number) {
   const asked: string[] = [];
-  const token = ({ stream, prefix }: library.TokenRequest) => {
+  const token = ({ stream, prefix }: library.TokenRequest = {}) => {
+    if ((stream ?? prefix) === undefined) return signToken({ key: file("keys/backend.key"), subject, scope: [] });
     const pattern = stream ?? `${prefix}*`;
     asked.push(pattern);
     if (pattern.endsWith("refused")) throw new Error("not yours");
@@ -70,7 +72,7 @@ test("a denial stands after one more token, and leaves other streams alone", { t
   await Promise.all([assert.rejects(append("ana/refused"), /not yours/), append("ana/a")]);
   asked.length = 0;
   await assert.rejects(append("bob/a"), { reason: "DENIED" });
-  await assert.rejects(append("ana/refused"), { reason: "DENIED" });
+  await assert.rejects(append("ana/refused"), /the token function failed: not yours/);
   await assert.rejects(tailrace.stream("users/bob/b").read({ follow: true }).next(), { reason: "DENIED" });
   await append("ana/a");
   assert.deepEqual(asked, ["users/bob/a", "users/ana/refused", "users/bob/b"]);
@@ -110,11 +112,79 @@ test("a page follows more answers than it has connections, through renewals", { 
       names.map(() => "abc"),
     );
     assert.deepEqual(new Set(asked), new Set(names));
-    // Discovery causes no error, and only the first read of each further answer does.
+    // Discovery causes no error, and only the first read of each answer does.
     assert.deepEqual(
       failed,
-      names.slice(1).map(() => "Read"),
+      names.map(() => "Read"),
     );
+  } finally {
+    await pages.close();
+  }
+});
+
+test("a token function with a parameter of its own gets no argument", { timeout }, async () => {
+  const token = (subject = "own") => signToken({ key: file("keys/backend.key"), subject });
+  await using tailrace = connect(dev.urls, { token });
+  await tailrace.stream("users/own/a", { codec: text }).append("a");
+  assert.equal((await tailrace.list("users/own/")).streams.length, 1);
+});
+
+test("a list shows a newly joined chat at once, and a follower when its token expires", { timeout }, async () => {
+  await using app = asApp();
+  const [prefix, a, b] = ["users/joins/", "users/joins/a", "users/joins/b"];
+  for (const name of [a, b]) await app.stream(name, { codec: text }).append("x");
+  const patterns = [a];
+  const token = (lifetimeMs: number) => () =>
+    signToken({ key: file("keys/backend.key"), subject: "joins", scope: [{ allow: ["view"], patterns }], lifetimeMs });
+  await using lister = connect(dev.urls, { token: token(900_000) });
+  await using follower = connect(dev.urls, { token: token(2_000) });
+  assert.equal((await lister.list(prefix)).streams.length, 1);
+  for await (const { stream } of follower.follow(prefix, { from: "earliest" })) {
+    if (stream === b) break;
+    patterns.push(b);
+    assert.equal((await lister.list(prefix)).streams.length, 2);
+  }
+});
+
+const contributing = (...patterns: string[]) =>
+  signToken({ key: file("keys/backend.key"), subject: "member", scope: [{ allow: ["contribute"], patterns }] });
+
+test("the command line appends with only `contribute`", { timeout }, async () => {
+  await using app = asApp();
+  const [name, tokenFile] = ["users/member/cli", path.join(data, "member.token")];
+  const stream = app.stream(name, { codec: text });
+  await stream.append("first");
+  fs.writeFileSync(tokenFile, await contributing(name));
+  for (const flags of [[], ["--producer", "p"]]) {
+    await runCli(dev.urls.join(), ["append", name, "--token-file", tokenFile, ...flags], Buffer.from("a\n"));
+  }
+  assert.equal((await stream.append("last")).nextOffset, 4);
+});
+
+test("a contributor's outbox outlasts a token function that fails after a denial", {
+  timeout,
+  ...ifChromium,
+}, async () => {
+  await using app = asApp();
+  const name = "users/member/outbox";
+  await app.stream(name, { codec: text }).append("first");
+  const pages = await startPages();
+  try {
+    const page = await pages.open();
+    let asked = 0;
+    await page.exposeFunction("token", ({ stream }: library.TokenRequest = {}) => {
+      if (stream !== undefined && asked++ === 0) throw new Error("offline");
+      return contributing(stream ?? "other");
+    });
+    await page.evaluate(
+      async ({ urls, name }) => {
+        const { connect, offlineOutbox, text }: typeof library = Reflect.get(globalThis, "tailrace");
+        const stream = connect(urls, { token: Reflect.get(globalThis, "token") }).stream(name, { codec: text });
+        await offlineOutbox(stream, { scope: "member", onError() {} }).append("kept");
+      },
+      { urls: dev.urls, name },
+    );
+    await until(async () => (await app.stream(name).describe())?.nextOffset === 2);
   } finally {
     await pages.close();
   }

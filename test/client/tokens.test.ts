@@ -127,7 +127,7 @@ test("readers with a token for each stream continue when the node ends their tai
   try {
     const asked: string[] = [];
     await using tailrace = connect(own.url, {
-      token({ stream = "" }) {
+      token({ stream = "one" }: { stream?: string } = {}) {
         asked.push(stream);
         return tokenOf(stream, 2);
       },

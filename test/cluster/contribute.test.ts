@@ -1,6 +1,7 @@
 /** A caller with `contribute` appends on every front and through every node, but can't end the stream. */
 
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { after, before, test } from "node:test";
 import { parsePolicy } from "../../src/access/policy.ts";
 import { http2 } from "../../src/client/http2.ts";
@@ -26,17 +27,19 @@ const options = { timeout: 60_000 };
 const { append, appendStream, fence } = LogService.method;
 const records = [{ value: "AA==" }];
 const rules = [
-  { subject: `jwt:${issuer}:member`, allow: ["view", "contribute", "create"], streams: ["chats/*"] },
+  { subject: `jwt:${issuer}:member*`, allow: ["view", "contribute", "create"], streams: ["chats/*"] },
   { subject: "anonymous", allow: ["contribute"], streams: ["chats/open"] },
   { subject: "anonymous", allow: ["observe", "administer"] },
 ];
 const callers: RpcCaller[] = [];
 let cluster: Cluster;
 let member: Credential;
+let other: Credential;
 
 before(async () => {
   const known = await Credentials.create(folder);
   member = await known.token("member");
+  other = await known.token("member2");
   const policy = parsePolicy(JSON.stringify({ rules }));
   cluster = await startCluster(await optionsWithPolicy(folder, known, policy, []));
   const defaults = { prefix: "chats/", settings: { idleTtlS: 3600 } };
@@ -134,6 +137,28 @@ test("a member's access token has no more rights than the member", options, asyn
     responses.map(({ status }) => status),
     [403, 201, 204],
   );
+});
+
+test("each member has its own producer ids, on every front and node, and with its access tokens", options, async () => {
+  const stream = "chats/producers";
+  assert.ok((await send(0, "PUT", `stream/${stream}`)).ok);
+  const id = createHash("sha256").update("p").digest().subarray(0, 16);
+  const request = { stream, records, producer: { id: id.toString("base64") } };
+  const ahead = { ...request, producer: { ...request.producer, epoch: 9 } };
+  assert.equal((await askRpc(urlOf(0), "LogService/Append", ahead, other)).status, 200);
+  const { answers } = await callerAt(0).call(AccessService.method.createToken, {
+    allow: ["contribute"],
+    streams: [stream],
+  });
+  const rest = `streams/${stream}/records?producer_id=${id.toString("hex")}&producer_sequence=0`;
+  for (const at of [0, 1]) {
+    for (const method of [append, appendStream])
+      assert.equal((await callerAt(at).call(method, request)).error, undefined);
+    assert.ok((await send(at, "POST", rest, "\0", { authorization: `Bearer ${answers[0]?.["token"]}` })).ok);
+    const fields = { "producer-id": "p", "producer-epoch": "0", "producer-seq": "0" };
+    assert.equal((await send(at, "POST", `stream/${stream}`, "\0", fields)).status, 204);
+  }
+  await assertOpen(stream, 2);
 });
 
 test("GetCaller lists the operation", options, async () => {

@@ -112,16 +112,38 @@ test("a subscription keeps its owner's scope and name, but no claim", async () =
 });
 
 test("a dead-letter route needs both streams in the scope, and works after a restart", async () => {
-  const group = { stream: team, group: "g" };
+  const group = { stream: b, group: "g" };
   const route = { ...group, deadLetterStream: dead, deliveriesMax: 1 };
-  for (const one of [team, dead]) await rpc("ConsumerService/SetGroup", route, await ana([one]), 403);
-  await rpc("ConsumerService/SetGroup", route, await ana(["orgs/*", dead]));
+  for (const one of [b, dead]) await rpc("ConsumerService/SetGroup", route, await ana([one]), 403);
+  await rpc("ConsumerService/SetGroup", route, await ana([`${b}*`, dead]));
   await restart();
-  await append(team);
+  await append(b);
   const { leaseId } = await rpc("ConsumerService/ReceiveRecords", group, admin);
   await rpc("ConsumerService/ReleaseRecords", { ...group, leaseId, offsets: ["0"] }, admin);
   assert.equal((await rpc("ConsumerService/ReceiveRecords", group, admin)).records, undefined);
   await until(async () => JSON.stringify(await rpc("LogService/Read", { stream: dead }, admin)).includes("AA=="));
+});
+
+test("a dead-letter route can't rest on a claim, even through an access token", async () => {
+  const jwt = await ana(["*"]);
+  const { token } = await rpc("AccessService/CreateToken", { allow, streams: [team, dead] }, jwt);
+  for (const by of [jwt, bearer(known.none, token)]) {
+    for (const [stream, deadLetterStream] of [
+      [team, dead],
+      [dead, team],
+    ]) {
+      const route = { stream, deadLetterStream, group: "g", deliveriesMax: 1 };
+      assert.match((await rpc("ConsumerService/SetGroup", route, by, 403)).message, /claims other than "sub"/);
+    }
+  }
+});
+
+test("an access token for `create` gains no choice of settings", async () => {
+  const name = "users/ana/new";
+  const jwt = await known.token("ana", { tailrace_scope: [{ allow: ["contribute", "create"], streams: ["*"] }] });
+  const { token } = await rpc("AccessService/CreateToken", { allow: ["create"], streams: [name] }, jwt);
+  await rpc("StreamService/CreateStream", { name, settings: { idleTtlS: 1 } }, bearer(known.none, token), 403);
+  await rpc("StreamService/CreateStream", { name }, bearer(known.none, token));
 });
 
 test("a fork needs both streams in the scope", async () => {

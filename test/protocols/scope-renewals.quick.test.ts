@@ -105,22 +105,16 @@ test("a token whose scope was forgotten renews no call that had one", async () =
   await assertExpires(call);
 });
 
-test("a wider token renews a watch, but lends it no scope, claim or role", async () => {
+test("a wider token neither widens nor ends a watch, and lets it expire", async () => {
   const call = await watch(viewing("chats/a*", "orgs/*", "staff/*"));
-  await show(2, { ...viewing("*"), org: "b", roles: ["staff"] });
+  await show(2, viewing("chats/a*", "orgs/*", "staff/*"));
+  await show(9, { ...viewing("*"), org: "b", roles: ["staff"] });
   await passMinute();
   for (const name of ["chats/b2", "orgs/b/2", "staff/2", "chats/a2"]) await node.streams.getForAppend(name);
   await assertGets(call, "chats/a2");
   assert.doesNotMatch(JSON.stringify(call.answers), /chats\/b|orgs|staff/);
-});
-
-test("a narrower token renews only the watches that would miss no stream", async () => {
-  const [all, some] = [await watch(viewing("chats/*")), await watch(viewing("chats/*"), "chats/a")];
-  await show(2, viewing("chats/a*"));
   await passMinute();
-  await assertExpires(all);
-  await node.streams.getForAppend("chats/a3");
-  await assertGets(some, "chats/a3");
+  await assertExpires(call);
 });
 
 test("a tab that may only contribute doesn't take the right to close from a streaming append", async () => {

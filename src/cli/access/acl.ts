@@ -26,7 +26,14 @@ import { notice } from "../common/notice.ts";
 import type { Addresses } from "../common/options.ts";
 import { standardOutput } from "../common/output.ts";
 import { differenceOf, withBlocked, withoutBlocked, withoutPermission, withPermission } from "./policy-changes.ts";
-import { liftedBlocks, policyHints, remainingBlocks, remainingGrants, unscopedGrants } from "./policy-hints.ts";
+import {
+  liftedBlocks,
+  policyHints,
+  remainingBlocks,
+  remainingGrants,
+  settingsHints,
+  unscopedGrants,
+} from "./policy-hints.ts";
 
 export interface AclOptions {
   readonly server: Addresses;
@@ -83,7 +90,11 @@ export async function allow(given: GivenPermission, options: AllowOptions): Prom
   return await changePolicy(
     options,
     (policy) => formatPolicy(withPermission(policy, rule)),
-    (_, after) => [...remainingBlocks(after, subject), ...unscopedGrants(after, rule)],
+    (before, after) => [
+      ...remainingBlocks(after, subject),
+      ...unscopedGrants(after, rule),
+      ...settingsHints(before, after, subject),
+    ],
   );
 }
 
@@ -102,7 +113,10 @@ export async function remove(given: GivenPermission, options: AclOptions): Promi
     for (const grant of remainingGrants(policy, removal)) notice(grant);
     throw new CommandError(`no rule for ${subject} has this permission. "tailrace acl show" prints the rules.`);
   };
-  return await changePolicy(options, change, (_, after) => remainingGrants(after, removal));
+  return await changePolicy(options, change, (before, after) => [
+    ...remainingGrants(after, removal),
+    ...settingsHints(before, after, subject),
+  ]);
 }
 
 /** `tailrace acl block`; resolves with the exit code. */

@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import type { Policy } from "../../access/policy.ts";
 import type { Rule } from "../../access/rule.ts";
 import { differenceOf, withoutPermission, withPermission } from "./policy-changes.ts";
+import { settingsHints } from "./policy-hints.ts";
 
 const invoices: Rule = { subject: "cert:a", allow: ["append", "read"], streams: ["invoices", "prices"] };
 const status: Rule = { subject: "cert:a", allow: ["observe", "administer"], streams: [] };
@@ -102,4 +103,23 @@ test("differenceOf() has a line for each role and rule that only one policy has"
     '+ "ops": ["cert:b"]',
     '+ { "subject": "cert:b", "allow": ["read"], "streams": ["*"] }',
   ]);
+});
+
+describe("`create` beside `contribute`", () => {
+  const rule = (pattern: string, ...allow: Rule["allow"]): Rule => ({ subject: "cert:a", allow, streams: [pattern] });
+
+  test("is never widened by a removal", () => {
+    const policy = policyOf(rule("a", "view", "contribute", "create"));
+    assert.throws(() => withoutPermission(policy, rule("a", "contribute")), /with any settings/);
+    assert.deepEqual(withoutPermission(policy, rule("a", "contribute", "create")), policyOf(rule("a", "view")));
+  });
+
+  test("is reported if an addition narrows it, or leaves it wide", () => {
+    const hints = (old: Rule, added: Rule) =>
+      settingsHints(policyOf(old), withPermission(policyOf(old), added), "cert:a").join();
+    assert.match(hints(rule("a", "create"), rule("a", "contribute")), /now create a only with the default/);
+    assert.match(hints(rule("a*", "contribute"), rule("a", "create")), /rules\[1\].*any settings/);
+    assert.match(hints(rule("a*", "create"), rule("a", "contribute")), /rules\[0\].*any settings/);
+    for (const name of "ab") assert.equal(hints(rule("a", "contribute"), rule(name, "create")), "");
+  });
 });

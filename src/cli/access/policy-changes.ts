@@ -2,8 +2,10 @@
  * Adds and removes single permissions of an access policy, and compares two policies.
  * @module
  */
+import { allowsSettings } from "../../access/operations.ts";
 import { formatPolicy, type Policy } from "../../access/policy.ts";
 import { type Rule, ruleOptions } from "../../access/rule.ts";
+import { CommandError } from "../common/exit.ts";
 
 /** An undefined `allow` removes all operations; an undefined `streams` matches all stream patterns. */
 export interface Removal {
@@ -34,6 +36,7 @@ export function withPermission(policy: Policy, added: Rule): Policy {
 
 /**
  * Removes permissions from the subject's rules, comparing names literally. Returns the same object if no rule matches.
+ * @throws {CommandError} The removal would widen `create`.
  */
 export function withoutPermission(policy: Policy, removal: Removal): Policy {
   const rules = policy.rules.flatMap((rule) => (rule.subject === removal.subject ? remaining(rule, removal) : [rule]));
@@ -74,6 +77,12 @@ function remaining(rule: Rule, { allow, streams }: Removal): readonly Rule[] {
   const changedStreams = rule.streams.filter((pattern) => !keptStreams.includes(pattern));
   const namesStreams = streams === undefined || changedStreams.length > 0;
   if (keptOperations.length === rule.allow.length || !namesStreams) return [rule];
+  if (allowsSettings(keptOperations) && !allowsSettings(rule.allow)) {
+    throw new CommandError(
+      `without "contribute", ${rule.subject} could create ${changedStreams.join(", ")} with any settings. ` +
+        'Remove "contribute,create" together.',
+    );
+  }
   return [
     ...(keptStreams.length === 0 ? [] : [{ ...rule, streams: keptStreams }]),
     ...(keptOperations.length === 0 ? [] : [{ ...rule, allow: keptOperations, streams: changedStreams }]),

@@ -1,4 +1,4 @@
-import { includedIn, type Operation, operations } from "../../access/operations.ts";
+import { allowsSettings, includedIn, type Operation, operations } from "../../access/operations.ts";
 import { coversSubject, operationsOf, type Policy, rolePrefix } from "../../access/policy.ts";
 import type { Rule } from "../../access/rule.ts";
 import { shellWord } from "../../base/shell-word.ts";
@@ -63,6 +63,29 @@ export function unscopedGrants(policy: Policy, added: Rule): readonly string[] {
   const rules = policy.rules.map((rule) => (rule.requireScope ? { ...rule, allow: [] } : rule));
   const removal = { ...added, streams: added.streams.length === 0 ? undefined : added.streams };
   return remainingGrants({ ...policy, rules }, removal).map((warning) => `Even without a scope, ${warning}`);
+}
+
+/** Warns if a change limits a subject's `create` to the defaults, or leaves an unlimited one beside `contribute`. */
+export function settingsHints(before: Policy, after: Policy, subject: string): readonly string[] {
+  const patternsOf = ({ rules }: Policy, has: (allow: readonly Operation[]) => boolean) =>
+    new Set(rules.flatMap((rule) => (rule.subject === subject && has(rule.allow) ? rule.streams : [])));
+  const [wasWide, isWide] = [patternsOf(before, allowsSettings), patternsOf(after, allowsSettings)];
+  const narrowed = [...patternsOf(after, (allow) => allow.includes("create"))]
+    .filter((pattern) => wasWide.has(pattern) && !isWide.has(pattern))
+    .map((pattern) => `Beside "contribute", ${subject} may now create ${pattern} only with the default settings.`);
+  const members = after.rules.filter(({ allow }) => allow.includes("contribute") && !allow.includes("append"));
+  const wide = after.rules.flatMap((rule, at) => {
+    if (!allowsSettings(rule.allow) || rule.allow.includes("append")) return [];
+    const isBeside = (member: Rule) =>
+      [rule.subject, member.subject].includes(subject) &&
+      overlap(rule.subject, member.subject) &&
+      rule.streams.some((one) => member.streams.some((other) => coversStream(one, other) || coversStream(other, one)));
+    const warning =
+      `rules[${at}] allows ${rule.subject} to create ${rule.streams.join(", ")} with any settings, such as a short lifetime. ` +
+      'To allow only the defaults, remove its "create", and allow "contribute,create" together.';
+    return members.some(isBeside) ? [warning] : [];
+  });
+  return limited([...narrowed, ...wide]);
 }
 
 /** Warns of each entry of `blocked` that applies to the subject. */

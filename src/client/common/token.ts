@@ -8,11 +8,15 @@ import { SharedWork } from "./sharing.ts";
 
 /**
  * A token, or a function that returns one. The function is called again before a JWT expires, and when a node rejects a
- * token or denies a call.
+ * token or denies a call. It gets no argument for the token that all calls share, so write a function for narrow tokens
+ * as `({ stream, prefix }: TokenRequest = {}) => …`.
  */
-export type TokenSource = string | ((request: TokenRequest) => string | Promise<string>);
+export type TokenSource =
+  | string
+  | (() => string | Promise<string>)
+  | ((request?: TokenRequest) => string | Promise<string>);
 
-/** The call that needs a token. Both fields are absent if it concerns no stream. */
+/** The stream or prefix that needs a token of its own. */
 export interface TokenRequest {
   readonly stream?: string;
   /** The prefix to list or follow. */
@@ -39,7 +43,6 @@ export class Token {
   #isExhausted = false;
   #asking: SharedWork<string> | undefined;
   #askedAtMs = 0;
-  #askedFor: TokenRequest = {};
 
   constructor(source: TokenSource) {
     this.#source = source;
@@ -53,21 +56,19 @@ export class Token {
     return typeof this.#source === "function" && !this.#isExhausted;
   }
 
-  /** Whether the function may return a token that serves only the request that it was given. */
-  get mayBeNarrow(): boolean {
-    return this.#source.length > 0 || "tailrace_scope" in claimsOf(this.#text ?? "");
+  get hasScope(): boolean {
+    return "tailrace_scope" in claimsOf(this.#text ?? "");
   }
 
   /** The token for a new call. Concurrent calls share one call of the token function. */
-  async forCall(request: TokenRequest = {}): Promise<string> {
+  async forCall(): Promise<string> {
     const [nowMs, text] = [Date.now(), this.#text];
     const isGood = text !== undefined && text !== this.#rejected;
     if (isGood && nowMs < this.#renewAtMs) return text;
     let own: Promise<string> | undefined;
     if (this.#asking === undefined || this.#asking.isLost || nowMs > this.#askedAtMs + askMaxMs) {
       this.#askedAtMs = nowMs;
-      this.#askedFor = request;
-      own = this.#ask(request).finally(() => {
+      own = this.#ask().finally(() => {
         if (this.#asking === asking) this.#asking = undefined;
       });
       own.catch(() => {});
@@ -77,12 +78,9 @@ export class Token {
     // If the old token is still valid, don't wait for the new one.
     if (isGood && expiryMs(text) > nowMs) return text;
     if (own !== undefined) return await own;
-    // The function may refuse a token for one stream, and give one for another.
-    const isSameRequest = this.#askedFor.stream === request.stream || !this.mayBeNarrow;
     const outcome = await this.#asking.outcome();
-    if (outcome?.status === "fulfilled") return outcome.value;
-    if (outcome !== undefined && isSameRequest) throw outcome.reason;
-    return await this.forCall(request);
+    if (outcome?.status === "rejected") throw outcome.reason;
+    return outcome?.value ?? (await this.forCall());
   }
 
   /** Records that a node has rejected this token. */
@@ -90,11 +88,11 @@ export class Token {
     this.#rejected = token;
   }
 
-  async #ask(request: TokenRequest): Promise<string> {
+  async #ask(): Promise<string> {
     const before = this.#text;
     let token: string;
     try {
-      token = typeof this.#source === "function" ? await this.#source(request) : this.#source;
+      token = typeof this.#source === "function" ? await this.#source() : this.#source;
       if (typeof token !== "string") throw new TypeError(`it returned type ${typeof token}`);
     } catch (error) {
       if (!before || before === this.#rejected || expiryMs(before) <= Date.now()) throw failureOf(error);

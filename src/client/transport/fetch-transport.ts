@@ -76,7 +76,6 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
   return {
     async unary(method, signal, timeoutMs, header, input, context) {
       const chosen = tokens?.of(context);
-      const token = chosen?.token;
       const body = joinBytes(serialized(method.input, input));
       const call = { url: urlOf(method), type: "application/proto", body, header, timeoutMs };
       const limit = new CallLimit(signal, timeoutMs);
@@ -84,14 +83,14 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
         const send = async () => {
           const bearer = await chosen?.bearer();
           const exchange = async (signal: AbortSignal) => {
-            const response = await open({ ...call, signal, bearer }, post, token);
+            const response = await open({ ...call, signal, bearer }, post, chosen?.token);
             return { headers: response.headers, bytes: await bytesOf(response) };
           };
           const unary = { address: base, method, input, bytes: body.length, signal: limit.signal };
           return await (mayBeStale ? pastStaleConnections(unary, exchange) : exchange(limit.signal));
         };
         const { headers, bytes } = await send().catch((error) => {
-          if (isRenewable(error, token)) return send();
+          if (isRenewable(error, chosen?.token)) return send();
           throw error;
         });
         const message = fromBinary(method.output, bytes);
@@ -102,7 +101,6 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
 
     async stream(method, signal, timeoutMs, header, input, context) {
       const chosen = tokens?.of(context);
-      const token = chosen?.token;
       const requests = enveloped(method.input, input);
       const body = method.methodKind === "server_streaming" ? await joined(requests) : requests;
       const call = { url: urlOf(method), type: streamType, body, header, timeoutMs };
@@ -110,8 +108,8 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
         const bearer = await chosen?.bearer();
-        const response = await open({ ...call, signal: limit.signal, bearer }, post, token);
-        const rejected = () => bearer !== undefined && token?.reject(bearer);
+        const response = await open({ ...call, signal: limit.signal, bearer }, post, chosen?.token);
+        const rejected = () => bearer !== undefined && chosen?.token.reject(bearer);
         const message = messagesOf(method.output, response, { trailer, limit, rejected });
         return { stream: true, service: method.parent, method, header: response.headers, trailer, message };
       });

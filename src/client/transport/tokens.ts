@@ -33,8 +33,8 @@ export class Tokens {
   readonly #shared: Token;
   readonly #own = new RecentValues<Token | undefined>(tokensMax);
   readonly #calls = new WeakMap<ContextValues, CallToken>();
-  /** The latest call that got a token. Discovery borrows it, so that it needs none of its own. */
-  #latest: CallToken | undefined;
+  /** The token of the latest call. Discovery borrows it, so that it needs none of its own. */
+  #latest: Token | undefined;
 
   constructor(source: TokenSource) {
     this.#source = source;
@@ -46,13 +46,13 @@ export class Tokens {
     const own = this.#own.get(keyOf(request));
     if (own !== undefined) return own;
     // A listing is never denied: it would silently leave out the streams that the shared token doesn't cover.
-    return request.prefix !== undefined && this.#shared.mayBeNarrow ? this.#add(request) : this.#shared;
+    return request.prefix !== undefined && this.#shared.hasScope ? this.#add(request) : this.#shared;
   }
 
   /** For the transport to a node: the token that `wrap` has chosen for a call. */
   of(context: ContextValues | undefined): CallToken {
-    const token = this.#shared;
-    return (context && this.#calls.get(context)) ?? this.#latest ?? { token, bearer: () => token.forCall() };
+    const token = this.#latest ?? this.#shared;
+    return (context && this.#calls.get(context)) ?? { token, bearer: () => token.forCall() };
   }
 
   /**
@@ -63,7 +63,11 @@ export class Tokens {
     if (typeof this.#source !== "function") return transport;
     return {
       unary: (method, signal, timeoutMs, header, input) => {
-        const { response, again } = this.#call(fixed ?? requestOf(method, input), (context) =>
+        const request = fixed ?? requestOf(method, input);
+        const isFirstPage = method.name === "ListStreams" && !Reflect.get(input, "pageToken");
+        // A cached scope lacks the streams that the user has joined since.
+        if (!fixed && isFirstPage && this.for(request).hasScope) this.#add(request);
+        const { response, again } = this.#call(request, (context) =>
           transport.unary(method, signal, timeoutMs, header, input, context),
         );
         return response.catch(again);
@@ -99,40 +103,56 @@ export class Tokens {
 
   /** Sends a call. `again` repeats it after its first denial, and rethrows any other error. */
   #call<T>(request: TokenRequest, send: (context: ContextValues) => Promise<T>) {
-    const used = this.for(request);
+    let token = this.for(request);
     let sent: string | undefined;
     let isRepeated = false;
-    const sendWith = (token: Token, bearer: () => Promise<string>) => {
+    const sendWith = (bearer: () => Promise<string>) => {
       const context = createContextValues();
-      const borrowed = { token, bearer: () => token.forCall(request) };
-      this.#latest ??= borrowed;
-      const noted = (text: string) => {
-        [sent, this.#latest] = [text, borrowed];
-        return text;
-      };
-      this.#calls.set(context, { token, bearer: () => bearer().then(noted) });
+      this.#latest ??= token;
+      this.#calls.set(context, {
+        get token() {
+          return token;
+        },
+        bearer: async () => {
+          sent = await bearer();
+          this.#latest = token;
+          return sent;
+        },
+      });
       return send(context);
+    };
+    const first = async () => {
+      const text = await token.forCall();
+      if (request.prefix === undefined || token !== this.#shared || !token.hasScope) return text;
+      // The shared token has turned out to have a scope.
+      token = this.for(request);
+      return await token.forCall();
     };
     const again = (error: unknown) => {
       const { reason, detail } = toRequestError(error);
       if (isRepeated || reason !== "DENIED" || detail?.fate === Fate.UNKNOWN) throw error;
       isRepeated = true;
-      const denied = sent;
+      const [denied, used] = [sent, token];
       // Calls that are denied together share one new token.
-      const token = this.for(request) === used ? this.#add(request) : this.for(request);
-      return sendWith(token, async () => {
-        const text = await token.forCall(request).catch(() => undefined);
-        if (text !== undefined && text !== denied) return text;
-        // There is no better token, and the old one may still allow other operations.
-        this.#own.set(keyOf(request), used === this.#shared ? undefined : used);
-        throw error;
+      token = this.for(request) === used ? this.#add(request) : this.for(request);
+      return sendWith(async () => {
+        try {
+          const text = await token.forCall();
+          if (text === denied) throw error;
+          return text;
+        } catch (failure) {
+          // There is no better token, and the old one may still allow other operations.
+          this.#own.set(keyOf(request), used === this.#shared ? undefined : used);
+          throw failure;
+        }
       });
     };
-    return { response: sendWith(used, () => used.forCall(request)), again };
+    return { response: sendWith(first), again };
   }
 
   #add(request: TokenRequest): Token {
-    const token = new Token(this.#source);
+    const source = this.#source;
+    const token = new Token(typeof source === "function" && keyOf(request) ? () => source(request) : source);
     this.#own.set(keyOf(request), token);
     return token;
   }

@@ -202,6 +202,12 @@ export class Permissions {
     call.needs.push({ operation, stream, verb, checkedAt: this.#changes });
   }
 
+  /** The caller, if the policy denies it `append`. Unlike `allows`, this doesn't change while the node is cut off. */
+  contributorOf(call: Called, stream: string): Subject | undefined {
+    const subject = this.#callerOf(call)?.subject;
+    return subject && !this.#access.decide(subject, "append", stream) ? subject : undefined;
+  }
+
   /** The error if a caller who may create a stream may not give it these settings. Anyone may name the content type. */
   whyNotSettings(call: Called, stream: string, settings: Partial<StreamSettings>): TailraceError | undefined {
     const subject = this.#callerOf(call)?.subject;

@@ -6,13 +6,11 @@
 import type { Caller } from "../../../access/caller.ts";
 import { narrowedTo, purposeOf } from "../../../access/narrowing.ts";
 import { type Operation, readingOperations } from "../../../access/operations.ts";
-import { commonRights } from "../../../access/rights.ts";
 import type { Call } from "../call/call.ts";
 import type { Permissions } from "./permissions.ts";
 
 interface Permission {
   readonly operation: Operation;
-  /** A name or a pattern. */
   readonly stream: string | undefined;
 }
 
@@ -26,8 +24,8 @@ export function successorOf(call: Call, newer: readonly Caller[], permissions: P
   if (first === undefined || newer.length === 0) return undefined;
   const own = newer.find(({ subject }) => purposeOf(subject) === purposeOf(first));
   if (own !== undefined) return own;
-  // A watch that has not begun yet.
-  if (call.needs.length === 0 && call.watchedPattern === undefined) return undefined;
+  // A watch needs no permission. Prolonged with its first scope, it would never show the streams of the client's new one.
+  if (call.needs.length === 0) return undefined;
   const used = permissionsInUse(call, permissions);
   const permits = (caller: Caller) =>
     used.every(({ operation, stream }) => permissions.allows({ caller }, operation, stream));
@@ -40,11 +38,7 @@ export function successorOf(call: Call, newer: readonly Caller[], permissions: P
 }
 
 function permissionsInUse(call: Call, permissions: Permissions): readonly Permission[] {
-  const { needs, watchedPattern } = call;
-  if (watchedPattern !== undefined) {
-    const visible = commonRights(permissions.rightsOf(call), new Map([["view", [watchedPattern]]]));
-    return (visible.get("view") ?? []).map((stream) => ({ operation: "view", stream }));
-  }
+  const { needs } = call;
   // A later request of a streaming append may close the stream.
   const closable = needs.filter(
     ({ operation, stream }) =>

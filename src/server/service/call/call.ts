@@ -57,8 +57,6 @@ export class Call<C extends Channel = Channel> implements Requester {
   isFollowed = false;
   /** Called while the call is followed, when the policy has changed or the credential was renewed. */
   onNewRights: (() => void) | undefined;
-  /** The streams that a watch asks for. It gets those that its caller may view. */
-  watchedPattern: string | undefined;
   readonly #guard: Guard | undefined;
   #routing: Routing;
   readonly channel: C;

@@ -17,6 +17,7 @@ import { type ApiContext, openStreams } from "../context.ts";
 import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { holdForAppend } from "./append.ts";
+import { withOwnProducer } from "./own-producer.ts";
 import type { AppendCommand } from "./requests.ts";
 import { authorizeOptions, passGate, streamForAppend } from "./stream-for-append.ts";
 
@@ -183,8 +184,10 @@ class Intake {
     return true;
   }
 
-  async #take(command: AppendCommand): Promise<void> {
-    authorizeOptions(this.#api, this.#stream?.name ?? command.stream, command.options, this.#call);
+  async #take(given: AppendCommand): Promise<void> {
+    const name = this.#stream?.name ?? given.stream;
+    const command = withOwnProducer(this.#api, name, given, this.#call);
+    authorizeOptions(this.#api, name, command.options, this.#call);
     this.#api.clients.appending(this.#call, command.payload.length, 1);
     const { body } = this.#call;
     // The payload is a view, which retains its whole request. Smaller buffers may be a socket's, with many requests.

@@ -6,6 +6,7 @@ import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
+import { withOwnProducer } from "./own-producer.ts";
 import type { AppendCommand } from "./requests.ts";
 import { appendResponseBytes } from "./responses.ts";
 import { authorizeOptions, knownStream, otherMediaType, passGate, streamForAppend } from "./stream-for-append.ts";
@@ -14,7 +15,8 @@ import { authorizeOptions, knownStream, otherMediaType, passGate, streamForAppen
 type Appended = AppendResult | Uint8Array;
 
 /** Appends one batch, and resolves with a serialized AppendResponse. `call.fate` is the outcome of a failure. */
-export async function append(api: ApiContext, command: AppendCommand, call: Call): Promise<Uint8Array> {
+export async function append(api: ApiContext, given: AppendCommand, call: Call): Promise<Uint8Array> {
+  const command = withOwnProducer(api, given.stream, given, call);
   const { payload, streamId, mediaType } = command;
   const { span } = call;
   const options = span ? { ...command.options, trace: span } : command.options;

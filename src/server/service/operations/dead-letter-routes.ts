@@ -36,6 +36,25 @@ export async function checkDeadLetterStream(api: ApiContext, name: string, call:
   throw invalidField("dead_letter_stream", `"${name}" is closed, and accepts no records`, "Use an open stream");
 }
 
+/** A route outlives its setter's membership of a team, so it can't rest on a claim. @throws {TailraceError} `denied` */
+export function requireWithoutClaims(
+  api: ApiContext,
+  { caller }: Call,
+  stream: string,
+  deadLetterStream: string,
+): void {
+  if (caller === undefined) return;
+  const { creator } = caller.subject;
+  const { claims, ...holder } = creator ?? caller.subject;
+  const subject = creator === undefined ? holder : { ...caller.subject, creator: holder };
+  if (claims === undefined || mayRoute(api, subject, stream, deadLetterStream)) return;
+  throw new TailraceError("denied", {
+    what: `Cannot route dead letters from "${stream}" to "${deadLetterStream}"`,
+    why: 'claims other than "sub" don\'t count for a route, which would outlive them',
+    todo: "Set the route as a caller whose rules need no such claim",
+  });
+}
+
 /**
  * The caller as the setter of a route. Undefined if the node allows everything.
  * @param streams The ends of the route. The rest of a scope is not stored, because it may be large.
@@ -47,7 +66,7 @@ export function setterOf(
 ): RouteSetter | undefined {
   if (caller === undefined) return permissions.hasPolicy ? { holder: anonymous } : undefined;
   const { subject, expiresAtMicros: expiresMicros } = caller;
-  const { scope, ...identity } = subject.creator ?? subject;
+  const { scope, claims: _, ...identity } = subject.creator ?? subject;
   const holder = scope
     ? { ...identity, scope: commonScope(scope, [{ operations: streamOperations, streams }]) }
     : identity;
@@ -79,10 +98,12 @@ export function isRouteStopped(api: ApiContext, { stream, deadLetterStream, sett
   // A token's own limits never change, and were checked when it set the route.
   const subject: Subject =
     token === undefined ? holder : { name: tokenPrefix + token.id, roles: [], isAdministrator: false, creator: holder };
-  if (api.openCalls.signers.whyNot(subject) !== undefined) return true;
+  return api.openCalls.signers.whyNot(subject) !== undefined || !mayRoute(api, subject, stream, deadLetterStream);
+}
+
+function mayRoute({ permissions }: ApiContext, subject: Subject, stream: string, deadLetterStream: string): boolean {
   const caller = { subject, expiresAtMicros: Number.MAX_SAFE_INTEGER };
-  const { permissions } = api;
-  return !(
+  return (
     permissions.allows({ caller }, "configure", stream) &&
     permissions.allows({ caller }, "read", stream) &&
     permissions.allows({ caller }, "append", deadLetterStream)

@@ -51,6 +51,7 @@ import {
   isMissing,
   isRouteStopped,
   isSetterUnknown,
+  requireWithoutClaims,
   setterAfter,
   setterOf,
 } from "./dead-letter-routes.ts";
@@ -203,6 +204,7 @@ async function checkRoute(
   if (name === stream) throw invalidField(field, "it is the stream that the group consumes", "Use another stream");
   api.permissions.require(call, "read", stream, routing);
   api.permissions.require(call, "append", name);
+  requireWithoutClaims(api, call, stream, name);
   if (call.routing !== "forwarded") await checkDeadLetterStream(api, name, call);
   const setter = setterOf(api, call, [stream, name]);
   if (setter === undefined) return undefined;

@@ -7,6 +7,7 @@ import { create } from "@bufbuild/protobuf";
 import { isWithin } from "../../../access/access.ts";
 import { accessTokenId, createAccessToken } from "../../../access/access-token.ts";
 import { type Caller, grantsEndMicros } from "../../../access/caller.ts";
+import { scopeForToken } from "../../../access/narrowing.ts";
 import { checkOperation, isClusterOperation, isOperation, type Operation } from "../../../access/operations.ts";
 import type { Subject } from "../../../access/subject.ts";
 import { checkTokenStreams, noSuchToken } from "../../../catalogue/token-limits.ts";
@@ -53,7 +54,7 @@ export async function createToken(
   // The rights are within the creator's scope. The rest of that scope would only take up room.
   const creator = await storedCreator(api, call, {
     ...caller.subject,
-    ...(caller.subject.scope && { scope: [rights] }),
+    ...(caller.subject.scope && { scope: scopeForToken(caller.subject.scope, rights) }),
   });
   const { id, text, secretHash } = createAccessToken();
   const createdMicros = api.clock.nowMicros();

@@ -13,7 +13,6 @@ import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import type { CatalogueEvent } from "../../../catalogue/catalogue.ts";
 import { limitExceeded } from "../../../model/errors.ts";
-import { streamNameMaxBytes } from "../../../model/stream-name.ts";
 import { PatternSet } from "../../../model/stream-pattern.ts";
 import type { NamedStream, Streams } from "../../../stream/types.ts";
 import {
@@ -52,10 +51,7 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
   const stops = [call.onEnd(leave), api.drain.onDrain(leave)];
   try {
     const heartbeatMs = heartbeatMsOf(request, api.limits);
-    const prefix = prefixOf(request);
-    const watched = new WatchedStreams(api, call, prefix, waker);
-    // The cost of comparing patterns grows with the square of their length.
-    call.watchedPattern = `${prefix.slice(0, streamNameMaxBytes)}*`;
+    const watched = new WatchedStreams(api, call, prefixOf(request), waker);
     call.onNewRights = () => watched.listAgain();
     stops.push(api.clients.tailing(call));
     await call.race(openStreams(api).listable(call));

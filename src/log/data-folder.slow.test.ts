@@ -442,6 +442,24 @@ describe("bytes after the end of a log after a crash", () => {
   }
 });
 
+test("the folder's listeners learn the size of a log whose prefix was truncated", async () => {
+  const folder = await open(newPath(), flushedAtOnce);
+  const log = make(folder, 1000);
+  await append(log, 30);
+  log.setCommit(log.durableEnd.index);
+  await until(() => folder.metrics.unflushedBytes === 0 && log.commit.index === log.durableEnd.index);
+  let bytes = log.storedBytes;
+  folder.onCommit(() => {
+    bytes = log.storedBytes;
+  });
+  await log.truncatePrefix(await log.segmentBelow(log.durableEnd.offset));
+  assert.deepEqual(
+    [bytes],
+    log.segmentSizes().map(({ sizeBytes }) => sizeBytes),
+  );
+  await folder.close();
+});
+
 test("a start after a crash removes the remaining files of trimmed segments, including orphaned indexes", async () => {
   const data = newPath();
   const folder = await open(data, flushedAtOnce);

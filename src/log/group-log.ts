@@ -438,6 +438,7 @@ export class JournaledLog implements GroupLog {
       if (rejection) throw rejection;
       await truncatePrefix(this.#parts, checkpointIndex);
     });
+    this.#context.committed(this.state.group);
   }
 
   install(checkpoint: Uint8Array): Promise<void> {

@@ -229,6 +229,13 @@ export class Membership implements MemberList, MemberService {
     return all.sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
+  /** The other voters that may be up, including those that only a handshake knows so far. */
+  otherVoters(): NodeId[] {
+    const known = [...this.#discovery.present().map(memberOf), ...(this.#gossip?.others() ?? [])];
+    const latest = new Map(known.map((member) => [member.id, member]));
+    return [...latest.values()].filter((member) => member.role === "voter" && mayBeUp(member)).map(({ id }) => id);
+  }
+
   /** Whether another member is alive and not suspected. */
   isAlive(node: NodeId): boolean {
     return this.#gossip?.isAlive(node) ?? false;

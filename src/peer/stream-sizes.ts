@@ -12,7 +12,7 @@ import { fromPosition, toPosition } from "../wire/position.ts";
 import { cursorIn, cursorMessage } from "./log-ends.ts";
 import { inCluster } from "./peer-call.ts";
 
-/** Appends may wait this long for a node that hangs, until gossip suspects it. */
+/** Appends may wait this long when a node begins to hang. */
 const timeoutMs = 2_000;
 
 /** @param own Returns undefined unless this node belongs to the given cluster, and has opened its streams. */
@@ -28,7 +28,8 @@ export function sizesService(
         ids: sizes.map(({ id }) => fromPosition(id)),
         storedBytes: sizes.map(({ bytes }) => fromPosition(bytes)),
         endIndexes: sizes.map(({ endIndex }) => fromPosition(endIndex)),
-        leads: sizes.map(({ isLeader }) => isLeader),
+        leadingTerms: sizes.map(({ leadingTerm }) => fromPosition(leadingTerm)),
+        commitIndexes: sizes.map(({ commitIndex }) => fromPosition(commitIndex)),
       };
     },
   };
@@ -43,7 +44,8 @@ export async function askSizes(peers: Peers, node: string, after: SizeCursor): R
       id: toPosition(id, "ids"),
       bytes: toPosition(page.storedBytes[at] ?? 0n, "stored_bytes"),
       endIndex: toPosition(page.endIndexes[at] ?? 0n, "end_indexes"),
-      isLeader: page.leads[at] === true,
+      leadingTerm: toPosition(page.leadingTerms[at] ?? 0n, "leading_terms"),
+      commitIndex: toPosition(page.commitIndexes[at] ?? 0n, "commit_indexes"),
     }));
     return { ...cursorIn(page), hasMore: page.hasMore, sizes };
   } catch {

@@ -10,6 +10,7 @@ export const withoutCatalogue = {
     admit: (_id, _bytes, write) => write(),
     resized: () => {},
     boundsOf: () => new QuotaBounds([], undefined),
+    rejectionIfFull: () => undefined,
     checkCreation: () => {},
   },
   renewals: { use: () => {}, hold: () => () => {}, admit: (_, append) => append.proceed() },

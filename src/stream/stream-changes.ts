@@ -22,10 +22,15 @@ import type { StreamLog } from "./stream-log.ts";
  * because starting a new one costs as much as ten trims, unless it counts against a quota.
  */
 const emptiedSegmentMinBytes = 1 << 20;
+/** An emptied log has a checkpoint and two trims. */
+const emptiedLogBatches = 3;
+/** Changes of settings and small trims may lead to free space, but each one grows the log. */
+const changesOverQuotaMax = 100;
 
 export class StreamChanges {
   readonly #log: StreamLog;
   #last: Promise<unknown> | undefined;
+  #changesOverQuota = 0;
 
   constructor(log: StreamLog) {
     this.#log = log;
@@ -85,6 +90,13 @@ export class StreamChanges {
     await this.#serialized(async () => this.#log.replica && (await change(this.#log.replica)), false);
   }
 
+  /** Precedes a batch that frees no space. @throws {TailraceError} `limit` */
+  #checkQuota(): void {
+    const rejection = this.#log.context.quotas.rejectionIfFull(this.#log.stored.id);
+    if (rejection === undefined) this.#changesOverQuota = 0;
+    else if (++this.#changesOverQuota > changesOverQuotaMax) throw rejection;
+  }
+
   #checkNotSystem({ words }: StateChange<unknown>): void {
     if (this.#log.isSystem) throw systemStream(this.#log.name, "name", words.participle);
   }
@@ -123,6 +135,7 @@ export class StreamChanges {
     const settings = changeSettings(given, now, log.context.limits);
     if (sameSettings(settings, now)) return;
     log.context.quotas.boundsOf(name).checkChange(now, settings);
+    this.#checkQuota();
     const features = featuresOf(settingsInUse(settings));
     const changesFactor = settings.replicationFactor !== now.replicationFactor;
     if (features.length > 0 || changesFactor) {
@@ -146,13 +159,14 @@ export class StreamChanges {
     const active = replica.segmentSizes().at(-1);
     const minBytes = log.context.quotas.boundsOf(name).limitsBytes ? 0 : emptiedSegmentMinBytes;
     if (logStart === highWatermark && active !== undefined && active.sizeBytes >= minBytes) {
-      await this.#empty(replica, logStart);
+      await this.#empty(replica, logStart, replica.commit.index - active.firstIndex > emptiedLogBatches);
       return log.logStart;
     }
     const baseIndex = await log.unlessDeleted(replica.baseIndexFor(logStart));
     // `before` may stem from the base alone. The archive waits for a trim that confirms it.
     const recorded = log.context.mayBeArchived() ? log.machine.facts.logStart : before;
     if (logStart === recorded && baseIndex <= replica.base.index) return before;
+    if (baseIndex <= replica.base.index) this.#checkQuota();
     await this.#moveStart(replica, { logStart, baseIndex });
     return log.logStart;
   }
@@ -185,11 +199,12 @@ export class StreamChanges {
    * Removes all records and their files. `end` is the end of the log. A new segment is started, so that the active one
    * can be removed too. Records appended in the meantime are kept with their segment, but earlier segments are still
    * removed.
+   * @param hasGrown Replaces the active segment even if it has only control batches.
    */
-  async #empty(replica: Replica, end: number): Promise<void> {
+  async #empty(replica: Replica, end: number, hasGrown = false): Promise<void> {
     const log = this.#log;
     let checkpoint: { index: number; offset: number } = await log.unlessDeleted(replica.lastCheckpoint());
-    if (log.logStart < end || checkpoint.offset < end) {
+    if (hasGrown || log.logStart < end || checkpoint.offset < end) {
       const trim = { logStart: end, baseIndex: replica.base.index };
       const { index, baseOffset: offset } = await this.#append(replica, controlKinds.trim, trim, {
         startsSegment: true,

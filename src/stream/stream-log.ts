@@ -40,7 +40,7 @@ export interface StreamContext {
   readonly logs: Replicas;
   readonly limits: Limits;
   readonly usage: Usage;
-  readonly quotas: Pick<Quotas, "covers" | "admit" | "resized" | "boundsOf" | "checkCreation">;
+  readonly quotas: Pick<Quotas, "covers" | "admit" | "resized" | "boundsOf" | "checkCreation" | "rejectionIfFull">;
   readonly recentBatches: RecentBatches;
   /** Id of the stream that has this name now. */
   readonly idOf: (name: string) => number | undefined;

@@ -111,6 +111,7 @@ test("no creation, change or fork exceeds a bound, and older streams keep their 
   for (const settings of [
     { retentionAgeS: 61 },
     { retentionBytes: 3 << 20 },
+    { segmentMaxBytes: 2 << 20 },
     { idleTtlS: 3601 },
     { expiresAt: "2100-01-01T00:00:00Z" },
   ]) {
@@ -131,6 +132,7 @@ test("no creation, change or fork exceeds a bound, and older streams keep their 
     assert.deepEqual([has.retentionAgeS, has.retentionBytes], ["60", String(2 << 20)]);
     assert.ok(Date.parse(keptUntil) <= Date.now() + 3_601_000);
     await succeeds(make());
+    await fails(call("UpdateStream", { name, settings: { segmentMaxBytes: 2 << 20 } }), exceeds);
     for (const retentionAgeS of [0, 61])
       await fails(call("UpdateStream", { name, settings: { retentionAgeS } }), exceeds);
   }
@@ -148,7 +150,44 @@ test("a stream in constant use ends with its quota's lifetime, which frees its p
   await until(async () => (await usageOf("l/")).streams === undefined);
 });
 
+test("control batches can't grow a full log for ever, and a trim of all records frees them", async () => {
+  await rpcs.create("c/s", ["a", "b"]);
+  await setQuota("c/", { maxBytes: 1 });
+  const update = (at: number) => call("UpdateStream", { name: "c/s", settings: { retentionAgeS: 1000 + at } });
+  const trim = (logStart: number) => call("TrimStream", { name: "c/s", logStart });
+  for (let at = 0; at < 100; at++) await succeeds(update(at));
+  await fails(update(100), /quota_max_bytes/);
+  await fails(trim(1), /quota_max_bytes/);
+  await succeeds(trim(2));
+  await setQuota("c/", { maxBytes: 2_000 });
+  for (let at = 0; at < 20; at++) await succeeds(update(at));
+  await fails(rpcs.append("c/s", ["a"]), /quota_max_bytes/);
+  await succeeds(trim(2));
+  const { stream } = await rpcs.get("c/s");
+  await succeeds(trim(2));
+  assert.deepEqual((await rpcs.get("c/s")).stream, stream);
+  await succeeds(rpcs.append("c/s", ["a"]));
+});
+
+test("after a writer has failed over a quota, a close ends the readers", async () => {
+  await using client = connect(node.url);
+  const stream = client.stream("w/s", { codec: text });
+  await stream.append("a");
+  await setQuota("w/", { maxBytes: 1 });
+  const reading = stream.read({ follow: true });
+  await reading.next();
+  const writer = stream.writable().getWriter();
+  await writer.write(large);
+  await assert.rejects(writer.close(), /quota_max_bytes/);
+  await stream.close();
+  assert.equal((await reading.next()).done, true);
+});
+
 test("invalid quotas are rejected", async () => {
+  await fails(
+    call("SetQuota", { quota: { prefix: "a/", maxBytes: 50e6, maxRetentionBytes: 50e6 } }),
+    /before its retention frees anything/,
+  );
   for (const prefix of ["", "_meta", "a/{sub}", "a/{sub}*", "{sub}/", "a/{user}/", "a/*/b", "a/**", "a b"])
     await fails(call("SetQuota", { quota: { prefix, maxStreams: 1 } }), /^Invalid quota.prefix/);
   await fails(

@@ -56,7 +56,10 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
       .mayBeUp()
       .map(({ id }) => id)
       .filter((peer) => membership.isAlive(peer));
-  const sizePoll = streams.quotas.connect({ nodes: alive, ask: (peer, after) => askSizes(forward, peer, after) });
+  const sizePoll = streams.quotas.connect({
+    nodes: () => membership.otherVoters(),
+    ask: (peer, after) => askSizes(forward, peer, after),
+  });
   disposal.defer("streams", () => sizePoll.cancel());
   // Followers count too, because the leader may fail before any node has asked it.
   disposal.defer(

@@ -62,6 +62,7 @@ export class Segment {
   readonly path: string;
   readonly #folder: string;
   readonly #context: SegmentContext;
+  readonly #owner: { resized(): void } | undefined;
   #sizeBytes: number;
   #index: SegmentIndex | undefined;
   #loading: Promise<SegmentIndex> | undefined;
@@ -79,6 +80,7 @@ export class Segment {
     folder: string,
     options: { group: number; firstIndex: number; sizeBytes: number },
     context: SegmentContext,
+    owner?: { resized(): void },
   ) {
     this.group = options.group;
     this.firstIndex = options.firstIndex;
@@ -86,6 +88,7 @@ export class Segment {
     this.#folder = folder;
     this.path = `${folder}/${segmentName(options.firstIndex)}`;
     this.#context = context;
+    this.#owner = owner;
     // A new segment starts with an empty index, so there is nothing to load.
     if (options.sizeBytes === 0) this.#index = new SegmentIndex();
   }
@@ -108,6 +111,7 @@ export class Segment {
   grow(batches: Iterable<IndexedBatch>, sizeBytes: number): void {
     const isIndexed = this.#indexedBytes === this.#sizeBytes;
     this.#sizeBytes = sizeBytes;
+    this.#owner?.resized();
     if (!this.#index) return;
     this.#indexChanged = true;
     for (const batch of batches) this.#index.add(batch);
@@ -337,6 +341,7 @@ export class Segment {
   /** Records that the bytes below `position` were repaired. The segment grows if the end of its file was lost. */
   repaired(position: number): void {
     this.#sizeBytes = Math.max(this.#sizeBytes, position);
+    this.#owner?.resized();
     // An index that was built from the corrupt bytes may be incomplete.
     this.forgetIndex();
   }
@@ -344,6 +349,7 @@ export class Segment {
   /** Records that the file was truncated. */
   truncateTo(sizeBytes: number): void {
     this.#sizeBytes = sizeBytes;
+    this.#owner?.resized();
     this.#loading = undefined;
     this.forgetIndex();
   }

@@ -25,6 +25,8 @@ export class Segments {
   #folder: string;
   readonly #context: SegmentContext;
   #segments: Segment[] = [];
+  /** Cached, because each append asks for it. */
+  #storedBytes: number | undefined;
 
   /** @param found First index and size of each existing segment, in order. */
   constructor(group: number, folder: string, found: readonly SegmentSize[], context: SegmentContext) {
@@ -39,7 +41,8 @@ export class Segments {
     const group = this.#group;
     this.leave();
     this.#folder = folder;
-    this.#segments = found.map((segment) => new Segment(folder, { group, ...segment }, this.#context));
+    this.#segments = found.map((segment) => new Segment(folder, { group, ...segment }, this.#context, this));
+    this.resized();
   }
 
   /** The log was removed or replaced. Frees the memory of its segments. */
@@ -57,9 +60,13 @@ export class Segments {
   }
 
   get storedBytes(): number {
-    let bytes = 0;
-    for (const segment of this.#segments) bytes += segment.sizeBytes;
-    return bytes;
+    this.#storedBytes ??= this.#segments.reduce((bytes, { sizeBytes }) => bytes + sizeBytes, 0);
+    return this.#storedBytes;
+  }
+
+  /** Called when a segment has changed its size, or was removed. */
+  resized(): void {
+    this.#storedBytes = undefined;
   }
 
   /**
@@ -82,12 +89,15 @@ export class Segments {
 
   /** Begins the next segment. */
   begin(firstIndex: number): void {
-    this.#segments.push(new Segment(this.#folder, { group: this.#group, firstIndex, sizeBytes: 0 }, this.#context));
+    this.#segments.push(
+      new Segment(this.#folder, { group: this.#group, firstIndex, sizeBytes: 0 }, this.#context, this),
+    );
   }
 
   /** The newest segment could not be written. The previous one is active again. */
   abandonLast(): void {
     this.#segments.pop()?.leave();
+    this.resized();
   }
 
   /** The segment that begins with the batch at `index`. */
@@ -106,6 +116,7 @@ export class Segments {
   async truncateTo(place: { segment: number; position: number }): Promise<void> {
     for (const segment of this.#segments) if (segment.firstIndex > place.segment) segment.leave();
     this.#segments = this.#segments.filter(({ firstIndex }) => firstIndex <= place.segment);
+    this.resized();
     this.active?.truncateTo(place.position);
     await this.#context.handles.closeBelow(this.#folder);
   }
@@ -114,6 +125,7 @@ export class Segments {
   async removeBefore(index: number): Promise<void> {
     const dropped = this.#segments.filter(({ firstIndex }) => firstIndex < index);
     this.#segments = this.#segments.filter(({ firstIndex }) => firstIndex >= index);
+    this.resized();
     for (const segment of dropped) segment.leave();
     for (const segment of dropped) await segment.remove();
   }

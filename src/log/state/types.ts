@@ -449,7 +449,7 @@ export interface DataFolder {
   /** Ids of all groups. */
   groups(): Iterable<number>;
   log(group: number): GroupLog | undefined;
-  /** Calls `listener` whenever the `commit` of any log has advanced, until the returned function is called. */
+  /** Calls `listener` whenever the `commit` or `base` of any log has advanced, until the returned function is called. */
   onCommit(listener: (group: number) => void): () => void;
   /**
    * Creates a group. Its log accepts appends at once, and they share a journal write with the creation. `made` resolves

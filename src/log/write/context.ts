@@ -41,7 +41,7 @@ export interface LogContext extends WriterContext {
   flushedPositionMoved(group: number): void;
   /** Reports that a log's entry in the journal's snapshots grew by `bytes`, or shrank if `bytes` is negative. */
   snapshotGrew(bytes: number): void;
-  /** A log's commit index has advanced. */
+  /** A log's commit index or base has advanced. */
   committed(group: number): void;
   /** A read or a check found that a log is corrupt. */
   corrupted(group: number, why: string): void;

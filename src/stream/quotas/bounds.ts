@@ -31,11 +31,13 @@ export class QuotaBounds {
   }
 
   /** Checks the settings that a creator has given. @throws {TailraceError} `invalid_field` */
-  checkCreation({ expiresAt = 0, idleTtlS, retentionAgeS, retentionBytes }: Partial<StreamSettings>): void {
+  checkCreation(given: Partial<StreamSettings>): void {
+    const { expiresAt = 0, idleTtlS, retentionAgeS, retentionBytes, segmentMaxBytes = 0 } = given;
     this.#check("expiresAt", (expiresAt - (this.#nowMicros ?? expiresAt)) / 1e6 - callerAheadMaxS, "maxLifetimeS");
     this.#check("idleTtlS", idleTtlS, "maxLifetimeS");
     this.#check("retentionAgeS", retentionAgeS, "maxRetentionAgeS");
     this.#check("retentionBytes", retentionBytes, "maxRetentionBytes");
+    this.#checkSegment(segmentMaxBytes);
   }
 
   /** A stream that is older than its quota may keep its values. @throws {TailraceError} `invalid_field` */
@@ -44,6 +46,7 @@ export class QuotaBounds {
       after[name] === before[name] ? undefined : after[name] || Number.POSITIVE_INFINITY;
     this.#check("retentionAgeS", changed("retentionAgeS"), "maxRetentionAgeS");
     this.#check("retentionBytes", changed("retentionBytes"), "maxRetentionBytes");
+    if (after.segmentMaxBytes !== before.segmentMaxBytes) this.#checkSegment(after.segmentMaxBytes);
   }
 
   /** The settings of a new stream. @param given Those that its creator has chosen. */
@@ -52,8 +55,7 @@ export class QuotaBounds {
     for (const quota of this.#quotas) {
       retentionAgeS = lower(retentionAgeS, quota.maxRetentionAgeS);
       retentionBytes = lower(retentionBytes, quota.maxRetentionBytes);
-      const share = Math.ceil(lower(quota.maxBytes, quota.maxRetentionBytes) / segmentsPerQuota);
-      segmentMaxBytes = lower(segmentMaxBytes, share && Math.max(share, streamSettings.segmentMaxBytes.min));
+      segmentMaxBytes = lower(segmentMaxBytes, segmentBytesFor(lower(quota.maxBytes, quota.maxRetentionBytes)));
     }
     return { ...settings, retentionAgeS, retentionBytes, segmentMaxBytes: given.segmentMaxBytes ?? segmentMaxBytes };
   }
@@ -80,6 +82,16 @@ export class QuotaBounds {
     return lifetimeOf({ ...settings, expiresAt: lower(settings.expiresAt, nowMicros + maxS * 1e6) }, nowMicros);
   }
 
+  /** Retention keeps the active segment. Its age needs no check, because the retention age limits it. */
+  #checkSegment(bytes: number): void {
+    for (const { prefix, maxRetentionBytes } of this.#quotas) {
+      const maxBytes = segmentBytesFor(maxRetentionBytes);
+      if (maxBytes === 0 || bytes <= maxBytes) continue;
+      const why = `it exceeds the quota "${prefix}*", whose max_retention_bytes allows segments of ${maxBytes} bytes`;
+      throw invalidField("settings.segment_max_bytes", why, "Use a value within the quota, or omit the setting");
+    }
+  }
+
   #check(setting: keyof StreamSettings, value: number | undefined, limit: Exclude<keyof Quota, "prefix">): void {
     const exceeded = this.#quotas.filter((quota) => quota[limit] > 0 && (value ?? 0) > quota[limit]);
     const [quota] = exceeded.sort((a, b) => a[limit] - b[limit]);
@@ -87,6 +99,19 @@ export class QuotaBounds {
     const why = `it exceeds the quota "${quota.prefix}*", whose ${settingName(limit)} is ${quota[limit]}`;
     throw invalidField(`settings.${settingName(setting)}`, why, "Use a value within the quota, or omit the setting");
   }
+}
+
+/** A stream must be able to outgrow its retention by whole segments. @throws {TailraceError} `invalid_field` */
+export function checkRoomForRetention({ maxBytes, maxRetentionBytes }: Quota): void {
+  const neededBytes = maxRetentionBytes + 2 * segmentBytesFor(maxRetentionBytes);
+  if (maxBytes === 0 || maxBytes >= neededBytes) return;
+  const why = "a stream would fill max_bytes before its retention frees anything";
+  throw invalidField("quota.max_retention_bytes", why, `Lower it, or raise max_bytes to at least ${neededBytes}`);
+}
+
+/** The segment size that suits a limit, where 0 means none. */
+function segmentBytesFor(limitBytes: number): number {
+  return limitBytes && Math.max(Math.ceil(limitBytes / segmentsPerQuota), streamSettings.segmentMaxBytes.min);
 }
 
 /** The stricter of two limits, where 0 means none. */

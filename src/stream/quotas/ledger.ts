@@ -2,7 +2,7 @@
  * The usage of all quotas, as this node knows it. It is derived from the catalogue and from the sizes of logs, and is
  * never stored. No log is read or woken for it.
  *
- * Each copy of a stream reports its size, and one report counts: that of the leader, or else of the longest log.
+ * Each copy of a stream reports its size, and one report counts: that of the latest leader, or else of the longest log.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -17,12 +17,14 @@ export interface QuotaLog {
   readonly replica: Pick<Replica, "storedBytes" | "commit" | "leadingTerm"> | undefined;
 }
 
-/** The size of one copy. Both numbers include the appends that its node has admitted, but not yet committed. */
+/** The size of one copy. `bytes` and `endIndex` include the appends that are admitted, but not yet committed. */
 export interface SizeReport {
   readonly id: number;
   readonly bytes: number;
   readonly endIndex: number;
-  readonly isLeader: boolean;
+  readonly commitIndex: number;
+  /** 0 unless the node leads the stream. */
+  readonly leadingTerm: number;
 }
 
 export interface SizePage {
@@ -45,6 +47,8 @@ export interface Account {
   readonly prefix: string;
   streams: number;
   bytes: number;
+  /** Of the writes that this node has admitted, and that may still store nothing. */
+  pendingBytes: number;
 }
 
 /** A stream that has a quota. */
@@ -55,6 +59,10 @@ export class Entry {
   bytes = 0;
   endIndex = 0;
   node = thisNode;
+  /** A copy that ends below this index is partial. */
+  minEndIndex = 0;
+  /** A leader of an earlier term is deposed. */
+  term = 1;
   // This node's copy, without and with the pending appends.
   storedBytes = 0;
   commitIndex = 0;
@@ -115,7 +123,7 @@ export class Ledger {
     this.#entries.set(log.stored.id, entry);
     for (const { quota, prefix } of matches) {
       const book = present(this.#books.get(quota.prefix), "each quota has a book");
-      const account = book.accounts.get(prefix) ?? { book, prefix, streams: 0, bytes: 0 };
+      const account = book.accounts.get(prefix) ?? { book, prefix, streams: 0, bytes: 0, pendingBytes: 0 };
       book.accounts.set(prefix, account);
       account.streams += 1;
       account.bytes += entry.bytes;
@@ -162,6 +170,7 @@ export class Ledger {
   measure(entry: Entry, addedBytes = 0): void {
     if (entry.accounts.length === 0) return;
     const { replica } = entry.log;
+    const commitBefore = entry.commitIndex;
     // A stream that has moved away keeps its size.
     entry.storedBytes = replica?.storedBytes ?? entry.storedBytes;
     entry.commitIndex = replica?.commit.index ?? entry.commitIndex;
@@ -169,7 +178,7 @@ export class Ledger {
     // The log has any part of the pending appends.
     const bytes = Math.min(Math.max(entry.ownBytes + addedBytes, storedBytes), storedBytes + entry.pendingBytes);
     const endIndex = entry.commitIndex + entry.pendingAppends;
-    if (bytes === entry.ownBytes && endIndex === entry.ownEndIndex) return;
+    if (bytes === entry.ownBytes && endIndex === entry.ownEndIndex && entry.commitIndex === commitBefore) return;
     entry.ownBytes = bytes;
     entry.ownEndIndex = endIndex;
     this.#changes.mark(entry);
@@ -194,13 +203,18 @@ function isLeader({ log }: Entry): boolean {
 }
 
 function ownReport(entry: Entry): SizeReport {
-  return { id: entry.log.stored.id, bytes: entry.ownBytes, endIndex: entry.ownEndIndex, isLeader: isLeader(entry) };
+  const { log, ownBytes: bytes, ownEndIndex: endIndex, commitIndex } = entry;
+  return { id: log.stored.id, bytes, endIndex, commitIndex, leadingTerm: log.replica?.leadingTerm ?? 0 };
 }
 
-function count(entry: Entry, node: string, { bytes, endIndex, isLeader }: SizeReport): void {
+function count(entry: Entry, node: string, { bytes, endIndex, commitIndex, leadingTerm }: SizeReport): void {
   // Of two logs with the same end, the smaller one has carried out a trim.
   const isNewer = endIndex > entry.endIndex || (endIndex === entry.endIndex && bytes < entry.bytes);
-  if (!isLeader && !isNewer && node !== entry.node) return;
+  const leads = node === thisNode ? isLeader(entry) : leadingTerm >= entry.term;
+  const isCorrection = node === entry.node && endIndex >= entry.minEndIndex;
+  if (!leads && !isNewer && !isCorrection) return;
+  entry.term = Math.max(entry.term, leadingTerm);
+  entry.minEndIndex = leads ? commitIndex : Math.max(entry.minEndIndex, commitIndex);
   for (const account of entry.accounts) account.bytes += bytes - entry.bytes;
   entry.bytes = bytes;
   entry.endIndex = endIndex;

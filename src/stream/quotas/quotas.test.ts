@@ -5,7 +5,9 @@ import { chooseSeed, seeded } from "../../../test/support/seeded.ts";
 import { present } from "../../base/assert.ts";
 import { batchHeaderBytes } from "../../model/batch.ts";
 import { quotaIn } from "../../wire/quota.ts";
-import { Quotas, unpolledShare } from "./quotas.ts";
+import { Ledger } from "./ledger.ts";
+import { Quotas } from "./quotas.ts";
+import { shareMinBytes } from "./size-poll.ts";
 
 const maxBytes = 1_000_000;
 const quota = { ...quotaIn(), prefix: "u/{sub}/", maxBytes };
@@ -75,7 +77,7 @@ test("whatever the delays, writers stay within the overshoot and keep their orde
     }
     const stored = (await Promise.all(appends)).reduce((sum, bytes) => sum + bytes, streams);
     assert.ok(stored > maxBytes - batchMaxBytes, `${stored}`);
-    assert.ok(stored <= maxBytes + nodes * (maxBytes * unpolledShare + batchMaxBytes), `${stored}`);
+    assert.ok(stored <= maxBytes + nodes * (shareMinBytes + batchMaxBytes), `${stored}`);
     for (let at = 0; at < nodes; at++) assert.equal(await bytesAt(at), stored);
   }
 });
@@ -98,4 +100,53 @@ test("a size counts even if it arrives before the creation of its stream", async
   catalogue.end = 2;
   quotas.catalogueChanged();
   assert.equal(await bytesAt(0), 2);
+});
+
+test("a peer that hangs delays one round, and counts again once it answers", async () => {
+  const { node, append, bytesAt } = cluster(2, 2);
+  let recover = () => {};
+  const recovered = new Promise<void>((resolve) => {
+    recover = resolve;
+  });
+  let asks = 0;
+  node(0).quotas.connect({
+    nodes: () => ["1"],
+    ask: async (_, after) => (++asks === 1 ? undefined : recovered.then(() => node(1).quotas.sizesAfter(after))),
+  });
+  for (let count = 0; count < 5; count++) await append(0, 100_000);
+  assert.equal(asks, 2);
+  recover();
+  await new Promise(setImmediate);
+  await append(1, 500);
+  assert.equal(await bytesAt(0), 500_502);
+});
+
+test("a round begins before the share is spent, and appends continue meanwhile", async () => {
+  const { node, append, bytesAt } = cluster(2, 2);
+  await bytesAt(0);
+  let asks = 0;
+  node(0).quotas.connect({ nodes: () => ["1"], ask: () => new Promise(() => asks++) });
+  for (let count = 0; count < 6; count++) await append(0, 10_000);
+  assert.equal(asks, 1);
+});
+
+test("a pending write that stores nothing causes no rejection", async () => {
+  const { node, append } = cluster(1, 2);
+  const duplicate = node(0).quotas.admit(0, 600_000, () => new Promise(setImmediate));
+  assert.deepEqual(await Promise.all([append(1, 600_000), append(1, 600_000)]), [600_000, 0]);
+  await duplicate;
+});
+
+test("neither a partial copy nor a deposed leader replaces a size", () => {
+  const ledger = new Ledger();
+  ledger.setQuotas([quota], [{ log: { name: "u/al/s", stored: { id: 1 }, replica: undefined } }]);
+  const report = (node: string, leadingTerm: number, commitIndex: number, endIndex = commitIndex) => {
+    ledger.reported(node, { id: 1, bytes: endIndex * 100, endIndex, commitIndex, leadingTerm });
+    return ledger.usageOf("u/al/")[0]?.bytes;
+  };
+  assert.equal(report("a", 2, 8, 9), 900);
+  assert.equal(report("a", 0, 8), 800, "a pending append failed");
+  assert.equal(report("a", 0, 2), 800, "the copy is being rebuilt");
+  assert.equal(report("b", 1, 5), 800, "a deposed leader");
+  assert.equal(report("b", 3, 6), 600, "recovered from a shorter copy");
 });

@@ -17,7 +17,7 @@ import { TailraceError } from "../../model/errors.ts";
 import type { Quota, QuotaUsage } from "../../model/quota.ts";
 import { quotaLimits } from "../../model/quota-limits.ts";
 import { QuotaBounds } from "./bounds.ts";
-import { type Entry, Ledger, type QuotaLog, type SizePage } from "./ledger.ts";
+import { type Account, type Entry, Ledger, type QuotaLog, type SizePage } from "./ledger.ts";
 import { type SizeCursor, type SizePeers, SizePoll } from "./size-poll.ts";
 
 export interface QuotasOptions {
@@ -35,8 +35,6 @@ interface WaitingWrite {
   readonly start: (rejection?: TailraceError) => void;
 }
 
-/** The share of a quota's bytes that a node admits without asking the others. */
-export const unpolledShare = 0.02;
 const pollEveryMs = 1_000;
 
 export class Quotas {
@@ -46,6 +44,8 @@ export class Quotas {
   readonly #startedMicros: number;
   /** By stream id, in the order of their arrival. The limits on calls and request bodies bound them. */
   readonly #waiting = new Map<number, WaitingWrite[]>();
+  /** Called when the next pending write of an account ends. */
+  readonly #releases = new Map<Account, (() => void)[]>();
   #all: readonly Quota[] = [];
 
   constructor(options: QuotasOptions) {
@@ -137,6 +137,12 @@ export class Quotas {
     }
   }
 
+  /** The error for a stream that has no room for any batch, as far as this node knows. */
+  rejectionIfFull(id: number): TailraceError | undefined {
+    const verdict = this.#verdict(this.#ledger.entry(id), batchHeaderBytes);
+    return verdict instanceof TailraceError ? verdict : undefined;
+  }
+
   /** Whether the writes to a stream must pass `admit`. */
   covers(id: number): boolean {
     return this.#ledger.entry(id) !== undefined || this.#waiting.has(id);
@@ -167,32 +173,57 @@ export class Quotas {
       for (let next = waiting[0]; next !== undefined; next = waiting[0]) {
         const verdict = this.#verdict(this.#ledger.entry(id), next.bytes);
         if (verdict === "unknown") break;
-        waiting.shift();
-        next.start(verdict === "fits" ? undefined : verdict);
+        if (verdict === "fits" || verdict instanceof TailraceError) {
+          waiting.shift();
+          next.start(verdict === "fits" ? undefined : verdict);
+        } else {
+          await this.#nextRelease(verdict);
+        }
       }
     }
     this.#waiting.delete(id);
   }
 
-  #verdict(entry: Entry | undefined, bytes: number): "fits" | "unknown" | TailraceError {
+  #nextRelease(account: Account): Promise<void> {
+    const waiters = this.#releases.get(account) ?? [];
+    this.#releases.set(account, waiters);
+    return new Promise((resolve) => waiters.push(resolve));
+  }
+
+  /** Returns an account if the outcome of its pending writes decides: a duplicate or a conflict stores nothing. */
+  #verdict(entry: Entry | undefined, bytes: number): "fits" | "unknown" | Account | TailraceError {
     if (entry === undefined || bytes === 0) return "fits";
-    let isKnown = true;
+    let verdict: "fits" | "unknown" | Account = "fits";
     for (const account of entry.accounts) {
       const { quota, isComplete } = account.book;
       if (quota.maxBytes === 0) continue;
-      if (account.bytes + bytes > quota.maxBytes)
+      const excessBytes = account.bytes + bytes - quota.maxBytes;
+      if (excessBytes > account.pendingBytes)
         return overQuota("write to", entry.log.name, { quota, prefix: account.prefix }, "maxBytes");
-      if (this.#poll.peers) isKnown &&= isComplete && this.#poll.spent(account) < quota.maxBytes * unpolledShare;
+      if (excessBytes > 0) verdict = account;
+      else if (verdict === "fits" && this.#poll.peers && !(isComplete && this.#poll.hasShare(account)))
+        verdict = "unknown";
     }
-    return isKnown ? "fits" : "unknown";
+    return verdict;
   }
 
   #run<T>(entry: Entry | undefined, bytes: number, write: Write<T>): Promise<T> {
     if (entry === undefined) return write();
-    for (const account of entry.accounts) this.#poll.spend(account, bytes);
+    const { accounts } = entry;
+    for (const account of accounts) {
+      account.pendingBytes += bytes;
+      this.#poll.spend(account, bytes);
+    }
     this.#ledger.reserve(entry, bytes);
     const writing = write();
-    const release = () => this.#ledger.release(entry, bytes);
+    const release = () => {
+      this.#ledger.release(entry, bytes);
+      for (const account of accounts) {
+        account.pendingBytes -= bytes;
+        for (const wake of this.#releases.get(account) ?? []) wake();
+        this.#releases.delete(account);
+      }
+    };
     writing.then(release, release);
     return writing;
   }

@@ -11,7 +11,7 @@ export interface SizeCursor {
 }
 
 export interface SizePeers {
-  /** The other nodes that are up. */
+  /** The other voters that may be up. Observers admit no appends. */
   nodes(): readonly string[];
   /** Resolves with undefined if the node doesn't answer. */
   ask(node: string, after: SizeCursor): Promise<(SizePage & SizeCursor) | undefined>;
@@ -20,13 +20,18 @@ export interface SizePeers {
 const beginning = { startedMicros: 0, change: 0 };
 /** Enough for all streams. A round must end even if sizes change faster than they are read. */
 const pagesPerRoundMax = 128;
+const shareOfQuota = 0.02;
+export const shareMinBytes = 64 << 10;
 
 export class SizePoll {
   /** Undefined on a standalone node. */
   peers: SizePeers | undefined;
   readonly #ledger: Ledger;
   readonly #catalogueEnd: () => number;
-  readonly #cursors = new Map<string, SizeCursor>();
+  #cursors = new Map<string, SizeCursor>();
+  /** The nodes whose last request failed. Rounds ask them, but don't wait for them. */
+  readonly #failed = new Set<string>();
+  readonly #reading = new Set<string>();
   /** Reports on streams whose creation this node hasn't applied yet, by node and id. */
   readonly #early = new Map<string, { readonly node: string; readonly size: SizeReport }>();
   /** Bytes admitted since the latest round began, and between the round before and the one that is running. */
@@ -40,13 +45,17 @@ export class SizePoll {
     this.#catalogueEnd = catalogueEnd;
   }
 
-  /** The bytes that this node has admitted since its last complete round began. */
-  spent(account: Account): number {
-    return (this.#spent.get(account) ?? 0) + (this.#spentBefore.get(account) ?? 0);
+  /** Whether this node has admitted less than its share since its last complete round began. */
+  hasShare(account: Account): boolean {
+    return (this.#spent.get(account) ?? 0) + (this.#spentBefore.get(account) ?? 0) < shareOf(account);
   }
 
   spend(account: Account, bytes: number): void {
-    if (this.peers) this.#spent.set(account, (this.#spent.get(account) ?? 0) + bytes);
+    if (this.peers === undefined || account.book.quota.maxBytes === 0) return;
+    const spent = (this.#spent.get(account) ?? 0) + bytes;
+    this.#spent.set(account, spent);
+    // Appends use the other half while the round runs.
+    if (spent >= shareOf(account) / 2) void this.refresh();
   }
 
   /** Resolves after a round that begins after this call. */
@@ -72,25 +81,47 @@ export class SizePoll {
     if (peers === undefined) return;
     const incomplete = this.#ledger.books.filter(({ isComplete }) => !isComplete);
     // Earlier reports on the streams of a new quota were dropped.
-    if (incomplete.length > 0) this.#cursors.clear();
+    if (incomplete.length > 0) this.#cursors = new Map();
     this.#spentBefore = this.#spent;
     this.#spent = new Map();
-    await Promise.all(peers.nodes().map((node) => this.#read(peers, node)));
+    const awaited: Promise<void>[] = [];
+    for (const node of peers.nodes()) {
+      if (this.#reading.has(node)) continue;
+      const reading = this.#read(peers, node);
+      if (!this.#failed.has(node)) awaited.push(reading);
+    }
+    await Promise.all(awaited);
     this.#spentBefore.clear();
     for (const book of incomplete) book.isComplete = true;
   }
 
   async #read(peers: SizePeers, node: string): Promise<void> {
+    this.#reading.add(node);
+    if (await this.#readPages(peers, node)) this.#failed.delete(node);
+    else this.#failed.add(node);
+    this.#reading.delete(node);
+  }
+
+  /** Resolves with whether the node has answered. */
+  async #readPages(peers: SizePeers, node: string): Promise<boolean> {
+    // A read that outlasts its round must not undo a reset of the cursors.
+    const cursors = this.#cursors;
     for (let pages = 0; pages < pagesPerRoundMax; pages++) {
-      const page = await peers.ask(node, this.#cursors.get(node) ?? beginning);
-      if (page === undefined) return;
+      const page = await peers.ask(node, cursors.get(node) ?? beginning);
+      if (page === undefined) return false;
       const { sizes, hasMore, ...cursor } = page;
       for (const size of sizes) {
         if (size.id < this.#catalogueEnd()) this.#ledger.reported(node, size);
         else this.#early.set(`${node} ${size.id}`, { node, size });
       }
-      this.#cursors.set(node, cursor);
-      if (!hasMore) return;
+      cursors.set(node, cursor);
+      if (!hasMore) break;
     }
+    return true;
   }
+}
+
+/** The bytes that a node admits without an answer from the others. */
+function shareOf({ book }: Account): number {
+  return Math.max(book.quota.maxBytes * shareOfQuota, shareMinBytes);
 }

@@ -8,6 +8,7 @@ import { hasVariable } from "../../../model/pattern-template.ts";
 import { checkedQuotaPrefix, hasLimits, type QuotaUsage } from "../../../model/quota.ts";
 import { settingName } from "../../../model/setting-name.ts";
 import { streamSettings } from "../../../model/stream-settings.ts";
+import { checkRoomForRetention } from "../../../stream/quotas/bounds.ts";
 import { checkSetting } from "../../../stream/settings.ts";
 import {
   type GetQuotaUsageRequest,
@@ -38,6 +39,7 @@ export async function setQuota(api: ApiContext, request: SetQuotaRequest, call: 
   const quota = quotaIn(request.quota);
   for (const [key, setting] of bounds)
     checkSetting({ field: `quota.${settingName(key)}`, setting }, quota[key], api.limits);
+  checkRoomForRetention(quota);
   const existed = (await currentQuotas(api, call)).all.some((each) => each.prefix === prefix);
   // Removing nothing must not rule out a downgrade.
   if (existed || hasLimits(quota)) await call.race(openCluster(api).propose({ kind: "quotaSet", quota }, call));
@@ -61,7 +63,9 @@ export async function getQuotaUsage(api: ApiContext, request: GetQuotaUsageReque
   const prefix = checkedQuotaPrefix(request.prefix || "*", "prefix");
   if (hasVariable(prefix)) throw invalidField("prefix", "it has a variable", "Give its value, as in users/alice/");
   const quotas = await currentQuotas(api, call);
-  await call.race(quotas.refresh());
+  // The pipeline filters the response. A caller who will see nothing must not cause a poll.
+  const seesAny = quotas.usageOf(prefix).some((usage) => api.permissions.allows(call, "view", `${usage.prefix}*`));
+  if (seesAny) await call.race(quotas.refresh());
   return create(GetQuotaUsageResponseSchema, { usage: quotas.usageOf(prefix).map(usageMessage) });
 }
 

@@ -2,7 +2,9 @@
  * Reads the values of the cluster's metrics from the node's state.
  * @module
  */
+
 import { type Member, mayBeUp } from "../model/member.ts";
+import { streamLabels } from "../model/stream-labels.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
@@ -33,8 +35,9 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
     *groups() {
       const meta = metricsOf(driver, metaGroup, metaName);
       if (meta) yield meta;
+      const labelOf = streamLabels(streams.catalogue.facts);
       for (const { id, creation, nodes } of streams.catalogue.streams()) {
-        const found = metricsOf(driver, id, creation.name);
+        const found = metricsOf(driver, id, labelOf(creation.name));
         if (!found) continue;
         const replica = driver.group(id);
         yield isResting(replica)

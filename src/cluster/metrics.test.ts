@@ -129,6 +129,11 @@ describe("metrics of a cluster", () => {
     );
   });
 
+  test("report the worst of the streams that share a label", async () => {
+    const { lines } = registered(() => [200, 900, 0].map((applyLag) => group("users/*", { applyLag })));
+    assert.deepEqual(await lines("tailrace_group_apply"), ['tailrace_group_apply_lag_batches{stream="users/*"} 900']);
+  });
+
   test("name the catalogue, then leaderless streams, then those that lag most, then the oldest", async () => {
     const lagging = (commitLag: number) => ({ followers: [{ node: "b", logLag: commitLag, commitLag }] });
     const calm = Array.from({ length: 50 }, (_, at) => group(`s${at}`, lagging(at)));

@@ -9,7 +9,7 @@ import { metaName } from "../stream/meta-log.ts";
 
 /** The state of a Raft group on this node. */
 export interface GroupMetrics {
-  /** Name of the stream. */
+  /** Label of the stream. Of the groups that share one, the worst gets the series. */
   readonly name: string;
   readonly term: number;
   /** The replica's role. `observer`: a follower without a vote. */
@@ -214,7 +214,10 @@ function namedGroups(groups: readonly GroupMetrics[]): GroupMetrics[] {
     return lag < notableLagBatches ? 0 : lag;
   };
   const ranked = groups.map((group) => ({ group, rank: rankOf(group) })).sort((a, b) => b.rank - a.rank);
-  return ranked.slice(0, streamSeriesMax).map(({ group }) => group);
+  const named = new Map<string, GroupMetrics>();
+  for (const { group } of ranked)
+    if (named.size < streamSeriesMax && !named.has(group.name)) named.set(group.name, group);
+  return [...named.values()];
 }
 
 function registerCounts(registry: Registry, facts: ClusterFacts, nodes: BoundedNames): void {

@@ -54,14 +54,18 @@ export interface AppendedDue {
   readonly latestMs: number;
   /** Undefined without an agreed time. Retention and expiry pause then, and only a fixed expiry is checked. */
   readonly nowMicros: number | undefined;
+  /** The fixed end of the stream's lifetime, which a quota may set. Default: the setting `expiresAt`. */
+  readonly endMicros?: number | undefined;
 }
 
 /** The error for a record that its stream may delete before it is due. Undefined if the stream keeps it long enough. */
 export function dueTooLate(
-  { latestMs, nowMicros = Number.POSITIVE_INFINITY }: AppendedDue,
-  { retentionAgeS, idleTtlS, expiresAt }: StreamSettings,
+  { latestMs, nowMicros = Number.POSITIVE_INFINITY, endMicros }: AppendedDue,
+  settings: StreamSettings,
   field: string,
 ): TailraceError | undefined {
+  const { retentionAgeS, idleTtlS } = settings;
+  const expiresAt = endMicros || settings.expiresAt;
   const tooLate = (limit: string, hint: string) => {
     const due = `a record is due at ${new Date(latestMs).toISOString()} (${dueHeader})`;
     const whyWithoutView = `${due}, but the stream may delete it before then`;

@@ -3,7 +3,9 @@
  * limits once for each value. The name of a stream decides, and never the caller.
  * @module
  */
+
 import { invalidField } from "./errors.ts";
+import { encodeName } from "./name-segment.ts";
 import { checkTemplate } from "./pattern-template.ts";
 import { checkNoSecret, isSystemName } from "./stream-name.ts";
 
@@ -48,6 +50,14 @@ export function checkedQuotaPrefix(pattern: string, field: string): string {
     throw invalidField(field, "it is too long", `Use at most ${prefixMaxBytes} bytes`);
   checkNoSecret(prefix, field);
   if (isSystemName(prefix)) throw invalidField(field, "system streams have no quotas", "Omit the leading _");
+  const raw = prefix
+    .replace(variables, "")
+    .split("/")
+    .find((segment) => /[@|]/.test(segment));
+  if (raw !== undefined) {
+    const hint = `A user's id is encoded in stream names: write ${encodeName(raw)}`;
+    throw invalidField(field, `${JSON.stringify(raw)} can't be part of a name`, hint);
+  }
   checkTemplate(`${prefix}*`, field);
   return prefix;
 }

@@ -103,7 +103,8 @@ async function appendNow(
     throw error;
   }
   const { payload, recordCount, dueMs } = checked;
-  const due = dueMs === 0 ? undefined : { latestMs: dueMs, nowMicros: log.context.time.now()?.latestMicros };
+  const endMicros = log.stored.lifetime?.expiresAtMicros;
+  const due = dueMs === 0 ? undefined : { latestMs: dueMs, endMicros, nowMicros: log.context.time.now()?.latestMicros };
   let appended: AppendedBatch | undefined;
   usage.reserve(payload.length);
   try {

@@ -132,7 +132,8 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#renewals = renewals;
     this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
     const streams = () => this.#byName.values();
-    this.quotas = new Quotas({ clock, time, streams, catalogue: () => meta.catalogue });
+    const defaultsOf = (name: string) => this.#settingsOf(name, {});
+    this.quotas = new Quotas({ clock, time, streams, defaultsOf, catalogue: () => meta.catalogue });
     this.#context = {
       logs,
       limits,

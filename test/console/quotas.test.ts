@@ -41,7 +41,7 @@ test("an operator sees the largest users, and a user sees no usage but their own
     secured.urlOf("#/quotas?q=users/bob/a"),
     async (page) => {
       await page.getByText("No usage to show").waitFor();
-      await page.getByLabel("Look up a prefix").fill("users/ana/");
+      await page.getByLabel("Look up a prefix").fill("");
       await page.getByText("users/ana/*").waitFor();
       assert.equal((await rowsOf(page, "Usage")).length, 1);
     },

@@ -2,8 +2,11 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { create as message } from "@bufbuild/protobuf";
 import { connect, text } from "../../src/client/index.ts";
 import { batchHeaderBytes } from "../../src/model/batch.ts";
+import { PermissionSchema } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
+import { lookUpUsage } from "../../src/wire/quota-lookup.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
 import { until } from "../support/until.ts";
 import { type RealNode, startRealNode } from "./support/real-node.ts";
@@ -194,4 +197,40 @@ test("invalid quotas are rejected", async () => {
     call("SetQuota", { quota: { prefix: "a/", maxRetentionBytes: 1 } }),
     /^Invalid quota.max_retention_bytes/,
   );
+});
+
+test("settings whose cost no quota counts keep the defaults of the prefix", async () => {
+  await rpcs.create("f/old", ["a"], { replicationFactor: 1 });
+  await succeeds(call("SetDefaults", { prefix: "f/", settings: { replicationFactor: 2 } }));
+  await setQuota("f/", { maxStreams: 9 });
+  for (const settings of [{ replicationFactor: 7 }, { replicationFactor: 0 }, { segmentMaxAgeS: 60 }]) {
+    await fails(create("f/new", settings), /only the default/);
+    await fails(rpcs.fork({ name: "f/new", source: "f/old", settings }), /only the default/);
+    await fails(call("UpdateStream", { name: "f/old", settings }), /only the default/);
+  }
+  await fails(create("f/new", { localRetentionAgeS: 1 }), /only the default/);
+  assert.equal((await rpcs.fork({ name: "f/fork", source: "f/old" })).stream.settings.replicationFactor, "2");
+  await succeeds(call("UpdateStream", { name: "f/old", settings: { replicationFactor: 2 } }));
+});
+
+test("a record can't be due after a quota's lifetime", async () => {
+  await setQuota("due/", { maxLifetimeS: 3600 });
+  await using client = connect(node.url);
+  const append = (inMs: number) => {
+    const headers = [{ name: "tailrace-due", value: Buffer.from(new Date(Date.now() + inMs).toISOString()) }];
+    return client.services.log.append({ stream: "due/s", records: [{ headers }] });
+  };
+  await append(60_000);
+  await assert.rejects(append(7_200_000), /the stream expires at/);
+});
+
+test("usage is found without a final slash, and by the caller's permissions", async () => {
+  await setQuota("own/{sub}/", { maxStreams: 9 });
+  await using client = connect(node.url);
+  const permissions = [message(PermissionSchema, { operation: "view", streams: ["own/al/*", "_*"] })];
+  const find = (typed: string) =>
+    lookUpUsage(typed, permissions, (prefix) => client.services.streams.getQuotaUsage({ prefix }));
+  for (const typed of ["", "own/", "own/al"])
+    assert.equal((await find(typed)).map(({ prefix }) => prefix).join(), "own/al/*");
+  await assert.rejects(find("own/q@x/"), { todo: /write q_40x/ });
 });

@@ -25,6 +25,7 @@ import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import type { Addresses } from "../common/options.ts";
 import { standardOutput } from "../common/output.ts";
+import { issuerHints } from "./issuer-hints.ts";
 import { differenceOf, withBlocked, withoutBlocked, withoutPermission, withPermission } from "./policy-changes.ts";
 import {
   liftedBlocks,
@@ -192,7 +193,7 @@ async function changePolicy(
   await standardOutput().write(`${json ? jsonOf(after) : lines.join("\n")}\n`);
   const known = policyHints(old);
   const hints = policyHints(now).filter((hint) => !known.includes(hint));
-  for (const warning of [...warningsOf(old, now), ...hints]) notice(warning);
+  for (const warning of [...warningsOf(old, now), ...hints, ...(await issuerHints(server, old, now))]) notice(warning);
   return exitCodes.ok;
 }
 

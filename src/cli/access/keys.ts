@@ -2,6 +2,7 @@
  * `tailrace keys`: a backend's private keys, and the set of their public keys (JWKS).
  * @module
  */
+
 import { generateKeyPairSync, randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -11,6 +12,7 @@ import { decodeText } from "../../base/text-file.ts";
 import { type SignTokenOptions, signToken } from "../../client/sign-token.ts";
 import { encodeName } from "../../model/name-segment.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { ignoreInGit } from "../common/git-ignore.ts";
 import { cannotRead, readAtMost } from "../common/input-file.ts";
 import { printResult } from "../common/output.ts";
 import { createFiles, replaceFiles, type WholeFile } from "../common/whole-files.ts";
@@ -67,6 +69,7 @@ export async function addKey({ issuer, key, keySet }: KeyFiles): Promise<{ id: s
   const others = fs.existsSync(keySet) ? readKeySet(keySet) : undefined;
   const { d, ...point } = generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({ format: "jwk" });
   const publicKey = { ...point, kid: randomBytes(8).toString("hex"), alg: "ES256", use: "sig" };
+  await ignoreInGit(key);
   // One line, so that it fits into an environment variable.
   await createFiles([{ path: key, text: `${JSON.stringify({ ...publicKey, d, iss: issuer })}\n`, mode: 0o600 }]);
   try {

@@ -14,8 +14,12 @@ export function recoveryText(
   isDone: boolean,
 ): string {
   const nodes = lostNodes.join(", ");
-  if (streams.length === 0)
-    return `The loss of ${nodes} has not cost any stream a majority of its copies. There is nothing to recover.`;
+  if (streams.length === 0) {
+    const outcome = isDone
+      ? "The loss is recorded: lost disks can't rejoin, lost nodes that are down are no longer voters, and deletions no longer wait for them."
+      : "Nothing was changed. With --accept-loss, lost disks can't rejoin, lost nodes that are down stop being voters, and deletions stop waiting for them.";
+    return `The loss of ${nodes} has not cost any stream a majority of its copies.\n${outcome}`;
+  }
   const rows = streams.map((stream) => [
     stream.stream,
     stream.nodeId === "" ? "none" : stream.nodeId,

@@ -8,6 +8,7 @@
  * without authentication, just to store `handoverPolicy`. The administrator replaces that at the next start.
  * @module
  */
+
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { formatPolicy, parsePolicy } from "../../access/policy.ts";
@@ -17,6 +18,7 @@ import { pause } from "../../client/common/retry.ts";
 import { PageClient } from "../../client/page-client.ts";
 import { addKey, keyFilesIn, signWith } from "../access/keys.ts";
 import { CommandError } from "../common/exit.ts";
+import { ignoreInGit } from "../common/git-ignore.ts";
 import { replaceFiles } from "../common/whole-files.ts";
 
 const administration = { subject: "jwt:service:admin", allow: ["observe", "administer"] };
@@ -54,6 +56,7 @@ export async function prepareAuth(folder: string, serveFlags: readonly string[])
   for (const files of [users, service]) if (!fs.existsSync(files.key)) await addKey(files);
   const token = await signWith(service.key, { subject: "admin", lifetimeMs: adminLifetimeMs });
   const tokenFile = path.join(folder, "admin.token");
+  await ignoreInGit(tokenFile);
   await replaceFiles([{ path: tokenFile, text: `${token}\n`, mode: 0o600 }]);
 
   const given = serveFlags.flatMap((flag) => /^(--jwt-[\w-]+)=(.*)/.exec(flag)?.slice(1) ?? flag);

@@ -2,10 +2,13 @@
  * `tailrace quotas`: the limits of prefixes, and their usage.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import { formatBytes, formatCount, formatDuration } from "../../base/units.ts";
+import { type NodeClient, RequestError } from "../../client/index.ts";
 import { hasVariable } from "../../model/pattern-template.ts";
 import type { Quota, QuotaUsage } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { quotaIn } from "../../wire/quota.ts";
+import { distinctUsage, lookUpUsage, withFinalSlash } from "../../wire/quota-lookup.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
@@ -26,22 +29,20 @@ export async function setQuota(prefix: string, options: ClientOptions & LimitOpt
   if (Object.values(limits).every((limit) => limit === 0n)) {
     throw new CommandError("no limit was given. Add --help to see the limits.", exitCodes.usage);
   }
-  const { quota } = await withCluster(options.server, ({ streams }) =>
+  const { quota } = await withQuotas(options.server, ({ streams }) =>
     streams.setQuota({ quota: { prefix, ...limits } }),
   );
   await printResult(options, jsonOf(quota), `set the quota of ${lineOf(quota)}`);
 }
 
 export async function removeQuota(prefix: string, options: ClientOptions): Promise<void> {
-  const { quota, existed } = await withCluster(options.server, ({ streams }) =>
-    streams.setQuota({ quota: { prefix } }),
-  );
+  const { quota, existed } = await withQuotas(options.server, ({ streams }) => streams.setQuota({ quota: { prefix } }));
   const text = existed ? `removed the quota of ${quota?.prefix}` : `${quota?.prefix} has no quota`;
   await printResult(options, { prefix: quota?.prefix, existed }, text);
 }
 
 export async function listQuotas({ server, json }: ClientOptions): Promise<void> {
-  const { quotas } = await withCluster(server, ({ streams }) => streams.listQuotas({}));
+  const { quotas } = await withQuotas(server, ({ streams }) => streams.listQuotas({}));
   await standardOutput().write(quotas.map((each) => (json ? jsonLine(jsonOf(each)) : `${lineOf(each)}\n`)).join(""));
   if (quotas.length === 0 && !json) notice("no prefix has a quota");
 }
@@ -50,10 +51,7 @@ export async function showUsage(
   prefix: string | undefined,
   { server, json, limit }: ClientOptions & { readonly limit: number },
 ): Promise<void> {
-  const isList = prefix === undefined || hasVariable(prefix);
-  const { usage, total = 0 } = await withCluster<{ usage: QuotaUsage[]; total?: number }>(server, ({ streams }) =>
-    isList ? streams.listQuotaUsage({ quota: prefix ?? "", limit }) : streams.getQuotaUsage({ prefix }),
-  );
+  const { usage, total } = await withQuotas(server, (client) => findUsage(client, prefix ?? "", limit));
   const rows = usage.map(({ prefix, streams, storedBytes, quota }) => ({
     prefix,
     streams: Number(streams),
@@ -62,9 +60,7 @@ export async function showUsage(
   }));
   if (json) return await standardOutput().write(rows.map((row) => jsonLine(row)).join(""));
   if (rows.length === 0)
-    return notice(
-      isList ? "no stream counts against such a quota" : "the prefix has no quota, or you may not view all its streams",
-    );
+    return notice("no stream there counts against a quota, or you may not view all streams that share it");
   const cells = rows.map(({ prefix, streams, storedBytes, quota }) => [
     prefix,
     shareOf(streams, quota.maxStreams, formatCount),
@@ -73,6 +69,36 @@ export async function showUsage(
   ]);
   await standardOutput().write(`${columns([["PREFIX", "STREAMS", "STORED", "QUOTA"], ...cells])}\n`);
   if (total > rows.length) notice(`these are the largest of ${formatCount(total)} prefixes. Raise --limit to see more`);
+}
+
+async function findUsage(
+  { streams, access }: NodeClient,
+  typed: string,
+  limit: number,
+): Promise<{ usage: QuotaUsage[]; total: number }> {
+  const prefix = withFinalSlash(typed);
+  if (hasVariable(typed)) return await streams.listQuotaUsage({ quota: typed.replace(/\}$/, "}/"), limit });
+  const { permissions, unrestricted } = await access.getCaller({});
+  const seesAll = unrestricted || permissions.some(({ operation }) => operation === "observe");
+  if (seesAll && prefix === "") return await streams.listQuotaUsage({ limit });
+  const rows = await lookUpUsage(typed, permissions, (each) => streams.getQuotaUsage({ prefix: each }));
+  let omitted = 0;
+  for (const quota of seesAll ? (await streams.listQuotas({})).quotas : []) {
+    if (!quota.prefix.startsWith(prefix)) continue;
+    const { usage, total } = await streams.listQuotaUsage({ quota: quota.prefix, limit });
+    rows.push(...usage);
+    omitted += total - usage.length;
+  }
+  const usage = distinctUsage(rows);
+  return { usage: usage.slice(0, limit), total: usage.length + omitted };
+}
+
+async function withQuotas<T>(server: ClientOptions["server"], call: (client: NodeClient) => Promise<T>): Promise<T> {
+  return await withCluster(server, call).catch((error: unknown) => {
+    if (!(error instanceof RequestError) || error.code !== Code.Unimplemented || error.detail === undefined)
+      throw error;
+    throw new CommandError("this node runs an older version without quotas. Upgrade all nodes first.");
+  });
 }
 
 /** In a request, 0 means no limit, which is the opposite of what `--bytes 0` says. */

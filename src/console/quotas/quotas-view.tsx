@@ -1,13 +1,15 @@
 /**
- * The quotas, and their usage. A caller without `observe` can look up its own prefix.
+ * The quotas, and their usage. A caller without `observe` sees its own prefixes.
  * @module
  */
+
 import { Gauge } from "lucide-preact";
 import type { VNode } from "preact";
 import { formatBytes, formatCount, formatDuration } from "../../base/units.ts";
 import type { QuotaUsage } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { lookUpUsage } from "../../wire/quota-lookup.ts";
 import { api } from "../core/api.ts";
-import { useMay } from "../core/caller.ts";
+import { caller, useMay } from "../core/caller.ts";
 import { type RequestOptions, useQuery } from "../core/query.ts";
 import { hrefWith, navigate, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
@@ -82,11 +84,12 @@ function Limits(): VNode {
 
 function Usage({ seesAll }: { readonly seesAll: boolean }): VNode {
   const prefix = useStore(route).params.get("q") ?? "";
+  const permissions = useStore(caller)?.permissions ?? [];
   const load = async (call: RequestOptions): Promise<{ usage: QuotaUsage[] }> => {
     const ofQuota = seesAll && (await api.streams.listQuotaUsage({ quota: prefix, limit: shownMax }, call));
     return ofQuota && (ofQuota.total > 0 || prefix.includes("{"))
       ? ofQuota
-      : api.streams.getQuotaUsage({ prefix }, call);
+      : { usage: await lookUpUsage(prefix, permissions, (each) => api.streams.getQuotaUsage({ prefix: each }, call)) };
   };
   const query = useQuery(load, [prefix, seesAll], { everyMs });
   const find = (q: string) => navigate(hrefWith({ q }), { replace: true });

@@ -1,6 +1,6 @@
 /**
  * The bounds that quotas put on a stream's lifetime and retention. A caller who asks for more gets an error. A value
- * that is unset, a default or inherited is lowered to the bound.
+ * that is unset, a default or inherited is lowered to the bound. Settings whose cost no quota counts keep their defaults.
  * @module
  */
 
@@ -8,20 +8,28 @@ import { invalidField, TailraceError } from "../../model/errors.ts";
 import { type Lifetime, lifetimeOf } from "../../model/lifetime.ts";
 import type { Quota } from "../../model/quota.ts";
 import { settingName } from "../../model/setting-name.ts";
-import { type StreamSettings, settingRows, streamSettings } from "../../model/stream-settings.ts";
+import { builtInSettings, type StreamSettings, settingRows, streamSettings } from "../../model/stream-settings.ts";
 
 /** A caller may compute the latest allowed time with a clock that is this far ahead. */
 const callerAheadMaxS = 5;
 /** Trims and retention free whole segments, so a quota must have room for several. */
 const segmentsPerQuota = 8;
-const lowered = new Set<keyof StreamSettings>(["retentionAgeS", "retentionBytes", "segmentMaxBytes"]);
+/** A quota counts neither replicas, nor archived bytes, nor files. */
+const fixed = ["replicationFactor", "localRetentionAgeS", "localRetentionBytes", "segmentMaxAgeS"] as const;
+const chosen = new Set<keyof StreamSettings>([...fixed, "retentionAgeS", "retentionBytes", "segmentMaxBytes"]);
 
 export class QuotaBounds {
   readonly #quotas: readonly Quota[];
   readonly #nowMicros: number | undefined;
+  readonly #defaults: StreamSettings;
 
-  /** @param quotas Those of one stream. @param nowMicros Undefined while the voters don't agree on the time. */
-  constructor(quotas: readonly Quota[], nowMicros: number | undefined) {
+  /**
+   * @param quotas Those of one stream.
+   * @param nowMicros Undefined while the voters don't agree on the time.
+   * @param defaults Those of the stream's prefix and of the node.
+   */
+  constructor(quotas: readonly Quota[], nowMicros: number | undefined, defaults = builtInSettings) {
+    this.#defaults = defaults;
     this.#quotas = quotas;
     this.#nowMicros = nowMicros;
   }
@@ -38,6 +46,7 @@ export class QuotaBounds {
     this.#check("retentionAgeS", retentionAgeS, "maxRetentionAgeS");
     this.#check("retentionBytes", retentionBytes, "maxRetentionBytes");
     this.#checkSegment(segmentMaxBytes);
+    for (const name of fixed) this.#checkFixed(name, given[name]);
   }
 
   /** A stream that is older than its quota may keep its values. @throws {TailraceError} `invalid_field` */
@@ -47,22 +56,31 @@ export class QuotaBounds {
     this.#check("retentionAgeS", changed("retentionAgeS"), "maxRetentionAgeS");
     this.#check("retentionBytes", changed("retentionBytes"), "maxRetentionBytes");
     if (after.segmentMaxBytes !== before.segmentMaxBytes) this.#checkSegment(after.segmentMaxBytes);
+    for (const name of fixed) if (after[name] !== before[name]) this.#checkFixed(name, after[name]);
   }
 
   /** The settings of a new stream. @param given Those that its creator has chosen. */
   settings(settings: StreamSettings, given: Partial<StreamSettings>): StreamSettings {
+    if (this.#quotas.length === 0) return settings;
     let { retentionAgeS, retentionBytes, segmentMaxBytes } = settings;
     for (const quota of this.#quotas) {
       retentionAgeS = lower(retentionAgeS, quota.maxRetentionAgeS);
       retentionBytes = lower(retentionBytes, quota.maxRetentionBytes);
       segmentMaxBytes = lower(segmentMaxBytes, segmentBytesFor(lower(quota.maxBytes, quota.maxRetentionBytes)));
     }
-    return { ...settings, retentionAgeS, retentionBytes, segmentMaxBytes: given.segmentMaxBytes ?? segmentMaxBytes };
+    const defaults = Object.fromEntries(fixed.map((name) => [name, given[name] ?? this.#defaults[name]]));
+    return {
+      ...settings,
+      ...defaults,
+      retentionAgeS,
+      retentionBytes,
+      segmentMaxBytes: given.segmentMaxBytes ?? segmentMaxBytes,
+    };
   }
 
   /** Whether a repeated creation matches a stream. The quota may have changed since it chose settings for it. */
   explains(found: StreamSettings, asked: StreamSettings, given: Partial<StreamSettings>): boolean {
-    const isChosen = (name: keyof StreamSettings) => this.#quotas.length > 0 && lowered.has(name) && !given[name];
+    const isChosen = (name: keyof StreamSettings) => this.#quotas.length > 0 && chosen.has(name) && !given[name];
     return settingRows.every(({ name }) => found[name] === asked[name] || isChosen(name));
   }
 
@@ -80,6 +98,14 @@ export class QuotaBounds {
       throw new TailraceError("not_ready", words, { stream: name, retryAfterMs: 200, fate: "nothing_written" });
     }
     return lifetimeOf({ ...settings, expiresAt: lower(settings.expiresAt, nowMicros + maxS * 1e6) }, nowMicros);
+  }
+
+  #checkFixed(name: (typeof fixed)[number], value: number | undefined): void {
+    const [quota] = this.#quotas;
+    if (quota === undefined || value === undefined || value === this.#defaults[name]) return;
+    const why = `the quota "${quota.prefix}*" allows only the default, which is ${this.#defaults[name] || "unset"}`;
+    const todo = "Omit the setting, or ask an administrator to change the defaults of the prefix";
+    throw invalidField(`settings.${settingName(name)}`, why, todo);
   }
 
   /** Retention keeps the active segment. Its age needs no check, because the retention age limits it. */

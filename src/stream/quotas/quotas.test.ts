@@ -4,6 +4,7 @@ import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { chooseSeed, seeded } from "../../../test/support/seeded.ts";
 import { present } from "../../base/assert.ts";
 import { batchHeaderBytes } from "../../model/batch.ts";
+import { builtInSettings } from "../../model/stream-settings.ts";
 import { quotaIn } from "../../wire/quota.ts";
 import { Ledger } from "./ledger.ts";
 import { Quotas } from "./quotas.ts";
@@ -22,7 +23,13 @@ function cluster(nodeCount: number, streamCount: number, delay = async () => {})
     });
     const catalogue = { end: streamCount, facts: { quotas: [quota] } };
     const time = { now: () => undefined };
-    const quotas = new Quotas({ clock: new ManualClock(), time, catalogue: () => catalogue, streams: () => streams });
+    const quotas = new Quotas({
+      clock: new ManualClock(),
+      time,
+      catalogue: () => catalogue,
+      streams: () => streams,
+      defaultsOf: () => builtInSettings,
+    });
     quotas.catalogueChanged();
     return { quotas, streams, catalogue };
   });

@@ -16,6 +16,7 @@ import { batchHeaderBytes } from "../../model/batch.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { Quota, QuotaUsage } from "../../model/quota.ts";
 import { quotaLimits } from "../../model/quota-limits.ts";
+import type { StreamSettings } from "../../model/stream-settings.ts";
 import { QuotaBounds } from "./bounds.ts";
 import { type Account, type Entry, Ledger, type QuotaLog, type SizePage } from "./ledger.ts";
 import { type SizeCursor, type SizePeers, SizePoll } from "./size-poll.ts";
@@ -25,6 +26,7 @@ export interface QuotasOptions {
   readonly time: { now(): { readonly latestMicros: number } | undefined };
   readonly catalogue: () => { readonly end: number; readonly facts: Pick<CatalogueView["facts"], "quotas"> };
   readonly streams: () => Iterable<{ readonly log: QuotaLog }>;
+  readonly defaultsOf: (name: string) => StreamSettings;
 }
 
 /** Must take the write's place in the log before it returns. With a rejection, it must store nothing. */
@@ -121,7 +123,8 @@ export class Quotas {
 
   boundsOf(name: string): QuotaBounds {
     const quotas = this.usageOf(name).map(({ quota }) => quota);
-    return new QuotaBounds(quotas, this.#options.time.now()?.latestMicros);
+    const defaults = quotas.length > 0 ? this.#options.defaultsOf(name) : undefined;
+    return new QuotaBounds(quotas, this.#options.time.now()?.latestMicros, defaults);
   }
 
   /**

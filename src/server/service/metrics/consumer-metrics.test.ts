@@ -3,18 +3,23 @@ import { test } from "node:test";
 import { Registry } from "prom-client";
 import { type ConsumerSources, registerConsumerMetrics } from "./consumer-metrics.ts";
 
-test("a group's lag counts its open, skipped and unread records", async () => {
+test("a group's lag counts its open, skipped and unread records, and users share a series", async () => {
   const log = { replica: { leadership: { kind: "here" } }, isLoaded: true, logStart: 0, highWatermark: 1_000 };
   const progress = { nextOffset: 900, open: [{}], backlogs: [{ count: 20 }], delayed: 0 };
   const group = { streamId: 1, stream: "orders", name: "mail", ...progress };
+  const ofUsers = [0, 500].map((nextOffset) => ({ ...group, stream: `u/${nextOffset}/s`, nextOffset }));
+  const catalogue = { facts: { quotas: [{ prefix: "u/{sub}/" }] } };
   const sources = {
     cursors: { list: async () => ({ items: [] }) },
-    groups: { list: async () => ({ items: [group] }) },
-    local: { list: () => ({ streams: [{ log }] }), byId: () => ({ log }) },
+    groups: { list: async () => ({ items: [group, ...ofUsers] }) },
+    local: { catalogue, list: () => ({ streams: [{ log }] }), byId: () => ({ log }) },
     clock: { after: () => ({ cancel() {} }) },
   };
   const registry = new Registry();
   registerConsumerMetrics(registry, sources as unknown as ConsumerSources);
 
   assert.match(await registry.metrics(), /^tailrace_consumer_group_lag_records{stream="orders",group="mail"} 121$/m);
+  assert.deepEqual((await registry.metrics()).match(/(?<=lag_records){stream="u.*/g), [
+    '{stream="u/*",group="*"} 1021',
+  ]);
 });

@@ -16,6 +16,7 @@ import type { ConsumerGroups } from "../../../consumer/groups.ts";
 import type { Clock } from "../../../host/clock.ts";
 import { scrapedMetrics } from "../../../metrics/scraped-metrics.ts";
 import { TailraceError } from "../../../model/errors.ts";
+import { streamLabels } from "../../../model/stream-labels.ts";
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { isLeadershipError } from "../../../replica/replica-errors.ts";
 import { describe } from "../../../routing/describe.ts";
@@ -38,7 +39,7 @@ const scrapeWaitMaxMs = 1_000;
 export interface ConsumerSources {
   readonly cursors: Pick<Cursors, "list">;
   readonly groups: Pick<ConsumerGroups, "list">;
-  readonly local: Pick<LocalStreams, "byId" | "list">;
+  readonly local: Pick<LocalStreams, "byId" | "list" | "catalogue">;
   /** Unlike `local`, this can also query streams whose logs are on other nodes. */
   readonly served: Pick<Streams<ServedStream>, "get">;
   readonly clock: Pick<Clock, "after">;
@@ -124,7 +125,7 @@ class ConsumerLags {
         this.#refreshing = undefined;
       });
     await waitAtMost(this.#sources.clock, this.#refreshing, scrapeWaitMaxMs);
-    const delaying = this.#groups.toSorted((a, b) => b.delayed - a.delayed).slice(0, consumerSeriesMax);
+    const delaying = this.#labelled(this.#groups.toSorted((a, b) => b.delayed - a.delayed));
     return { cursors: this.#largestLags(this.#cursors), groups: this.#largestLags(this.#groups), delaying };
   }
 
@@ -173,7 +174,21 @@ class ConsumerLags {
       const unread = Math.max(ends.highWatermark - Math.max(consumer.offset, ends.logStart), 0);
       return [{ ...consumer, lag: consumer.open + unread }];
     });
-    return lags.sort((a, b) => b.lag - a.lag).slice(0, consumerSeriesMax);
+    return this.#labelled(lags.sort((a, b) => b.lag - a.lag));
+  }
+
+  /** Users also choose the names of their consumers, so the worst one stands for all that share a stream label. */
+  #labelled<T extends Consumer>(worstFirst: readonly T[]): T[] {
+    const labelOf = streamLabels(this.#sources.local.catalogue.facts);
+    const series = new Map<string, T>();
+    for (const consumer of worstFirst) {
+      if (series.size === consumerSeriesMax) break;
+      const stream = labelOf(consumer.stream);
+      const name = stream === consumer.stream ? consumer.name : "*";
+      const key = `${stream} ${name}`;
+      if (!series.has(key)) series.set(key, { ...consumer, stream, name });
+    }
+    return [...series.values()];
   }
 
   /** Undefined if the stream was deleted, or no node has reported its offsets yet. */

@@ -119,11 +119,11 @@ export class PageClient {
       // An error of the listener must not fail the call that has caused the change.
       if (isChange) Promise.resolve(connection).then(options.onConnection).catch(console.error);
     };
-    const reporting = observed(routed, report);
+    const reporting = observed(routed, report, tokens);
     this.#servicesFor = (request) =>
       createClient((!options.transport && tokens?.wrap(reporting, request)) || reporting);
     this.services = this.#servicesFor();
-    this.#tails = isPage() ? new SharedTails(this.services, tokens, protocols.includes("http:")) : undefined;
+    this.#tails = isPage() ? new SharedTails(this.#servicesFor, tokens) : undefined;
   }
 
   /** Whether calls get through, judging by the latest one. */

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exportJWK, generateKeyPair, jwtVerify } from "jose";
+import { exportJWK, exportPKCS8, generateKeyPair, jwtVerify } from "jose";
+import { encodeName } from "../model/name-segment.ts";
 import { signToken } from "./sign-token.ts";
 
 const { publicKey, privateKey } = await generateKeyPair("ES256", { extractable: true });
@@ -26,15 +27,30 @@ test("a token has the given claims, and only a verifier that knows scopes accept
 test("the key is accepted as files and environment variables hold it", async () => {
   const line = JSON.stringify(key);
   const edited = `\uFEFF${JSON.stringify(key, undefined, 2).replaceAll("\n", "\r\n")}\r\n`;
-  for (const form of [line, edited, `'${line}'\r`, `"${line}"`, JSON.stringify(edited), Buffer.from(edited)]) {
+  for (const form of [
+    line,
+    btoa(line),
+    edited,
+    `'${line}'\r`,
+    `"${line}"`,
+    JSON.stringify(edited),
+    Buffer.from(edited),
+  ]) {
     await jwtVerify(await signToken({ key: form, subject: "a" }), publicKey);
   }
+});
+
+test("encodeName asks for a string, as the subject does", () => {
+  assert.throws(() => Reflect.apply(encodeName, undefined, [42]), /type number. Pass the id as a string/);
 });
 
 test("invalid options are rejected by name, without the key in the message", async () => {
   const cases: [object, RegExp][] = [
     [{ key: undefined }, /key: it is missing/],
-    [{ key: "keys/backend.key" }, /contents of the private key's file/],
+    [{ key: "keys/backend.key" }, /path of a file.*contents of the private key's file/],
+    [{ key: Buffer.from("\n") }, /missing or empty/],
+    [{ key: await exportPKCS8(privateKey) }, /PEM/],
+    [{ key: btoa("x".repeat(64)) }, /base64/],
     [{ key: JSON.stringify(key).slice(0, -1) }, /not a key in JSON/],
     [{ key: { ...key, d: undefined } }, /a public key/],
     [{ key: { keys: [] } }, /set of public keys/],

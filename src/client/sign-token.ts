@@ -76,11 +76,10 @@ async function sign(options: SignTokenOptions): Promise<string> {
 async function importKey(given: SignTokenOptions["key"]) {
   const invalid = (why: string) =>
     invalidField("key", why, 'Pass the contents of the private key\'s file from "tailrace keys create"');
-  if (!given) throw invalid("it is missing or empty");
   const text = given instanceof Uint8Array || given instanceof ArrayBuffer ? new TextDecoder().decode(given) : given;
   const { kty, crv, x, y, d, keys, kid, iss = "backend" } = Object(typeof text === "string" ? parseKey(text) : text);
   if (keys !== undefined) throw invalid("it is a set of public keys");
-  if (kty === undefined) throw invalid("it is not a key in JSON (JWK)");
+  if (kty === undefined) throw invalid(whyNoKey(String(text ?? "").trim()));
   if (d === undefined && kty !== "oct") throw invalid("it is a public key");
   try {
     return { key: await crypto.subtle.importKey("jwk", { kty, crv, x, y, d }, es256, false, ["sign"]), kid, iss };
@@ -89,10 +88,20 @@ async function importKey(given: SignTokenOptions["key"]) {
   }
 }
 
+function whyNoKey(text: string): string {
+  if (/^["']*$/.test(text)) return "it is missing or empty";
+  if (text.includes("-----BEGIN")) return "it is in PEM format, not JSON (JWK)";
+  if (/^\w[\w+/\s-]{42,}=*$/.test(text)) return "it looks like base64, not JSON (JWK)";
+  if (/^[^{]*[./\\][^{]*$/.test(text)) return "it looks like the path of a file";
+  return "it is not a key in JSON (JWK)";
+}
+
 /** Environment files and secret stores may leave quotes around the JSON, and escape those within it. */
 function parseKey(text: string): unknown {
   const unquoted = text.trim().replace(/^(["'`])(.*)\1$/s, "$2");
   try {
+    // In base64, a JSON object starts with one of these.
+    if (/^e[wy]/.test(unquoted)) return JSON.parse(atob(unquoted));
     return JSON.parse(/^[^"]*\\"/.test(unquoted) ? JSON.parse(`"${unquoted}"`).trim() : unquoted);
   } catch {
     // The parser's message would quote the key.

@@ -11,6 +11,8 @@
  * @example `users/${encodeName("auth0|123")}/chat` // "users/auth0_7C123/chat"
  */
 export function encodeName(name: string): string {
+  if (typeof name !== "string")
+    throw new TypeError(`Cannot encode a name of type ${typeof name}. Pass the id as a string`);
   return name.replace(/[^a-zA-Z0-9-]/gu, escaped) || "_";
 }
 

@@ -73,6 +73,7 @@ test("a denial stands after one more token, and leaves other streams alone", { t
   asked.length = 0;
   await assert.rejects(append("bob/a"), { reason: "DENIED" });
   await assert.rejects(append("ana/refused"), /the token function failed: not yours/);
+  assert.equal(tailrace.connection.state, "online");
   await assert.rejects(tailrace.stream("users/bob/b").read({ follow: true }).next(), { reason: "DENIED" });
   await append("ana/a");
   assert.deepEqual(asked, ["users/bob/a", "users/ana/refused", "users/bob/b"]);
@@ -120,6 +121,84 @@ test("a page follows more answers than it has connections, through renewals", { 
   } finally {
     await pages.close();
   }
+});
+
+test("chats share one tail, and a removed member loses only that chat", { timeout, ...ifChromium }, async () => {
+  await using app = asApp();
+  const names = Array.from({ length: 8 }, (_, at) => `users/chats/${at}`);
+  for (const name of names) await app.stream(name, { codec: text }).append("a");
+  const pages = await startPages();
+  try {
+    const page = await pages.open();
+    let tailed = 0;
+    page.on("request", (request) => {
+      if (request.url().endsWith("/Tail")) tailed = names.filter((name) => request.postData()?.includes(name)).length;
+    });
+    let removed: string | undefined;
+    let failures = 0;
+    await page.exposeFunction("token", ({ stream = "", streams = [] }: library.TokenRequest = {}) => {
+      if (stream === removed && failures++ < 2) throw new Error("not a member");
+      const scope = streams
+        .filter((name) => name !== removed)
+        .map((name) => ({ allow: ["view"] as const, streams: [name] }));
+      return signToken({ key: file("keys/backend.key"), subject: "chats", scope, lifetimeMs: 3_000 });
+    });
+    const ends: string[] = [];
+    await page.exposeFunction("ended", (how: string) => ends.push(how));
+    await page.evaluate(
+      ({ urls, names }) => {
+        const { connect }: typeof library = Reflect.get(globalThis, "tailrace");
+        const tailrace = connect(urls, { token: Reflect.get(globalThis, "token") });
+        const follow = async (name: string) => {
+          for await (const _ of tailrace.stream(name).read({ follow: true }));
+          return "closed";
+        };
+        // A node keeps a tail for a while after its token has expired. A passing reader makes the client replace it.
+        const visit = () =>
+          tailrace
+            .stream(names[1] ?? "")
+            .read({ from: "latest", follow: true, signal: AbortSignal.timeout(500) })
+            .next();
+        setInterval(visit, 1_000);
+        for (const name of names)
+          void follow(name)
+            .catch(({ reason }) => reason)
+            .then(Reflect.get(globalThis, "ended"));
+      },
+      { urls: dev.urls, names },
+    );
+    await until(() => tailed === names.length);
+    removed = names[0];
+    await until(() => ends.length > 0);
+    for (const name of names) await app.stream(name).close();
+    await until(() => ends.length === names.length);
+    assert.deepEqual(
+      ends,
+      names.map((name) => (name === removed ? "DENIED" : "closed")),
+    );
+  } finally {
+    await pages.close();
+  }
+});
+
+test("a reader renews its token while its tail is still open", { timeout }, async (t) => {
+  await using app = asApp();
+  const { asked, token } = narrowTokens("early");
+  await using tailrace = connect(dev.urls, { token });
+  const name = "users/early/a";
+  const reader = tailrace.stream(name).read({ follow: true });
+  const pass = async () => {
+    await app.stream(name, { codec: text }).append("x");
+    await reader.next();
+  };
+  await pass();
+  await pass();
+  await tailrace.stream("users/early/b", { codec: text }).append("x");
+  await app.stream(name, { codec: text }).append("x");
+  const { now } = Date;
+  t.mock.method(Date, "now", () => now() + 871_000);
+  await reader.next();
+  assert.equal(asked.filter((each) => each === name).length, 2);
 });
 
 test("a token function with a parameter of its own gets no argument", { timeout }, async () => {

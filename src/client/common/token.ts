@@ -19,6 +19,8 @@ export type TokenSource =
 /** The stream or prefix that needs a token of its own. */
 export interface TokenRequest {
   readonly stream?: string;
+  /** `stream`, and others that the page follows: at most 50. With a token for all of them, they share a connection. */
+  readonly streams?: readonly string[];
   /** The prefix to list or follow. */
   readonly prefix?: string;
 }
@@ -58,6 +60,24 @@ export class Token {
 
   get hasScope(): boolean {
     return "tailrace_scope" in claimsOf(this.#text ?? "");
+  }
+
+  /** The streams that the scope names for reading. Empty unless the token is valid. */
+  get readable(): Set<unknown> {
+    const entries = [claimsOf(this.#valid)["tailrace_scope"]].flat().map(Object);
+    return new Set(entries.flatMap(({ allow, streams }) => (/view|read/.test(allow) ? streams : [])));
+  }
+
+  get #valid(): string {
+    const text = this.#text ?? "";
+    return text !== this.#rejected && expiryMs(text) > Date.now() ? text : "";
+  }
+
+  /** Renews a valid token in the background, by default only if it expires soon. */
+  refresh(isDue: boolean = Date.now() >= this.#renewAtMs): void {
+    if (!isDue || !this.#valid) return;
+    this.#renewAtMs = 0;
+    this.forCall().catch(() => {});
   }
 
   /** The token for a new call. Concurrent calls share one call of the token function. */

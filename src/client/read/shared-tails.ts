@@ -3,7 +3,7 @@
  * - When a reader joins or leaves, the call is replaced by one that continues after the frames received so far.
  * - A failure that concerns one stream ends only its reader.
  * - A slow reader doesn't hold up the others: it leaves the call until it has processed its frames.
- * - Streams with different tokens need separate calls. If there are too many, the calls take turns.
+ * - Streams need separate calls unless one token covers them. If there are too many, the calls take turns.
  * @module
  */
 import { Waker } from "../../base/waker.ts";
@@ -36,13 +36,18 @@ const frameOverheadBytes = 256;
 const callMinMs = 100;
 /** The same, counted from the start of a call that has delivered no frame. */
 const firstFrameMaxMs = 3_000;
-/** Limits on the tokens with open calls. Without TLS, browsers use HTTP/1.1, and other requests need connections too. */
-const tokensMax = { http1: 4, http2: 64 };
+/**
+ * Limit on the tokens with open calls. Appends and other tabs need some of the six connections. HTTPS doesn't lift that
+ * limit: a proxy may lack HTTP/2, and WebKitGTK applies it to HTTP/2 too.
+ */
+const tokensMax = 2;
+
+/** Returns a client whose calls use the token of this stream. */
+type ClientFor = (request: { stream: string }) => TailraceClient;
 
 export class SharedTails {
-  readonly #client: TailraceClient;
+  readonly #clientFor: ClientFor;
   readonly #tokens: Tokens | undefined;
-  readonly #tokensMax: number;
   readonly #readers = new Set<Reader>();
   readonly #packer = new TailPacker();
   #calls = new AbortController();
@@ -50,10 +55,9 @@ export class SharedTails {
   #replaceable: Promise<unknown> = Promise.resolve();
   #isOutdated = false;
 
-  constructor(client: TailraceClient, tokens?: Tokens, isHttp1 = false) {
+  constructor(clientFor: ClientFor, tokens?: Tokens) {
+    this.#clientFor = clientFor;
     this.#tokens = tokens;
-    this.#tokensMax = isHttp1 ? tokensMax.http1 : tokensMax.http2;
-    this.#client = client;
   }
 
   /** Yields the frames of one stream, as its own call would. */
@@ -90,13 +94,13 @@ export class SharedTails {
       this.#calls = new AbortController();
       const { signal } = this.#calls;
       const groups = this.#byToken();
-      const served = groups.slice(0, this.#tokensMax);
-      for (const reader of served.flat()) reader.openedAtMs = Date.now();
-      const calls = served.flatMap((readers) => this.#plan(readers));
+      const served = groups.slice(0, tokensMax);
+      for (const reader of served.flatMap(([, readers]) => readers)) reader.openedAtMs = Date.now();
+      const calls = served.flatMap(([owner, readers]) => this.#plan(readers).map((streams) => ({ owner, streams })));
       this.#replaceable = Promise.all(
-        calls.map(async (streams) => {
+        calls.map(async ({ owner, streams }) => {
           const begun = new AbortController();
-          void this.#receive(streams, signal, begun);
+          void this.#receive(owner, streams, signal, begun);
           await pause(firstFrameMaxMs, begun.signal);
           await pause(callMinMs);
         }),
@@ -105,16 +109,23 @@ export class SharedTails {
     });
   }
 
-  /** The readers of each token. Those that have waited longest for a call come first. */
-  #byToken(): Reader[][] {
-    const groups = new Map<unknown, Reader[]>();
-    for (const reader of [...this.#readers].sort((a, b) => a.openedAtMs - b.openedAtMs)) {
-      const token = this.#tokens?.for(reader.position);
-      const group = groups.get(token) ?? [];
+  /** The readers, by the stream whose token they use. Those that have waited longest for a call come first. */
+  #byToken(): [owner: string, readers: Reader[]][] {
+    const readers = [...this.#readers].sort((a, b) => a.openedAtMs - b.openedAtMs);
+    const owners = new Map(readers.map(({ position }) => [this.#tokens?.for(position), position.stream]));
+    const widestFirst = [...owners]
+      .map(([token, owner]) => ({ token, owner, readable: token?.readable ?? new Set() }))
+      .sort((a, b) => b.readable.size - a.readable.size);
+    const groups = new Map<string, Reader[]>();
+    for (const reader of readers) {
+      const { stream } = reader.position;
+      const own = this.#tokens?.for({ stream });
+      const owner = widestFirst.find(({ token, readable }) => token === own || readable.has(stream))?.owner ?? stream;
+      const group = groups.get(owner) ?? [];
       group.push(reader);
-      groups.set(token, group);
+      groups.set(owner, group);
     }
-    return [...groups.values()];
+    return [...groups];
   }
 
   /** For each call, for each of its streams, the readers. The first reader of a stream is the furthest behind. */
@@ -130,13 +141,18 @@ export class SharedTails {
   }
 
   /** Never rejects. */
-  async #receive(streams: readonly Reader[][], signal: AbortSignal, begun: AbortController): Promise<void> {
+  async #receive(
+    owner: string,
+    streams: readonly Reader[][],
+    signal: AbortSignal,
+    begun: AbortController,
+  ): Promise<void> {
     const firsts = streams.map(([first]) => first as Reader);
     let ended = streams.flat();
     let error: unknown;
     try {
       const positions = firsts.map(({ position }) => position);
-      for await (const response of openTail(this.#client, positions, signal)) {
+      for await (const response of openTail(this.#clientFor({ stream: owner }), positions, signal)) {
         if (signal.aborted) return;
         if (!begun.signal.aborted) begun.abort();
         for (const reader of streams[response.stream] ?? []) this.#deliver(reader, response);
@@ -157,6 +173,7 @@ export class SharedTails {
   #deliver(reader: Reader, response: TailResponse): void {
     if (!this.#readers.has(reader)) return;
     const { position } = reader;
+    this.#tokens?.for(position).refresh();
     let { frame } = response;
     if (frame.case === "batch") {
       const batch = frame.value;

@@ -95,6 +95,7 @@ export async function* readRecords<Out>(
   const cursor = options.cursor === undefined ? undefined : new Cursor(client, name, options.cursor);
   const committer =
     cursor && new Committer((offset, conditions) => cursor.commit(offset, conditions), { committing, signal });
+  const removeReader = options.follow && context.tails ? context.tokens?.addReader(context.name) : undefined;
   try {
     // A position names a stream that has existed, so waiting would hide its deletion.
     if (options.ifMissing === "wait" && origin.streamId === undefined && (await waitForStream(context, signal))) {
@@ -126,6 +127,7 @@ export async function* readRecords<Out>(
     if (!signal.aborted) throw error;
   } finally {
     stop();
+    removeReader?.();
     await committer?.end();
   }
 }

@@ -2,9 +2,10 @@
  * Derives the state of a client's connection from the outcomes of its calls.
  * @module
  */
-import type { Transport } from "@connectrpc/connect";
+import type { ContextValues, Transport } from "@connectrpc/connect";
 import { once } from "../common/client.ts";
-import { type RequestError, StaleError, stalenessOf, toRequestError } from "../common/errors.ts";
+import { isTokenFailure, type RequestError, StaleError, stalenessOf, toRequestError } from "../common/errors.ts";
+import type { Tokens } from "./tokens.ts";
 
 /**
  * Whether the client's calls get through.
@@ -30,15 +31,22 @@ interface Request {
 }
 
 /** Returns a transport that reports the outcome of each call, and each message of a streaming call. */
-export function observed(transport: Transport, report: (connection: Connection) => void): Transport {
+export function observed(transport: Transport, report: (connection: Connection) => void, tokens?: Tokens): Transport {
   /** By stream. Requests without one share an entry. */
   const servedAtMs = new Map<unknown, number>();
   const unserved = (stream: unknown, error: RequestError) => {
     servedAtMs.delete(stream);
     if (Date.now() > Math.max(...servedAtMs.values()) + servedMs) report({ state: "offline", error });
   };
-  const failed = (request: Request, cause: unknown, signal: AbortSignal | undefined): never => {
+  const failed = (
+    request: Request,
+    cause: unknown,
+    signal: AbortSignal | undefined,
+    context?: ContextValues,
+  ): never => {
     const error = toRequestError(cause, signal);
+    // The backend may have refused just this stream.
+    if (isTokenFailure(error) && tokens?.isOwn(context)) throw cause;
     if (error.detail && !error.isPassing) report(online);
     else if (error.kind !== "aborted") {
       const stream = error.detail?.stream;
@@ -72,7 +80,9 @@ export function observed(transport: Transport, report: (connection: Connection) 
   return {
     async unary(method, signal, ...call) {
       const request: object = call[2];
-      const response = await transport.unary(method, signal, ...call).catch((error) => failed(request, error, signal));
+      const response = await transport
+        .unary(method, signal, ...call)
+        .catch((error) => failed(request, error, signal, call[3]));
       answered(request, response.message);
       return response;
     },
@@ -81,7 +91,9 @@ export function observed(transport: Transport, report: (connection: Connection) 
       if (method.name === "Tail") {
         for await (const only of call[2]) [request, call[2]] = [only, once(only)];
       }
-      const response = await transport.stream(method, signal, ...call).catch((error) => failed(request, error, signal));
+      const response = await transport
+        .stream(method, signal, ...call)
+        .catch((error) => failed(request, error, signal, call[3]));
       return { ...response, message: reported(request, response.message, signal) };
     },
   };

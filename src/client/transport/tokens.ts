@@ -13,6 +13,8 @@ import { Token, type TokenRequest, type TokenSource } from "../common/token.ts";
 
 /** Limit on the streams and prefixes with a token of their own. An evicted token costs one more denial. */
 const tokensMax = 2_000;
+/** Limit on `TokenRequest.streams`: half of `scope_patterns_max`, so that a backend can add patterns. */
+const requestStreamsMax = 50;
 
 /** The token of one call. */
 export interface CallToken {
@@ -33,6 +35,7 @@ export class Tokens {
   readonly #shared: Token;
   readonly #own = new RecentValues<Token | undefined>(tokensMax);
   readonly #calls = new WeakMap<ContextValues, CallToken>();
+  readonly #readers = new Set<{ readonly stream: string }>();
   /** The token of the latest call. Discovery borrows it, so that it needs none of its own. */
   #latest: Token | undefined;
 
@@ -47,6 +50,22 @@ export class Tokens {
     if (own !== undefined) return own;
     // A listing is never denied: it would silently leave out the streams that the shared token doesn't cover.
     return request.prefix !== undefined && this.#shared.hasScope ? this.#add(request) : this.#shared;
+  }
+
+  /** Includes a stream in requests for tokens, until the returned function is called. */
+  addReader(stream: string): () => void {
+    const reader = { stream };
+    this.#readers.add(reader);
+    // A token from before may lack the streams that were opened since.
+    const own = this.#own.get(stream);
+    const readable = own?.readable;
+    own?.refresh(this.#streamsWith(stream).some((other) => other !== stream && !readable?.has(other)));
+    return () => this.#readers.delete(reader);
+  }
+
+  /** Whether a call uses the token of one stream or prefix. */
+  isOwn(context: ContextValues | undefined): boolean {
+    return this.of(context).token !== this.#shared;
   }
 
   /** For the transport to a node: the token that `wrap` has chosen for a call. */
@@ -77,18 +96,21 @@ export class Tokens {
         const first = requests.next();
         const { value = {} } = await first;
         const hasOneRequest = method.methodKind === "server_streaming";
-        const { response, again } = this.#call(fixed ?? requestOf(method, value), (context) => {
+        const request = fixed ?? requestOf(method, value);
+        const { response, again } = this.#call(request, (context) => {
           const messages = hasOneRequest ? once(value) : resumed(first, requests);
           return transport.stream(method, signal, timeoutMs, header, messages, context);
         });
         // After a denial, pipelined appends and the readers of a shared tail continue with calls of their own.
-        if (!hasOneRequest || (!fixed && value.streams?.length > 1)) return await response;
+        if (!hasOneRequest || (fixed?.prefix === undefined && value.streams?.length > 1)) return await response;
         const opened = await response.catch(again);
+        const token = this.for(request);
         async function* messages() {
           let hasBegun = false;
           try {
             for await (const message of opened.message) {
               hasBegun = true;
+              token.refresh();
               yield message;
             }
           } catch (error) {
@@ -150,9 +172,18 @@ export class Tokens {
     return { response: sendWith(first), again };
   }
 
+  /** Divides the followed streams into groups, and returns the group of this one. */
+  #streamsWith(stream: string): string[] {
+    const all = [...new Set([...this.#readers].map((reader) => reader.stream)).add(stream)];
+    const start = Math.floor(all.indexOf(stream) / requestStreamsMax) * requestStreamsMax;
+    return all.slice(start, start + requestStreamsMax);
+  }
+
   #add(request: TokenRequest): Token {
     const source = this.#source;
-    const token = new Token(typeof source === "function" && keyOf(request) ? () => source(request) : source);
+    const { stream } = request;
+    const current = () => (stream ? { stream, streams: this.#streamsWith(stream) } : request);
+    const token = new Token(typeof source === "function" && keyOf(request) ? () => source(current()) : source);
     this.#own.set(keyOf(request), token);
     return token;
   }

@@ -162,8 +162,12 @@ export class SharedTails {
     }
     begun.abort();
     if (signal.aborted) return;
-    const detail = error === undefined ? undefined : toRequestError(error).detail;
-    const culprit = firsts.find(({ position }) => position.stream === detail?.stream);
+    const { detail, reason } = error === undefined ? {} : toRequestError(error);
+    // A replaced stream and its successor may be in the same call.
+    const successor = reason === "STREAM_REPLACED" && detail?.streamId;
+    const culprit = firsts.find(
+      ({ position }) => position.stream === detail?.stream && position.streamId !== successor,
+    );
     if (this.#packer.adoptLimit(streams, detail)) ended = [];
     else if (culprit) ended = [culprit];
     for (const reader of ended) this.#end(reader, error);

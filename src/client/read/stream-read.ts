@@ -40,6 +40,10 @@ export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
   readonly ifDeleted?: "earliest" | "latest" | undefined;
   /** With "wait", wait until a node is reachable and the stream exists. By default a missing stream is an error. */
   readonly ifMissing?: "wait" | undefined;
+  /** Like `ifMissing: "wait"`, but fail with STREAM_NOT_FOUND after about this time. An outage doesn't count. */
+  readonly waitForStreamMs?: number | undefined;
+  /** Read only the stream with this id. If it is gone, fail at once with STREAM_NOT_FOUND or STREAM_REPLACED. */
+  readonly streamId?: bigint | undefined;
   /** Keep waiting for new records, until the stream is closed. Otherwise reading ends at the last record that existed when it began. */
   readonly follow?: boolean | undefined;
   /** Called when the loop has processed the records that existed when it began, and again after each reconnection. */
@@ -84,11 +88,13 @@ export async function* readRecords<Out>(
 ): AsyncGenerator<ReadRecord<Out>, void> {
   const { client, name, codec, closed, committing } = context;
   checkOpen(closed, `read "${name}"`);
-  const { from = "earliest", to = Number.MAX_SAFE_INTEGER } = options;
+  const { from = "earliest", to = Number.MAX_SAFE_INTEGER, waitForStreamMs } = options;
   let { limit: left = Number.MAX_SAFE_INTEGER } = options;
   checkWhole(to, "to");
   checkWhole(left, "limit");
+  checkWhole(waitForStreamMs ?? 0, "waitForStreamMs");
   let origin = startOf(from);
+  if (typeof (options.streamId ?? 0n) !== "bigint") throw new TypeError("streamId must be a bigint");
   if (left === 0) return;
   const { signal, stop } = closed.listen(options.signal);
   const records = new RecordReader(name, codec, options);
@@ -97,8 +103,11 @@ export async function* readRecords<Out>(
     cursor && new Committer((offset, conditions) => cursor.commit(offset, conditions), { committing, signal });
   const removeReader = options.follow && context.tails ? context.tokens?.addReader(context.name) : undefined;
   try {
-    // A position names a stream that has existed, so waiting would hide its deletion.
-    if (options.ifMissing === "wait" && origin.streamId === undefined && (await waitForStream(context, signal))) {
+    // An id, an offset or an append shows that the stream has existed, so waiting would hide its deletion.
+    const hasId = (options.streamId ?? origin.streamId) !== undefined;
+    const waitMaxMs = options.after || (typeof from === "number" && from > 0) ? 0 : waitForStreamMs;
+    const waits = !hasId && (options.ifMissing === "wait" || waitForStreamMs !== undefined);
+    if (waits && (await waitForStream(context, signal, waitMaxMs))) {
       // All records of the new stream were appended after reading began.
       if (origin.start.case === "latest" || origin.start.case === "beforeEnd") origin = startOf("earliest");
     }
@@ -132,8 +141,16 @@ export async function* readRecords<Out>(
   }
 }
 
-/** Resolves when the stream exists, with whether it was missing. @throws {RequestError} */
-export async function waitForStream({ client, name }: ReadContext<unknown>, signal: AbortSignal): Promise<boolean> {
+/**
+ * Resolves when the stream exists, with whether it was missing.
+ * @param leftMs Counts only the pauses after a node has reported the stream missing: an outage delays its writer too.
+ * @throws {RequestError}
+ */
+export async function waitForStream(
+  { client, name }: ReadContext<unknown>,
+  signal: AbortSignal,
+  leftMs = Number.POSITIVE_INFINITY,
+): Promise<boolean> {
   let wasMissing = false;
   for (let tries = 0; ; tries++) {
     try {
@@ -142,10 +159,11 @@ export async function waitForStream({ client, name }: ReadContext<unknown>, sign
     } catch (error) {
       const failure = toRequestError(error, signal);
       const isMissing = failure.reason === "STREAM_NOT_FOUND";
-      const canWait = isMissing || failure.isPassing || failure.isThrottled;
+      const canWait = isMissing ? leftMs > 0 : failure.isPassing || failure.isThrottled;
       if (!canWait || (tries === 0 && isTokenFailure(failure))) throw failure;
       wasMissing ||= isMissing;
-      const delayMs = Math.min(backoffMs(tries), isMissing ? missingCheckMaxMs : Number.POSITIVE_INFINITY);
+      const delayMs = isMissing ? Math.min(backoffMs(tries), missingCheckMaxMs, leftMs) : backoffMs(tries);
+      if (isMissing) leftMs -= delayMs;
       await pause(Math.max(delayMs, failure.retryAfterMs), signal);
     }
   }
@@ -167,7 +185,7 @@ async function* partsOf(
     isStale = why !== undefined;
   };
   const events = { onCaughtUp, onStaleness, onDisconnected: onStaleness };
-  let origin = first;
+  let origin: ReadStart = { ...first, streamId: options.streamId ?? first.streamId };
   async function* read(signal: AbortSignal, follow: boolean) {
     for (;;) {
       const freshness = { linearizable, atLeastOffset: after?.nextOffset };

@@ -15,6 +15,10 @@ const packages = {
   busybox: "busybox", // the commands of Alpine Linux
   chromium: "chromium", // opens web pages that use the client
   "chromium-headless-shell": "chromium-headless-shell", // the same, faster
+  "firefox-esr": "firefox-esr", // a second browser
+  WebKitWebDriver: "webkit2gtk-driver", // a third, with Safari's engine
+  "xvfb-run": "xvfb", // a display for WebKit
+  xauth: "xauth", // xvfb-run needs it
   "mkfs.ext4": "e2fsprogs", // makes small volumes
   "update-ca-certificates": "ca-certificates", // the root certificates of the container image
   zsh: "zsh", // runs its completion script

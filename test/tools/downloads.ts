@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { Download } from "./download.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-const { dependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
+const { dependencies, devDependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
 const npmFlags = "--prefix . --ignore-scripts --no-audit --no-fund";
 
 /** The client's types must also work with this version. */
@@ -37,6 +37,16 @@ export const downloads = {
     needs: ["npm"],
     files: { "package.json": JSON.stringify({ dependencies: { ...dependencies, typescript: olderTypeScript } }) },
     script: `npm install ${npmFlags} --cache cache && rm -r node_modules`,
+  }),
+  next: new Download("next", {
+    what: "Next.js",
+    needs: ["npm"],
+    files: {
+      "package.json": JSON.stringify({
+        dependencies: { next: "16.5.3", react: devDependencies.react, "react-dom": devDependencies["react-dom"] },
+      }),
+    },
+    script: `npm install ${npmFlags}`,
   }),
   goExample: new Download("go-example", {
     what: "the Go modules of examples/go",

@@ -3,6 +3,8 @@
  * streaming.
  * @module
  */
+
+export type { CloseReason } from "../model/close-reason.ts";
 export { encodeName } from "../model/name-segment.ts";
 export {
   type AppendOptions,

@@ -2,6 +2,9 @@
  * The settings and state of a stream, as applications see them.
  * @module
  */
+
+import type { CloseReason } from "../model/close-reason.ts";
+import { toCloseReason } from "../wire/close-reason.ts";
 import type { Stream } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import type { NewStreamSettings } from "./append/append.ts";
 import { checkWhole, timestampOf } from "./common/arguments.ts";
@@ -53,6 +56,8 @@ export interface StreamDescription {
    */
   readonly archive?: { readonly bytes: number; readonly totalBytes: number };
   readonly closed: boolean;
+  /** Absent while the stream is open. */
+  readonly closeReason?: CloseReason;
   /** The stream doesn't expire before this time. Undefined if it has no lifetime. */
   readonly keptUntil: Date | undefined;
   /** Settings that are off, or that follow the node's, are absent. */
@@ -99,6 +104,7 @@ export function descriptionOf({ id, settings, closed, keptUntil, archive, ...str
     storedBytes: Number(stream.storedBytes),
     ...(archive && { archive: { bytes: Number(archive.bytes), totalBytes: Number(archive.totalBytes) } }),
     closed,
+    ...(closed && { closeReason: toCloseReason(stream.closeReason) }),
     keptUntil: keptUntil && dateOf(keptUntil),
     settings: options,
   };

@@ -3,6 +3,7 @@
  * @module
  */
 
+import type { GivenCloseReason } from "../model/close-reason.ts";
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import type { NewStreamSettings } from "./append/append.ts";
@@ -29,6 +30,8 @@ export interface AppendConditions {
   readonly writerSequence?: string | undefined;
   /** Close the stream atomically with these records. */
   readonly close?: boolean | undefined;
+  /** With `close`: why the stream is closed. Default: "done". */
+  readonly closeReason?: GivenCloseReason | undefined;
   /**
    * Stops waiting and rejects the call. Records that were already sent may still be stored: check the error's
    * `nothingWritten`.
@@ -76,7 +79,7 @@ export class PageStream<In, Out = In> {
   /** Appends records atomically: all of them or none. */
   async appendAll(
     records: readonly NewRecord<In>[],
-    { expectedOffset, writerSequence, close, signal }: AppendConditions = {},
+    { expectedOffset, writerSequence, close, closeReason, signal }: AppendConditions = {},
   ): Promise<Appended> {
     const { appending, codec } = this.#context;
     const settings = this.#settings;
@@ -90,6 +93,7 @@ export class PageStream<In, Out = In> {
       expectedOffset,
       writerSequence: writerSequence === undefined ? undefined : new TextEncoder().encode(writerSequence),
       close,
+      closeReason,
       settings,
       streamId: needsSameStream ? this.#streamId : undefined,
       signal,
@@ -104,8 +108,12 @@ export class PageStream<In, Out = In> {
    * repeat. If this handle has not been used to write, a missing stream is created empty, so that its readers don't wait.
    * @returns the end of the stream, as `nextOffset`.
    */
-  async close(options: Pick<AppendConditions, "expectedOffset" | "signal"> = {}): Promise<Appended> {
-    return await this.appendAll([], { ...options, close: true });
+  async close(
+    options: Pick<AppendConditions, "expectedOffset" | "signal"> & {
+      readonly reason?: GivenCloseReason | undefined;
+    } = {},
+  ): Promise<Appended> {
+    return await this.appendAll([], { ...options, close: true, closeReason: options.reason });
   }
 
   /**

@@ -3,6 +3,8 @@
  * writes them.
  * @module
  */
+import { present } from "../base/assert.ts";
+import { type CloseReason, closeReasons } from "./close-reason.ts";
 
 /** Kinds of stored batches. `tailrace.v1.BatchKind` and the header's kind byte use the same numbers. */
 export const BatchKind = {
@@ -22,10 +24,12 @@ export const BatchKind = {
 } as const;
 export type BatchKind = (typeof BatchKind)[keyof typeof BatchKind];
 
-/** Flags of a batch of records. An older reader ignores bits 0 to 7, and rejects a batch with any of bits 8 to 15. */
+/** Flags of a batch. An older reader ignores bits 0 to 7, and rejects a batch with any of bits 8 to 15. */
 export const BatchFlag = {
   /** The first record's header `tailrace-sequence` is the stream's writer sequence from this batch on. */
   writerSequence: 1 << 0,
+  /** Two bits: the reason of a batch that closes the stream, as an index of `closeReasons`. */
+  closeReason: 0b11 << 1,
   /** The batch closes the stream: no records follow. */
   final: 1 << 8,
 } as const;
@@ -37,6 +41,16 @@ export function hasFlag({ flags = 0 }: Pick<BatchHeader, "flags">, flag: number)
 /** Whether a batch closes its stream, with records or without. */
 export function isFinal(batch: Pick<BatchHeader, "kind" | "flags">): boolean {
   return batch.kind === BatchKind.final || hasFlag(batch, BatchFlag.final);
+}
+
+/** Undefined unless the batch closes its stream. */
+export function closeReasonOf(batch: Pick<BatchHeader, "kind" | "flags">): CloseReason | undefined {
+  if (!isFinal(batch)) return undefined;
+  return present(closeReasons[((batch.flags ?? 0) & BatchFlag.closeReason) >> 1], "there are four reasons");
+}
+
+export function closeReasonFlags(reason: CloseReason): number {
+  return closeReasons.indexOf(reason) << 1;
 }
 
 /** Identifies a producer's batch, so that a retried append is recognized. */

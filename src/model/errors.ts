@@ -3,7 +3,9 @@
  * code with a `tailrace.v1.ErrorDetail`, and the command line prints it as one line.
  * @module
  */
+
 import type { ProducerPosition } from "./batch.ts";
+import type { CloseReason } from "./close-reason.ts";
 import type { VersionedSettings } from "./stream-settings.ts";
 import { withoutTokenSecrets } from "./token-secrets.ts";
 
@@ -118,6 +120,7 @@ export interface ErrorFacts {
   readonly fence?: Uint8Array;
   /** The last writer sequence of the stream. */
   readonly writerSequence?: Uint8Array;
+  readonly closeReason?: CloseReason;
   readonly retryAfterMs?: number;
   /** The archive has not delivered the requested records. */
   readonly needsArchive?: true;

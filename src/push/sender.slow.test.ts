@@ -432,7 +432,7 @@ describe("a record that fails", () => {
   test("that can't be moved is reported by the next sender at once", async () => {
     const world = await World.start();
     world.reply = () => 500;
-    await (await world.streams.getForAppend("dead")).append(new Uint8Array(0), { close: true });
+    await (await world.streams.getForAppend("dead")).append(new Uint8Array(0), { close: "done" });
     await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1 });
     await world.append("orders/a", "1");
     world.sender.tick();

@@ -183,7 +183,7 @@ export class MachineLoader {
     if (truncations !== this.#truncations) return;
     this.#hasSkipped = false;
     // rule load-finds-close: otherwise a stream would be open again after a restart
-    if (last && isFinal(last)) this.#machine.closedBy?.(last.index);
+    if (last && isFinal(last)) this.#machine.closedBy?.(last);
   }
 
   async #readFrom(index: number): Promise<void> {

@@ -50,8 +50,8 @@ export interface GroupMachine {
   addProduced(batch: BatchHeader): void;
   /** Restores the last writer sequence, after the producers. Only a leader needs it. */
   restoreWriterSequence?(sequence: Uint8Array | undefined): void;
-  /** The batch of records at `index`, which loading has skipped, closes the stream. */
-  closedBy?(index: number): void;
+  /** This batch of records, which loading has skipped, closes the stream. */
+  closedBy?(batch: BatchHeader): void;
   /** This replica has stopped leading. */
   forgetProducers(): void;
   /** The log was closed because of corruption. The machine has no log until the rebuild. */

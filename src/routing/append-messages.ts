@@ -2,9 +2,11 @@
  * Converts appends to requests for another node, and reads its responses.
  * @module
  */
+
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { varintBytes, writeVarint } from "../base/varint.ts";
 import type { AppendOptions, AppendResult } from "../stream/types.ts";
+import { toCloseReason, unlessDone } from "../wire/close-reason.ts";
 import { AppendRequestSchema, type AppendResponse, AppendResponseSchema } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { toMicros } from "../wire/timestamp.ts";
@@ -35,7 +37,7 @@ export function appendAtLeader<T>(
       answer,
     },
     // Any other append would be stored twice if only its response was lost
-    repeats: options.producer !== undefined || (options.close === true && payload.length === 0),
+    repeats: options.producer !== undefined || (options.close !== undefined && payload.length === 0),
   };
 }
 
@@ -66,7 +68,7 @@ export function conditions({ producer, fence, expectedOffset, writerSequence, cl
     ...(fence === undefined ? {} : { fence }),
     ...(expectedOffset === undefined ? {} : { expectedOffset: fromPosition(expectedOffset) }),
     ...(writerSequence && { writerSequence }),
-    ...(close && { close }),
+    ...(close && { close: true, closeReason: unlessDone(close) }),
   };
 }
 
@@ -79,7 +81,7 @@ export function appendAnswer(answer: AppendResponse): AppendResult {
   const streamId = toPosition(answer.streamId, "stream_id");
   const { startOffset, nextOffset, index, appendTime, digest, duplicate } = answer;
   const state = {
-    ...(answer.closed && { closed: answer.closed }),
+    ...(answer.closed && { closeReason: toCloseReason(answer.closeReason) }),
     ...(answer.lastSequence !== undefined && { lastSequence: toPosition(answer.lastSequence, "last_sequence") }),
   };
   if (startOffset === undefined || nextOffset === undefined || index === undefined || appendTime === undefined) {

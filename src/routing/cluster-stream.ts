@@ -10,6 +10,7 @@
  */
 
 import { sleep } from "../base/sleep.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -114,7 +115,11 @@ export class ClusterStream implements ServedStream {
   }
 
   get closed(): boolean {
-    return this.#replica ? this.#local.closed : this.#view().isClosed;
+    return this.closeReason !== undefined;
+  }
+
+  get closeReason(): CloseReason | undefined {
+    return (this.#replica ? this.#local : this.#view()).closeReason;
   }
 
   get lagMs(): number | undefined {

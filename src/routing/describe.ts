@@ -3,11 +3,13 @@
  * copy.
  * @module
  */
+
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import { streamReplaced } from "../stream/stream-errors.ts";
 import type { StreamDescription } from "../stream/types.ts";
+import { closedFields } from "../wire/close-reason.ts";
 import {
   GetStreamRequestSchema,
   GetStreamResponseSchema,
@@ -106,7 +108,7 @@ export function streamMessage(stream: StreamDescription): StreamMessage {
     nextIndex: fromPosition(stream.nextIndex),
     state: states[stream.state],
     fence: stream.fence,
-    closed: stream.isClosed,
+    ...closedFields(stream.closeReason),
     keptUntil: stream.keptUntilMicros === undefined ? undefined : fromMicros(stream.keptUntilMicros),
     archive: archive && {
       bytes: fromPosition(archive.bytes),

@@ -50,6 +50,7 @@ const rows: Partial<Record<StoredFeature, FeatureRow>> = {
   // Later policies have no precondition, so that a stolen certificate can always be blocked.
   policy: { beforeFirstUse: ({ nodes, action }) => nodes.checkPeerPorts(action) },
   view: { words: ' with the operation "view"' },
+  close_reasons: { words: " with a reason" },
   user_rules: { words: " with this kind of permission" },
   [archiveFeature]: {
     beforeEachUse: ({ archive, id, action }) => requireArchive(archive, id, action),

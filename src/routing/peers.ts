@@ -3,6 +3,7 @@
  * node. `UnreachableError` and `NoResponseError` mean that there was no response.
  * @module
  */
+
 import {
   create,
   type DescMessage,
@@ -12,6 +13,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { nodeIdentity } from "../access/caller.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import type { NodeAddress } from "../model/errors.ts";
 import type { AppendOptions, AppendResult, ReadRequest, ReadResult, Requester, Start } from "../stream/types.ts";
 import type { ReadRequest as ReadMessage } from "../wire/gen/tailrace/v1/log_pb.ts";
@@ -80,8 +82,8 @@ export interface PeerReadResponse extends ServedReadResult {
   readonly logStart: number;
   readonly highWatermark: number;
   readonly lagMs: number | undefined;
-  /** The stream is closed, and the response has reached its end. */
-  readonly closed?: true;
+  /** Set if the stream is closed, and the response has reached its end. */
+  readonly closeReason?: CloseReason;
   /** The responding node has lost contact with the leader. */
   readonly stale?: true;
 }

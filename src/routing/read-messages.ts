@@ -2,10 +2,12 @@
  * Encodes the requests and decodes the responses of reads that another node serves.
  * @module
  */
+
 import { clone, create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { BatchKind } from "../model/batch.ts";
 import { invalidField } from "../model/errors.ts";
 import type { BatchSlice, Start } from "../stream/types.ts";
+import { toCloseReason } from "../wire/close-reason.ts";
 import {
   Consistency,
   Form,
@@ -60,7 +62,7 @@ function startPosition(start: Start): NonNullable<MessageInitShape<typeof Positi
 
 /** Decodes all fields of a serialized ReadResponse except its batches. */
 export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"> {
-  const { nextOffset, logStart, highWatermark, lagMs, digest, closed, stale } = fromBinary(
+  const { nextOffset, logStart, highWatermark, lagMs, digest, closed, closeReason, stale } = fromBinary(
     ReadResponseSchema,
     splitRecords(response).rest,
   );
@@ -70,7 +72,7 @@ export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"
     highWatermark: toPosition(highWatermark, "high_watermark"),
     lagMs,
     ...(digest && { digest }),
-    ...(closed && { closed }),
+    ...(closed && { closeReason: toCloseReason(closeReason) }),
     ...(stale && { stale }),
   };
 }

@@ -6,6 +6,7 @@
  */
 
 import { sleep } from "../base/sleep.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { isCorruption } from "../replica/replica-errors.ts";
 import type { StreamLog } from "../stream/stream-log.ts";
@@ -67,7 +68,7 @@ export class RemoteView {
   /** Since when requests have found no copy that has reached `seenOffset`. */
   #unservedSinceMs: number | undefined;
   #isDeleted = false;
-  #isClosed = false;
+  #closeReason: CloseReason | undefined;
   /** The stream's `losses` when the running loop of long polls began. Undefined if none runs. */
   #watchedLosses: number | undefined;
   /** Whether the last long poll was answered, and the next one is on its way. */
@@ -118,7 +119,11 @@ export class RemoteView {
 
   /** Known once a read has reached the end. */
   get isClosed(): boolean {
-    return this.#isClosed && !this.#isVoid;
+    return this.closeReason !== undefined;
+  }
+
+  get closeReason(): CloseReason | undefined {
+    return this.#isVoid ? undefined : this.#closeReason;
   }
 
   /**
@@ -190,10 +195,10 @@ export class RemoteView {
     this.#node = node;
     this.#context.contacts?.heard(node);
     // rule stale-source-is-passed-on: otherwise this node's readers would take the other node's end for the stream's
-    this.#isSourceStale = ends.stale === true || (!ends.closed && (ends.lagMs ?? 0) >= staleAfterMs);
+    this.#isSourceStale = ends.stale === true || (!ends.closeReason && (ends.lagMs ?? 0) >= staleAfterMs);
     if (this.#isSourceStale) this.#avoidedUntilMs.set(node, this.#context.clock.monotonicMs() + avoidStaleMs);
     else this.#avoidedUntilMs.delete(node);
-    const isShorter = read.linearizable && (ends.highWatermark < seenOffset || (wasClosed && !ends.closed));
+    const isShorter = read.linearizable && (ends.highWatermark < seenOffset || (wasClosed && !ends.closeReason));
     // rule leader-voids-seen-end: the catalogue doesn't announce an offline repair, and may announce a recovery late
     if (isShorter || (wasClosed && ends.highWatermark > seenOffset)) this.#log.recordsLost();
     this.#record(ends);
@@ -206,19 +211,19 @@ export class RemoteView {
   }
 
   #record(ends: Omit<PeerReadResponse, "batches">): void {
-    const isNews = this.#isVoid || (ends.closed && !this.#isClosed);
+    const isNews = this.#isVoid || (ends.closeReason && !this.#closeReason);
     if (this.#isVoid) {
       this.#losses = this.#log.losses;
       this.#logStart = 0;
       this.#highWatermark = 0;
       this.#isKnown = false;
-      this.#isClosed = false;
+      this.#closeReason = undefined;
       this.#newest = undefined;
     }
     this.advance(ends);
     this.#unservedSinceMs = undefined;
     this.#lagMs = ends.lagMs;
-    this.#isClosed ||= ends.closed === true;
+    this.#closeReason = ends.closeReason ?? this.#closeReason;
     if (isNews) for (const listener of [...this.#listeners]) listener();
   }
 
@@ -359,7 +364,7 @@ export class RemoteView {
     const sinceMs = clock.monotonicMs();
     const answer = await this.readAt(node, { ...next, atLeastOffset, waitMs }, callOptions);
     if (answer.nextOffset > offset) this.#newest = { startOffset: offset, answer };
-    if (answer.highWatermark > offset || answer.closed || this.#isSourceStale) return;
+    if (answer.highWatermark > offset || answer.closeReason || this.#isSourceStale) return;
     // A stopping node responds early, and an older node doesn't say that it is stale.
     const isEarly = clock.monotonicMs() - sinceMs < waitMs / 2;
     if (isEarly || answer.lagMs === undefined) this.#avoidedUntilMs.set(node, clock.monotonicMs());

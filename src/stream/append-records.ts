@@ -121,7 +121,7 @@ async function appendNow(
   const receipt = { streamId: log.stored.id, startOffset: baseOffset, nextOffset, index, appendTimeMicros, digest };
   if (options.close === undefined) return receipt;
   log.context.closedCount += 1;
-  return { ...receipt, closed: true };
+  return { ...receipt, closeReason: options.close };
 }
 
 interface CheckedRecords {
@@ -241,8 +241,8 @@ function receiptOf(
   return { streamId, startOffset, nextOffset, index, appendTimeMicros, digest, duplicate: true, ...closedIn(log) };
 }
 
-function closedIn({ isClosed }: StreamLog): { readonly closed?: true } {
-  return isClosed ? { closed: true } : {};
+function closedIn({ closeReason }: StreamLog): Pick<AppendResult, "closeReason"> {
+  return closeReason ? { closeReason } : {};
 }
 
 function cannotAppend(log: StreamLog): string {

@@ -13,7 +13,7 @@ import type { LocalStream } from "./local-stream.ts";
 
 const root = temporaryFolder();
 const nothing = new Uint8Array(0);
-const close = { close: true } as const;
+const close = { close: "failed" } as const;
 const bytes = (text: string) => new TextEncoder().encode(text);
 const producer = (sequence: number) => ({ id: new Uint8Array(16).fill(1), epoch: 0, sequence });
 const inMemory = async (settings = {}) => (await (await streamsOf(new MemoryFolder())).create("s", settings)).stream;
@@ -36,8 +36,8 @@ async function acrossRestarts(...steps: ((stream: LocalStream) => Promise<unknow
 }
 
 async function assertClosedAt(stream: LocalStream, nextOffset: number): Promise<void> {
-  const { isClosed, highWatermark } = await stream.describe();
-  assert.deepEqual({ isClosed, highWatermark }, { isClosed: true, highWatermark: nextOffset });
+  const { closeReason, highWatermark } = await stream.describe();
+  assert.deepEqual({ closeReason, highWatermark }, { closeReason: "failed", highWatermark: nextOffset });
   const facts = { stream: "s", nextOffset, fate: "nothing_written" };
   await assert.rejects(stream.append(payloadOf("late")), { reason: "stream_closed", facts });
 }
@@ -53,9 +53,9 @@ const large = payloadOf("x".repeat(600_000), "x".repeat(600_000));
 
 test("the last records and the close are one batch", async () => {
   const stream = await inMemory();
-  const { index, closed } = await stream.append(payloadOf("a", "b"), close);
+  const { index, closeReason } = await stream.append(payloadOf("a", "b"), close);
   const [last, ...later] = await stream.readLog({ startIndex: index, endIndex: index + 9, maxBytes: 1 << 20 });
-  assert.deepEqual([closed, last?.recordCount, last && isFinal(last), later], [true, 2, true, []]);
+  assert.deepEqual([closeReason, last?.recordCount, last && isFinal(last), later], ["failed", 2, true, []]);
 });
 
 test("nothing follows a close, even in the same write", async () => {
@@ -109,7 +109,7 @@ test("a retry is a duplicate, although the stream is closed and its sequence is 
   const retries = [await stream.append(payloadOf("a"), first), await stream.append(payloadOf("b"), last)];
   assert.deepEqual(
     retries,
-    receipts.map((receipt) => ({ ...receipt, duplicate: true, closed: true })),
+    receipts.map((receipt) => ({ ...receipt, duplicate: true, closeReason: "failed" })),
   );
 });
 

@@ -208,7 +208,7 @@ describe("LocalStream", () => {
       nextIndex: 4,
       state: "normal",
       fence: new Uint8Array(0),
-      isClosed: false,
+      closeReason: undefined,
     });
     folder = folder.reopen();
     stream = (await streamsOf(folder)).get("a");

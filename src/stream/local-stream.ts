@@ -7,6 +7,7 @@
 
 import { type ArchivePage, endOf, keptStartOf } from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { keptUntilOf } from "../model/lifetime.ts";
 import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
@@ -86,6 +87,10 @@ export class LocalStream implements Stream, RetainedStream {
 
   get closed(): boolean {
     return this.log.isClosed;
+  }
+
+  get closeReason(): CloseReason | undefined {
+    return this.log.closeReason;
   }
 
   get lagMs(): number | undefined {
@@ -225,7 +230,7 @@ export class LocalStream implements Stream, RetainedStream {
     const { log } = this;
     await log.ready();
     const committed = (await log.replica?.commitPosition()) ?? emptyPosition;
-    const { logStart, highWatermark, closed: isClosed } = this;
+    const { logStart, highWatermark, closeReason } = this;
     const storedBytes = log.replica?.storedBytes ?? 0;
     let times: Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros"> = {};
     if (highWatermark > logStart) {
@@ -258,7 +263,7 @@ export class LocalStream implements Stream, RetainedStream {
       nextIndex: committed.index,
       state: this.#state(),
       fence: log.machine.facts.fence,
-      isClosed,
+      closeReason,
       ...(keptUntilMicros === undefined ? {} : { keptUntilMicros }),
       ...(archive && { archive }),
     };

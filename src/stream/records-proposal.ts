@@ -1,4 +1,4 @@
-import { BatchFlag, BatchKind, type ProducerPosition } from "../model/batch.ts";
+import { BatchFlag, BatchKind, closeReasonFlags, type ProducerPosition } from "../model/batch.ts";
 import type { AppendedDue } from "../model/due-time.ts";
 import type { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
@@ -34,9 +34,9 @@ export class RecordsProposal implements Proposal {
   readonly freesSpace: boolean;
 
   constructor(payload: Uint8Array, recordCount: number, { options, number, limits, rejection, due }: ProposalOptions) {
-    const isBare = recordCount === 0 && options.close === true && rejection === undefined;
+    const isBare = recordCount === 0 && options.close !== undefined && rejection === undefined;
     this.kind = isBare ? BatchKind.final : BatchKind.records;
-    this.flags = isBare ? undefined : flagsOf(options);
+    this.flags = (isBare ? 0 : flagsOf(options)) | (options.close ? closeReasonFlags(options.close) : 0) || undefined;
     this.payload = payload;
     this.recordCount = recordCount;
     this.producer = options.producer;
@@ -59,10 +59,10 @@ export class RecordsProposal implements Proposal {
   }
 }
 
-function flagsOf({ close, writerSequence }: AppendOptions): number | undefined {
+function flagsOf({ close, writerSequence }: AppendOptions): number {
   // rule close-is-a-flag: a new leader could keep the records, and drop a separate batch that closes the stream
   const final = close ? BatchFlag.final : 0;
-  return final | (writerSequence ? BatchFlag.writerSequence : 0) || undefined;
+  return final | (writerSequence ? BatchFlag.writerSequence : 0);
 }
 
 /** Why a batch is not appended. */

@@ -4,6 +4,7 @@
  */
 
 import type { ProducerPosition } from "../model/batch.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { type ErrorFacts, invalidField, type Reason, TailraceError } from "../model/errors.ts";
@@ -170,13 +171,24 @@ export function fenced(name: string, given: Uint8Array, inForce: Uint8Array): Ta
 }
 
 /** @param producer The batch that the append's producer would have sent next, so that it can tell what is stored. */
-export function streamClosed(name: string, nextOffset: number, producer: ProducerPosition | undefined): TailraceError {
+export function streamClosed(
+  name: string,
+  nextOffset: number,
+  closeReason: CloseReason,
+  producer: ProducerPosition | undefined,
+): TailraceError {
   const words = {
     what: `Cannot append to stream "${name}"`,
-    why: `it is closed, and ends at offset ${nextOffset}`,
+    why: `it is closed${closeReason === "done" ? "" : ` as ${closeReason}`}, and ends at offset ${nextOffset}`,
     todo: "Append to another stream. A closed stream can't be opened again",
   };
-  const facts = { stream: name, nextOffset, ...(producer && { producer }), fate: "nothing_written" } as const;
+  const facts = {
+    stream: name,
+    closeReason,
+    nextOffset,
+    ...(producer && { producer }),
+    fate: "nothing_written",
+  } as const;
   return new TailraceError("stream_closed", words, facts);
 }
 

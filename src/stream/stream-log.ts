@@ -9,6 +9,7 @@
  */
 
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import type { TailraceError } from "../model/errors.ts";
 import { isOver } from "../model/lifetime.ts";
 import type { Limits } from "../model/limits.ts";
@@ -168,6 +169,10 @@ export class StreamLog implements GroupMachine, CountedLog {
     return closedAt < replica.commit.index;
   }
 
+  get closeReason(): CloseReason | undefined {
+    return this.isClosed ? this.machine.closeReason : undefined;
+  }
+
   /** Whether the stream's lifetime is over. Clients don't find it any more, but it may not be deleted yet. */
   get hasExpired(): boolean {
     const { lifetime } = this.#stored;
@@ -212,8 +217,8 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.machine.restoreWriterSequence(sequence);
   }
 
-  closedBy(index: number): void {
-    this.machine.closedAt = index;
+  closedBy(batch: BatchHeader): void {
+    this.machine.applyClose(batch);
   }
 
   forgetProducers(): void {

@@ -8,7 +8,15 @@
  */
 
 import { sameBytes } from "../base/bytes.ts";
-import { BatchFlag, type BatchHeader, BatchKind, hasFlag, isFinal, type ProducerPosition } from "../model/batch.ts";
+import {
+  BatchFlag,
+  type BatchHeader,
+  BatchKind,
+  closeReasonOf,
+  hasFlag,
+  type ProducerPosition,
+} from "../model/batch.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { isJsonType } from "../model/content-type.ts";
 import { dueTooLate } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -38,6 +46,8 @@ export class StreamMachine {
   #writerSequence: Uint8Array | undefined;
   /** Index of the batch that closes the stream, committed or not. Undefined while the stream is open. */
   closedAt: number | undefined;
+  /** Valid only with `closedAt`. */
+  closeReason: CloseReason = "done";
   #committed: StreamFacts;
   #latest: StreamFacts;
   #limits: Limits;
@@ -78,10 +88,11 @@ export class StreamMachine {
   }
 
   /** @param checkpoint Must be committed. */
-  restore(checkpoint: StreamFacts & Pick<GroupState, "isClosed">): void {
+  restore(checkpoint: StreamFacts & Pick<GroupState, "closeReason">): void {
     this.#undo.clear();
     // rule checkpoint-keeps-close: otherwise a trim would open the stream again
-    this.closedAt = checkpoint.isClosed ? 0 : undefined;
+    this.closedAt = checkpoint.closeReason ? 0 : undefined;
+    this.closeReason = checkpoint.closeReason ?? "done";
     this.#committed = factsIn(checkpoint);
     this.#setLatest(this.#committed);
   }
@@ -158,7 +169,7 @@ export class StreamMachine {
     const { kind, index } = batch;
     if (kind === BatchKind.records || kind === BatchKind.final) {
       this.addProduced(batch);
-      if (isFinal(batch)) this.closedAt = index;
+      this.applyClose(batch);
       if (this.#producers && hasFlag(batch, BatchFlag.writerSequence)) this.#sequenced(index, payload);
     } else if (kind === BatchKind.checkpoint) {
       this.#producers?.checkpointed(index, this.#checkpointTimeMicros);
@@ -166,6 +177,14 @@ export class StreamMachine {
       const after = controlKindOf(kind)?.apply?.(this.#latest, payload) ?? this.#latest;
       if (after !== this.#latest) this.#change(index, after);
     }
+  }
+
+  /** Does nothing unless the batch closes the stream. */
+  applyClose(batch: BatchHeader): void {
+    const reason = closeReasonOf(batch);
+    if (reason === undefined) return;
+    this.closedAt = batch.index;
+    this.closeReason = reason;
   }
 
   truncate(index: number): void {
@@ -183,7 +202,7 @@ export class StreamMachine {
       name: this.#name,
       ...this.#latest,
       producers: this.#producers?.snapshot(appendTimeMicros) ?? [],
-      ...(this.closedAt === undefined ? {} : { isClosed: true }),
+      ...(this.closedAt === undefined ? {} : { closeReason: this.closeReason }),
       ...(this.#writerSequence && { writerSequence: this.#writerSequence }),
     };
   }
@@ -198,7 +217,7 @@ export class StreamMachine {
     }
     const { epoch = 0, sequence = 0 } = (verdict && "expected" in verdict ? verdict.expected : producer) ?? {};
     const next = producer && { id: producer.id, epoch, sequence };
-    return { kind: "rejected", error: streamClosed(this.#name, offset, next) };
+    return { kind: "rejected", error: streamClosed(this.#name, offset, this.closeReason, next) };
   }
 
   #sequenced(index: number, payload: Uint8Array): void {

@@ -10,6 +10,7 @@
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 import type { ArchiveList, ArchivePage } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import type { Fork } from "../model/fork.ts";
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Span, WriteTrace } from "../model/trace.ts";
@@ -31,8 +32,8 @@ export interface Receipt {
   readonly digest: Uint8Array;
   /** The batch was in the log already: this is the receipt of its first append. */
   readonly duplicate?: true;
-  /** The batch has closed the stream. For a duplicate: the stream is closed. */
-  readonly closed?: true;
+  /** Set if the batch has closed the stream. For a duplicate: if the stream is closed. */
+  readonly closeReason?: CloseReason;
   /** Only for a duplicate that is not its producer's last batch: the sequence of that last batch. */
   readonly lastSequence?: number;
 }
@@ -41,7 +42,7 @@ export interface Receipt {
 export interface ForgottenDuplicate {
   readonly streamId: number;
   readonly duplicate: true;
-  readonly closed?: true;
+  readonly closeReason?: CloseReason;
   readonly lastSequence?: number;
   readonly startOffset?: undefined;
 }
@@ -67,10 +68,10 @@ export interface AppendOptions {
   readonly fence?: Uint8Array;
   /** The offset that the batch must get. */
   readonly expectedOffset?: number;
-  /** Must be above the stream's last writer sequence. Needs the feature `lifecycle`, as does `close`. */
+  /** Must be above the stream's last writer sequence. Needs the feature `lifecycle`. */
   readonly writerSequence?: Uint8Array;
-  /** Closes the stream with this batch. The payload may then be empty. */
-  readonly close?: true;
+  /** Closes the stream with this batch, for this reason. The payload may then be empty. See `featuresOfClose`. */
+  readonly close?: CloseReason;
   /** Name of the request field that holds the payload, for error messages. Defaults to `batch`. */
   readonly field?: string;
   readonly pipeline?: PipelineState;
@@ -139,7 +140,8 @@ export interface StreamDescription {
   readonly state: "normal" | "read_only" | "deleting";
   /** The current fence token; empty if there is none. */
   readonly fence: Uint8Array;
-  readonly isClosed: boolean;
+  /** Undefined while the stream is open. */
+  readonly closeReason: CloseReason | undefined;
   /** Absent if the stream never expires, or if the time is not known. */
   readonly keptUntilMicros?: number;
   /** Absent if the stream was never archived. */
@@ -171,6 +173,8 @@ export interface Stream {
   readonly deleted: boolean;
   /** The close is committed, so `highWatermark` is the stream's final end. Valid like `settings`. */
   readonly closed: boolean;
+  /** Defined if the stream is `closed`. */
+  readonly closeReason: CloseReason | undefined;
   /** Time since this node last had all committed batches: 0 on the leader, undefined if no leader is known. */
   readonly lagMs: number | undefined;
   /**

@@ -6,7 +6,9 @@
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { RecentValues } from "../base/recent-values.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { decodeCatalogue, encodeCatalogue, type StoredCatalogue } from "./catalogue.ts";
+import { toCloseReason, unlessDone } from "./close-reason.ts";
 import { fromStoredFacts, type StreamFacts, toStoredFacts } from "./control-kinds.ts";
 import {
   CheckpointSchema,
@@ -60,7 +62,7 @@ export interface CheckpointState extends StreamFacts {
   readonly termStarts: readonly TermStart[];
   readonly producers: readonly StoredProducer[];
   /** Absent while the stream is open. */
-  readonly isClosed?: true;
+  readonly closeReason?: CloseReason;
   /** The last writer sequence. Absent if there was none. */
   readonly writerSequence?: Uint8Array;
   /** Set only for the internal stream `_meta`, and only if this version of tailrace can read the catalogue. */
@@ -79,7 +81,8 @@ export function encodeCheckpoint(state: CheckpointState): Uint8Array {
       termStarts: state.termStarts.map(({ term, index }) => ({ term: fromPosition(term), index: fromPosition(index) })),
       producers: state.producers.filter(({ isDisplaced }) => !isDisplaced).map(producerMessage),
       displacedProducers: state.producers.filter(({ isDisplaced }) => isDisplaced).map(producerMessage),
-      closed: state.isClosed === true,
+      closed: state.closeReason !== undefined,
+      closeReason: unlessDone(state.closeReason),
       ...(state.writerSequence && { writerSequence: state.writerSequence }),
       ...(catalogue && (catalogue.needs.length === 0 ? { catalogue } : { extendedCatalogue: catalogue })),
     }),
@@ -129,7 +132,7 @@ export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
       ...message.producers.map(producerOf),
       ...message.displacedProducers.map((producer) => ({ ...producerOf(producer), isDisplaced: true as const })),
     ],
-    ...(message.closed ? { isClosed: true } : {}),
+    ...(message.closed ? { closeReason: toCloseReason(message.closeReason) } : {}),
     ...(message.writerSequence.length > 0 ? { writerSequence: new Uint8Array(message.writerSequence) } : {}),
     ...(catalogue === undefined ? {} : { catalogue }),
   };

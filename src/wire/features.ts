@@ -11,7 +11,9 @@
  * part, so the gate asks no node about these features. Each is still off until its own first use.
  * @module
  */
+
 import { present } from "../base/assert.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { settingRows } from "../model/stream-settings.ts";
 import { controlKinds } from "./control-kinds.ts";
 
@@ -30,6 +32,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `push`: it would send nothing for subscriptions, deliver delayed records early, and drop those that were set aside.
  * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
  * - `quotas`: it would drop the quotas at its next checkpoint, and enforce none.
+ * - `close_reasons`: it would report every close as done, and drop the reason at its next checkpoint.
  */
 const namedFeatures = [
   "view",
@@ -42,6 +45,7 @@ const namedFeatures = [
   "push",
   "many_streams",
   "quotas",
+  "close_reasons",
 ] as const;
 
 /**
@@ -72,6 +76,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "push",
       "many_streams",
       "quotas",
+      "close_reasons",
       "archive",
       "lifecycle",
       "event_digests",
@@ -108,6 +113,11 @@ export const fewStreamsMax = 10_000;
 
 /** Closing, expiry, content types, writer sequences, and defaults for prefixes. */
 export const lifecycle: GatedFeature = present(gatedFeature(controlKinds.final.feature), "a row names it");
+
+export function featuresOfClose(reason: CloseReason | undefined): GatedFeature[] {
+  if (reason === undefined) return [];
+  return reason === "done" ? [lifecycle] : [lifecycle, "close_reasons"];
+}
 
 /** Local retention, and the lists of archived pieces. */
 export const archiveFeature: GatedFeature = present(featuresOf([controlKinds.archived])[0], "a row names it");

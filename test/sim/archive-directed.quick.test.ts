@@ -243,11 +243,16 @@ describe("uploads", () => {
       await cluster.create({ localRetentionBytes: 1 }),
     ];
     await Promise.all([cluster.fill(large, 6), cluster.fill(small, 1)]);
-    for (const ledger of [large, small]) await cluster.stream(ledger).append(new Uint8Array(0), { close: true });
+    for (const ledger of [large, small]) await cluster.stream(ledger).append(new Uint8Array(0), { close: "stopped" });
     await cluster.untilEvicted(large);
     cluster.store.requests.length = 0;
-    const { archive, isClosed, firstAppendTimeMicros, lastAppendTimeMicros } = await cluster.stream(large).describe();
-    assert.deepEqual([archive?.localStart, archive?.endOffset, isClosed, cluster.keysOf(small)], [6, 6, true, []]);
+    const { archive, closeReason, firstAppendTimeMicros, lastAppendTimeMicros } = await cluster
+      .stream(large)
+      .describe();
+    assert.deepEqual(
+      [archive?.localStart, archive?.endOffset, closeReason === "stopped", cluster.keysOf(small)],
+      [6, 6, true, []],
+    );
     assert.deepEqual(
       [firstAppendTimeMicros, lastAppendTimeMicros],
       [0, 5].map((offset) => large.records.get(offset)?.appendTimeMicros),

@@ -146,7 +146,7 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: LogSummary):
   return {
     name: checked.names.of(group) ?? "-",
     id: group,
-    ...(facts.isClosed && { closed: true }),
+    ...(facts.closeReason && { closed: true, closeReason: facts.closeReason }),
     logNumber,
     batches,
     records,

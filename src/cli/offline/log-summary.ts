@@ -1,4 +1,5 @@
-import { BatchKind, isFinal, type StoredBatch } from "../../model/batch.ts";
+import { BatchKind, closeReasonOf, type StoredBatch } from "../../model/batch.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
 import type { BatchPlace } from "../../offline/check/log-findings.ts";
 import type { CheckpointState } from "../../wire/checkpoint.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
@@ -47,13 +48,13 @@ export class LogSummary {
   #later: StoredBatch[] = [];
   #producers = new Map<string, ProducerPlace>();
   lastMicros = 0;
-  isClosed = false;
+  closeReason: CloseReason | undefined;
 
   visit(batch: StoredBatch, { file, position }: BatchPlace): void {
     const name = kindName(batch.kind);
     this.kinds[name] = (this.kinds[name] ?? 0) + 1;
     this.lastMicros = batch.appendTimeMicros;
-    this.isClosed ||= isFinal(batch) || (batch.kind === BatchKind.checkpoint && stateIn(batch)?.isClosed === true);
+    this.closeReason ??= batch.kind === BatchKind.checkpoint ? stateIn(batch)?.closeReason : closeReasonOf(batch);
     const { producer } = batch;
     if (producer) {
       const { epoch, sequence } = producer;

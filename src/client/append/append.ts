@@ -7,6 +7,8 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import type { GivenCloseReason } from "../../model/close-reason.ts";
+import { unlessDone } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import {
   type AppendResponse,
@@ -53,6 +55,8 @@ export interface AppendOptions {
   readonly writerSequence?: Uint8Array | undefined;
   /** Close the stream with this batch. */
   readonly close?: boolean | undefined;
+  /** With `close`: why the stream is closed. Default: "done". */
+  readonly closeReason?: GivenCloseReason | undefined;
   /** Settings of the stream, if this batch creates it. */
   readonly settings?: NewStreamSettings | undefined;
   /** Append only if the stream still has this id. */
@@ -86,9 +90,12 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
   if (!options.close || response.closed) return response;
   // The batch is a duplicate of one that didn't close the stream, or an older node has ignored `close`.
   const { stream: name, fence, signal } = options;
-  const close = () => client.streams.closeStream({ name, fence, streamId: response.streamId }, signal && { signal });
-  await whenAnswered(close, signal).catch((error) => Promise.reject(withUnknownOutcome(toRequestError(error))));
-  return { ...response, closed: true };
+  const request = { name, fence, streamId: response.streamId, closeReason: unlessDone(options.closeReason) };
+  const close = () => client.streams.closeStream(request, signal && { signal });
+  const { closeReason } = await whenAnswered(close, signal).catch((error) =>
+    Promise.reject(withUnknownOutcome(toRequestError(error))),
+  );
+  return { ...response, closed: true, closeReason };
 }
 
 async function sendBatch(client: TailraceClient, options: AppendOptions): Promise<AppendResponse> {
@@ -104,6 +111,7 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
     streamId,
     writerSequence,
     close,
+    closeReason: unlessDone(options.closeReason),
     // A later batch of a producer never creates a stream.
     settings: producer?.sequence ? undefined : options.settings,
     ...(options.refuseElsewhere ? { routing: Routing.REFUSE } : {}),
@@ -138,6 +146,8 @@ export interface Numbering {
   readonly sequence: number;
   /** Close the stream with these records. */
   readonly close?: boolean | undefined;
+  /** With `close`: why the stream is closed. Default: "done". */
+  readonly closeReason?: GivenCloseReason | undefined;
   /** Stops waiting and rejects the call. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -163,6 +173,7 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
       payload,
       producer,
       close,
+      closeReason: batch.closeReason,
       settings,
       signal,
       triesMax: patientTriesMax,

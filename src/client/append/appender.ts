@@ -16,6 +16,8 @@ import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { RequestQueue } from "../../base/request-queue.ts";
 import { Waker } from "../../base/waker.ts";
+import type { GivenCloseReason } from "../../model/close-reason.ts";
+import { unlessDone } from "../../wire/close-reason.ts";
 import {
   type AppendResponse,
   type AppendStreamRequest,
@@ -41,6 +43,8 @@ export interface AppendBatch {
   readonly writerSequence?: Uint8Array | undefined;
   /** Close the stream with this batch. The payload may then be empty. */
   readonly close?: boolean | undefined;
+  /** With `close`: why the stream is closed. Default: "done". */
+  readonly closeReason?: GivenCloseReason | undefined;
 }
 
 export interface AppenderOptions<B extends AppendBatch> {
@@ -323,6 +327,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
         fence,
         writerSequence,
         close,
+        closeReason: unlessDone(batch.closeReason),
         settings: this.#isFirst ? settings : undefined,
         expectedOffset: expectedOffset === undefined ? undefined : fromPosition(expectedOffset),
       }),

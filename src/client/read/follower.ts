@@ -3,8 +3,10 @@
  * node stops, the follower reconnects and continues after the last record, without gaps or duplicates.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import { toCloseReason } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { Form, type TailEnd, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
@@ -66,7 +68,8 @@ interface FollowPosition extends Freshness {
 
 /**
  * Yields parts (runs of consecutive batches) in order and without gaps. Returns when the signal aborts, or at the end of
- * a closed stream. While tailing, each part has one batch. The first part of each connection may be empty.
+ * a closed stream. While tailing, each part has one batch. The first part of each connection may be empty,
+ * and so may the part that reports the close.
  * @throws {RequestError} if the node rejects the request (no such stream, deleted stream, deleted records), or if the
  * connection fails before the first response; `isPassing` says whether to retry. Later connection losses, nodes that
  * are not ready and throttling are retried internally.
@@ -186,17 +189,23 @@ async function* tailParts(
   onStaleness: FollowOptions["onStaleness"],
 ): AsyncGenerator<ReadPart, void> {
   const { stream, streamId } = from;
-  let next = from.next;
+  let { next, previousDigest: digest } = from;
   const watchdog = new Watchdog(callerSignal);
   try {
     for await (const { frame } of tail(from, watchdog.signal)) {
       watchdog.reset();
-      if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) return;
+      if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) {
+        const closeReason = toCloseReason(frame.value.closeReason);
+        watchdog.rest();
+        yield { batches: [], streamId, startOffset: next, nextOffset: next, digest, isClosed: true, closeReason };
+        return;
+      }
       if (frame.case === "end") throw endOf(stream, frame.value);
       if (frame.case === "heartbeat") onStaleness?.(stalenessOf(frame.value));
       if (frame.case !== "batch") continue;
       const part = partOf(frame.value, next, streamId);
       next = part.nextOffset;
+      digest = part.digest;
       // Suspend the watchdog, because the caller may take arbitrarily long to process the part.
       watchdog.rest();
       yield part;

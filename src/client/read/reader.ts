@@ -2,9 +2,12 @@
  * Reads committed batches, up to the high watermark as it was when the read began.
  * @module
  */
+
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { stalledAfterMs } from "../../model/client-share.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
+import { toCloseReason } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, Form, PositionSchema, type ReadResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
@@ -57,6 +60,8 @@ export interface ReadPart {
   readonly digest?: Uint8Array | undefined;
   /** The stream is closed, and this part reaches its end. */
   readonly isClosed?: true;
+  /** With `isClosed`: why the stream was closed. */
+  readonly closeReason?: CloseReason;
 }
 
 /** Asks a node for the digest of a position, without a check. */
@@ -137,7 +142,7 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
         startOffset: next - records,
         nextOffset: next,
         digest,
-        ...(response.closed && { isClosed: true }),
+        ...(response.closed && { isClosed: true, closeReason: toCloseReason(response.closeReason) }),
       };
       if (following === undefined) return;
       response = await following;

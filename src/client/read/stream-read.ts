@@ -2,6 +2,7 @@
  * The read loop of a stream's handle: where it starts and ends, its cursor, and what it waits for.
  * @module
  */
+import type { CloseReason } from "../../model/close-reason.ts";
 import { fromPosition } from "../../wire/position.ts";
 import type { Appended } from "../append/outbox.ts";
 import { checkWhole, timestampOf } from "../common/arguments.ts";
@@ -48,6 +49,8 @@ export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
   readonly follow?: boolean | undefined;
   /** Called when the loop has processed the records that existed when it began, and again after each reconnection. */
   readonly onCaughtUp?: (() => unknown) | undefined;
+  /** Called once, when the loop has processed the last record of a closed stream. */
+  readonly onClose?: ((reason: CloseReason) => unknown) | undefined;
   /** With `follow`: called with an error when the stream turns stale or unavailable, and without one when it is current again. */
   readonly onStaleness?: ((why: RequestError | undefined) => unknown) | undefined;
   /** The result of an append. Reading waits until that append's records can be read. */
@@ -117,6 +120,7 @@ export async function* readRecords<Out>(
     // the records that were appended in between.
     let isDue = position === undefined && origin.start.case !== "earliest";
     let nextOffset = position?.offset ?? Number.POSITIVE_INFINITY;
+    let closeReason: CloseReason | undefined;
     for await (const part of partsOf(context, origin, options, signal)) {
       const { startOffset, streamId } = part;
       const previousDigest = part.batches.length === 0 ? part.digest : undefined;
@@ -130,8 +134,10 @@ export async function* readRecords<Out>(
         if (record !== undefined) yield record;
       }
       if (nextOffset >= to || left === 0) return;
+      closeReason = part.closeReason;
     }
     if (!options.follow && !signal.aborted) await options.onCaughtUp?.();
+    if (closeReason && !signal.aborted) await options.onClose?.(closeReason);
   } catch (error) {
     if (!signal.aborted) throw error;
   } finally {

@@ -1,12 +1,19 @@
 import { applyChange, decodeMetaChange, kindOf, salvagedEntry, salvagedFacts } from "../../catalogue/change.ts";
 import type { Entries } from "../../catalogue/change-kind.ts";
-import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import { BatchKind, closeReasonOf, type StoredBatch } from "../../model/batch.ts";
 import { lifetimeOf } from "../../model/lifetime.ts";
 import { metaGroup } from "../../model/stream-name.ts";
 import { settingsInUse, type VersionedSettings } from "../../model/stream-settings.ts";
 import { type CatalogueFacts, catalogueFacts, noneChosen, type StoredStream } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
-import { archiveFeature, featuresOf, type GatedFeature, gatedFeature, lifecycle } from "../../wire/features.ts";
+import {
+  archiveFeature,
+  featuresOf,
+  featuresOfClose,
+  type GatedFeature,
+  gatedFeature,
+  lifecycle,
+} from "../../wire/features.ts";
 import { FactsSeen } from "./facts-seen.ts";
 
 export { metaGroup };
@@ -59,7 +66,8 @@ export class StreamsSeen {
    * @param isConnected All earlier batches of the log are intact.
    */
   visit(batch: StoredBatch, isConnected: boolean): void {
-    if (batch.flags !== undefined || batch.kind === BatchKind.final) this.features.add(lifecycle);
+    if (batch.flags !== undefined) this.features.add(lifecycle);
+    for (const feature of featuresOfClose(closeReasonOf(batch))) this.features.add(feature);
     if (batch.kind === BatchKind.archived) this.features.add(archiveFeature);
     try {
       if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup)
@@ -95,8 +103,8 @@ export class StreamsSeen {
     const { group, appendTimeMicros: createdMicros, baseOffset: startOffset } = batch;
     const state = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
     const { name, catalogue, settings, voters } = state;
-    const needed = featuresOf(settingsInUse(settings));
-    if (state.isClosed || state.writerSequence) needed.push(lifecycle);
+    const needed = [...featuresOf(settingsInUse(settings)), ...featuresOfClose(state.closeReason)];
+    if (state.writerSequence) needed.push(lifecycle);
     if (state.archive !== undefined) needed.push(archiveFeature);
     for (const feature of [...needed, ...(catalogue?.features ?? [])]) this.features.add(feature);
     if (!this.#seen.has(group) && name !== "") {

@@ -2,7 +2,9 @@
  * HTTP caching of reads: `cache-control`, entity tags and conditional requests.
  * @module
  */
+
 import { anonymousCaller } from "../../access/caller.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
 import type { ApiContext } from "../service/context.ts";
 import type { ReadOutput } from "../service/operations/read.ts";
 
@@ -38,7 +40,7 @@ export function cacheControl(
   response: ReadOutput,
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
-  if (!response.isImmutable || (streamId === undefined && !response.isAtClose)) return noStore;
+  if (!response.isImmutable || (streamId === undefined && !response.closeReason)) return noStore;
   if (!isPublic(api, stream)) return noStore;
   if (streamId === undefined) return `public, ${noCache}`;
   const maxAgeS = Math.min(api.callers.isOpen ? openMaxAgeS : policyMaxAgeS, keptForS(response, api.agreedMicros()));
@@ -76,14 +78,14 @@ function keptForS({ keeping: { retentionAgeS, expiresAt, idleTtlS } }: ReadOutpu
  * stream, and may be compressed.
  */
 export function entityTag(
-  { isImmutable, isAtClose, batches, nextOffset }: ReadOutput,
+  { isImmutable, closeReason, batches, nextOffset }: ReadOutput,
   representation: string,
 ): string | undefined {
   const first = batches[0];
   const last = batches.at(-1);
   if (!isImmutable || first === undefined || last === undefined) return undefined;
   const digest = Buffer.from(last.batch.digest.subarray(0, tagDigestBytes)).toString("hex");
-  return `W/"${digest}.${first.batch.baseOffset + first.skip}.${nextOffset}${isAtClose ? "c" : ""}.${representation}"`;
+  return `W/"${digest}.${first.batch.baseOffset + first.skip}.${nextOffset}${closeReason ? closeTag(closeReason) : ""}.${representation}"`;
 }
 
 /** Whether the header `if-none-match` names the tag, by the weak comparison of RFC 9110. */
@@ -95,4 +97,9 @@ export function matchesTag(header: string | undefined, tag: string): boolean {
 /** A CDN may weaken a tag when it compresses the response. */
 function opaquePart(tag: string): string {
   return tag.replace(/^W\//, "");
+}
+
+/** The part of an entity tag for a close. After a restore, the same records can end for another reason. */
+export function closeTag(reason: CloseReason): string {
+  return reason === "done" ? "c" : `c-${reason}`;
 }

@@ -9,9 +9,17 @@ const preflightMaxAgeS = 7200;
 const exposedHeaders = [
   ...connectCors.exposedHeaders,
   ...["retry-after", "accept-encoding", "allow", "etag", "link", "traceresponse"],
-  ...["stream-id", "first-offset", "next-offset", "high-watermark", "lag-ms", "digest", "closed", "request-id"].map(
-    (name) => `tailrace-${name}`,
-  ),
+  ...[
+    "stream-id",
+    "first-offset",
+    "next-offset",
+    "high-watermark",
+    "lag-ms",
+    "digest",
+    "closed",
+    "close-reason",
+    "request-id",
+  ].map((name) => `tailrace-${name}`),
   ...["next-offset", "cursor", "up-to-date", "closed", "ttl", "expires-at", "sse-data-encoding"].map(
     (name) => `stream-${name}`,
   ),

@@ -66,7 +66,7 @@ export class Ledger {
     );
     if (result.startOffset === undefined) return;
     must(result.nextOffset === expectedEnd, `a batch of stream ${id} ends at ${result.nextOffset}, not ${expectedEnd}`);
-    this.#reached(result.nextOffset, result.closed === true);
+    this.#reached(result.nextOffset, result.closeReason !== undefined);
     if (keeping.idleMs > 0) this.#keptUntilMs = Math.max(this.#keptUntilMs, firstSentMs + keeping.idleMs);
     const untilMs = firstSentMs + keeping.retentionMs - 2 * clockErrorMaxMs;
     if (!mayBeMisdated && result.nextOffset > result.startOffset)

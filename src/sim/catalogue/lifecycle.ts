@@ -144,7 +144,7 @@ class Run {
       const batch = {
         records,
         expectedEnd: sequence + records,
-        options: isLast ? { ...options, close: isLast } : options,
+        options: isLast ? { ...options, close: "done" as const } : options,
       };
       if (!(await this.#appendPatiently(ledger, batch, random, untilMs))) return;
       await wait(world, random.skewed(1, 1_200 + 1.3 * (ledger.keeping.idleMs || 1_000)));

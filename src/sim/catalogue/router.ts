@@ -134,7 +134,7 @@ export class Router {
     const isStale = !query.isLinearizable && stream.isStale();
     const { batches, nextOffset } = await stream.read({ startOffset, endOffset, maxBytes, controlBatches: false });
     const { id: streamId, logStart, highWatermark, lagMs, settings: keeping } = stream;
-    const isAtClose = stream.closed && nextOffset >= highWatermark;
+    const closeReason = nextOffset >= highWatermark ? stream.closeReason : undefined;
     return readResponse(
       {
         batches,
@@ -144,7 +144,7 @@ export class Router {
         highWatermark,
         lagMs,
         isStale,
-        isAtClose,
+        closeReason,
         keeping,
         isImmutable: false,
       },

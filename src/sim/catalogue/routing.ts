@@ -236,7 +236,7 @@ class Episode {
   }): Promise<void> {
     const history = present(this.#history, "no append runs during a recovery");
     const producer = { id: this.#random.bytes(16), epoch: 0, sequence: 0 };
-    const options = isClosing ? { producer, close: isClosing } : { producer };
+    const options = isClosing ? { producer, close: "done" as const } : { producer };
     history.sent = { offset: history.sent.offset + 1, isClosed: isClosing };
     await this.#until("no append succeeds", async () => {
       const appending = this.#streamAt(this.#oneOf(through)).then((stream) =>

@@ -2,10 +2,12 @@
  * POST: appends a body as one batch, closes the stream, or does both.
  * @module
  */
+
 import { fromBinary } from "@bufbuild/protobuf";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
+import { closeReasonIn } from "../../../wire/close-reason.ts";
 import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
@@ -13,7 +15,7 @@ import type { WebRequest } from "../web-request.ts";
 import { WebResponse } from "../web-response.ts";
 import { appendOptionsIn } from "./headers.ts";
 import { payloadOf } from "./messages.ts";
-import { type HeaderFields, positionHeaders } from "./reply.ts";
+import { closeHeaders, type HeaderFields, positionHeaders } from "./reply.ts";
 
 export async function appendBody(
   web: WebRequest,
@@ -24,7 +26,7 @@ export async function appendBody(
   const options = appendOptionsIn(web);
   api.pipeline.authorizeEarly(logService.append, call, stream);
   const body = await bodyOf(web, api, call, !call.channel.contentType.includes("json"));
-  const isBareClose = body.length === 0 && options.close === true;
+  const isBareClose = body.length === 0 && options.close !== undefined;
   const mediaType = isBareClose ? undefined : declaredType(web);
   const payload = mediaType === undefined ? body : payloadOf(body, mediaType, api.limits);
   if (payload.length === 0 && !isBareClose) {
@@ -35,7 +37,7 @@ export async function appendBody(
   const receipt = await api.pipeline.run(logService.append, command, call);
   const { nextOffset = 0, duplicate } = appendedRange(receipt);
   const { producer } = options;
-  const headers = duplicate ? duplicateHeaders(receipt) : positionHeaders(nextOffset, options.close === true);
+  const headers = duplicate ? duplicateHeaders(receipt) : positionHeaders(nextOffset, options.close);
   if (producer !== undefined) {
     headers["producer-epoch"] = String(producer.epoch);
     headers["producer-seq"] ??= String(producer.sequence);
@@ -52,10 +54,12 @@ function declaredType(web: WebRequest): string {
 
 /** The offset of an older batch is left out: it is below one that its producer may have seen. */
 function duplicateHeaders(receipt: Uint8Array): HeaderFields {
-  const { nextOffset, closed, lastSequence } = fromBinary(AppendResponseSchema, receipt);
-  if (lastSequence === undefined && nextOffset !== undefined) return positionHeaders(Number(nextOffset), closed);
+  const response = fromBinary(AppendResponseSchema, receipt);
+  const { nextOffset, lastSequence } = response;
+  const reason = closeReasonIn(response);
+  if (lastSequence === undefined && nextOffset !== undefined) return positionHeaders(Number(nextOffset), reason);
   return {
-    ...(closed && { "stream-closed": "true" }),
+    ...(reason && closeHeaders(reason)),
     ...(lastSequence !== undefined && { "producer-seq": String(lastSequence) }),
   };
 }

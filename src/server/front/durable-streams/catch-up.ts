@@ -64,7 +64,7 @@ export async function catchUp(
 
   const isUpToDate = last.nextOffset >= endOffset;
   const headers = {
-    ...positionHeaders(last.nextOffset, last.isAtClose),
+    ...positionHeaders(last.nextOffset, last.closeReason),
     ...(isUpToDate && { "stream-up-to-date": "true" }),
     // A cached end of the stream would hide a client's own writes.
     "cache-control": cacheBriefly(api, first, { stream, isReusable: !isUpToDate }),

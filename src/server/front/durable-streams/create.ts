@@ -5,11 +5,14 @@
  * producer that is named after it. So a repeated PUT completes an interrupted one, and stores the body once.
  * @module
  */
+
 import { fromBinary } from "@bufbuild/protobuf";
+import type { CloseReason } from "../../../model/close-reason.ts";
 import { anyBytesType, checkJsonValues, isJsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkRecords } from "../../../model/records.ts";
 import { asThrowawayId } from "../../../model/throwaway-id.ts";
+import { closeReasonIn } from "../../../wire/close-reason.ts";
 import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { type CreatedStream, durableStreams } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
@@ -17,13 +20,13 @@ import { authorizeOptions } from "../../service/operations/stream-for-append.ts"
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 import { forkPointIn, forkStream } from "./fork.ts";
-import { isClosing, producerIdOf, settingsIn } from "./headers.ts";
+import { closeIn, producerIdOf, settingsIn } from "./headers.ts";
 import { payloadOf } from "./messages.ts";
 import { positionHeaders } from "./reply.ts";
 
 interface End {
   readonly nextOffset: number;
-  readonly isClosed: boolean;
+  readonly closeReason: CloseReason | undefined;
 }
 
 export async function createStream(
@@ -34,7 +37,7 @@ export async function createStream(
 ): Promise<Response> {
   const settings = settingsIn(web);
   const forkPoint = forkPointIn(web);
-  const close = isClosing(web);
+  const close = closeIn(web);
   api.pipeline.authorizeEarly(durableStreams.create, call, name);
   const body = await bodyOf(web, api, call);
   // A request that can't be completed must not leave an empty stream behind.
@@ -49,16 +52,16 @@ export async function createStream(
   const { created, contentType } = target;
   const mayView = api.permissions.allows(call, "view", name);
   const payload = declared || (mayView ? checkedPayload : payloadOfHiddenType)(api, body, contentType);
-  let end = created ? { nextOffset: target.firstOffset, isClosed: false } : undefined;
+  let end: End | undefined = created ? { nextOffset: target.firstOffset, closeReason: undefined } : undefined;
   if (payload.length > 0 || (close && created)) end = await appendFirst(api, call, target, { name, payload, close });
   if (!created && mayView) {
     end = await api.pipeline.run(durableStreams.head, { name }, call);
   }
-  if (end !== undefined && end.isClosed !== close) throw otherState(name, end.isClosed);
+  if (end !== undefined && !end.closeReason !== !close) throw otherState(name, !close);
 
   const shownType = mayView ? contentType || anyBytesType : settings.contentType;
   const headers = {
-    ...(end && positionHeaders(end.nextOffset, end.isClosed)),
+    ...(end && positionHeaders(end.nextOffset, end.closeReason)),
     ...(shownType && { "content-type": shownType }),
     ...(created && { location: web.location }),
   };
@@ -88,14 +91,18 @@ async function appendFirst(
   api: FrontContext,
   call: HttpCall,
   { streamId, created, firstOffset }: CreatedStream,
-  { name, payload, close }: { readonly name: string; readonly payload: Uint8Array; readonly close: boolean },
+  {
+    name,
+    payload,
+    close,
+  }: { readonly name: string; readonly payload: Uint8Array; readonly close: CloseReason | undefined },
 ): Promise<End | undefined> {
   const producer = { id: asThrowawayId(producerIdOf(payload)), epoch: 0, sequence: 0 };
   const options = { field: "body", producer, expectedOffset: firstOffset, ...(close && { close }) };
   try {
     const command = { stream: name, streamId, payload, options, isRefusedElsewhere: false };
     const receipt = fromBinary(AppendResponseSchema, await api.pipeline.run(logService.append, command, call));
-    return { nextOffset: Number(receipt.nextOffset), isClosed: receipt.closed };
+    return { nextOffset: Number(receipt.nextOffset), closeReason: closeReasonIn(receipt) };
   } catch (error) {
     if (!created && error instanceof TailraceError && error.code === "failed_precondition") return undefined;
     throw error;

@@ -3,7 +3,9 @@
  * The protocol has no event for errors: the response ends, and the client gets the error when it reconnects.
  * @module
  */
+
 import type { ResponseHeaders } from "../../../http/exchange.ts";
+import type { CloseReason } from "../../../model/close-reason.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { durableStreams, readerOutdated } from "../../service/operations/durable-streams.ts";
@@ -75,8 +77,8 @@ class Events implements EventEncoder {
   encode(frame: TailFrame): Iterable<Uint8Array> {
     switch (frame.kind) {
       case "batches": {
-        const { slices, nextOffset, caughtUp, isAtClose } = frame;
-        const state = isAtClose ? "closed" : caughtUp ? "up_to_date" : "behind";
+        const { slices, nextOffset, caughtUp, closeReason } = frame;
+        const state = closeReason ?? (caughtUp ? "up_to_date" : "behind");
         const cursor = this.#cursor();
         if (state !== this.#state || cursor !== this.#form?.cursor)
           this.#form = { cursor, name: `durable_streams ${state} ${cursor}` };
@@ -90,7 +92,9 @@ class Events implements EventEncoder {
         return caughtUp && this.#state === "behind" ? this.#control(nextOffset, "up_to_date") : comment;
       }
       case "end":
-        return frame.reason === "closed" && this.#state !== "closed" ? this.#control(frame.nextOffset, "closed") : [];
+        return frame.closeReason && this.#state !== frame.closeReason
+          ? this.#control(frame.nextOffset, frame.closeReason)
+          : [];
       case "absent":
       case "unavailable":
       case "gap":
@@ -110,12 +114,12 @@ class Events implements EventEncoder {
   }
 }
 
-type ReaderState = "behind" | "up_to_date" | "closed";
+type ReaderState = "behind" | "up_to_date" | CloseReason;
 
 function controlEvent(nextOffset: number, state: ReaderState, cursor: number): string {
   const members =
-    state === "closed"
-      ? '"upToDate":true,"streamClosed":true'
+    state !== "behind" && state !== "up_to_date"
+      ? `"upToDate":true,"streamClosed":true,"closeReason":"${state}"`
       : `"streamCursor":"${cursor}"${state === "up_to_date" ? ',"upToDate":true' : ""}`;
   return `event: control\ndata:{"streamNextOffset":"${formatOffset(nextOffset)}",${members}}\n\n`;
 }

@@ -2,9 +2,11 @@
  * Parses the protocol's request headers. Each function throws `invalid_field` with the name of its header.
  * @module
  */
+
 import { createHash } from "node:crypto";
 import { parseIsoTime } from "../../../base/iso-time.ts";
 import type { ProducerPosition } from "../../../model/batch.ts";
+import { type GivenCloseReason, givenCloseReasons } from "../../../model/close-reason.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { checkedWriterSequence } from "../../../model/writer-sequence.ts";
 import type { AppendOptions } from "../../../stream/types.ts";
@@ -17,9 +19,16 @@ export const durableStreamsPrefix = "/v1/stream/";
 /** The log stores an epoch in 32 bits. */
 const epochMax = 2 ** 32 - 1;
 
-/** Any value other than `true` counts as absent. */
-export function isClosing(web: WebRequest): boolean {
-  return web.header("stream-closed")?.toLowerCase() === "true";
+/** The reason, if the request closes the stream. A Stream-Closed other than `true` counts as absent. */
+export function closeIn(web: WebRequest): GivenCloseReason | undefined {
+  const isClosing = web.header("stream-closed")?.toLowerCase() === "true";
+  const text = web.header("tailrace-close-reason")?.toLowerCase();
+  if (text === undefined) return isClosing ? "done" : undefined;
+  const field = "Tailrace-Close-Reason";
+  if (!isClosing) throw invalidField(field, "the request doesn't close the stream", "Send Stream-Closed: true too");
+  const reason = givenCloseReasons.find((known) => known === text);
+  if (reason !== undefined) return reason;
+  throw invalidField(field, "a caller can't give this reason", "Use done, stopped or failed");
 }
 
 /** The settings that a PUT asks for. */
@@ -53,7 +62,7 @@ const unconditional: AppendOptions = { field: "body" };
 export function appendOptionsIn(web: WebRequest): AppendOptions {
   const producer = producerIn(web);
   const sequence = web.header("stream-seq");
-  const close = isClosing(web);
+  const close = closeIn(web);
   if (producer === undefined && sequence === undefined && !close) return unconditional;
   return {
     ...unconditional,

@@ -13,7 +13,7 @@ import { encodedOnce } from "../../service/feeds.ts";
 import { durableStreams, type StreamHead } from "../../service/operations/durable-streams.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { maxBytesOf, type ReadQuery } from "../../service/operations/requests.ts";
-import { cacheBriefly, matchesTag, noStore } from "../caching.ts";
+import { cacheBriefly, closeTag, matchesTag, noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 import { type AnyResponse, WebResponse } from "../web-response.ts";
@@ -66,12 +66,12 @@ export async function longPoll(
   const waitMs = Math.min(longPollMaxMs, api.limits.readMaxWaitMs);
   const query = { ...readQueryOf(api, stream, start), waitMs, continues };
   const answer = await api.pipeline.run(durableStreams.poll, query, call);
-  const { batches, nextOffset, isAtClose } = answer;
+  const { batches, nextOffset, closeReason } = answer;
   const isEmpty = batches.length === 0;
   const isUpToDate = isEmpty || (nextOffset >= answer.highWatermark && !answer.isStale);
-  const headers: HeaderFields = { ...positionHeaders(nextOffset, isAtClose), "cache-control": noStore };
+  const headers: HeaderFields = { ...positionHeaders(nextOffset, closeReason), "cache-control": noStore };
   if (isUpToDate) headers["stream-up-to-date"] = "true";
-  if (!isAtClose) headers["stream-cursor"] = String(nextCursor(cursor, answer, api.clock.nowMicros()));
+  if (!closeReason) headers["stream-cursor"] = String(nextCursor(cursor, answer, api.clock.nowMicros()));
   if (isEmpty) return new WebResponse(204, headers);
 
   if (start.at !== "latest") {
@@ -99,19 +99,19 @@ export function startOffsetOf({ batches: [first], nextOffset }: ReadOutput): num
 }
 
 /** Where a read ends. It retains no batch. */
-interface ReadEnd extends Pick<ReadOutput, "streamId" | "nextOffset" | "isAtClose"> {
+interface ReadEnd extends Pick<ReadOutput, "streamId" | "nextOffset" | "closeReason"> {
   readonly digest: string;
 }
 
-export function endOf({ streamId, batches, nextOffset, isAtClose }: ReadOutput): ReadEnd {
+export function endOf({ streamId, batches, nextOffset, closeReason }: ReadOutput): ReadEnd {
   const digest = Buffer.from(batches.at(-1)?.batch.digest.subarray(0, 8) ?? []).toString("hex");
-  return { streamId, nextOffset, isAtClose, digest };
+  return { streamId, nextOffset, closeReason, digest };
 }
 
 /** The digest tells a restored stream from the original. A 304 can't remove a header, so the tag covers them, too. */
 export function entityTag(startOffset: number, end: ReadEnd, isUpToDate: boolean): string {
-  const { streamId, digest, nextOffset, isAtClose } = end;
-  return `"${streamId}:${startOffset}:${nextOffset}:${digest}${isAtClose ? ":c" : isUpToDate ? ":u" : ""}"`;
+  const { streamId, digest, nextOffset, closeReason } = end;
+  return `"${streamId}:${startOffset}:${nextOffset}:${digest}${closeReason ? `:${closeTag(closeReason)}` : isUpToDate ? ":u" : ""}"`;
 }
 
 export async function describeStream(
@@ -126,10 +126,10 @@ export async function describeStream(
 export function headHeaders({
   settings: { contentType, idleTtlS, expiresAt },
   nextOffset,
-  isClosed,
+  closeReason,
 }: StreamHead): HeaderFields {
   return {
-    ...positionHeaders(nextOffset, isClosed),
+    ...positionHeaders(nextOffset, closeReason),
     "content-type": contentType || anyBytesType,
     "cache-control": noStore,
     ...(idleTtlS > 0 && { "stream-ttl": String(idleTtlS) }),

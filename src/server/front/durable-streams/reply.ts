@@ -2,10 +2,13 @@
  * The protocol's responses. An error is a problem document, as in REST, with the protocol's status and headers.
  * @module
  */
+
 import type { ConnectError } from "@connectrpc/connect";
 import { Code } from "@connectrpc/connect";
+import type { CloseReason } from "../../../model/close-reason.ts";
 import { limitName } from "../../../model/limits.ts";
 import { detailOf, reasonOf, withDetail } from "../../../protocol/errors.ts";
+import { toCloseReason } from "../../../wire/close-reason.ts";
 import type { ErrorDetail } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import type { FrontContext } from "../context.ts";
 import { restError } from "../problems.ts";
@@ -34,9 +37,16 @@ export function contentHeaders(contentType: string): HeaderFields {
 }
 
 /** The headers that tell where a stream ends, or where a reader continues. */
-export function positionHeaders(nextOffset: number, isClosed: boolean): HeaderFields {
+export function positionHeaders(nextOffset: number, closeReason: CloseReason | undefined): HeaderFields {
   const offset = formatOffset(nextOffset);
-  return isClosed ? { "stream-next-offset": offset, "stream-closed": "true" } : { "stream-next-offset": offset };
+  return closeReason
+    ? { "stream-next-offset": offset, ...closeHeaders(closeReason) }
+    : { "stream-next-offset": offset };
+}
+
+/** The reason is an extension of the protocol. */
+export function closeHeaders(reason: CloseReason): HeaderFields {
+  return { "stream-closed": "true", "tailrace-close-reason": reason };
 }
 
 export function errorResponse(web: WebRequest, failure: ConnectError, api: FrontContext): Response {
@@ -85,7 +95,8 @@ function headersOf(web: WebRequest, detail: ErrorDetail, status: number): Header
   const { producer, nextOffset = 0n } = detail;
   const reason = reasonOf(detail);
   if (reason === "stale_epoch") return { "producer-epoch": String(producer?.epoch) };
-  const headers = reason === "stream_closed" ? positionHeaders(Number(nextOffset), true) : {};
+  const headers =
+    reason === "stream_closed" ? positionHeaders(Number(nextOffset), toCloseReason(detail.closeReason)) : {};
   const received = web.method === "POST" ? web.header("producer-seq") : undefined;
   if (status !== 409 || received === undefined) return headers;
   // The protocol's client takes every 409 for a gap, and resends the batch for ever unless it was the expected one.

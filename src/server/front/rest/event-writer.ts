@@ -86,7 +86,8 @@ export class EventWriter {
         followed.position = "end";
         const data = { stream, nextOffset: String(frame.nextOffset) };
         if (frame.reason === "reached_end") return this.event("end", data);
-        if (frame.reason === "closed") return this.event("end", { ...data, closed: true });
+        if (frame.reason === "closed")
+          return this.event("end", { ...data, closed: true, closeReason: frame.closeReason });
         const message = `Stream "${stream}" was deleted. A new stream with this name is not followed`;
         return this.event("deleted", { ...data, message });
       }

@@ -4,6 +4,7 @@
  */
 
 import { ScalarType } from "@bufbuild/protobuf";
+import { closeReasons, givenCloseReasons } from "../../../model/close-reason.ts";
 import { restPrefix } from "../paths.ts";
 import { problemType } from "../problems.ts";
 import { eventsType } from "./format.ts";
@@ -61,6 +62,7 @@ const parameters = {
   expected_offset: [digits, "Append only at this offset"],
   writer_sequence: [text, "Append only if this text sorts after the stream's last writer sequence"],
   close: [{ type: "boolean" }, "Close the stream with these records. The body may be empty"],
+  close_reason: [oneOf(...givenCloseReasons), "With `close`: why the stream is closed. Default: done"],
   content_type: [text, "If this append creates the stream: its content type"],
   expires_at: [text, "If this append creates the stream: the RFC 3339 time at which it is deleted"],
   idle_ttl: [text, "If this append creates the stream: delete it after this time without a use, such as 90s or 1d"],
@@ -115,12 +117,14 @@ const streamHeaders = {
   "Tailrace-First-Offset": header("The offset of the stream's first record"),
   "Tailrace-Next-Offset": header("The offset that the next append gets"),
   "Tailrace-Closed": header("Present if the stream is closed", oneOf("true")),
+  "Tailrace-Close-Reason": header("With Tailrace-Closed: why the stream was closed", oneOf(...closeReasons)),
   "Tailrace-Stale": header("Present if the node has lost contact with the leader", oneOf("true")),
 };
 const readHeaders = {
   ...streamHeaders,
   "Tailrace-Next-Offset": header("The offset to read from next"),
   "Tailrace-Closed": header("Present if the response reaches the end of a closed stream", oneOf("true")),
+  "Tailrace-Close-Reason": header("With Tailrace-Closed: why the stream was closed", oneOf(...closeReasons)),
   "Tailrace-High-Watermark": header("The offset after the stream's last record"),
   "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),
   "Tailrace-Digest": header("The previous_digest of the next read, if this read had that parameter", text),

@@ -16,6 +16,7 @@ import {
   type PositionSchema,
   Routing,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { CloseReason } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../../wire/position.ts";
 import type { ValueForm } from "../../../wire/record-json.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
@@ -83,6 +84,7 @@ const conditionNames = [
   "expected_offset",
   "writer_sequence",
   "close",
+  "close_reason",
 ] as const;
 
 /** Query parameters for the settings of a stream that an append creates. */
@@ -152,6 +154,11 @@ export function conditionsIn(query: Query): AppendOptions {
     expectedOffset: bigintOf(query, "expected_offset"),
     writerSequence: writerSequence === undefined ? undefined : new TextEncoder().encode(writerSequence),
     close: oneOf(query, "close", { false: false, true: true }),
+    closeReason: oneOf(query, "close_reason", {
+      done: CloseReason.DONE,
+      stopped: CloseReason.STOPPED,
+      failed: CloseReason.FAILED,
+    }),
   });
   return conditionsOf(request);
 }

@@ -39,7 +39,7 @@ function answerOf(): ReadOutput {
     logStart: 0,
     highWatermark: nextOffset,
     lagMs: 0,
-    isAtClose: false,
+    closeReason: undefined,
     keeping: builtInSettings,
     isImmutable: true,
   };

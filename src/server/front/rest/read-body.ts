@@ -75,14 +75,14 @@ export async function recordsResponse(
     return new WebResponse(200, { ...headers, "content-type": "application/octet-stream" }, new Uint8Array(value));
   }
   const encode = () => contentOf(answer, { format, values }, options);
-  const { shared, logStart, highWatermark, lagMs, isAtClose, isStale, digest } = answer;
+  const { shared, logStart, highWatermark, lagMs, closeReason, isStale, digest } = answer;
   if (shared === undefined) {
     const content = await encode();
     return content.length < gzipMinBytes ? inOnePiece(joined(content), headers) : streamed(content, headers);
   }
   // JSON also reports the state of the stream, which may differ between long polls.
   const state =
-    format === "json" ? [logStart, highWatermark, lagMs && Math.ceil(lagMs), isAtClose, isStale, !digest] : [];
+    format === "json" ? [logStart, highWatermark, lagMs && Math.ceil(lagMs), closeReason, isStale, !digest] : [];
   const form = `rest ${format} ${values} ${acceptsGzip} ${state}`;
   return inOnePiece(await encodedOnce(shared, form, () => encode().then(joined)), headers);
 }

@@ -103,8 +103,10 @@ function positionHeaders(answer: ReadOutput, query: Query): Record<string, strin
   if (answer.isStale) headers["tailrace-stale"] = "true";
   const digest = answer.digest && Buffer.from(answer.digest).toString("hex");
   if (digest !== undefined) headers["tailrace-digest"] = digest;
-  if (answer.isAtClose) headers["tailrace-closed"] = "true";
-  else if (nextOffset < Number(query.get("end") ?? Number.POSITIVE_INFINITY)) {
+  if (answer.closeReason) {
+    headers["tailrace-closed"] = "true";
+    headers["tailrace-close-reason"] = answer.closeReason;
+  } else if (nextOffset < Number(query.get("end") ?? Number.POSITIVE_INFINITY)) {
     const next = new URLSearchParams([...query]);
     next.set("from", String(nextOffset));
     next.set("stream_id", String(streamId));

@@ -6,6 +6,7 @@
 import { create, fromJsonString, toJson, toJsonString } from "@bufbuild/protobuf";
 import { invalidField } from "../../../model/errors.ts";
 import { checkedJsonText } from "../../../protocol/json-text.ts";
+import { toCloseReason } from "../../../wire/close-reason.ts";
 import {
   type ListStreamsResponse,
   type Stream,
@@ -57,7 +58,7 @@ export function streamResponse({ stream = create(StreamSchema), created, stale }
     "tailrace-stream-id": String(stream.id),
     "tailrace-first-offset": String(stream.logStart),
     "tailrace-next-offset": String(stream.highWatermark),
-    ...(stream.closed && { "tailrace-closed": "true" }),
+    ...(stream.closed && { "tailrace-closed": "true", "tailrace-close-reason": toCloseReason(stream.closeReason) }),
     ...(stale && { "tailrace-stale": "true" }),
   };
   return json(toJsonString(StreamSchema, stream, allFields), headers, status);

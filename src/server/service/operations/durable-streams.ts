@@ -5,6 +5,7 @@
  */
 
 import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
+import type { CloseReason } from "../../../model/close-reason.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { type StreamSettings, settingsInUse } from "../../../model/stream-settings.ts";
@@ -56,7 +57,7 @@ export interface StreamHead {
   readonly settings: FixedSettings;
   readonly logStart: number;
   readonly nextOffset: number;
-  readonly isClosed: boolean;
+  readonly closeReason: CloseReason | undefined;
 }
 
 export const durableStreams = {
@@ -157,7 +158,7 @@ function head(api: ApiContext, { name, isUse }: HeadRequest, call: Call): Promis
   return withStream(api, { name }, call, async (stream) => {
     const confirming = call.race(stream.confirm());
     await (isUse ? asUse(stream, confirming) : confirming);
-    const { id: streamId, settings, logStart, highWatermark: nextOffset, closed: isClosed } = stream;
-    return { streamId, settings, logStart, nextOffset, isClosed };
+    const { id: streamId, settings, logStart, highWatermark: nextOffset, closeReason } = stream;
+    return { streamId, settings, logStart, nextOffset, closeReason };
   });
 }

@@ -1,4 +1,5 @@
 import { Waker } from "../../../base/waker.ts";
+import type { CloseReason } from "../../../model/close-reason.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import type { ServedReadResult } from "../../../routing/peers.ts";
@@ -38,8 +39,8 @@ export interface ReadOutput {
   readonly isStale?: boolean;
   /** True if every later read with the same stream id, start and end returns the same records. */
   readonly isImmutable: boolean;
-  /** The stream is closed, and `nextOffset` is its end. */
-  readonly isAtClose: boolean;
+  /** Defined if the stream is closed, and `nextOffset` is its end. */
+  readonly closeReason: CloseReason | undefined;
   /** For `ReadQuery.found`. */
   readonly found?: ServedStream;
   /** The settings that describe the records, and limit how long they are kept. */
@@ -179,7 +180,7 @@ async function readOnce(
     // A cache would keep the flag with the range.
     isStale: isStale && !isImmutable,
     isImmutable,
-    isAtClose,
+    closeReason: isAtClose ? stream.closeReason : undefined,
     keeping: stream.settings,
     found: stream,
   };

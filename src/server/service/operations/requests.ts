@@ -5,6 +5,7 @@
 
 import { allZero } from "../../../base/bytes.ts";
 import type { ProducerPosition } from "../../../model/batch.ts";
+import { type GivenCloseReason, givenCloseReasons } from "../../../model/close-reason.ts";
 import { invalidField, limitExceeded, TailraceError } from "../../../model/errors.ts";
 import { type Limits, limitName } from "../../../model/limits.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
@@ -151,7 +152,8 @@ const unconditional: AppendOptions = {};
 
 /** Extracts the conditions of an append from its request. */
 export function conditionsOf(request: AppendRequest | AppendStreamRequest): AppendOptions {
-  const { producer, expectedOffset, fence, writerSequence, close } = request;
+  const { producer, expectedOffset, fence, writerSequence } = request;
+  const close = closeOf(request);
   if ((producer ?? expectedOffset ?? fence ?? writerSequence) === undefined && !close) return unconditional;
   return {
     ...(producer === undefined ? {} : { producer: producerOf(producer) }),
@@ -160,6 +162,14 @@ export function conditionsOf(request: AppendRequest | AppendStreamRequest): Appe
     ...(writerSequence && { writerSequence: checkedWriterSequence(writerSequence) }),
     ...(close && { close }),
   };
+}
+
+function closeOf({ close, closeReason }: AppendRequest | AppendStreamRequest): GivenCloseReason | undefined {
+  if (!closeReason) return close ? "done" : undefined;
+  if (!close) throw invalidField("close_reason", "the request doesn't close the stream", "Set close too");
+  const reason = givenCloseReasons[closeReason - 1];
+  if (reason !== undefined) return reason;
+  throw invalidField("close_reason", "a caller can't give this reason", "Use done, stopped or failed");
 }
 
 function producerOf({ id, epoch, sequence, retryAgeMs, wantLastSequence }: Producer): ProducerPosition {

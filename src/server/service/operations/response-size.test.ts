@@ -33,7 +33,7 @@ for (const form of ["records", "payload", "stored"] satisfies ResponseForm[])
     const slices = Array.from({ length: 40_000 }, (_, at) => ({ batch: tinyBatch(at), skip: 0, take: 1 }));
     const batches = fittingBatches(slices, form, responseMaxBytes(4 << 20));
     const ends = { streamId: positions, nextOffset: positions, logStart: 0, highWatermark: positions };
-    const answer = { batches, ...ends, lagMs: 1, keeping: builtInSettings, isImmutable: false, isAtClose: false };
+    const answer = { batches, ...ends, lagMs: 1, keeping: builtInSettings, isImmutable: false, closeReason: undefined };
     const { length } = toBinary(ReadResponseSchema, readResponse(answer, form, "protobuf"));
     assert.ok(length <= 4 << 20 && length > 2 << 20, `${length} bytes`);
   });

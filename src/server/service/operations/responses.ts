@@ -2,12 +2,14 @@
  * Converts the results of the handlers to messages of the API.
  * @module
  */
+
 import { create, toBinary } from "@bufbuild/protobuf";
 import { AssertionError, present } from "../../../base/assert.ts";
 import type { AppendResult, BatchSlice } from "../../../stream/types.ts";
 import { encodeAppendResponse } from "../../../wire/append-response.ts";
 import { type BatchForm, toBatchMessage } from "../../../wire/batch-message.ts";
 import { encodeReadBatches, encodeTailBatch } from "../../../wire/batch-responses.ts";
+import { closedFields, fromCloseReason } from "../../../wire/close-reason.ts";
 import {
   type AppendResponse,
   AppendResponseSchema,
@@ -31,10 +33,10 @@ const uint32Max = 2 ** 32 - 1;
 
 export function appendResponse(receipt: AppendResult): AppendResponse {
   const streamId = fromPosition(receipt.streamId);
-  const closed = receipt.closed ?? false;
+  const closed = closedFields(receipt.closeReason);
   const lastSequence = receipt.lastSequence === undefined ? undefined : fromPosition(receipt.lastSequence);
   if (receipt.startOffset === undefined) {
-    return create(AppendResponseSchema, { streamId, duplicate: true, closed, lastSequence });
+    return create(AppendResponseSchema, { streamId, duplicate: true, ...closed, lastSequence });
   }
   return create(AppendResponseSchema, {
     streamId,
@@ -44,14 +46,14 @@ export function appendResponse(receipt: AppendResult): AppendResponse {
     appendTime: fromMicros(receipt.appendTimeMicros),
     digest: receipt.digest,
     duplicate: receipt.duplicate ?? false,
-    closed,
+    ...closed,
     lastSequence,
   });
 }
 
 /** A serialized AppendResponse. */
 export function appendResponseBytes(result: AppendResult): Uint8Array {
-  return result.duplicate || result.closed
+  return result.duplicate || result.closeReason
     ? toBinary(AppendResponseSchema, appendResponse(result))
     : encodeAppendResponse(result);
 }
@@ -65,7 +67,8 @@ export function readResponse(result: ReadOutput, form: ResponseForm, encoding: E
     logStart: fromPosition(result.logStart),
     highWatermark: fromPosition(result.highWatermark),
     lagMs: result.lagMs === undefined ? undefined : Math.min(Math.ceil(result.lagMs), uint32Max),
-    closed: result.isAtClose,
+    closed: result.closeReason !== undefined,
+    closeReason: fromCloseReason(result.closeReason),
     stale: result.isStale || undefined,
   });
 }
@@ -114,7 +117,11 @@ function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "gap", value } });
     }
     case "end": {
-      const value = { reason: endReasons[frame.reason], nextOffset: fromPosition(frame.nextOffset) };
+      const value = {
+        reason: endReasons[frame.reason],
+        closeReason: fromCloseReason(frame.closeReason),
+        nextOffset: fromPosition(frame.nextOffset),
+      };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "end", value } });
     }
     case "end_all": {

@@ -19,7 +19,7 @@ import { fillSettings } from "../../../stream/settings.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
 import { StreamMachine } from "../../../stream/stream-machine.ts";
 import type { AppendOptions } from "../../../stream/types.ts";
-import { featuresOf, type GatedFeature, lifecycle } from "../../../wire/features.ts";
+import { featuresOf, featuresOfClose, type GatedFeature, lifecycle } from "../../../wire/features.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { shownError } from "../shown-error.ts";
@@ -51,7 +51,7 @@ export function passGate(api: ApiContext, command: AppendCommand, call: Call): P
   const ofSettings = settings === undefined ? [] : featuresOf(settingsInUse(settings));
   if (!isDelayed && !usesLifecycle && ofSettings.length === 0) return undefined;
   const used: GatedFeature[] = isDelayed ? ["push"] : [];
-  if (usesLifecycle) used.push(lifecycle);
+  if (usesLifecycle) used.push(...(options.close ? featuresOfClose(options.close) : [lifecycle]));
   const plainVerb = options.close ? "close" : "append to";
   const action = `Cannot ${isDelayed ? "append a record with a due time to" : plainVerb} stream "${stream || call.stream}"`;
   const { features } = openCluster(api);

@@ -383,12 +383,18 @@ async function deleteStream(api: ApiContext, request: DeleteStreamRequest, call:
 async function closeStream(api: ApiContext, request: CloseStreamRequest, call: Call): Promise<CloseStreamResponse> {
   const { name, expectedOffset, fence } = request;
   if (isSystemName(name)) throw systemStream(name, "name", "closed");
-  const options = conditionsOf(create(AppendRequestSchema, { expectedOffset, fence, close: true }));
+  const options = conditionsOf(
+    create(AppendRequestSchema, { expectedOffset, fence, close: true, closeReason: request.closeReason }),
+  );
   const payload = new Uint8Array(0);
   return await withStream(api, { name, streamId: requestedStreamId(request) }, call, async ({ id: streamId }) => {
     const command = { stream: name, streamId, payload, options, isRefusedElsewhere: false };
-    const { nextOffset = 0n, duplicate } = fromBinary(AppendResponseSchema, await append(api, command, call));
-    return create(CloseStreamResponseSchema, { streamId: fromPosition(streamId), nextOffset, duplicate });
+    const {
+      nextOffset = 0n,
+      duplicate,
+      closeReason,
+    } = fromBinary(AppendResponseSchema, await append(api, command, call));
+    return create(CloseStreamResponseSchema, { streamId: fromPosition(streamId), nextOffset, duplicate, closeReason });
   });
 }
 

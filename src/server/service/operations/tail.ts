@@ -15,6 +15,7 @@
 import { settlesWithin, sleep } from "../../../base/sleep.ts";
 import type { CatalogueEvent } from "../../../catalogue/catalogue.ts";
 import type { Timer } from "../../../host/clock.ts";
+import type { CloseReason } from "../../../model/close-reason.ts";
 import { atField, TailraceError } from "../../../model/errors.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { BatchSlice, ReadRequest, ReadResult } from "../../../stream/types.ts";
@@ -65,6 +66,8 @@ export type TailFrame =
       readonly kind: "end";
       readonly stream: number;
       readonly reason: EndReason;
+      /** Defined if the reason is `closed`. */
+      readonly closeReason?: CloseReason | undefined;
       readonly nextOffset: number;
     }
   /** `retryUrl`: URL of another node; empty if none is known. */
@@ -79,8 +82,8 @@ export interface BatchesFrame {
   readonly nextOffset: number;
   /** No later record is committed on this node. */
   readonly caughtUp: boolean;
-  /** The stream is closed, and `nextOffset` is its end. An `end` frame follows. */
-  readonly isAtClose: boolean;
+  /** Defined if the stream is closed, and `nextOffset` is its end. An `end` frame follows. */
+  readonly closeReason: CloseReason | undefined;
   /** Set if other readers send the same slices, and can share their encoding. */
   readonly shared: SharedRead | undefined;
 }
@@ -417,10 +420,10 @@ class FollowedStream implements FeedReader {
     return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });
   }
 
-  end(reason: EndReason): TailFrame {
+  end(reason: EndReason, closeReason?: CloseReason): TailFrame {
     this.#hasEnded = true;
     this.stop();
-    return this.#frame({ kind: "end", stream: this.#number, reason, nextOffset: this.#nextOffset });
+    return this.#frame({ kind: "end", stream: this.#number, reason, closeReason, nextOffset: this.#nextOffset });
   }
 
   /** Sends the frames that are due now: none if nothing has changed. */
@@ -432,19 +435,19 @@ class FollowedStream implements FeedReader {
     if (this.#nextOffset > stream.highWatermark)
       await tail.call.race(stream.resolve({ at: "offset", offset: this.#nextOffset }));
     // The close must be known before the read, or the read could miss the control batch that closes the stream.
-    const { closed } = stream;
+    const { closeReason } = stream;
     this.#isDrained = tail.query.form !== "stored";
     const sentBytes = this.#mayRead() ? await this.#sendBatches() : 0;
-    const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closed);
+    const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closeReason);
     if (last !== undefined) await tail.send(last);
   }
 
-  #frameAfter(sentBytes: number, wasClosed: boolean): TailFrame | undefined {
+  #frameAfter(sentBytes: number, closeReason: CloseReason | undefined): TailFrame | undefined {
     const { api, query } = this.#tail;
     const { endOffset } = this.#request;
     const caughtUp = this.#nextOffset >= this.stream.highWatermark;
     if (endOffset !== undefined && this.#nextOffset >= endOffset) return this.end("reached_end");
-    if (wasClosed && this.#isDrained && caughtUp) return this.end("closed");
+    if (closeReason && this.#isDrained && caughtUp) return this.end("closed", closeReason);
     if (sentBytes > heartbeatAfterBytes || (caughtUp && !this.#wasCaughtUp)) return this.heartbeat();
     return api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs ? this.heartbeat() : undefined;
   }
@@ -527,8 +530,8 @@ class FollowedStream implements FeedReader {
     this.isStuck = false;
     const nextOffset = this.#nextOffset;
     const caughtUp = nextOffset >= this.stream.highWatermark;
-    const isAtClose = caughtUp && this.stream.closed;
-    return { kind: "batches", stream: this.#number, slices, nextOffset, caughtUp, isAtClose, shared };
+    const closeReason = caughtUp ? this.stream.closeReason : undefined;
+    return { kind: "batches", stream: this.#number, slices, nextOffset, caughtUp, closeReason, shared };
   }
 
   /** The next batches, or a frame if the stream has ended or has a gap. */

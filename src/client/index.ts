@@ -19,7 +19,7 @@ export { type AppendBatch, AppendError, Appender, type AppenderOptions } from ".
 export type { NewRecord, RecordFields } from "./append/new-record.ts";
 export type { Rejection } from "./append/offline-store.ts";
 export type { Appended } from "./append/outbox.ts";
-export type { WriteOptions } from "./append/writer.ts";
+export type { StreamWriter, WriteOptions } from "./append/writer.ts";
 export { createClient, type NodeClient, type TailraceClient } from "./common/client.ts";
 export { bytes, type Codec, json, protobuf, type StandardSchema, text } from "./common/codec.ts";
 export {

@@ -21,6 +21,8 @@ export interface StreamOptions {
   readonly expiresAt?: Date | undefined;
   /** The stream is deleted after this time without an append or a read. */
   readonly idleTtlMs?: number | undefined;
+  /** The stream is closed as abandoned after this time without a sign of its writer. `writable()` sends such signs. */
+  readonly writerTimeoutMs?: number | undefined;
   /** Segments are deleted when their newest record has this age. */
   readonly retentionAgeMs?: number | undefined;
   /** Older segments are deleted as long as this many bytes are left. */
@@ -67,6 +69,7 @@ export interface StreamDescription {
 /** The numeric options, each with its field in the API, and the size of that field's unit. */
 const numbers = [
   ["idleTtlMs", "idleTtlS", 1_000],
+  ["writerTimeoutMs", "writerTimeoutS", 1_000],
   ["retentionAgeMs", "retentionAgeS", 1_000],
   ["localRetentionAgeMs", "localRetentionAgeS", 1_000],
   ["localRetentionBytes", "localRetentionBytes", 1],

@@ -11,7 +11,7 @@ import { appendNumbered, type Numbering } from "./append/append.ts";
 import { createChecked } from "./append/create.ts";
 import { type NewRecord, payloadOf, type RecordFields } from "./append/new-record.ts";
 import type { Appended, Outbox } from "./append/outbox.ts";
-import { createWriter, type WriteOptions } from "./append/writer.ts";
+import { createWriter, type StreamWriter, type WriteOptions } from "./append/writer.ts";
 import { checkWhole } from "./common/arguments.ts";
 import { type Codec, forWrites } from "./common/codec.ts";
 import { checkOpen, isDeletion, type RequestError, toRequestError } from "./common/errors.ts";
@@ -149,9 +149,11 @@ export class PageStream<In, Out = In> {
 
   /**
    * Returns a writer that stores each value as a record, without a hole: after a failure, no later value is stored.
-   * Closing the writer resolves when all records are durable, and closes the stream. Aborting leaves the stream open.
+   * Closing the writer resolves when all records are durable, and closes the stream. If the writer is aborted or
+   * fails, a stream with a writer timeout is closed as failed, and any other stays open.
    */
-  writable(options: WriteOptions = {}): WritableStream<In> {
+  writable(options: WriteOptions = {}): StreamWriter<In> {
+    checkWhole(options.batchIntervalMs ?? 0, "batchIntervalMs", { max: 2 ** 31 - 1 });
     if (options.expectedOffset !== undefined) checkWhole(options.expectedOffset, "expectedOffset");
     const onStored = (streamId: bigint) => {
       this.#streamId ??= streamId;

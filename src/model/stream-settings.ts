@@ -205,6 +205,19 @@ export const streamSettings = {
     help: "delete the stream after this time without an append or a read; 1s or more, or none",
     docs: "delete the stream after this time without an append or a read: 1 s to 100 years; 0: never",
   },
+  /** The stream is closed as abandoned after this time without a sign of its writer; 0: never. */
+  writerTimeoutS: {
+    type: "time",
+    unit: "seconds",
+    min: 1,
+    max: dayS,
+    zero: { means: "no timeout", shown: "none" },
+    default: 0,
+    feature: "writer_timeouts",
+    canChange: false,
+    help: "close the stream as abandoned after this time without a sign of its writer; 1s to 1d, or none",
+    docs: "close the stream as abandoned after this time without a sign of its writer: 1 s to 1 day; 0: never",
+  },
 } as const satisfies Record<string, Setting>;
 
 type Table = typeof streamSettings;

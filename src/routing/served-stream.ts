@@ -14,7 +14,10 @@ import { pathOf, type UnaryMethod } from "./peers.ts";
  * only a local log has are reached through `atLeader` and `atHolder`.
  */
 export interface ServedStream
-  extends Omit<Stream, "fence" | "change" | "trim" | "update" | "describe" | "extent" | "readLog" | "readPage"> {
+  extends Omit<
+    Stream,
+    "fence" | "keepAlive" | "change" | "trim" | "update" | "describe" | "extent" | "readLog" | "readPage"
+  > {
   /** The end that this node has seen in other copies than its current one. Absent on a standalone node. */
   readonly seenOffset?: number;
   /** Known even if no replica responds. Absent on a standalone node. */

@@ -28,6 +28,11 @@ export function appendRecords(log: StreamLog, payload: Uint8Array, options: Appe
     : appendOne(log, payload, options, 0);
 }
 
+/** Closes a stream for its writer timeout. No fence or quota prevents that, and it renews no lifetime. */
+export function closeAbandoned(log: StreamLog): Promise<AppendResult> {
+  return appendNow(log, noRecords, { close: "abandoned", fence: log.machine.latestFacts.fence }, 0, undefined);
+}
+
 async function appendPipelined(
   log: StreamLog,
   payload: Uint8Array,

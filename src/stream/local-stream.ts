@@ -111,10 +111,18 @@ export class LocalStream implements Stream, RetainedStream {
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
   append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
-    return appendRecords(this.log, payload, options);
+    const appended = appendRecords(this.log, payload, options);
+    this.log.context.writers.appending(this.log, appended);
+    return appended;
+  }
+
+  keepAlive(): Promise<void> {
+    this.log.context.writers.heard(this.log);
+    return this.confirm();
   }
 
   fence(token: Uint8Array): Promise<number> {
+    this.log.context.writers.heard(this.log);
     // Otherwise a writer could fill the disk with fences.
     return this.log.context.quotas.admit(this.id, token.length, (overQuota) =>
       overQuota ? Promise.reject(overQuota) : this.change(controlKinds.fence, token),

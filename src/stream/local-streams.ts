@@ -19,7 +19,7 @@ import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts
 import { isExpectedError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import type { UseFeature } from "../wire/features.ts";
+import { type UseFeature, writerTimeouts } from "../wire/features.ts";
 import { AgreedClock } from "./agreed-clock.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
 import { ChangeListeners } from "./change-listeners.ts";
@@ -50,6 +50,7 @@ import {
 import { type StreamContext, StreamLog } from "./stream-log.ts";
 import type { CatalogueListener, NamedStream, NewDraft, PageRequest, Requester, StreamPage, Streams } from "./types.ts";
 import { Usage, type UsageOptions } from "./usage.ts";
+import { WriterTimeouts } from "./writer-timeouts.ts";
 
 export interface StreamsOptions extends FirstStart {
   readonly logs: Replicas;
@@ -114,6 +115,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly #retention: RetentionSchedule;
   readonly #expiry: Expiry;
   readonly #renewals: StreamRenewals;
+  readonly #writers: WriterTimeouts;
   readonly #deletions = new Map<number, Promise<void>>();
   readonly #logs: LocalLogs;
   /** Running removals of logs, by stream id. */
@@ -130,6 +132,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#options = options;
     this.#meta = meta;
     this.#renewals = renewals;
+    this.#writers = new WriterTimeouts(clock, failed);
     this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
     const streams = () => this.#byName.values();
     const defaultsOf = (name: string) => this.#settingsOf(name, {});
@@ -142,6 +145,8 @@ export class LocalStreams implements Streams<LocalStream> {
       recentBatches: new RecentBatches(),
       idOf: (name) => this.#byName.get(name)?.id,
       segmentStarted: (log) => this.#segmentStarted(log),
+      writers: this.#writers,
+      replicaAttached: (log) => this.#timeWriter(log),
       replicaLost: (log) => this.#logs.check(log),
       markFactor: async (id) => {
         const change = { kind: "factorMarked", id } as const;
@@ -420,6 +425,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#logs.stop();
     this.#retention.stop();
     this.#expiry.stop();
+    this.#writers.stop();
     this.#renewals.stop();
     this.#meta.stop();
   }
@@ -434,9 +440,14 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#byName.set(stream.name, stream);
     // A new stream's log exists if the node restarted before it knew that the creation was committed.
     stream.log.open();
+    if (stream.log.replica === undefined) this.#timeWriter(stream.log);
     this.quotas.added(stream.log);
     this.#logs.check(stream.log);
     return stream;
+  }
+
+  #timeWriter(log: StreamLog): void {
+    if (!log.isSystem && this.catalogue.uses(writerTimeouts)) this.#writers.add(log);
   }
 
   #segmentStarted(log: StreamLog): void {
@@ -504,8 +515,10 @@ export class LocalStreams implements Streams<LocalStream> {
       case "changed": {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
-        if (stream.log.isDraft && !stored.fork?.isDraft) this.#names.add(stream);
+        const isCompleted = stream.log.isDraft && !stored.fork?.isDraft;
+        if (isCompleted) this.#names.add(stream);
         stream.log.changed(stored);
+        if (isCompleted) this.#timeWriter(stream.log);
         this.#logs.check(stream.log);
         return;
       }

@@ -36,6 +36,7 @@ import { explainNoSpace, nodeStopping, streamNotFound, streamReplaced, withUnkno
 import { StreamMachine } from "./stream-machine.ts";
 import type { CountedLog, Usage } from "./usage.ts";
 import { Watchers } from "./watchers.ts";
+import type { WriterTimeouts } from "./writer-timeouts.ts";
 
 export interface StreamContext {
   readonly logs: Replicas;
@@ -47,12 +48,14 @@ export interface StreamContext {
   readonly idOf: (name: string) => number | undefined;
   /** Called when a segment of a stream begins. */
   readonly segmentStarted: (log: StreamLog) => void;
+  readonly replicaAttached: (log: StreamLog) => void;
   /** Called when a stream's replica was closed, or could not be created. */
   readonly replicaLost: (log: StreamLog) => void;
   /** Must precede a change of a stream's replication factor. */
   readonly markFactor: (id: number) => Promise<void>;
   readonly useFeature: UseFeature;
   readonly renewals: Pick<StreamRenewals, "use" | "hold" | "admit">;
+  readonly writers: Pick<WriterTimeouts, "heard" | "appending">;
   readonly time: Pick<AgreedClock, "now">;
   readonly mayTrimCatalogue: () => boolean;
   /** Undefined if this node was started without an archive. */
@@ -104,6 +107,11 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** The stream's entry in the catalogue. */
   get stored(): StoredStream {
     return this.#stored;
+  }
+
+  /** The settings at the stream's creation. Unlike `settings`, this creates no state machine. */
+  get createdSettings(): VersionedSettings {
+    return createdState(this.#stored).settings;
   }
 
   get isSystem(): boolean {
@@ -264,6 +272,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.#replica = replica;
     this.recount();
     this.watchers.attach(replica);
+    this.context.replicaAttached(this);
   }
 
   recount(): void {

@@ -14,7 +14,7 @@
 
 import { present } from "../base/assert.ts";
 import type { CloseReason } from "../model/close-reason.ts";
-import { settingRows } from "../model/stream-settings.ts";
+import { settingRows, streamSettings } from "../model/stream-settings.ts";
 import { controlKinds } from "./control-kinds.ts";
 
 /** Features whose first use is a change of the catalogue that an older node can't read, so it needs no other record. */
@@ -77,6 +77,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "many_streams",
       "quotas",
       "close_reasons",
+      "writer_timeouts",
       "archive",
       "lifecycle",
       "event_digests",
@@ -118,6 +119,8 @@ export function featuresOfClose(reason: CloseReason | undefined): GatedFeature[]
   if (reason === undefined) return [];
   return reason === "done" ? [lifecycle] : [lifecycle, "close_reasons"];
 }
+
+export const writerTimeouts: GatedFeature = present(featuresOf([streamSettings.writerTimeoutS])[0], "a row names it");
 
 /** Local retention, and the lists of archived pieces. */
 export const archiveFeature: GatedFeature = present(featuresOf([controlKinds.archived])[0], "a row names it");

@@ -40,6 +40,7 @@ const defaults = {
   replicationFactor: 0,
   contentType: "",
   idleTtlS: 0,
+  writerTimeoutS: 0,
 };
 
 test("no stream yet", { timeout }, async () => {
@@ -141,6 +142,7 @@ test("set changes the given settings, and prints the version", { timeout }, asyn
     "content type          none",
     "expires at            none",
     "idle ttl              none",
+    "writer timeout        none",
   ]);
 });
 

@@ -364,6 +364,7 @@ const others: Case[] = [
         replicationFactor: "0",
         contentType: "",
         idleTtlS: "0",
+        writerTimeoutS: "0",
         localRetentionBytes: "0",
         localRetentionAgeS: "0",
       },

@@ -449,6 +449,7 @@ describe("REST: settings", () => {
       replicationFactor: "0",
       contentType: "",
       idleTtlS: "0",
+      writerTimeoutS: "0",
       localRetentionBytes: "0",
       localRetentionAgeS: "0",
     };

@@ -150,6 +150,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
             replicationFactor: "0",
             contentType: "",
             idleTtlS: "0",
+            writerTimeoutS: "0",
             localRetentionBytes: "0",
             localRetentionAgeS: "0",
           },

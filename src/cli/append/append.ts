@@ -4,6 +4,7 @@
  */
 
 import type { AppendOptions } from "../../client/append/append.ts";
+import { keepAlive, keepAliveAfterMs } from "../../client/append/keep-alive.ts";
 import { pause, whenAnswered } from "../../client/common/retry.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
 import { type DueTime, type FieldPaths, RecordFields } from "../../model/record-fields.ts";
@@ -84,6 +85,9 @@ export async function append(stream: string, files: readonly string[], options: 
     throw stoppedWhileDisconnected(tally, stop.exitCode);
   });
   const unlessGivenUp = <T>(work: T) => Promise.race([work, givenUp]);
+  const finished = new AbortController();
+  const kept = { name: stream, settings, mayCreate: !expectedOffset && fence === undefined };
+  void pause(keepAliveAfterMs, finished.signal).then(() => keepAlive(connection.client, kept, finished.signal));
   try {
     const earlier = await unlessGivenUp(producer && findEarlierRun(connection.client, { stream, producer, triesMax }));
     isWaitingForNode = false;
@@ -147,6 +151,7 @@ export async function append(stream: string, files: readonly string[], options: 
     }
     inputError = longLine.error;
   } finally {
+    finished.abort();
     progress.stop();
     feed?.close();
     connection.close();

@@ -32,7 +32,8 @@ export function addAppend(program: Command, ended: Ended): void {
 at once. A delay begins when the line is read. The stream must keep its records for that long.
 
 --close closes the stream with the last batch, atomically. If a slow input ends after its last lines were sent, the
-close follows them. After an error or Ctrl-C, the stream stays open.
+close follows them. After an error or Ctrl-C, the stream stays open. While the command waits for input, it keeps a
+stream with a writer timeout alive.
 
 With --producer, it is safe to run the same command again, after a crash or when the input has grown: it appends only
 the lines that are missing. If the connection breaks, the command reconnects and resends the unacknowledged batches.

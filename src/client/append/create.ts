@@ -8,7 +8,7 @@ import type { NodeClient } from "../common/client.ts";
 import { RequestError } from "../common/errors.ts";
 import type { NewStreamSettings } from "./append.ts";
 
-/** @throws {RequestError} if the node doesn't know lifetimes, content types or local retention. */
+/** @throws {RequestError} if the node doesn't know lifetimes, content types, writer timeouts or local retention. */
 export async function createChecked(
   { streams }: Pick<NodeClient, "streams">,
   name: string,
@@ -19,8 +19,13 @@ export async function createChecked(
   const names = ["idleTtlS", "expiresAt", "contentType"] as const;
   const isKnown = names.some((each) => response.stream?.settings?.[each] !== undefined);
   const ignoresLifecycle = !isKnown && names.some((each) => settings?.[each]);
-  if (!ignoresLifecycle && !ignoresLocalRetention(settings, response.stream)) return response;
-  const what = ignoresLifecycle ? "a lifetime or content type" : "a local retention";
+  const ignoresTimeout = settings?.writerTimeoutS && !response.stream?.settings?.writerTimeoutS;
+  if (!ignoresLifecycle && !ignoresTimeout && !ignoresLocalRetention(settings, response.stream)) return response;
+  const what = ignoresLifecycle
+    ? "a lifetime or content type"
+    : ignoresTimeout
+      ? "a writer timeout"
+      : "a local retention";
   const advice = response.created ? "It has created the stream without them: delete it, and upgrade" : "Upgrade";
   const message = `Cannot give "${name}" ${what}: the node is too old. ${advice} all nodes`;
   throw new RequestError("refused", Code.FailedPrecondition, message);

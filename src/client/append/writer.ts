@@ -18,9 +18,10 @@ import {
   toRequestError,
   withUnknownOutcome,
 } from "../common/errors.ts";
-import { patientTriesMax } from "../common/retry.ts";
+import { patientTriesMax, pause, stopMaxMs } from "../common/retry.ts";
 import { isWorkerd, type PendingWork, type SharedAbort } from "../common/sharing.ts";
 import { appendBatch, type NewStreamSettings } from "./append.ts";
+import { type KeptStream, keepAlive, keepAliveAfterMs } from "./keep-alive.ts";
 import { payloadOf, type RecordFields } from "./new-record.ts";
 import { releaseProducer, takeProducer } from "./producer-pool.ts";
 
@@ -30,6 +31,19 @@ export interface WriteOptions extends RecordFields {
   readonly expectedOffset?: number | undefined;
   /** Leave the stream open when the writer is closed. A caller with only `contribute` needs this. */
   readonly keepOpen?: boolean | undefined;
+  /**
+   * The least time between two batches, unless the writer is full or ends. Default: 0. In Cloudflare Workers, the default
+   * grows by half a second with each batch, to fit the subrequests of the free plan.
+   */
+  readonly batchIntervalMs?: number | undefined;
+}
+
+export interface StreamWriter<In> extends WritableStream<In> {
+  /**
+   * Aborts when somebody else closes or deletes the stream, or when the writer fails or is aborted. After a close, its
+   * reason is a `RequestError` with the reason STREAM_CLOSED; after a deletion, STREAM_NOT_FOUND or STREAM_REPLACED.
+   */
+  readonly signal: AbortSignal;
 }
 
 export interface WriterContext<In> {
@@ -47,12 +61,15 @@ export interface WriterContext<In> {
 /** When this much is queued, a write waits until all of it is stored. So these also limit a batch. */
 const queueMaxRecords = 5_000;
 const queueMaxBytes = 1 << 20;
+/** In Cloudflare Workers, two minutes then take 23 batches. */
+const intervalStepMs = isWorkerd ? 500 : 0;
+const intervalMaxMs = 10_000;
 /** A caller without a credential is denied as unauthenticated. */
 const deniedCodes = [Code.PermissionDenied, Code.Unauthenticated];
 
-export function createWriter<In>(context: WriterContext<In>, options: WriteOptions): WritableStream<In> {
+export function createWriter<In>(context: WriterContext<In>, options: WriteOptions): StreamWriter<In> {
   const { client, name: stream, codec, settings, appending, closed } = context;
-  let { streamId } = context;
+  const kept: KeptStream = { name: stream, settings, streamId: context.streamId, mayCreate: !options.expectedOffset };
   let { expectedOffset } = options;
   const producer = takeProducer(stream, undefined);
   /** The payloads of the records that are not stored yet. */
@@ -67,11 +84,63 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
   /** Stays rejected after a failure. */
   let sending: Promise<void> | undefined;
   let hasFailed = false;
+  let hasEnded = false;
+  let hasSentClose = false;
+  const ended = new AbortController();
+  /** Stops the keep-alives. */
+  let keeping: AbortController | undefined;
+  /** Ends the pause before the next batch. */
+  let hurry = new AbortController();
+  let nextBatchAtMs = 0;
+  let defaultIntervalMs = 0;
+
+  const keep = async () => {
+    keeping?.abort();
+    if (hasEnded) return;
+    keeping = new AbortController();
+    const { signal, stop } = closed.listen(keeping.signal);
+    await pause(kept.timeoutMs ? 0 : keepAliveAfterMs, signal, true);
+    const end = await keepAlive(client, kept, signal).finally(stop);
+    if (end && !hasSentClose) ended.abort(end);
+  };
+  const end = () => {
+    hasEnded = true;
+    keeping?.abort();
+  };
+  /** Tells the readers at once what they would otherwise learn from the timeout. */
+  const giveUp = async (reason: unknown) => {
+    // After a conflict, the stream belongs to another writer.
+    const mayClose = !hasEnded && !options.keepOpen && !(reason instanceof RequestError && reason.conflict);
+    end();
+    ended.abort(reason);
+    if (!mayClose) return;
+    const { streamId } = kept;
+    const { signal, stop } = closed.listen(AbortSignal.timeout(stopMaxMs));
+    try {
+      const probe = { name: stream, streamId, allowMissing: true };
+      const hasTimeout = async () => {
+        const found = await client.streams.keepAlive(probe, { signal });
+        return (found.streamId ? undefined : settings?.writerTimeoutS) ?? found.writerTimeoutS;
+      };
+      const request = { ...options, stream, streamId, settings, expectedOffset, signal, payload: new Uint8Array(0) };
+      if (kept.timeoutMs ?? (await hasTimeout()))
+        await appendBatch(client, { ...request, close: true, closeReason: "failed" });
+    } catch {
+      // The timeout closes the stream.
+    }
+    stop();
+  };
 
   const sendBatch = async () => {
+    if (Date.now() < nextBatchAtMs) await pause(nextBatchAtMs - Date.now(), hurry.signal);
+    defaultIntervalMs = Math.min(defaultIntervalMs + intervalStepMs, intervalMaxMs);
+    const { batchIntervalMs = defaultIntervalMs } = options;
+    nextBatchAtMs = batchIntervalMs && Date.now() + batchIntervalMs;
+    let { streamId } = kept;
     const batch = queue.slice(0, batchMaxRecords);
     const close = isCloseDue && queue.length === (closesSeparately ? 0 : batch.length);
     const payload = joinBytes(batch);
+    hasSentClose = close;
     const request = { stream, payload, producer, close, settings, streamId, expectedOffset, triesMax: patientTriesMax };
     const { signal, stop } = closed.listen();
     try {
@@ -87,6 +156,9 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
       return;
     }
     context.onStored(streamId);
+    // The stream may have been missing until now.
+    if (!kept.streamId) void keep();
+    kept.streamId = streamId;
     producer.sequence += 1;
     expectedOffset = undefined;
     stored += queue.splice(0, batch.length).length;
@@ -95,12 +167,25 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
   };
   const sendAll = async () => {
     await Promise.resolve();
-    while (queue.length > 0 || isCloseDue) await sendBatch();
+    try {
+      while (queue.length > 0 || isCloseDue) await sendBatch();
+    } catch (error) {
+      await giveUp(error);
+      throw error;
+    }
+    if (hurry.signal.aborted) hurry = new AbortController();
     sending = undefined;
   };
   const send = () => {
     sending ??= appending.add(sendAll());
     return sending;
+  };
+  /** The accepted values are still stored. */
+  const abort = async (reason: unknown) => {
+    ended.abort(reason);
+    hurry.abort();
+    await sending;
+    await appending.add(giveUp(reason));
   };
   const fail = (controller: WritableStreamDefaultController, error: unknown) => {
     hasFailed = true;
@@ -108,25 +193,42 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     if (!isWorkerd) controller.error(error);
   };
 
-  return new WritableStream<In>({
+  const writable = new WritableStream<In>({
     async write(value, controller) {
       if (hasFailed) await sending;
-      checkOpen(closed, `write to "${stream}"`);
-      const payload = await payloadOf([{ ...options, value }], codec);
-      queue.push(payload);
-      queuedBytes += payload.length;
+      try {
+        checkOpen(closed, `write to "${stream}"`);
+        const payload = await payloadOf([{ ...options, value }], codec);
+        queue.push(payload);
+        queuedBytes += payload.length;
+      } catch (error) {
+        await abort(error);
+        throw error;
+      }
       if (sending === undefined) send().catch((error) => fail(controller, error));
-      if (queue.length >= queueMaxRecords || queuedBytes >= queueMaxBytes) await sending;
+      if (queue.length >= queueMaxRecords || queuedBytes >= queueMaxBytes) {
+        hurry.abort();
+        await sending;
+      }
     },
     async close() {
       isCloseDue = !options.keepOpen;
       if (isCloseDue) checkOpen(closed, `close "${stream}"`);
+      hurry.abort();
       await send();
+      end();
       releaseProducer(stream, producer);
     },
-    // The accepted values are still stored. The stream stays open, so that readers don't take it for complete.
-    abort: async () => await sending,
+    abort,
   });
+  void keep();
+  // Watching takes an open call, so it begins only when the signal is used.
+  const get = () => {
+    if (!kept.isWatched) void keep();
+    kept.isWatched = true;
+    return ended.signal;
+  };
+  return Object.defineProperty(writable, "signal", { get }) as StreamWriter<In>;
 }
 
 /** @param stored The number of the writer's records that were acknowledged. */

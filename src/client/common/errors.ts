@@ -285,6 +285,11 @@ export function toRequestError(error: unknown, signal?: AbortSignal): RequestErr
   if (detail?.reason === Reason.HISTORY_CHANGED)
     return new RequestError("refused", Code.DataLoss, rawMessage, detail, error);
   if (detail) return new RequestError("refused", code, rawMessage, detail, error);
+  // Cloudflare's error has no code. No later request of this invocation can succeed.
+  if (/too many subrequests/i.test(rawMessage)) {
+    const hint = "raise the writer's batchIntervalMs, or the Worker's limit";
+    return new RequestError("refused", Code.ResourceExhausted, `too many subrequests: ${hint}`, undefined, error);
+  }
   if (connectError.cause instanceof NotConnectedError || wasNotAccepted(connectError.cause)) {
     return new RequestError("unreachable", code, rawMessage, undefined, error);
   }

@@ -46,8 +46,8 @@ export interface ClusterTransportOptions {
 const nodesMax = 100;
 /** Maximum number of streams whose routing state (`KnownStream`) is cached. */
 const streamsMax = 1_000;
-/** The normal interval between runs of the resolver. */
-const resolveAgainMs = 10_000;
+/** The normal interval between runs of the resolver. Cloudflare Workers count each run as a subrequest. */
+const resolveAgainMs = isWorkerd ? 300_000 : 10_000;
 /** After a failed call, the resolver runs again within this time. */
 const resolveSoonMs = 1_000;
 /** Timeout for checking a node that is no longer listed. Shorter than `checkMaxMs`. */

@@ -24,6 +24,7 @@ export const settingWords: Readonly<Record<SettingName, { readonly label: string
   retentionBytes: { label: "Retention by size", hint: "At least this much is kept (1.5 GB, 500 MiB, none)." },
   expiresAt: { label: "Expiry time", hint: "Deletes the stream then (2030-01-31 12:00, +2h)." },
   idleTtlS: { label: "Idle lifetime", hint: "Deletes the stream if unused this long (30 min)." },
+  writerTimeoutS: { label: "Writer timeout", hint: "Closes the stream if its writer is silent (30 s)." },
   recordMaxBytes: { label: "Largest record", hint: "Up to the node's limit (64 KiB)." },
   batchMaxBytes: { label: "Largest batch", hint: "Up to the node's limit (1 MiB)." },
   segmentMaxBytes: { label: "Segment size", hint: "Retention deletes whole segments (64 MiB)." },

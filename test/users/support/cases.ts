@@ -89,6 +89,7 @@ export function userCases(scene: Scene, own: string): Case[] {
     ["ListTokens", "view", {}, lists],
     ["RevokeToken", "view", { id: tokenId }, { changes: "tokens", hiddenAs: "invalid_argument" }],
 
+    ["KeepAlive", "contribute", { name }, { shows: /streamId/ }],
     ["TrimStream", "delete", { name, logStart: 1 }, { changes: "chat" }],
     ["Fence", "append", { stream, token: btoa("mine") }, { changes: "chat" }],
     ["CloseStream", "append", { name, fence: btoa("mine") }, { changes: "chat" }],

@@ -66,6 +66,7 @@ const parameters = {
   content_type: [text, "If this append creates the stream: its content type"],
   expires_at: [text, "If this append creates the stream: the RFC 3339 time at which it is deleted"],
   idle_ttl: [text, "If this append creates the stream: delete it after this time without a use, such as 90s or 1d"],
+  writer_timeout: [text, "If this append creates the stream: close it after this time without a sign of its writer"],
 } satisfies Record<string, readonly [Schema, string]>;
 
 type Parameter = keyof typeof parameters;

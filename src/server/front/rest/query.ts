@@ -88,7 +88,7 @@ const conditionNames = [
 ] as const;
 
 /** Query parameters for the settings of a stream that an append creates. */
-const creationNames = ["content_type", "expires_at", "idle_ttl"] as const;
+const creationNames = ["content_type", "expires_at", "idle_ttl", "writer_timeout"] as const;
 /** All parameters of an append. */
 export const appendNames = [
   "split",
@@ -105,13 +105,14 @@ export const appendNames = [
 /** Undefined if the query has none of `creationNames`. */
 export function creationSettingsIn(query: Query): Partial<StreamSettings> | undefined {
   if (query.size === 0) return undefined;
-  const [contentType, expiresAt, idleTtl] = creationNames.map((name) => query.get(name));
-  if ((contentType ?? expiresAt ?? idleTtl) === undefined) return undefined;
+  const [contentType, expiresAt, idleTtl, writerTimeout] = creationNames.map((name) => query.get(name));
+  if ((contentType ?? expiresAt ?? idleTtl ?? writerTimeout) === undefined) return undefined;
   return {
     // An unescaped +, as in application/ld+json, arrives as a space.
     ...(contentType === undefined ? {} : { contentType: contentType.replace(/^([^;]*\w) (?=\w)/, "$1+") }),
     ...(expiresAt === undefined ? {} : { expiresAt: Math.max(microsOf("expires_at", expiresAt, timeHint), 1) }),
     ...(idleTtl === undefined ? {} : { idleTtlS: secondsOf("idle_ttl", idleTtl) }),
+    ...(writerTimeout === undefined ? {} : { writerTimeoutS: secondsOf("writer_timeout", writerTimeout) }),
   };
 }
 

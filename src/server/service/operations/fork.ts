@@ -108,7 +108,8 @@ async function planDraft(api: ApiContext, command: ForkCommand, call: Call): Pro
   const streams = openStreams(api);
   const source = await call.race(streams.find(command.source, command.sourceId, call));
   const described = await asUse(source, describeLatest(source, call));
-  const inherited = settingsIn(described);
+  // The source's writer doesn't write to the fork.
+  const inherited = { ...settingsIn(described), writerTimeoutS: 0 };
   const bounds = streams.quotas.boundsOf(name);
   const settings = bounds.settings(settingsOver(inherited, command.settings, api.limits), command.settings);
   bounds.checkCreation(command.settings);

@@ -219,7 +219,7 @@ interface Wait {
  * Waits until `isDone` returns true, `endMs` has passed, or the node stops.
  * @returns The batches that the stream's feed has offered last, if any.
  */
-async function waitUntil(
+export async function waitUntil(
   api: ApiContext,
   stream: ServedStream,
   isDone: () => boolean,

@@ -56,6 +56,7 @@ import { operationsOf, type RestRoute } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
 import { forkStream, withOrigin } from "./fork.ts";
+import { keepAlive } from "./keep-alive.ts";
 import { getQuotaUsage, listQuotas, listQuotaUsage, setQuota } from "./quotas.ts";
 import { readLog } from "./read-log.ts";
 import { conditionsOf, requestedStreamId } from "./requests.ts";
@@ -237,6 +238,24 @@ export const streamService = operationsOf(StreamService, {
   closeStream: {
     needs: { of: "request", operation: "append", field: "name", verb: "close" },
     run: closeStream,
+  },
+  keepAlive: {
+    needs: { of: "request", operation: "contribute", field: "name", waits: ({ waitMs }) => waitMs > 0 },
+    rest: {
+      method: "POST",
+      path: "/v1/keep-alive",
+      summary: "Tell the cluster that a stream's writer is alive",
+      result: "The stream is still open",
+      query: {
+        stream: { field: "name", description: "Name of the stream", ifMissing: "Add ?stream=NAME" },
+        wait_ms: {
+          field: "waitMs",
+          description: "Wait this long for the stream's end, at most half its writer timeout",
+        },
+        stream_id: streamIdParameter,
+      },
+    },
+    run: keepAlive,
   },
   // A default can make the streams of other callers expire.
   setDefaults: {

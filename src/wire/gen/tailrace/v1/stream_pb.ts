@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/stream.proto.
  */
 export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIv4ECg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBAUIUChJfc2VnbWVudF9tYXhfYnl0ZXNCFAoSX3NlZ21lbnRfbWF4X2FnZV9zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEgoQX3JldGVudGlvbl9hZ2Vfc0ITChFfcmVjb3JkX21heF9ieXRlc0ISChBfYmF0Y2hfbWF4X2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCDwoNX2NvbnRlbnRfdHlwZUINCgtfaWRsZV90dGxfc0IYChZfbG9jYWxfcmV0ZW50aW9uX2J5dGVzQhgKFl9sb2NhbF9yZXRlbnRpb25fYWdlX3MisgUKBlN0cmVhbRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEisKB2NyZWF0ZWQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi0KCHNldHRpbmdzGAQgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAUgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAYgASgEEjUKEWZpcnN0X2FwcGVuZF90aW1lGAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBI0ChBsYXN0X2FwcGVuZF90aW1lGAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxzdG9yZWRfYnl0ZXMYCSABKAQSDgoGZGlnZXN0GAogASgMEhIKCm5leHRfaW5kZXgYCyABKAQSJwoFc3RhdGUYDCABKA4yGC50YWlscmFjZS52MS5TdHJlYW1TdGF0ZRIYChBzZXR0aW5nc192ZXJzaW9uGA0gASgEEg0KBWZlbmNlGA4gASgMEg4KBmNsb3NlZBgPIAEoCBIuCgprZXB0X3VudGlsGBAgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIsCgtmb3JrZWRfZnJvbRgRIAEoCzIXLnRhaWxyYWNlLnYxLkZvcmtPcmlnaW4SLQoIcmVwbGljYXMYEiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1SZXBsaWNhcxIrCgdhcmNoaXZlGBMgASgLMhoudGFpbHJhY2UudjEuU3RyZWFtQXJjaGl2ZRIzCgxjbG9zZV9yZWFzb24YFCABKA4yGC50YWlscmFjZS52MS5DbG9zZVJlYXNvbkgAiAEBQg8KDV9jbG9zZV9yZWFzb24icQoNU3RyZWFtQXJjaGl2ZRINCgVieXRlcxgBIAEoBBISCgplbmRfb2Zmc2V0GAIgASgEEhMKC2xvY2FsX3N0YXJ0GAMgASgEEhMKC3N0YXJ0X2luZGV4GAQgASgEEhMKC3RvdGFsX2J5dGVzGAUgASgEIjAKDlN0cmVhbVJlcGxpY2FzEg4KBnZvdGVycxgBIAMoCRIOCgZsZWFkZXIYAiABKAkiWgoKRm9ya09yaWdpbhIOCgZzb3VyY2UYASABKAkSEQoJc291cmNlX2lkGAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQSFQoNcGFydGlhbF9ieXRlcxgEIAEoDSJSChNDcmVhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJMChRDcmVhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCCLFAQoRRm9ya1N0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIOCgZzb3VyY2UYAiABKAkSFgoJc291cmNlX2lkGAMgASgESACIAQESFwoKZW5kX29mZnNldBgEIAEoBEgBiAEBEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SLQoIc2V0dGluZ3MYBiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5nc0IMCgpfc291cmNlX2lkQg0KC19lbmRfb2Zmc2V0Il4KEkZvcmtTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCBISCgplbmRfb2Zmc2V0GAMgASgEIr4BChNVcGRhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESLQoIc2V0dGluZ3MYAyABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxImChlleHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uGAQgASgESAGIAQFCDAoKX3N0cmVhbV9pZEIcChpfZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbiI7ChRVcGRhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0iIAoQR2V0U3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJIlYKEUdldFN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRISCgVzdGFsZRgCIAEoCEgAiAEBQggKBl9zdGFsZSKZAQoSTGlzdFN0cmVhbXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIMCgRmb2xkGAQgASgIEhUKDW5hbWVfY29udGFpbnMYBSABKAkSJwoFb3JkZXIYBiABKA4yGC50YWlscmFjZS52MS5TdHJlYW1PcmRlciLIAQoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIrCghwcmVmaXhlcxgDIAMoCzIZLnRhaWxyYWNlLnYxLlN0cmVhbVByZWZpeBISCgVzdGFsZRgEIAEoCEgAiAEBEicKBW9yZGVyGAUgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtT3JkZXJCCAoGX3N0YWxlIi8KDFN0cmVhbVByZWZpeBIOCgZwcmVmaXgYASABKAkSDwoHc3RyZWFtcxgCIAEoBCI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJsCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIEhIKBXN0YWxlGAMgASgISACIAQFCCAoGX3N0YWxlIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEIloKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEQgwKCl9zdHJlYW1faWQiOgoSVHJpbVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIRCglsb2dfc3RhcnQYAiABKAQi3gEKEkNsb3NlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhwKD2V4cGVjdGVkX29mZnNldBgDIAEoBEgBiAEBEhIKBWZlbmNlGAQgASgMSAKIAQESMwoMY2xvc2VfcmVhc29uGAUgASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IA4gBAUIMCgpfc3RyZWFtX2lkQhIKEF9leHBlY3RlZF9vZmZzZXRCCAoGX2ZlbmNlQg8KDV9jbG9zZV9yZWFzb24ilgEKE0Nsb3NlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhEKCWR1cGxpY2F0ZRgDIAEoCBIzCgxjbG9zZV9yZWFzb24YBCABKA4yGC50YWlscmFjZS52MS5DbG9zZVJlYXNvbkgAiAEBQg8KDV9jbG9zZV9yZWFzb24iTwoOUHJlZml4RGVmYXVsdHMSDgoGcHJlZml4GAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiUwoSU2V0RGVmYXVsdHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkQKE1NldERlZmF1bHRzUmVzcG9uc2USLQoIZGVmYXVsdHMYASABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cyIVChNMaXN0RGVmYXVsdHNSZXF1ZXN0IkUKFExpc3REZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMigAEKDlJlYWRMb2dSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEwoLc3RhcnRfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEEhIKCnBhZ2VfbGV2ZWwYBSABKA1CDAoKX3N0cmVhbV9pZCKbAgoPUmVhZExvZ1Jlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIPCgdiYXRjaGVzGAIgASgMEhIKCmJhc2VfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEEg4KBmRpZ2VzdBgFIAEoDBIYCgtuZXh0X29mZnNldBgGIAEoBEgAiAEBEhkKDHN0b3JlZF9ieXRlcxgHIAEoBEgBiAEBEhcKD3NlZ21lbnRfaW5kZXhlcxgIIAMoBBIaChJsYXN0X3NlZ21lbnRfYnl0ZXMYCSABKAQSFAoMYXJjaGl2ZV9saXN0GAogASgMEgwKBHBhZ2UYCyABKAxCDgoMX25leHRfb2Zmc2V0Qg8KDV9zdG9yZWRfYnl0ZXMikQEKBVF1b3RhEg4KBnByZWZpeBgBIAEoCRITCgttYXhfc3RyZWFtcxgCIAEoBBIRCgltYXhfYnl0ZXMYAyABKAQSFgoObWF4X2xpZmV0aW1lX3MYBCABKAQSGwoTbWF4X3JldGVudGlvbl9hZ2VfcxgFIAEoBBIbChNtYXhfcmV0ZW50aW9uX2J5dGVzGAYgASgEImYKClF1b3RhVXNhZ2USDgoGcHJlZml4GAEgASgJEg8KB3N0cmVhbXMYAiABKAQSFAoMc3RvcmVkX2J5dGVzGAMgASgEEiEKBXF1b3RhGAQgASgLMhIudGFpbHJhY2UudjEuUXVvdGEiNAoPU2V0UXVvdGFSZXF1ZXN0EiEKBXF1b3RhGAEgASgLMhIudGFpbHJhY2UudjEuUXVvdGEiRgoQU2V0UXVvdGFSZXNwb25zZRIhCgVxdW90YRgBIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhEg8KB2V4aXN0ZWQYAiABKAgiEwoRTGlzdFF1b3Rhc1JlcXVlc3QiOAoSTGlzdFF1b3Rhc1Jlc3BvbnNlEiIKBnF1b3RhcxgBIAMoCzISLnRhaWxyYWNlLnYxLlF1b3RhIjUKFUxpc3RRdW90YVVzYWdlUmVxdWVzdBINCgVxdW90YRgBIAEoCRINCgVsaW1pdBgCIAEoDSJPChZMaXN0UXVvdGFVc2FnZVJlc3BvbnNlEiYKBXVzYWdlGAEgAygLMhcudGFpbHJhY2UudjEuUXVvdGFVc2FnZRINCgV0b3RhbBgCIAEoDSImChRHZXRRdW90YVVzYWdlUmVxdWVzdBIOCgZwcmVmaXgYASABKAkiPwoVR2V0UXVvdGFVc2FnZVJlc3BvbnNlEiYKBXVzYWdlGAEgAygLMhcudGFpbHJhY2UudjEuUXVvdGFVc2FnZSqAAQoLU3RyZWFtU3RhdGUSHAoYU1RSRUFNX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWU1RSRUFNX1NUQVRFX1JFQURfT05MWRABEhkKFVNUUkVBTV9TVEFURV9ERUxFVElORxACEhwKGFNUUkVBTV9TVEFURV9VTkFWQUlMQUJMRRADKlsKC1N0cmVhbU9yZGVyEhwKGFNUUkVBTV9PUkRFUl9VTlNQRUNJRklFRBAAEhUKEVNUUkVBTV9PUkRFUl9OQU1FEAESFwoTU1RSRUFNX09SREVSX05FV0VTVBACKpEBCgtDbG9zZVJlYXNvbhIcChhDTE9TRV9SRUFTT05fVU5TUEVDSUZJRUQQABIVChFDTE9TRV9SRUFTT05fRE9ORRABEhgKFENMT1NFX1JFQVNPTl9TVE9QUEVEEAISFwoTQ0xPU0VfUkVBU09OX0ZBSUxFRBADEhoKFkNMT1NFX1JFQVNPTl9BQkFORE9ORUQQBDK5CgoNU3RyZWFtU2VydmljZRJTCgxDcmVhdGVTdHJlYW0SIC50YWlscmFjZS52MS5DcmVhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVzcG9uc2USTQoKRm9ya1N0cmVhbRIeLnRhaWxyYWNlLnYxLkZvcmtTdHJlYW1SZXF1ZXN0Gh8udGFpbHJhY2UudjEuRm9ya1N0cmVhbVJlc3BvbnNlElMKDFVwZGF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXNwb25zZRJPCglHZXRTdHJlYW0SHS50YWlscmFjZS52MS5HZXRTdHJlYW1SZXF1ZXN0Gh4udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVzcG9uc2UiA5ACARJVCgtMaXN0U3RyZWFtcxIfLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVxdWVzdBogLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVzcG9uc2UiA5ACARJACgVXYXRjaBIZLnRhaWxyYWNlLnYxLldhdGNoUmVxdWVzdBoaLnRhaWxyYWNlLnYxLldhdGNoUmVzcG9uc2UwARJTCgxEZWxldGVTdHJlYW0SIC50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVzcG9uc2USTQoKVHJpbVN0cmVhbRIeLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXF1ZXN0Gh8udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlc3BvbnNlElAKC0Nsb3NlU3RyZWFtEh8udGFpbHJhY2UudjEuQ2xvc2VTdHJlYW1SZXF1ZXN0GiAudGFpbHJhY2UudjEuQ2xvc2VTdHJlYW1SZXNwb25zZRJQCgtTZXREZWZhdWx0cxIfLnRhaWxyYWNlLnYxLlNldERlZmF1bHRzUmVxdWVzdBogLnRhaWxyYWNlLnYxLlNldERlZmF1bHRzUmVzcG9uc2USWAoMTGlzdERlZmF1bHRzEiAudGFpbHJhY2UudjEuTGlzdERlZmF1bHRzUmVxdWVzdBohLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1Jlc3BvbnNlIgOQAgESRwoIU2V0UXVvdGESHC50YWlscmFjZS52MS5TZXRRdW90YVJlcXVlc3QaHS50YWlscmFjZS52MS5TZXRRdW90YVJlc3BvbnNlElIKCkxpc3RRdW90YXMSHi50YWlscmFjZS52MS5MaXN0UXVvdGFzUmVxdWVzdBofLnRhaWxyYWNlLnYxLkxpc3RRdW90YXNSZXNwb25zZSIDkAIBEl4KDkxpc3RRdW90YVVzYWdlEiIudGFpbHJhY2UudjEuTGlzdFF1b3RhVXNhZ2VSZXF1ZXN0GiMudGFpbHJhY2UudjEuTGlzdFF1b3RhVXNhZ2VSZXNwb25zZSIDkAIBElsKDUdldFF1b3RhVXNhZ2USIS50YWlscmFjZS52MS5HZXRRdW90YVVzYWdlUmVxdWVzdBoiLnRhaWxyYWNlLnYxLkdldFF1b3RhVXNhZ2VSZXNwb25zZSIDkAIBEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIrIFCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBARIdChB3cml0ZXJfdGltZW91dF9zGBUgASgESAuIAQFCFAoSX3NlZ21lbnRfbWF4X2J5dGVzQhQKEl9zZWdtZW50X21heF9hZ2Vfc0ISChBfcmV0ZW50aW9uX2J5dGVzQhIKEF9yZXRlbnRpb25fYWdlX3NCEwoRX3JlY29yZF9tYXhfYnl0ZXNCEgoQX2JhdGNoX21heF9ieXRlc0IVChNfcmVwbGljYXRpb25fZmFjdG9yQg8KDV9jb250ZW50X3R5cGVCDQoLX2lkbGVfdHRsX3NCGAoWX2xvY2FsX3JldGVudGlvbl9ieXRlc0IYChZfbG9jYWxfcmV0ZW50aW9uX2FnZV9zQhMKEV93cml0ZXJfdGltZW91dF9zIrIFCgZTdHJlYW0SDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIrCgdjcmVhdGVkGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBItCghzZXR0aW5ncxgEIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEhEKCWxvZ19zdGFydBgFIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgGIAEoBBI1ChFmaXJzdF9hcHBlbmRfdGltZRgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASNAoQbGFzdF9hcHBlbmRfdGltZRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMc3RvcmVkX2J5dGVzGAkgASgEEg4KBmRpZ2VzdBgKIAEoDBISCgpuZXh0X2luZGV4GAsgASgEEicKBXN0YXRlGAwgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtU3RhdGUSGAoQc2V0dGluZ3NfdmVyc2lvbhgNIAEoBBINCgVmZW5jZRgOIAEoDBIOCgZjbG9zZWQYDyABKAgSLgoKa2VwdF91bnRpbBgQIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoLZm9ya2VkX2Zyb20YESABKAsyFy50YWlscmFjZS52MS5Gb3JrT3JpZ2luEi0KCHJlcGxpY2FzGBIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtUmVwbGljYXMSKwoHYXJjaGl2ZRgTIAEoCzIaLnRhaWxyYWNlLnYxLlN0cmVhbUFyY2hpdmUSMwoMY2xvc2VfcmVhc29uGBQgASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBAUIPCg1fY2xvc2VfcmVhc29uInEKDVN0cmVhbUFyY2hpdmUSDQoFYnl0ZXMYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBBITCgtsb2NhbF9zdGFydBgDIAEoBBITCgtzdGFydF9pbmRleBgEIAEoBBITCgt0b3RhbF9ieXRlcxgFIAEoBCIwCg5TdHJlYW1SZXBsaWNhcxIOCgZ2b3RlcnMYASADKAkSDgoGbGVhZGVyGAIgASgJIloKCkZvcmtPcmlnaW4SDgoGc291cmNlGAEgASgJEhEKCXNvdXJjZV9pZBgCIAEoBBISCgplbmRfb2Zmc2V0GAMgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBCABKA0iUgoTQ3JlYXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiTAoUQ3JlYXRlU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEg8KB2NyZWF0ZWQYAiABKAgixQEKEUZvcmtTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSDgoGc291cmNlGAIgASgJEhYKCXNvdXJjZV9pZBgDIAEoBEgAiAEBEhcKCmVuZF9vZmZzZXQYBCABKARIAYgBARIVCg1wYXJ0aWFsX2J5dGVzGAUgASgNEi0KCHNldHRpbmdzGAYgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3NCDAoKX3NvdXJjZV9pZEINCgtfZW5kX29mZnNldCJeChJGb3JrU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEg8KB2NyZWF0ZWQYAiABKAgSEgoKZW5kX29mZnNldBgDIAEoBCK+AQoTVXBkYXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEi0KCHNldHRpbmdzGAMgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSJgoZZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbhgEIAEoBEgBiAEBQgwKCl9zdHJlYW1faWRCHAoaX2V4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24iOwoUVXBkYXRlU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtIiAKEEdldFN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCSJWChFHZXRTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SEgoFc3RhbGUYAiABKAhIAIgBAUIICgZfc3RhbGUimQEKEkxpc3RTdHJlYW1zUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkSDAoEZm9sZBgEIAEoCBIVCg1uYW1lX2NvbnRhaW5zGAUgASgJEicKBW9yZGVyGAYgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtT3JkZXIiyAEKE0xpc3RTdHJlYW1zUmVzcG9uc2USJAoHc3RyZWFtcxgBIAMoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSKwoIcHJlZml4ZXMYAyADKAsyGS50YWlscmFjZS52MS5TdHJlYW1QcmVmaXgSEgoFc3RhbGUYBCABKAhIAIgBARInCgVvcmRlchgFIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbU9yZGVyQggKBl9zdGFsZSIvCgxTdHJlYW1QcmVmaXgSDgoGcHJlZml4GAEgASgJEg8KB3N0cmVhbXMYAiABKAQiNAoMV2F0Y2hSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIUCgxoZWFydGJlYXRfbXMYAiABKA0ibAoNV2F0Y2hSZXNwb25zZRIqCgdjaGFuZ2VzGAEgAygLMhkudGFpbHJhY2UudjEuU3RyZWFtQ2hhbmdlEhEKCWNhdWdodF91cBgCIAEoCBISCgVzdGFsZRgDIAEoCEgAiAEBQggKBl9zdGFsZSI5CgxTdHJlYW1DaGFuZ2USDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIPCgdkZWxldGVkGAMgASgIIkkKE0RlbGV0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBAUIMCgpfc3RyZWFtX2lkIikKFERlbGV0ZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBCJaChFUcmltU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhEKCWxvZ19zdGFydBgDIAEoBEIMCgpfc3RyZWFtX2lkIjoKElRyaW1TdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEQoJbG9nX3N0YXJ0GAIgASgEIt4BChJDbG9zZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIcCg9leHBlY3RlZF9vZmZzZXQYAyABKARIAYgBARISCgVmZW5jZRgEIAEoDEgCiAEBEjMKDGNsb3NlX3JlYXNvbhgFIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSAOIAQFCDAoKX3N0cmVhbV9pZEISChBfZXhwZWN0ZWRfb2Zmc2V0QggKBl9mZW5jZUIPCg1fY2xvc2VfcmVhc29uIpYBChNDbG9zZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBITCgtuZXh0X29mZnNldBgCIAEoBBIRCglkdXBsaWNhdGUYAyABKAgSMwoMY2xvc2VfcmVhc29uGAQgASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBAUIPCg1fY2xvc2VfcmVhc29uIm4KEEtlZXBBbGl2ZVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIPCgd3YWl0X21zGAMgASgNEhUKDWFsbG93X21pc3NpbmcYBCABKAhCDAoKX3N0cmVhbV9pZCJAChFLZWVwQWxpdmVSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSGAoQd3JpdGVyX3RpbWVvdXRfcxgCIAEoDSJPCg5QcmVmaXhEZWZhdWx0cxIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJTChJTZXREZWZhdWx0c1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiRAoTU2V0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAEoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIhUKE0xpc3REZWZhdWx0c1JlcXVlc3QiRQoUTGlzdERlZmF1bHRzUmVzcG9uc2USLQoIZGVmYXVsdHMYASADKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cyKAAQoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARITCgtzdGFydF9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSEgoKcGFnZV9sZXZlbBgFIAEoDUIMCgpfc3RyZWFtX2lkIpsCCg9SZWFkTG9nUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB2JhdGNoZXMYAiABKAwSEgoKYmFzZV9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSDgoGZGlnZXN0GAUgASgMEhgKC25leHRfb2Zmc2V0GAYgASgESACIAQESGQoMc3RvcmVkX2J5dGVzGAcgASgESAGIAQESFwoPc2VnbWVudF9pbmRleGVzGAggAygEEhoKEmxhc3Rfc2VnbWVudF9ieXRlcxgJIAEoBBIUCgxhcmNoaXZlX2xpc3QYCiABKAwSDAoEcGFnZRgLIAEoDEIOCgxfbmV4dF9vZmZzZXRCDwoNX3N0b3JlZF9ieXRlcyKRAQoFUXVvdGESDgoGcHJlZml4GAEgASgJEhMKC21heF9zdHJlYW1zGAIgASgEEhEKCW1heF9ieXRlcxgDIAEoBBIWCg5tYXhfbGlmZXRpbWVfcxgEIAEoBBIbChNtYXhfcmV0ZW50aW9uX2FnZV9zGAUgASgEEhsKE21heF9yZXRlbnRpb25fYnl0ZXMYBiABKAQiZgoKUXVvdGFVc2FnZRIOCgZwcmVmaXgYASABKAkSDwoHc3RyZWFtcxgCIAEoBBIUCgxzdG9yZWRfYnl0ZXMYAyABKAQSIQoFcXVvdGEYBCABKAsyEi50YWlscmFjZS52MS5RdW90YSI0Cg9TZXRRdW90YVJlcXVlc3QSIQoFcXVvdGEYASABKAsyEi50YWlscmFjZS52MS5RdW90YSJGChBTZXRRdW90YVJlc3BvbnNlEiEKBXF1b3RhGAEgASgLMhIudGFpbHJhY2UudjEuUXVvdGESDwoHZXhpc3RlZBgCIAEoCCITChFMaXN0UXVvdGFzUmVxdWVzdCI4ChJMaXN0UXVvdGFzUmVzcG9uc2USIgoGcXVvdGFzGAEgAygLMhIudGFpbHJhY2UudjEuUXVvdGEiNQoVTGlzdFF1b3RhVXNhZ2VSZXF1ZXN0Eg0KBXF1b3RhGAEgASgJEg0KBWxpbWl0GAIgASgNIk8KFkxpc3RRdW90YVVzYWdlUmVzcG9uc2USJgoFdXNhZ2UYASADKAsyFy50YWlscmFjZS52MS5RdW90YVVzYWdlEg0KBXRvdGFsGAIgASgNIiYKFEdldFF1b3RhVXNhZ2VSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCSI/ChVHZXRRdW90YVVzYWdlUmVzcG9uc2USJgoFdXNhZ2UYASADKAsyFy50YWlscmFjZS52MS5RdW90YVVzYWdlKoABCgtTdHJlYW1TdGF0ZRIcChhTVFJFQU1fU1RBVEVfVU5TUEVDSUZJRUQQABIaChZTVFJFQU1fU1RBVEVfUkVBRF9PTkxZEAESGQoVU1RSRUFNX1NUQVRFX0RFTEVUSU5HEAISHAoYU1RSRUFNX1NUQVRFX1VOQVZBSUxBQkxFEAMqWwoLU3RyZWFtT3JkZXISHAoYU1RSRUFNX09SREVSX1VOU1BFQ0lGSUVEEAASFQoRU1RSRUFNX09SREVSX05BTUUQARIXChNTVFJFQU1fT1JERVJfTkVXRVNUEAIqkQEKC0Nsb3NlUmVhc29uEhwKGENMT1NFX1JFQVNPTl9VTlNQRUNJRklFRBAAEhUKEUNMT1NFX1JFQVNPTl9ET05FEAESGAoUQ0xPU0VfUkVBU09OX1NUT1BQRUQQAhIXChNDTE9TRV9SRUFTT05fRkFJTEVEEAMSGgoWQ0xPU0VfUkVBU09OX0FCQU5ET05FRBAEMoULCg1TdHJlYW1TZXJ2aWNlElMKDENyZWF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5DcmVhdGVTdHJlYW1SZXNwb25zZRJNCgpGb3JrU3RyZWFtEh4udGFpbHJhY2UudjEuRm9ya1N0cmVhbVJlcXVlc3QaHy50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVzcG9uc2USUwoMVXBkYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlc3BvbnNlEk8KCUdldFN0cmVhbRIdLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlcXVlc3QaHi50YWlscmFjZS52MS5HZXRTdHJlYW1SZXNwb25zZSIDkAIBElUKC0xpc3RTdHJlYW1zEh8udGFpbHJhY2UudjEuTGlzdFN0cmVhbXNSZXF1ZXN0GiAudGFpbHJhY2UudjEuTGlzdFN0cmVhbXNSZXNwb25zZSIDkAIBEkAKBVdhdGNoEhkudGFpbHJhY2UudjEuV2F0Y2hSZXF1ZXN0GhoudGFpbHJhY2UudjEuV2F0Y2hSZXNwb25zZTABElMKDERlbGV0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXNwb25zZRJNCgpUcmltU3RyZWFtEh4udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlcXVlc3QaHy50YWlscmFjZS52MS5UcmltU3RyZWFtUmVzcG9uc2USUAoLQ2xvc2VTdHJlYW0SHy50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlcXVlc3QaIC50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlc3BvbnNlEkoKCUtlZXBBbGl2ZRIdLnRhaWxyYWNlLnYxLktlZXBBbGl2ZVJlcXVlc3QaHi50YWlscmFjZS52MS5LZWVwQWxpdmVSZXNwb25zZRJQCgtTZXREZWZhdWx0cxIfLnRhaWxyYWNlLnYxLlNldERlZmF1bHRzUmVxdWVzdBogLnRhaWxyYWNlLnYxLlNldERlZmF1bHRzUmVzcG9uc2USWAoMTGlzdERlZmF1bHRzEiAudGFpbHJhY2UudjEuTGlzdERlZmF1bHRzUmVxdWVzdBohLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1Jlc3BvbnNlIgOQAgESRwoIU2V0UXVvdGESHC50YWlscmFjZS52MS5TZXRRdW90YVJlcXVlc3QaHS50YWlscmFjZS52MS5TZXRRdW90YVJlc3BvbnNlElIKCkxpc3RRdW90YXMSHi50YWlscmFjZS52MS5MaXN0UXVvdGFzUmVxdWVzdBofLnRhaWxyYWNlLnYxLkxpc3RRdW90YXNSZXNwb25zZSIDkAIBEl4KDkxpc3RRdW90YVVzYWdlEiIudGFpbHJhY2UudjEuTGlzdFF1b3RhVXNhZ2VSZXF1ZXN0GiMudGFpbHJhY2UudjEuTGlzdFF1b3RhVXNhZ2VSZXNwb25zZSIDkAIBElsKDUdldFF1b3RhVXNhZ2USIS50YWlscmFjZS52MS5HZXRRdW90YVVzYWdlUmVxdWVzdBoiLnRhaWxyYWNlLnYxLkdldFF1b3RhVXNhZ2VSZXNwb25zZSIDkAIBEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
  * Settings of a stream. At creation, an absent field gets the default of the name's prefix (see SetDefaults) or of
@@ -116,6 +116,14 @@ export type StreamSettings = Message<"tailrace.v1.StreamSettings"> & {
    * @generated from field: optional uint64 local_retention_age_s = 20;
    */
   localRetentionAgeS?: bigint | undefined;
+
+  /**
+   * The stream is closed as abandoned after this many seconds without an append or a KeepAlive: 1 to 86,400. Fixed at
+   * creation. The default, 0, means never. A fork doesn't inherit it.
+   *
+   * @generated from field: optional uint64 writer_timeout_s = 21;
+   */
+  writerTimeoutS?: bigint | undefined;
 };
 
 /**
@@ -1104,6 +1112,77 @@ export const CloseStreamResponseSchema: GenMessage<CloseStreamResponse> = /*@__P
   messageDesc(file_tailrace_v1_stream, 24);
 
 /**
+ * Parameters of KeepAlive.
+ *
+ * @generated from message tailrace.v1.KeepAliveRequest
+ */
+export type KeepAliveRequest = Message<"tailrace.v1.KeepAliveRequest"> & {
+  /**
+   * Name.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Fail unless the stream still has this id. Absent: any stream of this name.
+   *
+   * @generated from field: optional uint64 stream_id = 2;
+   */
+  streamId?: bigint | undefined;
+
+  /**
+   * Wait this long for the stream's end, up to 30,000 (`read_max_wait_ms`). The node waits for at most half the writer
+   * timeout, so calls in a loop keep the stream open.
+   *
+   * @generated from field: uint32 wait_ms = 3;
+   */
+  waitMs: number;
+
+  /**
+   * Without `stream_id`, a missing stream is no error. The call then waits for its creation.
+   *
+   * @generated from field: bool allow_missing = 4;
+   */
+  allowMissing: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.KeepAliveRequest.
+ * Use `create(KeepAliveRequestSchema)` to create a new message.
+ */
+export const KeepAliveRequestSchema: GenMessage<KeepAliveRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 25);
+
+/**
+ * Result of KeepAlive.
+ *
+ * @generated from message tailrace.v1.KeepAliveResponse
+ */
+export type KeepAliveResponse = Message<"tailrace.v1.KeepAliveResponse"> & {
+  /**
+   * Id of the stream. 0 if it was missing.
+   *
+   * @generated from field: uint64 stream_id = 1;
+   */
+  streamId: bigint;
+
+  /**
+   * The stream's writer timeout in seconds, or 0. For a missing stream, the default of its prefix.
+   *
+   * @generated from field: uint32 writer_timeout_s = 2;
+   */
+  writerTimeoutS: number;
+};
+
+/**
+ * Describes the message tailrace.v1.KeepAliveResponse.
+ * Use `create(KeepAliveResponseSchema)` to create a new message.
+ */
+export const KeepAliveResponseSchema: GenMessage<KeepAliveResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 26);
+
+/**
  * Settings for new streams whose names begin with a prefix. If several prefixes match a name, each setting comes from
  * the longest prefix that has it. `expires_at` and `idle_ttl_s` count as one setting.
  *
@@ -1130,7 +1209,7 @@ export type PrefixDefaults = Message<"tailrace.v1.PrefixDefaults"> & {
  * Use `create(PrefixDefaultsSchema)` to create a new message.
  */
 export const PrefixDefaultsSchema: GenMessage<PrefixDefaults> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 25);
+  messageDesc(file_tailrace_v1_stream, 27);
 
 /**
  * Parameters of SetDefaults.
@@ -1158,7 +1237,7 @@ export type SetDefaultsRequest = Message<"tailrace.v1.SetDefaultsRequest"> & {
  * Use `create(SetDefaultsRequestSchema)` to create a new message.
  */
 export const SetDefaultsRequestSchema: GenMessage<SetDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 26);
+  messageDesc(file_tailrace_v1_stream, 28);
 
 /**
  * Result of SetDefaults. The defaults apply to every later creation.
@@ -1179,7 +1258,7 @@ export type SetDefaultsResponse = Message<"tailrace.v1.SetDefaultsResponse"> & {
  * Use `create(SetDefaultsResponseSchema)` to create a new message.
  */
 export const SetDefaultsResponseSchema: GenMessage<SetDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 27);
+  messageDesc(file_tailrace_v1_stream, 29);
 
 /**
  * Parameters of ListDefaults.
@@ -1194,7 +1273,7 @@ export type ListDefaultsRequest = Message<"tailrace.v1.ListDefaultsRequest"> & {
  * Use `create(ListDefaultsRequestSchema)` to create a new message.
  */
 export const ListDefaultsRequestSchema: GenMessage<ListDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 28);
+  messageDesc(file_tailrace_v1_stream, 30);
 
 /**
  * Result of ListDefaults.
@@ -1215,7 +1294,7 @@ export type ListDefaultsResponse = Message<"tailrace.v1.ListDefaultsResponse"> &
  * Use `create(ListDefaultsResponseSchema)` to create a new message.
  */
 export const ListDefaultsResponseSchema: GenMessage<ListDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 29);
+  messageDesc(file_tailrace_v1_stream, 31);
 
 /**
  * Parameters of ReadLog.
@@ -1264,7 +1343,7 @@ export type ReadLogRequest = Message<"tailrace.v1.ReadLogRequest"> & {
  * Use `create(ReadLogRequestSchema)` to create a new message.
  */
 export const ReadLogRequestSchema: GenMessage<ReadLogRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 30);
+  messageDesc(file_tailrace_v1_stream, 32);
 
 /**
  * Result of ReadLog.
@@ -1358,7 +1437,7 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
  * Use `create(ReadLogResponseSchema)` to create a new message.
  */
 export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 31);
+  messageDesc(file_tailrace_v1_stream, 33);
 
 /**
  * Limits for the streams whose names have a prefix. In each limit, 0 means none. All quotas that match a name apply.
@@ -1415,7 +1494,7 @@ export type Quota = Message<"tailrace.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 32);
+  messageDesc(file_tailrace_v1_stream, 34);
 
 /**
  * The streams that share the limits of a quota.
@@ -1457,7 +1536,7 @@ export type QuotaUsage = Message<"tailrace.v1.QuotaUsage"> & {
  * Use `create(QuotaUsageSchema)` to create a new message.
  */
 export const QuotaUsageSchema: GenMessage<QuotaUsage> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 33);
+  messageDesc(file_tailrace_v1_stream, 35);
 
 /**
  * Parameters of SetQuota.
@@ -1478,7 +1557,7 @@ export type SetQuotaRequest = Message<"tailrace.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 34);
+  messageDesc(file_tailrace_v1_stream, 36);
 
 /**
  * Result of SetQuota.
@@ -1506,7 +1585,7 @@ export type SetQuotaResponse = Message<"tailrace.v1.SetQuotaResponse"> & {
  * Use `create(SetQuotaResponseSchema)` to create a new message.
  */
 export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 35);
+  messageDesc(file_tailrace_v1_stream, 37);
 
 /**
  * Parameters of ListQuotas.
@@ -1521,7 +1600,7 @@ export type ListQuotasRequest = Message<"tailrace.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 36);
+  messageDesc(file_tailrace_v1_stream, 38);
 
 /**
  * Result of ListQuotas.
@@ -1542,7 +1621,7 @@ export type ListQuotasResponse = Message<"tailrace.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 37);
+  messageDesc(file_tailrace_v1_stream, 39);
 
 /**
  * Parameters of ListQuotaUsage.
@@ -1570,7 +1649,7 @@ export type ListQuotaUsageRequest = Message<"tailrace.v1.ListQuotaUsageRequest">
  * Use `create(ListQuotaUsageRequestSchema)` to create a new message.
  */
 export const ListQuotaUsageRequestSchema: GenMessage<ListQuotaUsageRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 38);
+  messageDesc(file_tailrace_v1_stream, 40);
 
 /**
  * Result of ListQuotaUsage.
@@ -1598,7 +1677,7 @@ export type ListQuotaUsageResponse = Message<"tailrace.v1.ListQuotaUsageResponse
  * Use `create(ListQuotaUsageResponseSchema)` to create a new message.
  */
 export const ListQuotaUsageResponseSchema: GenMessage<ListQuotaUsageResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 39);
+  messageDesc(file_tailrace_v1_stream, 41);
 
 /**
  * Parameters of GetQuotaUsage.
@@ -1619,7 +1698,7 @@ export type GetQuotaUsageRequest = Message<"tailrace.v1.GetQuotaUsageRequest"> &
  * Use `create(GetQuotaUsageRequestSchema)` to create a new message.
  */
 export const GetQuotaUsageRequestSchema: GenMessage<GetQuotaUsageRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 40);
+  messageDesc(file_tailrace_v1_stream, 42);
 
 /**
  * Result of GetQuotaUsage.
@@ -1640,7 +1719,7 @@ export type GetQuotaUsageResponse = Message<"tailrace.v1.GetQuotaUsageResponse">
  * Use `create(GetQuotaUsageResponseSchema)` to create a new message.
  */
 export const GetQuotaUsageResponseSchema: GenMessage<GetQuotaUsageResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 41);
+  messageDesc(file_tailrace_v1_stream, 43);
 
 /**
  * Which requests a stream accepts.
@@ -1897,6 +1976,18 @@ export const StreamService: GenService<{
     methodKind: "unary";
     input: typeof CloseStreamRequestSchema;
     output: typeof CloseStreamResponseSchema;
+  },
+  /**
+   * Tells the stream's leader that the writer is alive, without writing anything. Only the arrival of the call counts,
+   * not its wait. Fails with FAILED_PRECONDITION (`stream_closed`) or NOT_FOUND as soon as the stream is closed or
+   * deleted.
+   *
+   * @generated from rpc tailrace.v1.StreamService.KeepAlive
+   */
+  keepAlive: {
+    methodKind: "unary";
+    input: typeof KeepAliveRequestSchema;
+    output: typeof KeepAliveResponseSchema;
   },
   /**
    * Replaces the settings that new streams get if their names begin with a prefix. Existing streams don't change.

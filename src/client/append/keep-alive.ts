@@ -1,0 +1,72 @@
+/**
+ * Tells the cluster that a stream's writer is alive, and learns when the stream ends.
+ * @module
+ */
+import type { TailraceClient } from "../common/client.ts";
+import { isDeletion, type RequestError, toRequestError } from "../common/errors.ts";
+import { backoffMs, pause } from "../common/retry.ts";
+import { isWorkerd } from "../common/sharing.ts";
+import type { NewStreamSettings } from "./append.ts";
+
+/** State that a writer shares with `keepAlive`. */
+export interface KeptStream {
+  readonly name: string;
+  readonly settings: NewStreamSettings | undefined;
+  /** Whether to create a missing stream that would have a timeout, so that it ends if the writer never writes. */
+  mayCreate: boolean;
+  streamId?: bigint | undefined;
+  /** 0 if the stream has no writer timeout. Undefined until a node has reported it. */
+  timeoutMs?: number;
+  /** Whether the writer must learn of the stream's end at once. */
+  isWatched?: boolean;
+}
+
+/** A writer that ends within this time needs no keep-alive. */
+export const keepAliveAfterMs = 250;
+/** An open call keeps a finished process alive, so it is short. In Cloudflare Workers, calls are scarce. */
+const intervalMaxMs = isWorkerd ? 15_000 : 5_000;
+const callsPerTimeout = isWorkerd ? 2 : 3;
+/** Between two calls, a process with no other work can exit. */
+const gapMs = 50;
+/** After a response is this late, the next call goes to another node. */
+const lateMs = 2_000;
+
+/**
+ * Resolves with the error that says how the stream has ended. Resolves with undefined if the signal aborts, if there is
+ * nothing to keep alive or to watch, or if the node can't serve the call.
+ */
+export async function keepAlive(
+  { streams }: TailraceClient,
+  kept: KeptStream,
+  signal: AbortSignal,
+): Promise<RequestError | undefined> {
+  const { name, settings } = kept;
+  for (let intervalMs = 0, failedTries = 0; !signal.aborted; ) {
+    let pauseMs = gapMs;
+    try {
+      const waitMs = kept.isWatched && !failedTries ? intervalMs : 0;
+      const request = { name, streamId: kept.streamId, waitMs, allowMissing: true };
+      const timeoutMs = waitMs + lateMs * Math.min(failedTries + 1, 3);
+      const { streamId, writerTimeoutS } = await streams.keepAlive(request, { signal, timeoutMs });
+      if (!streamId && kept.mayCreate && (settings?.writerTimeoutS ?? writerTimeoutS)) {
+        // The first append reports why the stream can't be created.
+        await streams.createStream({ name, settings }, { signal, timeoutMs }).catch(() => {});
+        kept.mayCreate = false;
+        continue;
+      }
+      if (streamId) kept.timeoutMs = writerTimeoutS * 1000;
+      if (!writerTimeoutS && !kept.isWatched) break;
+      if (streamId) kept.streamId ??= streamId;
+      failedTries = 0;
+      intervalMs = Math.min(Math.ceil((writerTimeoutS * 1000) / callsPerTimeout) || intervalMaxMs, intervalMaxMs);
+      if (!kept.isWatched) pauseMs = intervalMs;
+    } catch (error) {
+      const failure = toRequestError(error, signal);
+      if (failure.reason === "STREAM_CLOSED" || isDeletion(failure)) return failure;
+      if (!failure.isPassing && !failure.retryAfterMs && !kept.timeoutMs) break;
+      pauseMs = Math.min(backoffMs(failedTries++), intervalMs || lateMs);
+    }
+    await pause(pauseMs, signal, true);
+  }
+  return undefined;
+}

@@ -103,7 +103,7 @@ export class QuotaBounds {
   #checkFixed(name: (typeof fixed)[number], value: number | undefined): void {
     const [quota] = this.#quotas;
     if (quota === undefined || value === undefined || value === this.#defaults[name]) return;
-    const why = `the quota "${quota.prefix}*" allows only the default, which is ${this.#defaults[name] || "unset"}`;
+    const why = `the quota "${quota.prefix}*" doesn't let a stream differ from the default in this setting`;
     const todo = "Omit the setting, or ask an administrator to change the defaults of the prefix";
     throw invalidField(`settings.${settingName(name)}`, why, todo);
   }

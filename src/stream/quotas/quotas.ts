@@ -240,7 +240,7 @@ function overQuota(
   key: keyof typeof quotaLimits,
 ): TailraceError {
   const limit = { name: quotaLimits[key], value: quota[key] };
-  const [unit, remedy] = key === "maxBytes" ? ["byte", "Delete or trim"] : ["stream", "Delete"];
+  const [unit, remedy] = key === "maxBytes" ? ["byte", "Delete or empty"] : ["stream", "Delete"];
   const words = {
     what: `Cannot ${verb} stream "${stream}"`,
     why: `the quota "${quota.prefix}*" allows ${counted(limit.value, unit)} in "${prefix}*" (${limit.name})`,

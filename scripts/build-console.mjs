@@ -11,12 +11,24 @@ import { root } from "./run.mjs";
 
 const output = "src/server/front/console/document.gen.ts";
 
+/** uPlot throws as it loads if `Intl` rejects the browser's language, such as "C". The console is in English anyway. */
+const englishCharts = {
+  name: "english-charts",
+  setup(build) {
+    build.onLoad({ filter: /uPlot\.esm\.js$/ }, async ({ path }) => ({
+      contents: (await readFile(path, "utf8")).replace("nav.language", '"en-US"'),
+      loader: "js",
+    }));
+  },
+};
+
 const { outputs, metafile } = await Bun.build({
   entrypoints: [join(root, "src/console/main.tsx")],
   target: "browser",
   minify: true,
   jsx: { runtime: "automatic", importSource: "preact", development: false },
   define: { "process.env.NODE_ENV": '"production"' },
+  plugins: [englishCharts],
   metafile: true,
 });
 // Either sequence would change where the HTML parser ends the element. In a string, an escape means the same.

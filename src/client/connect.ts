@@ -1,15 +1,20 @@
 /**
- * The full client. It adds consumer groups and prefixes to the client for pages, whose bundles then leave that code out.
+ * The full client. It adds groups, prefixes, fences and forks to the client for pages, whose bundles leave that code out.
  * @module
  */
+import { fromPosition } from "../wire/position.ts";
+import { fenceStream } from "./append/append.ts";
+import { bytesOf } from "./append/new-record.ts";
+import { checkWhole } from "./common/arguments.ts";
 import { bytes, type Codec } from "./common/codec.ts";
 import { checkOpen } from "./common/errors.ts";
+import { responseMaxMs, whenAnswered } from "./common/retry.ts";
 import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
 import { type CommitConditions, Committer } from "./read/cursor.ts";
 import { PrefixFollower, type PrefixReadOptions } from "./read/prefix-follower.ts";
 import { RecordReader, type StoredRecord } from "./read/stored-record.ts";
-import type { StreamOptions } from "./settings.ts";
-import { PageStream } from "./stream.ts";
+import { descriptionOf, type StreamOptions, settingsOf } from "./settings.ts";
+import { PageStream, type StreamContext } from "./stream.ts";
 import { type BatchWorkOptions, type LeasedRecord, runWorker, type WorkOptions } from "./work/worker.ts";
 
 /**
@@ -35,7 +40,8 @@ export class Tailrace extends PageClient {
     name: string,
     options: StreamOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): Stream<never, unknown> {
-    return new Stream(this.contextOf(name, options));
+    const { codec = bytes } = options;
+    return new Stream(this.contextOf(name, options), (fork, settings) => this.contextOf(fork, { ...settings, codec }));
   }
 
   /**
@@ -93,8 +99,59 @@ export class Tailrace extends PageClient {
   }
 }
 
+/** Absent settings are copied from the source. */
+export interface ForkOptions extends StreamOptions {
+  /** Copy the records below this offset. Default: all. */
+  readonly at?: number | undefined;
+  /** Aborts the request. The fork may still appear. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Returns the context of another stream with the same codec. */
+type ContextFor<In, Out> = (name: string, options: StreamOptions) => StreamContext<In, Out>;
+
 /** The handle of a stream. */
 export class Stream<In, Out = In> extends PageStream<In, Out> {
+  readonly #contextFor: ContextFor<In, Out>;
+
+  constructor(context: StreamContext<In, Out>, contextFor: ContextFor<In, Out>, streamId?: bigint) {
+    super(context, streamId);
+    this.#contextFor = contextFor;
+  }
+
+  /**
+   * Takes over the stream. From then on, appends without this `fence` fail with FENCED.
+   * @param token At most 64 bytes. An empty token removes the fence.
+   * @returns the offset at which the new writer continues, as `nextOffset`.
+   * @throws {RequestError}
+   */
+  async fence(token: string | Uint8Array): Promise<{ readonly streamId: bigint; readonly nextOffset: number }> {
+    const { client, name, closed } = PageStream.contextOf(this);
+    checkOpen(closed, `fence "${name}"`);
+    const fence = bytesOf(token, "fence");
+    const { signal, stop } = closed.listen();
+    const send = () => fenceStream(client, name, fence, { signal, timeoutMs: responseMaxMs });
+    return await whenAnswered(send, signal).finally(stop);
+  }
+
+  /**
+   * Creates a stream that begins with a copy of this one's acknowledged records. Safe to repeat.
+   * @returns the fork's handle, with the same codec.
+   * @throws {RequestError} with the reason STREAM_EXISTS if another stream has the name.
+   */
+  async fork(name: string, { at, ...options }: ForkOptions = {}): Promise<Stream<In, Out>> {
+    const { client, closed } = PageStream.contextOf(this);
+    checkOpen(closed, `fork "${this.name}"`);
+    checkWhole(at ?? 0, "at");
+    const endOffset = at === undefined ? undefined : fromPosition(at);
+    const request = { name, source: this.name, endOffset, settings: settingsOf(options) };
+    const { signal, stop } = closed.listen(options.signal);
+    const { stream } = await whenAnswered(() => client.streams.forkStream(request, { signal }), signal).finally(stop);
+    // A handle that knows the lifetime doesn't begin a new stream after an expiry.
+    const { idleTtlMs, expiresAt } = stream ? descriptionOf(stream).settings : {};
+    return new Stream(this.#contextFor(name, { idleTtlMs, expiresAt, ...options }), this.#contextFor, stream?.id);
+  }
+
   /**
    * Shares the stream's records with the other workers of the consumer group, until the signal aborts, or the stream is
    * closed and all its records are acknowledged. Each record is delivered at least once. Records with the same key are

@@ -32,7 +32,7 @@ export {
   toRequestError,
 } from "./common/errors.ts";
 export type { TokenRequest, TokenSource } from "./common/token.ts";
-export { connect, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
+export { connect, type ForkOptions, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
 export type { ListedStream, ListOptions, StreamList } from "./list.ts";
 export { type KeptRecord, type OfflineOutbox, type OfflineOutboxOptions, offlineOutbox } from "./offline.ts";
 export type { ConnectOptions, Http, PageClient } from "./page-client.ts";
@@ -48,6 +48,7 @@ export {
   recordsOf,
   type StartPosition,
 } from "./read/reader.ts";
+export { headerText, keyText } from "./read/record-text.ts";
 export type { ReadRecord, StoredRecord } from "./read/stored-record.ts";
 export type { From, StreamReadOptions } from "./read/stream-read.ts";
 export type { StreamDescription, StreamOptions } from "./settings.ts";

@@ -1,5 +1,5 @@
 /**
- * `tailrace/client/page`: the client without `work` and `follow(prefix)`, which makes a page's script smaller.
+ * `tailrace/client/page`: the client without `work`, `fence`, `fork` and `follow(prefix)`, for a smaller script.
  * @module
  */
 import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
@@ -9,6 +9,7 @@ export { bytes, json, protobuf, text } from "./common/codec.ts";
 export { RequestError } from "./common/errors.ts";
 export type * from "./index.ts";
 export { offlineOutbox } from "./offline.ts";
+export { headerText, keyText } from "./read/record-text.ts";
 
 /** Like `connect` of `tailrace/client`. */
 export function connect(address: Address | readonly Address[], options?: ConnectOptions): PageClient {

@@ -8,6 +8,7 @@ import { fromBase64, PushError, type PushSecrets, type SignatureOptions, verifie
 import type { DecodeOptions, StoredRecord } from "./read/stored-record.ts";
 
 export { bytes, type Codec, json, protobuf, text } from "./common/codec.ts";
+export { headerText, keyText } from "./read/record-text.ts";
 export { PushError, type PushSecrets, type SignatureOptions, type StoredRecord };
 
 /** The content of a verified request. */

@@ -7,7 +7,7 @@ import type { GivenCloseReason } from "../model/close-reason.ts";
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import type { NewStreamSettings } from "./append/append.ts";
-import { appendNumbered, type Numbering } from "./append/append.ts";
+import { appendNumbered, type Fenced, fenceOf, type Numbering } from "./append/append.ts";
 import { createChecked } from "./append/create.ts";
 import { type NewRecord, payloadOf, type RecordFields } from "./append/new-record.ts";
 import type { Appended, Outbox } from "./append/outbox.ts";
@@ -15,6 +15,7 @@ import { createWriter, type StreamWriter, type WriteOptions } from "./append/wri
 import { checkWhole } from "./common/arguments.ts";
 import { type Codec, forWrites } from "./common/codec.ts";
 import { checkOpen, isDeletion, type RequestError, toRequestError } from "./common/errors.ts";
+import { iterable } from "./common/iterable.ts";
 import { either, responseMaxMs, whenAnswered } from "./common/retry.ts";
 import type { PendingWork } from "./common/sharing.ts";
 import { Cursor } from "./read/cursor.ts";
@@ -23,7 +24,7 @@ import { readRecords, type StreamReadOptions } from "./read/stream-read.ts";
 import { descriptionOf, type StreamDescription, type StreamOptions, settingsOf } from "./settings.ts";
 import type { WorkContext } from "./work/worker.ts";
 
-export interface AppendConditions {
+export interface AppendConditions extends Fenced {
   /** Append only if this is the stream's next offset. */
   readonly expectedOffset?: number | undefined;
   /** Append only if this text sorts after the stream's last writer sequence, by its bytes. Pad numbers with zeros. */
@@ -48,7 +49,7 @@ export interface StreamContext<In, Out> extends WorkContext<Out> {
   readonly outbox: () => Outbox;
 }
 
-/** The handle of a stream, without `work`. */
+/** The handle of a stream, without `work`, `fence` and `fork`. */
 export class PageStream<In, Out = In> {
   readonly name: string;
   readonly #context: StreamContext<In, Out>;
@@ -57,8 +58,9 @@ export class PageStream<In, Out = In> {
   /** The settings that this handle creates the stream with. */
   #settings: NewStreamSettings | undefined;
 
-  constructor(context: StreamContext<In, Out>) {
+  constructor(context: StreamContext<In, Out>, streamId?: bigint) {
     this.name = context.name;
+    this.#streamId = streamId;
     this.#context = { ...context, codec: forWrites(context.codec) };
     this.#settings = context.settings;
   }
@@ -79,7 +81,7 @@ export class PageStream<In, Out = In> {
   /** Appends records atomically: all of them or none. */
   async appendAll(
     records: readonly NewRecord<In>[],
-    { expectedOffset, writerSequence, close, closeReason, signal }: AppendConditions = {},
+    { expectedOffset, writerSequence, close, closeReason, fence, signal }: AppendConditions = {},
   ): Promise<Appended> {
     const { appending, codec } = this.#context;
     const settings = this.#settings;
@@ -91,6 +93,7 @@ export class PageStream<In, Out = In> {
       payload: payloadOf(records, codec),
       records: records.length,
       expectedOffset,
+      fence: fenceOf({ fence }),
       writerSequence: writerSequence === undefined ? undefined : new TextEncoder().encode(writerSequence),
       close,
       closeReason,
@@ -109,7 +112,7 @@ export class PageStream<In, Out = In> {
    * @returns the end of the stream, as `nextOffset`.
    */
   async close(
-    options: Pick<AppendConditions, "expectedOffset" | "signal"> & {
+    options: Pick<AppendConditions, "expectedOffset" | "fence" | "signal"> & {
       readonly reason?: GivenCloseReason | undefined;
     } = {},
   ): Promise<Appended> {
@@ -173,7 +176,7 @@ export class PageStream<In, Out = In> {
    * Like `read`, but returns only the values, as a web stream. Canceling it ends the read. If the signal aborts or the
    * client is closed, the web stream fails, so that a pipe doesn't take a part for the whole.
    */
-  readable(options: StreamReadOptions = {}): ReadableStream<Out> {
+  readable(options: StreamReadOptions = {}): ReadableStream<Out> & AsyncIterable<Out> {
     const canceled = new AbortController();
     const records = this.read({ ...options, signal: either(options.signal, canceled.signal) });
     const { closed } = this.#context;
@@ -192,7 +195,7 @@ export class PageStream<In, Out = In> {
       },
     };
     // Reading ahead would move a cursor past records that nobody has processed.
-    return new ReadableStream(source, { highWaterMark: 0 });
+    return iterable(new ReadableStream(source, { highWaterMark: 0 }));
   }
 
   /**

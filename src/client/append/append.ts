@@ -6,7 +6,7 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
-import { Code } from "@connectrpc/connect";
+import { type CallOptions, Code } from "@connectrpc/connect";
 import type { GivenCloseReason } from "../../model/close-reason.ts";
 import { unlessDone } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -29,6 +29,16 @@ import {
   whenAdmitted,
   whenAnswered,
 } from "../common/retry.ts";
+import { bytesOf } from "./new-record.ts";
+
+/** A condition of every kind of append. */
+export interface Fenced {
+  /**
+   * Append only if the stream has this fence token. Without a token, append only if the stream has none. A string is
+   * encoded as UTF-8.
+   */
+  readonly fence?: string | Uint8Array | undefined;
+}
 
 /** A writer whose batches are stored once, even if they are sent again. */
 export interface Producer {
@@ -138,8 +148,13 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
   }
 }
 
+/** @throws {TypeError} */
+export function fenceOf({ fence }: Fenced): Uint8Array | undefined {
+  return fence === undefined ? undefined : bytesOf(fence, "fence");
+}
+
 /** Identifies an append, so that it is recognized after the program restarts. */
-export interface Numbering {
+export interface Numbering extends Fenced {
   /** Any text that no other writer of the stream uses. */
   readonly producer: string;
   /** The number of this append. A producer numbers its appends consecutively, from 0. */
@@ -175,6 +190,7 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
       close,
       closeReason: batch.closeReason,
       settings,
+      fence: fenceOf(batch),
       signal,
       triesMax: patientTriesMax,
     });
@@ -268,9 +284,10 @@ export async function fenceStream(
   client: TailraceClient,
   stream: string,
   token: Uint8Array,
+  options?: CallOptions,
 ): Promise<{ readonly streamId: bigint; readonly nextOffset: number }> {
   try {
-    const { streamId, nextOffset } = await whenAdmitted(() => client.log.fence({ stream, token }));
+    const { streamId, nextOffset } = await whenAdmitted(() => client.log.fence({ stream, token }, options));
     if (streamId === 0n)
       throw new RequestError("lost", Code.DataLoss, "the response to the fence request is incomplete");
     return { streamId, nextOffset: toPosition(nextOffset, "next_offset") };

@@ -41,6 +41,8 @@ export interface AppendBatch {
   readonly expectedOffset?: number | undefined;
   /** Append only if this is above the stream's last writer sequence, compared bytewise. */
   readonly writerSequence?: Uint8Array | undefined;
+  /** Replaces the appender's `fence` for this batch. */
+  readonly fence?: Uint8Array | undefined;
   /** Close the stream with this batch. The payload may then be empty. */
   readonly close?: boolean | undefined;
   /** With `close`: why the stream is closed. Default: "done". */
@@ -324,7 +326,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
         ...(this.#isFirst ? { stream, streamId: this.#streamId ?? this.#options.streamId } : {}),
         ...(this.#isFirst && refuseElsewhere ? { routing: Routing.REFUSE } : {}),
         producer: producer && producerMessage(producer, sequence, firstTryAtMs),
-        fence,
+        fence: batch.fence ?? fence,
         writerSequence,
         close,
         closeReason: unlessDone(batch.closeReason),

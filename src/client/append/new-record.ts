@@ -98,7 +98,7 @@ export function headersOf({ headers, due, delayMs }: RecordFields): RecordFields
   return { ...headers, [dueHeader]: time.toISOString() };
 }
 
-function bytesOf(text: string | Uint8Array, name: string): Uint8Array {
+export function bytesOf(text: string | Uint8Array, name: string): Uint8Array {
   if (typeof text === "string") return encoder.encode(text);
   if (isBytes(text)) return text;
   throw new TypeError(`Cannot append: the ${name} is neither text nor a Uint8Array`);

@@ -279,8 +279,13 @@ export class Outbox {
   get #isFull(): boolean {
     const count = this.#fitting();
     const next = this.#waiting[count];
-    // Neither a close nor an append that names another id is a reason to open a pipeline.
-    return next !== undefined && !next.close && next.streamId === this.#waiting[0]?.streamId;
+    // Neither a close nor an append that names another id or fence is a reason to open a pipeline.
+    return next !== undefined && !next.close && this.#matchesFirst(next);
+  }
+
+  #matchesFirst({ streamId, fence }: Waiting): boolean {
+    const first = this.#waiting[0];
+    return streamId === first?.streamId && fence?.join() === first?.fence?.join();
   }
 
   #takeBatch(): Waiting[] {
@@ -298,7 +303,7 @@ export class Outbox {
       const isTooMuch = records > this.#maxRecords || bytes > this.#maxBytes;
       // These apply to a whole batch, so they must not be shared with other appends.
       const isAlone = next.expectedOffset !== undefined || next.writerSequence || next.close;
-      if (count > 0 && (isAlone || isTooMuch || next.streamId !== this.#waiting[0]?.streamId)) break;
+      if (count > 0 && (isAlone || isTooMuch || !this.#matchesFirst(next))) break;
       count += 1;
       if (isAlone) break;
     }

@@ -89,10 +89,11 @@ function joined(
 ): AppendBatch & { readonly memory?: ArrayBuffer } {
   const [first] = appends;
   if (first !== undefined && appends.length === 1) return first;
+  const fence = first?.fence;
   const payloads = appends.map(({ payload }) => payload);
   const records = appends.reduce((sum, append) => sum + append.records, 0);
   if (payloads.reduce((sum, { length }) => sum + length, 0) > memoryBytes)
-    return { payload: joinBytes(payloads), records };
+    return { payload: joinBytes(payloads), records, fence };
   const memory = spare.pop() ?? new ArrayBuffer(memoryBytes);
-  return { payload: joinBytes(payloads, memory), records, memory };
+  return { payload: joinBytes(payloads, memory), records, fence, memory };
 }

@@ -20,13 +20,13 @@ import {
 } from "../common/errors.ts";
 import { patientTriesMax, pause, stopMaxMs } from "../common/retry.ts";
 import { isWorkerd, type PendingWork, type SharedAbort } from "../common/sharing.ts";
-import { appendBatch, type NewStreamSettings } from "./append.ts";
+import { appendBatch, type Fenced, fenceOf, type NewStreamSettings } from "./append.ts";
 import { type KeptStream, keepAlive, keepAliveAfterMs } from "./keep-alive.ts";
 import { payloadOf, type RecordFields } from "./new-record.ts";
 import { releaseProducer, takeProducer } from "./producer-pool.ts";
 
 /** The `RecordFields` apply to each record. */
-export interface WriteOptions extends RecordFields {
+export interface WriteOptions extends RecordFields, Fenced {
   /** Write only if this is the stream's next offset. With 0, a function that runs twice doesn't write twice. */
   readonly expectedOffset?: number | undefined;
   /** Leave the stream open when the writer is closed. A caller with only `contribute` needs this. */
@@ -71,6 +71,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
   const { client, name: stream, codec, settings, appending, closed } = context;
   const kept: KeptStream = { name: stream, settings, streamId: context.streamId, mayCreate: !options.expectedOffset };
   let { expectedOffset } = options;
+  const fence = fenceOf(options);
   const producer = takeProducer(stream, undefined);
   /** The payloads of the records that are not stored yet. */
   const queue: Uint8Array[] = [];
@@ -124,7 +125,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
       };
       const request = { ...options, stream, streamId, settings, expectedOffset, signal, payload: new Uint8Array(0) };
       if (kept.timeoutMs ?? (await hasTimeout()))
-        await appendBatch(client, { ...request, close: true, closeReason: "failed" });
+        await appendBatch(client, { ...request, fence, close: true, closeReason: "failed" });
     } catch {
       // The timeout closes the stream.
     }
@@ -144,7 +145,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     const request = { stream, payload, producer, close, settings, streamId, expectedOffset, triesMax: patientTriesMax };
     const { signal, stop } = closed.listen();
     try {
-      ({ streamId } = await appendBatch(client, { ...request, signal }).finally(stop));
+      ({ streamId } = await appendBatch(client, { ...request, fence, signal }).finally(stop));
     } catch (error) {
       const failure = toRequestError(error);
       if (close && batch.length > 0 && deniedCodes.includes(failure.code) && failure.nothingWritten) {

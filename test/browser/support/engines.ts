@@ -188,6 +188,8 @@ function startGroup(command: string, args: readonly string[]): { output(): strin
     PATH: process.env["PATH"],
     HOME: home,
     TMPDIR: home,
+    // WebKit reports this as the language "C", which `Intl` rejects.
+    LANG: "C.UTF-8",
     // Keep WebKit from asking the system whether it is online, and from emulating a GPU.
     GIO_USE_NETWORK_MONITOR: "base",
     WEBKIT_DISABLE_COMPOSITING_MODE: "1",

@@ -295,7 +295,7 @@ async function* messagesOf<O extends DescMessage>(
   response: PostResponse,
   { trailer, limit, rejected }: Receiving,
 ): AsyncGenerator<MessageShape<O>, void> {
-  const reader = response.body?.getReader();
+  const reader = readAhead(response.body)?.getReader();
   const frames = new Frames();
   const cancel = () => void reader?.cancel().catch(() => {});
   // Cancel the body explicitly: after a garbage collection, the `fetch` of Node 20 and 22 ignores its abort signal.
@@ -327,6 +327,15 @@ async function* messagesOf<O extends DescMessage>(
     // Cancels the call if the caller stopped reading.
     cancel();
   }
+}
+
+const readAheadMaxBytes = 1 << 20;
+
+/** Safari 26.4 holds back a chunk that arrives while no read is pending, until the next chunk arrives. */
+function readAhead(body: PostResponse["body"]): PostResponse["body"] {
+  if (!body || !isPage()) return body;
+  const queue = { highWaterMark: readAheadMaxBytes, size: (chunk: Uint8Array) => chunk.length };
+  return body.pipeThrough(new TransformStream({}, {}, queue));
 }
 
 /** Splits the chunks of a body into frames. */

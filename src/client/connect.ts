@@ -89,6 +89,7 @@ export class Tailrace extends PageClient {
           const record = decoding instanceof Promise ? await decoding : decoding;
           if (record !== undefined) yield { ...record, stream };
         }
+        if (part.closeReason && !signal.aborted) await options.onClose?.(stream, part.closeReason);
       }
     } finally {
       stop();

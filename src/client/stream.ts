@@ -12,7 +12,7 @@ import { createChecked } from "./append/create.ts";
 import { type NewRecord, payloadOf, type RecordFields } from "./append/new-record.ts";
 import type { Appended, Outbox } from "./append/outbox.ts";
 import { createWriter, type StreamWriter, type WriteOptions } from "./append/writer.ts";
-import { checkWhole } from "./common/arguments.ts";
+import { checkCloseReason, checkWhole } from "./common/arguments.ts";
 import { type Codec, forWrites } from "./common/codec.ts";
 import { checkOpen, isDeletion, type RequestError, toRequestError } from "./common/errors.ts";
 import { iterable } from "./common/iterable.ts";
@@ -86,6 +86,7 @@ export class PageStream<In, Out = In> {
     const { appending, codec } = this.#context;
     const settings = this.#settings;
     if (expectedOffset !== undefined) checkWhole(expectedOffset, "expectedOffset");
+    checkCloseReason(close, closeReason);
     const outbox = this.#context.outbox();
     // After an expiry, a new stream would look complete to its readers, although its beginning is missing.
     const needsSameStream = close || settings?.idleTtlS !== undefined || settings?.expiresAt !== undefined;
@@ -139,6 +140,7 @@ export class PageStream<In, Out = In> {
     const { client, codec, closed, appending } = this.#context;
     checkOpen(closed, `append to "${this.name}"`);
     checkWhole(numbering.sequence, "sequence");
+    checkCloseReason(numbering.close, numbering.closeReason);
     const batch = { ...numbering, stream: this.name, records: records.length, settings: this.#settings };
     const pending = Promise.resolve(payloadOf(records, codec)).then((payload) => {
       const { signal, stop } = closed.listen(numbering.signal);

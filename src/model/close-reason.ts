@@ -12,3 +12,8 @@ export const closeReasons = ["done", "stopped", "failed", "abandoned"] as const;
 /** How a stream has ended: complete, stopped on purpose, after an error of its writer, or after its writer timeout. */
 export type CloseReason = (typeof closeReasons)[number];
 export type GivenCloseReason = (typeof givenCloseReasons)[number];
+
+/** For messages: "closed" if the stream is done, otherwise for example "closed as failed". */
+export function closedAs(reason: CloseReason): string {
+  return reason === "done" ? "closed" : `closed as ${reason}`;
+}

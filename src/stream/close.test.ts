@@ -1,4 +1,5 @@
 /** Closing a stream, its writer sequence and its content type, on the real disk. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
@@ -8,8 +9,11 @@ import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { until } from "../../test/support/until.ts";
 import { BatchKind, isFinal } from "../model/batch.ts";
+import { closeReasons } from "../model/close-reason.ts";
+import { defaultLimits } from "../model/limits.ts";
 import { encodeHeader, RecordsWriter } from "../model/records-writer.ts";
 import type { LocalStream } from "./local-stream.ts";
+import { RecordsProposal } from "./records-proposal.ts";
 
 const root = temporaryFolder();
 const nothing = new Uint8Array(0);
@@ -38,7 +42,7 @@ async function acrossRestarts(...steps: ((stream: LocalStream) => Promise<unknow
 async function assertClosedAt(stream: LocalStream, nextOffset: number): Promise<void> {
   const { closeReason, highWatermark } = await stream.describe();
   assert.deepEqual({ closeReason, highWatermark }, { closeReason: "failed", highWatermark: nextOffset });
-  const facts = { stream: "s", nextOffset, fate: "nothing_written" };
+  const facts = { stream: "s", nextOffset, closeReason, fate: "nothing_written" };
   await assert.rejects(stream.append(payloadOf("late")), { reason: "stream_closed", facts });
 }
 
@@ -56,6 +60,19 @@ test("the last records and the close are one batch", async () => {
   const { index, closeReason } = await stream.append(payloadOf("a", "b"), close);
   const [last, ...later] = await stream.readLog({ startIndex: index, endIndex: index + 9, maxBytes: 1 << 20 });
   assert.deepEqual([closeReason, last?.recordCount, last && isFinal(last), later], ["failed", 2, true, []]);
+});
+
+test("a reason adds only flags to a close, and done adds none", () => {
+  const flags = [];
+  for (const reason of closeReasons) {
+    for (const payload of [nothing, payloadOf("a")]) {
+      const options = { close: reason };
+      flags.push(
+        new RecordsProposal(payload, payload === nothing ? 0 : 1, { options, number: 0, limits: defaultLimits }).flags,
+      );
+    }
+  }
+  assert.deepEqual(flags, [undefined, 256, 2, 258, 4, 260, 6, 262]);
 });
 
 test("nothing follows a close, even in the same write", async () => {

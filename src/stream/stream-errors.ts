@@ -4,7 +4,7 @@
  */
 
 import type { ProducerPosition } from "../model/batch.ts";
-import type { CloseReason } from "../model/close-reason.ts";
+import { type CloseReason, closedAs } from "../model/close-reason.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { type ErrorFacts, invalidField, type Reason, TailraceError } from "../model/errors.ts";
@@ -179,7 +179,7 @@ export function streamClosed(
 ): TailraceError {
   const words = {
     what: `Cannot append to stream "${name}"`,
-    why: `it is closed${closeReason === "done" ? "" : ` as ${closeReason}`}, and ends at offset ${nextOffset}`,
+    why: `it is ${closedAs(closeReason)}, and ends at offset ${nextOffset}`,
     todo: "Append to another stream. A closed stream can't be opened again",
   };
   const facts = {

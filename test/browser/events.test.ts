@@ -102,7 +102,12 @@ describe("an EventSource", ifChromium, () => {
     await restCall(node.url, "POST", "answer/records?close=true", "b");
     await reader.givesUp();
     assert.deepEqual([(await reader.of("message")).length, (await reader.of("end")).length], [2, 1]);
-    assert.deepEqual((await reader.of("end"))[0]?.data, { stream: "answer", nextOffset: "2", closed: true });
+    assert.deepEqual((await reader.of("end"))[0]?.data, {
+      stream: "answer",
+      nextOffset: "2",
+      closed: true,
+      closeReason: "done",
+    });
     await reader.close();
   });
 

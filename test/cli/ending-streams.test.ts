@@ -93,7 +93,7 @@ test("a restore keeps closes and defaults, renews idle streams, and warns of a f
 test("verify accepts closed streams, and a repair that rebuilds the catalogue keeps lifetimes", options, async () => {
   const data = newPath();
   const node = await start(data);
-  await append(node.url, "a\n", "the-answer", "--close", "--expires-at", "2100-01-01T00:00:00Z");
+  await append(node.url, "a\n", "the-answer", "--close-reason", "failed", "--expires-at", "2100-01-01T00:00:00Z");
   await node.end("SIGTERM");
   await runOk("", ["verify", data]);
   assert.equal(JSON.parse(await runOk("", ["inspect", data, "--stream", "the-answer", "--json"])).closed, true);
@@ -101,8 +101,9 @@ test("verify accepts closed streams, and a repair that rebuilds the catalogue ke
   flip(data, "journal/0", fs.readFileSync(path.join(data, "journal/0")).indexOf("the-answer"));
   assert.match(await runOk("", ["repair", data, "--accept-loss"]), /rebuilt from the remaining streams \(1\)/);
   const { url } = await start(data);
-  const { closed, keptUntil } = await describeOf(url, "the-answer");
-  assert.deepEqual([closed, keptUntil], [true, "2100-01-01T00:00:00Z"]);
+  const { closeReason, keptUntil } = await describeOf(url, "the-answer");
+  assert.deepEqual([closeReason, keptUntil], ["failed", "2100-01-01T00:00:00Z"]);
+  assert.match(await (await fetch(`${url}/v1/cluster`)).text(), /"blockedBy":\[[^\]]*"close_reasons"/);
 });
 
 test("streams fork copies a stream, and a backup keeps the fork and its origin", options, async () => {

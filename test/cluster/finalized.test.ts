@@ -199,3 +199,12 @@ test("no quota is set beside a node that would ignore it", withRelease, async ()
   assert.notEqual(code, 0);
   assert.match(stderr, /Cannot set the quota of "users\/\*".*these nodes can't: b/);
 });
+
+test("a close with a reason is not forwarded to a leader that would ignore it", withRelease, async () => {
+  await using cluster = await startCluster({ nodes: [{ program: released }, { role: "observer" }] });
+  const { url } = cluster.node("b");
+  await runOk(url, ["streams", "create", "s"]);
+  const { stderr } = await run(url, ["streams", "close", "s", "--reason", "failed"]);
+  assert.match(stderr, /Cannot close stream "s" with a reason.*these nodes can't: a/);
+  assert.match(await runOk(url, ["streams", "close", "s", "--json"]), /"wasClosed":false,"closeReason":"done"/);
+});

@@ -249,8 +249,10 @@ describe("the console's streams", ifChromium, () => {
 
       await (await openDialog(page, "Close")).getByText("It keeps its 1,000 records.").waitFor();
       await dialog.getByText(routed).waitFor();
+      await dialog.getByLabel("Reason").selectOption("stopped");
       await confirm(dialog, "Close stream");
       assert.equal((await get(name)).closed, true);
+      await page.getByText("Closed: stopped").waitFor();
       await button(page, "Close").waitFor({ state: "detached" });
 
       await page.route("**/ListGroups", (route) => route.abort());

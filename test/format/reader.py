@@ -617,12 +617,12 @@ def writer_sequence_of(batch):
 
 def check_ending(batches, summary):
     """No records follow a close, writer sequences increase, and each checkpoint agrees with the batches before it."""
-    closed, sequence = False, b""
+    closed, sequence = 0, b""  # 0 while the stream is open, then the number of its CloseReason
     for at, batch in enumerate(batches):
         where = "batch %d of group %d" % (batch.index, batch.group)
         if batch.kind == CHECKPOINT:
             said = dict(fields(batch.payload[40:]))
-            told = (bool(said.get(10)), said.get(11, b""))
+            told = (said.get(14, 1) if said.get(10) else 0, said.get(11, b""))
             if at > 0 and told != (closed, sequence):
                 raise Corruption("%s tells of another close or writer sequence" % where)
             closed, sequence = told
@@ -632,8 +632,9 @@ def check_ending(batches, summary):
             before, sequence = sequence, writer_sequence_of(batch)
             if sequence is None or sequence <= before:
                 raise Corruption("%s has no higher writer sequence" % where)
-        closed = closed or batch.kind == FINAL or bool(batch.flags & IS_FINAL)
-    summary["closed"] += closed
+        if batch.kind == FINAL or batch.flags & IS_FINAL:
+            closed = (batch.flags >> 1 & 3) + 1
+    summary["closed"] += bool(closed)
 
 
 # --- the archive ---

@@ -250,8 +250,8 @@ describe("uploads", () => {
       .stream(large)
       .describe();
     assert.deepEqual(
-      [archive?.localStart, archive?.endOffset, closeReason === "stopped", cluster.keysOf(small)],
-      [6, 6, true, []],
+      [archive?.localStart, archive?.endOffset, closeReason, cluster.keysOf(small)],
+      [6, 6, "stopped", []],
     );
     assert.deepEqual(
       [firstAppendTimeMicros, lastAppendTimeMicros],

@@ -7,6 +7,7 @@ import type { AppendOptions } from "../../client/append/append.ts";
 import { keepAlive, keepAliveAfterMs } from "../../client/append/keep-alive.ts";
 import { pause, whenAnswered } from "../../client/common/retry.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
+import type { GivenCloseReason } from "../../model/close-reason.ts";
 import { type DueTime, type FieldPaths, RecordFields } from "../../model/record-fields.ts";
 import { checkStreamName, isSystemName } from "../../model/stream-name.ts";
 import { settingsMessage } from "../../wire/settings.ts";
@@ -48,6 +49,7 @@ interface AppendCommandOptions extends ClientOptions, FieldPaths, SettingsOption
   readonly fence?: Uint8Array;
   readonly writerSequence?: Uint8Array;
   readonly close?: boolean;
+  readonly closeReason?: GivenCloseReason;
   readonly routing?: "pass-on" | "refuse";
   readonly quiet?: boolean;
 }
@@ -120,10 +122,11 @@ export async function append(stream: string, files: readonly string[], options: 
     });
     inputError = await unlessGivenUp(takeInputs(feed, sources, stop.signal));
     const mayClose = options.close === true && inputError === undefined && !feed.isCutShort && !stop.signal.aborted;
-    await unlessGivenUp(feed.finish(mayClose));
+    const { closeReason = "done" } = options;
+    await unlessGivenUp(feed.finish(mayClose ? closeReason : undefined));
     if (mayClose && !tally.isClosed) {
       const end = expectedOffset === undefined ? undefined : expectedOffset + tally.records + tally.recordsBefore;
-      const close = { stream, fence, settings, expectedOffset: end, streamId: tally.streamId };
+      const close = { stream, closeReason, fence, settings, expectedOffset: end, streamId: tally.streamId };
       await closeAfter(connection.client, close, tally);
     }
   } catch (error) {

@@ -1,6 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseIsoTime } from "../../base/iso-time.ts";
 import { parseBytes } from "../../base/units.ts";
+import { givenCloseReasons } from "../../model/close-reason.ts";
 import { delayMaxMs } from "../../model/record-fields.ts";
 import { clientCommand } from "../common/declare.ts";
 import { durationBetween, type Ended, parseEpoch, parseFence, parseOffset } from "../common/options.ts";
@@ -92,6 +93,11 @@ the lines that are missing. If the connection breaks, the command reconnects and
         .conflicts("producer"),
     )
     .option("--close", "close the stream at the end of the input (see below)")
+    .addOption(
+      new Option("--close-reason <why>", "like --close, with the reason that readers get")
+        .choices(givenCloseReasons)
+        .implies({ close: true }),
+    )
     .addOption(
       new Option(
         "--routing <how>",

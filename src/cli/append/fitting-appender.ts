@@ -179,6 +179,7 @@ function splitBatch(batch: LineBatch, limits: BatchLimits, storesPosition: boole
       expectedOffset: expectedOffset === undefined ? undefined : expectedOffset + before,
       writerSequence: pieces.length === 0 ? batch.writerSequence : undefined,
       close: isLast && batch.close,
+      closeReason: isLast ? batch.closeReason : undefined,
     });
     start = { bytes: start.bytes + inputBytes, records: start.records + records };
     inputBytes = 0;

@@ -10,6 +10,7 @@
  */
 
 import type { AppenderOptions, TailraceClient } from "../../client/index.ts";
+import type { GivenCloseReason } from "../../model/close-reason.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { type EarlierRun, lastLinesGone, otherInput } from "./earlier-run.ts";
 import { FittingAppender, type SentBatch } from "./fitting-appender.ts";
@@ -159,13 +160,13 @@ export class LineFeed {
 
   /**
    * Sends the remaining lines, and resolves when all batches are durable.
-   * @param close Whether the remaining lines, if there are any, close the stream.
+   * @param closeReason If given, the remaining lines, if there are any, close the stream.
    * @throws {AppendError}
    * @throws {OtherInputError}
    */
-  async finish(close = false): Promise<void> {
+  async finish(closeReason?: GivenCloseReason): Promise<void> {
     clearTimeout(this.#timer);
-    if (!this.#batcher.isEmpty) await this.#send(close);
+    if (!this.#batcher.isEmpty) await this.#send(closeReason);
     if (!this.#isCutShort && this.#batches < (this.#earlier?.batches ?? 0)) {
       throw otherInput("it ends before the last line that was already appended");
     }
@@ -225,7 +226,7 @@ export class LineFeed {
     this.#send().catch(() => {});
   }
 
-  #send(close = false): Promise<void> {
+  #send(closeReason?: GivenCloseReason): Promise<void> {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     this.#isDue = false;
@@ -238,7 +239,13 @@ export class LineFeed {
       return Promise.resolve();
     }
     const writerSequence = number === 0 ? this.#writerSequence : undefined;
-    return this.#appender.send({ ...batch, expectedOffset, writerSequence, close });
+    return this.#appender.send({
+      ...batch,
+      expectedOffset,
+      writerSequence,
+      close: closeReason !== undefined,
+      closeReason,
+    });
   }
 
   /** Skips a batch that an earlier run appended. */

@@ -13,6 +13,6 @@ test("the lines before a line that is too long don't close the stream", () => {
   batcher.take(Buffer.from(`short\n${"long".repeat(100)}\nlast\n`), 0);
   const detail = create(ErrorDetailSchema, { limit: { name: "record_max_bytes", value: 100n } });
   const rejection = new AppendError(new RequestError("refused", Code.ResourceExhausted, "too large", detail), 0, 3);
-  const { before } = findLongLine(rejection, { ...batcher.takeBatch(), close: true }) ?? {};
-  assert.deepEqual([before?.records, before?.close], [1, false]);
+  const { before } = findLongLine(rejection, { ...batcher.takeBatch(), close: true, closeReason: "failed" }) ?? {};
+  assert.deepEqual([before?.records, before?.close, before?.closeReason], [1, false, undefined]);
 });

@@ -32,7 +32,14 @@ export function findLongLine({ cause }: AppendError, batch: LineBatch): LongLine
   });
   if (!isFound) return undefined;
   // A close can't be undone, and the rest of the input is still missing.
-  const before = { ...batch, records, inputBytes, payload: sliceRecords(batch.payload, 0, records), close: false };
+  const before = {
+    ...batch,
+    records,
+    inputBytes,
+    payload: sliceRecords(batch.payload, 0, records),
+    close: false,
+    closeReason: undefined,
+  };
   return { error: new LongLineError(placeOf(batch, records), Number(limit.value)), before };
 }
 

@@ -8,6 +8,7 @@ import { recycle } from "../../base/buffer-pool.ts";
 import { formatBytes, formatCount, formatRecords, hex } from "../../base/units.ts";
 import type { NodeClient } from "../../client/common/client.ts";
 import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/index.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { connectToCluster } from "../common/cluster-connection.ts";
@@ -19,6 +20,7 @@ import { notice } from "../common/notice.ts";
 import { standardOutput } from "../common/output.ts";
 import { openBar, type Progress } from "../common/progress.ts";
 import { exitOnSignals, stopSignal } from "../common/stop-signal.ts";
+import { noticeClose } from "./close-notice.ts";
 import { JsonPrinter } from "./json-printer.ts";
 import { LinePrinter } from "./line-printer.ts";
 import type { OutputFile, ReadProgress } from "./output-file.ts";
@@ -219,6 +221,7 @@ async function print(
   let left = range.maxRecords ?? Number.POSITIVE_INFINITY;
   let { nextOffset = 0, records = 0 } = earlier ?? {};
   let lastDigest: Uint8Array | undefined;
+  let closeReason: CloseReason | undefined;
   const progress = (): ReadProgress => {
     const digest = lastDigest === undefined ? earlier?.digest : hex(lastDigest);
     return { nextOffset, records, untilMicros, owesNewline: printer.owesNewline, digest };
@@ -260,10 +263,12 @@ async function print(
         records += take;
       }
       for (const { payload } of part.batches) recycle(payload);
+      if (nextOffset === part.nextOffset) closeReason = part.closeReason;
     }
   } finally {
     await flush();
   }
+  noticeClose(range.stream, closeReason);
 }
 
 /** Whether the promise settles in this turn of the event loop. */

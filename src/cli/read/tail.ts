@@ -24,6 +24,7 @@ import { withoutEscapes } from "../common/one-line.ts";
 import { standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { colored, usesColor } from "../common/terminal.ts";
+import { noticeClose } from "./close-notice.ts";
 import { jsonLines } from "./json-printer.ts";
 import { notBeforeOf, startOf } from "./start-position.ts";
 
@@ -50,7 +51,7 @@ export async function tail(patterns: readonly string[], options: TailCommandOpti
   let left = options.count ?? Number.POSITIVE_INFINITY;
   const stop = new AbortController();
   const print = async (some: readonly string[]) => {
-    for await (const { stream, batches } of followerOf(client, some, start, stop.signal).parts()) {
+    for await (const { stream, batches, closeReason } of followerOf(client, some, start, stop.signal).parts()) {
       for (const batch of batches) {
         const take = Math.min(recordsOf(batch), left);
         if (take === 0 || (batch.appendTime && toMicros(batch.appendTime, "append_time") < notBeforeMicros)) continue;
@@ -61,6 +62,7 @@ export async function tail(patterns: readonly string[], options: TailCommandOpti
         );
         if (isLast) stop.abort();
       }
+      noticeClose(stream, closeReason);
     }
   };
   // Only a prefix that begins with "_" lists system streams, so they need a follower of their own.

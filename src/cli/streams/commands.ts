@@ -1,4 +1,5 @@
 import { type Command, Option } from "commander";
+import { givenCloseReasons } from "../../model/close-reason.ts";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { durationBetween, parseCount, parseFence, parseOffset } from "../common/options.ts";
@@ -149,10 +150,11 @@ export function addStreams(program: Command): void {
     summary: "end a stream, so that it accepts no more records",
     description: `
       Closes a stream permanently. It keeps its records, and rejects later appends. Readers that follow it stop at its
-      end. Also succeeds if the stream is closed already.`,
-    examples: ["tailrace streams close answers/42"],
+      end. Also succeeds if the stream is closed already, and keeps the first reason.`,
+    examples: ["tailrace streams close answers/42", "tailrace streams close answers/43 --reason stopped"],
   })
     .argument("<stream>", "name of the stream")
+    .addOption(new Option("--reason <why>", "the reason that readers get").choices(givenCloseReasons).default("done"))
     .option("--expected-offset <n>", "close only if this is the stream's next offset", parseOffset)
     .option("--fence <token>", "the stream's fence token, if it has one", parseFence)
     .option("--json", "print JSON")

@@ -11,6 +11,8 @@ import { createChecked, ignoresLocalRetention } from "../../client/append/create
 import { fenceStream as fence } from "../../client/index.ts";
 import { inOrder, orderOf } from "../../client/list.ts";
 import { systemClock } from "../../host/clock.ts";
+import { closedAs, type GivenCloseReason } from "../../model/close-reason.ts";
+import { closeReasonIn, toCloseReason, unlessDone } from "../../wire/close-reason.ts";
 import { type ForkOrigin, type Stream, type StreamArchive, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
@@ -126,17 +128,29 @@ export async function fenceStream(name: string, token: Uint8Array, options: Clie
 }
 
 interface CloseOptions extends ClientOptions {
+  readonly reason: GivenCloseReason;
   readonly expectedOffset?: number;
   readonly fence?: Uint8Array;
 }
 
 export async function closeStream(name: string, options: CloseOptions): Promise<void> {
   const { server, fence, expectedOffset } = options;
-  const request = { name, fence, expectedOffset: expectedOffset === undefined ? undefined : BigInt(expectedOffset) };
-  const { streamId, nextOffset, duplicate } = await withCluster(server, ({ streams }) => streams.closeStream(request));
+  const request = {
+    name,
+    fence,
+    closeReason: unlessDone(options.reason),
+    expectedOffset: expectedOffset === undefined ? undefined : BigInt(expectedOffset),
+  };
+  const response = await withCluster(server, ({ streams }) => streams.closeStream(request));
+  const { streamId, nextOffset, duplicate } = response;
+  const closeReason = toCloseReason(response.closeReason);
+  if (!duplicate && closeReason !== options.reason) {
+    throw new CommandError(`Stream "${name}" was closed as done, because the node ignores --reason. Upgrade the node.`);
+  }
+  const how = closeReason === "done" ? "" : ` as ${closeReason}`;
   const facts = { name, id: toPosition(streamId, "stream_id"), nextOffset: toPosition(nextOffset, "next_offset") };
-  const line = `${duplicate ? "already closed:" : "closed"} ${name} (id ${facts.id}): ends at offset ${nextOffset}`;
-  await printResult(options, { ...facts, wasClosed: duplicate }, line);
+  const line = `${duplicate ? "already closed:" : "closed"} ${name} (id ${facts.id})${how}: ends at offset ${nextOffset}`;
+  await printResult(options, { ...facts, wasClosed: duplicate, closeReason }, line);
 }
 
 export async function trimStream(name: string, offset: number, options: ClientOptions): Promise<void> {
@@ -178,7 +192,10 @@ export function tableHead(withTime = true): string {
 /** @param withTime Whether to include the time of the last append. */
 export function tableRow(stream: Stream, withTime = true): string {
   const { closed, archive } = stream;
-  const notes = [...(closed ? ["closed"] : []), ...(archive ? [`${formatBytes(Number(archive.bytes))} archived`] : [])];
+  const notes = [
+    ...(closed ? [closedAs(toCloseReason(stream.closeReason))] : []),
+    ...(archive ? [`${formatBytes(Number(archive.bytes))} archived`] : []),
+  ];
   const cells = [
     isUnavailable(stream) ? "?" : formatCount(recordsIn(stream)),
     isUnavailable(stream) ? "?" : formatBytes(Number(stream.storedBytes)),
@@ -206,7 +223,12 @@ function description(stream: Stream): string {
   const lines: [string, string][] = [
     ["name", stream.name],
     ["id", String(stream.id)],
-    ["state", stream.closed && stream.state === StreamState.UNSPECIFIED ? "closed" : stateOf(stream.state)],
+    [
+      "state",
+      stream.closed && stream.state === StreamState.UNSPECIFIED
+        ? closedAs(toCloseReason(stream.closeReason))
+        : stateOf(stream.state),
+    ],
     ["created", stream.created ? isoOf(stream.created) : "-"],
     ...(stream.keptUntil ? [["kept until", isoOf(stream.keptUntil)] satisfies [string, string]] : []),
     ...(stream.forkedFrom ? [["forked from", originText(stream.forkedFrom)] satisfies [string, string]] : []),
@@ -248,6 +270,7 @@ export function jsonOf(stream: Stream): object {
     id,
     state,
     closed: stream.closed,
+    closeReason: closeReasonIn(stream),
     created: created && isoOf(created),
     keptUntil: stream.keptUntil && isoOf(stream.keptUntil),
     forkedFrom: stream.forkedFrom && jsonOfOrigin(stream.forkedFrom),

@@ -18,6 +18,7 @@ import {
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { StreamSettingsSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, positionLimit, toPosition } from "../../wire/position.ts";
+import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
 import {
@@ -96,6 +97,7 @@ export const tryMaxMs = 60_000;
  * @throws {RequestError} `conflict` is set if a condition of the append did not hold.
  */
 export async function appendBatch(client: TailraceClient, options: AppendOptions): Promise<AppendResponse> {
+  checkCloseReason(options.close, options.closeReason);
   const response = await sendBatch(client, options);
   if (!options.close || response.closed) return response;
   // The batch is a duplicate of one that didn't close the stream, or an older node has ignored `close`.

@@ -25,6 +25,7 @@ import {
   Routing,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
+import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { hasTooManyOpen, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
 import { backoffMs, defaultTriesMax, pause, Watchdog } from "../common/retry.ts";
@@ -195,6 +196,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
    * @throws {AppendError} for this batch or one before it.
    */
   async send(batch: B): Promise<void> {
+    checkCloseReason(batch.close, batch.closeReason);
     while (!this.hasRoom && !this.#failure) await this.#sender.sleep();
     if (this.#failure) throw this.#failure;
     this.#inFlight.push({ batch, sequence: this.#sequence++, sinceMs: Date.now(), mayBeStored: false, isSent: false });

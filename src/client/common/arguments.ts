@@ -3,7 +3,9 @@
  * like a lost connection, and be retried for a minute.
  * @module
  */
+
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { type GivenCloseReason, givenCloseReasons } from "../../model/close-reason.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 
 /** @throws {RangeError} The argument is not an integer from `min` to `max`. */
@@ -19,4 +21,10 @@ export function checkWhole(value: number, name: string, { min = 0, max = Number.
 export function timestampOf(time: Date, name: string): Timestamp {
   if (Number.isFinite(time?.getTime?.())) return fromMicros(time.getTime() * 1_000);
   throw new RangeError(`${name} is ${time}: it must be a valid Date`);
+}
+
+/** A reason that got lost would make the stream look complete. @throws {TypeError} */
+export function checkCloseReason(close: boolean | undefined, reason: GivenCloseReason | undefined): void {
+  if (reason === undefined || (close && givenCloseReasons.includes(reason))) return;
+  throw new TypeError(`closeReason is "${reason}": give "done", "stopped" or "failed", with close`);
 }

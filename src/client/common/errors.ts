@@ -7,6 +7,8 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { isPermanent, tlsProblem, wasNotAccepted } from "../../base/http2-errors.ts";
 import { retryAfterWaitMs } from "../../base/retry-after.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
+import { toCloseReason } from "../../wire/close-reason.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 
@@ -64,6 +66,11 @@ export class RequestError extends Error {
    */
   get reason(): keyof typeof Reason | undefined {
     return (Object.keys(Reason) as (keyof typeof Reason)[]).find((name) => Reason[name] === this.detail?.reason);
+  }
+
+  /** With the reason STREAM_CLOSED: why the stream was closed. */
+  get closeReason(): CloseReason | undefined {
+    return this.reason === "STREAM_CLOSED" ? toCloseReason(this.detail?.closeReason) : undefined;
   }
 
   /** A hint of one sentence on what to do. Empty if there is none. */

@@ -9,9 +9,12 @@
  * - Each position has a digest, so the follower fails if a restore or a recovery has replaced records that it has read.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
+import { closeReasonIn } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
@@ -31,7 +34,7 @@ import {
 import { type CommitConditions, Cursor } from "./cursor.ts";
 import { noDigest, type StartPosition } from "./reader.ts";
 import type { StoredRecord } from "./stored-record.ts";
-import { type PartOfStream, type StreamPosition, type TailEvents, TailSet } from "./tail-set.ts";
+import { type PartOfStream, reportClose, type StreamPosition, type TailEvents, TailSet } from "./tail-set.ts";
 import { type VisibilityOptions, whileVisible } from "./visibility.ts";
 
 export interface PrefixReadOptions extends VisibilityOptions {
@@ -57,6 +60,8 @@ export interface PrefixReadOptions extends VisibilityOptions {
     | undefined;
   /** Called with an error when a stream turns stale or unavailable, and without one when it is current again. */
   readonly onStaleness?: ((stream: string, why: RequestError | undefined) => unknown) | undefined;
+  /** Called once for each closed stream, when the loop has processed its last record. */
+  readonly onClose?: ((stream: string, reason: CloseReason) => unknown) | undefined;
   /** Ends reading, without an error. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -88,6 +93,8 @@ export interface PrefixEvents extends TailEvents {
 interface ListedPosition extends StreamPosition {
   /** The stream's digest in the latest listing. */
   listedDigest: string;
+  /** Defined if the latest listing had the stream as closed. */
+  closeReason: CloseReason | undefined;
   /**
    * Number of consecutive listings that didn't include the stream. A lagging node doesn't know new streams, so a
    * missing stream is not forgotten at once.
@@ -95,7 +102,7 @@ interface ListedPosition extends StreamPosition {
   missing: number;
 }
 
-type SavedPosition = Pick<StreamPosition, "next" | "start" | "previousDigest">;
+type SavedPosition = Pick<StreamPosition, "next" | "start" | "previousDigest" | "isCloseReported">;
 
 /** Interval between periodic listings, and between attempts to open a tail that has failed. */
 const roundMs = 2_000;
@@ -217,6 +224,7 @@ export class PrefixFollower {
     const earliestMs = Date.now() + restMs;
     const endMs = Date.now() + Math.max(roundMs, restMs);
     while (!tails.canServe(this.#positions.size)) {
+      yield* this.#listedCloses();
       const behind = this.#takeBehind();
       if (behind.length === 0) break;
       yield* tails.catchUp(behind);
@@ -225,6 +233,16 @@ export class PrefixFollower {
     tails.assign([...this.#positions.values()]);
     const due = pause(endMs - Date.now(), either(signal, this.#outdated.signal));
     yield* tails.partsUntil(due.then(() => pause(earliestMs - Date.now(), signal)));
+  }
+
+  /** A polled stream has no tail that would report its close. */
+  *#listedCloses(): Generator<PartOfStream, void> {
+    for (const position of this.#positions.values()) {
+      const { closeReason, next, end, isUnchecked } = position;
+      if (closeReason === undefined || next !== end || (isUnchecked && next > 0)) continue;
+      const part = reportClose(position, closeReason);
+      if (part !== undefined) yield part;
+    }
   }
 
   #limitTails(): void {
@@ -374,13 +392,13 @@ export class PrefixFollower {
     const end = toPosition(stream.highWatermark, "high_watermark");
     const listedDigest = stream.digest.join();
     const isUnchecked = known === undefined || known.isUnchecked || listedDigest !== known.listedDigest;
-    const listed = { end, listedDigest, isUnchecked, missing: 0, isListed: true };
+    const listed = { end, listedDigest, closeReason: closeReasonIn(stream), isUnchecked, missing: 0, isListed: true };
     if (known !== undefined) {
       // A restore can open a stream again.
       Object.assign(known, listed, { hasEnded: known.hasEnded && stream.closed });
       return undefined;
     }
-    const { next, start, previousDigest }: SavedPosition = this.#forgotten.get(`${id} ${name}`) ??
+    const { next, start, previousDigest, isCloseReported }: SavedPosition = this.#forgotten.get(`${id} ${name}`) ??
       this.#cursors.get(id) ?? { ...this.#startIn(stream, end), previousDigest: noDigest };
     const position = {
       ...listed,
@@ -389,6 +407,7 @@ export class PrefixFollower {
       next,
       start,
       previousDigest,
+      isCloseReported,
       activeAtMs: 0,
       isChosen: false,
     };
@@ -397,12 +416,13 @@ export class PrefixFollower {
   }
 
   /** Where to start in a stream without a saved position. */
-  #startIn({ id, logStart, lastAppendTime }: Stream, end: number): Pick<StreamPosition, "next" | "start"> {
+  #startIn({ id, logStart, lastAppendTime, closed }: Stream, end: number): Omit<SavedPosition, "previousDigest"> {
     const { from, start } = this.#options;
     const next = toPosition(logStart, "log_start");
-    if (this.#isFirstList) return { next: from === "latest" ? end : next, start };
+    const isLatest = (start?.case ?? from) === "latest";
+    if (this.#isFirstList) return { next: from === "latest" ? end : next, start, isCloseReported: isLatest && closed };
     if (!this.#unavailable.delete(id)) return { next };
-    if ((start?.case ?? from) !== "latest") return { next, start };
+    if (!isLatest) return { next, start };
     // The stream's end at the first listing is unknown, so only their time tells which records are new.
     const micros = this.#firstListAtMs * 1_000;
     const hasNew = lastAppendTime !== undefined && toMicros(lastAppendTime, "last_append_time") >= micros;

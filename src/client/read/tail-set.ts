@@ -5,9 +5,12 @@
  * - A failure that concerns one stream doesn't stop the other streams.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { Waker } from "../../base/waker.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
+import { toCloseReason } from "../../wire/close-reason.ts";
 import { Form, PositionSchema, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import type { TailraceClient } from "../common/client.ts";
@@ -51,6 +54,8 @@ export interface StreamPosition {
   isChosen: boolean;
   /** The stream is closed, and all its records were taken. It needs no tail. */
   hasEnded?: boolean;
+  /** Unlike `hasEnded`, this outlasts an outdated listing. Only more records reset it, after a restore. */
+  isCloseReported?: boolean | undefined;
   /** Why a node has failed to serve the stream. Reset by the stream's next frame. */
   problem?: "unavailable" | "gone" | undefined;
 }
@@ -326,9 +331,12 @@ export class TailSet {
       throw new RequestError("lost", Code.Unavailable, "the node is stopping");
     }
     position.isUnchecked = false;
-    if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) position.hasEnded = true;
     if (frame.case === "end" && frame.value.reason === TailEndReason.DELETED) this.#drop(position, "deleted");
     else position.problem = undefined;
+    if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) {
+      position.hasEnded = true;
+      return reportClose(position, toCloseReason(frame.value.closeReason));
+    }
     if (frame.case === "heartbeat") {
       this.#options.onStaleness(position.stream, stalenessOf(frame.value));
       if (position.start) position.next = toPosition(frame.value.nextOffset, "next_offset");
@@ -340,6 +348,7 @@ export class TailSet {
     position.next = part.nextOffset;
     position.previousDigest = part.digest ?? noDigest;
     position.activeAtMs = Date.now();
+    position.isCloseReported = false;
     return { ...part, stream: position.stream };
   }
 }
@@ -347,4 +356,12 @@ export class TailSet {
 /** An authentication error counts: unless the credential is renewed, the next listing fails with the same error. */
 function isTransient({ isPassing, isThrottled, code }: RequestError): boolean {
   return isPassing || isThrottled || code === Code.Unauthenticated;
+}
+
+/** An empty part that reports the stream's close. Undefined if it was reported before. */
+export function reportClose(position: StreamPosition, closeReason: CloseReason): PartOfStream | undefined {
+  const { stream, streamId, next, isCloseReported } = position;
+  if (isCloseReported) return undefined;
+  position.isCloseReported = true;
+  return { stream, streamId, batches: [], startOffset: next, nextOffset: next, isClosed: true, closeReason };
 }

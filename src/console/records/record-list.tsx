@@ -2,11 +2,14 @@
  * The table of one window, with the state of its search or tail, and the links to the pages next to it.
  * @module
  */
+
 import { ChevronLeft, ChevronRight, Inbox, Pause, Play, SearchX } from "lucide-preact";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { counted, formatBytes, formatCount, formatRecords } from "../../base/units.ts";
 import { hasLostRecords } from "../../client/common/errors.ts";
+import { closedAs } from "../../model/close-reason.ts";
+import { toCloseReason } from "../../wire/close-reason.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { hrefWith, navigate, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
@@ -107,7 +110,9 @@ export function RecordList({ stream, window }: RecordListProps): VNode {
             skipped &&
               `The tail skipped ahead, and passed over ${formatRecords(skipped.end - skipped.start)} from offset ${skipped.start}.`,
             logStart > 0 && contents.start <= logStart && `The records before offset ${logStart} were trimmed.`,
-            stream.closed && contents.end >= stream.highWatermark && "The stream is closed: no record will follow.",
+            stream.closed &&
+              contents.end >= stream.highWatermark &&
+              `The stream is ${closedAs(toCloseReason(stream.closeReason))}: no record will follow.`,
           ]}
         />
       )}

@@ -3,9 +3,12 @@
  * that the user saw, so it can't reach a later stream of the same name.
  * @module
  */
+
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { counted, formatCount } from "../../base/units.ts";
+import { givenCloseReasons } from "../../model/close-reason.ts";
+import { unlessDone } from "../../wire/close-reason.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
 import type { RequestOptions } from "../core/query.ts";
@@ -74,8 +77,10 @@ export function CloseDialog({ stream, onClose }: ChangeProps): VNode {
   const { name, id: streamId } = stream;
   // If another writer takes the stream over meanwhile, the node rejects the close.
   const [fence] = useState(stream.fence);
+  const [reason, setReason] = useState("done");
   async function send(call: RequestOptions): Promise<void> {
-    await api.streams.closeStream({ name, streamId, ...(fence.length > 0 && { fence }) }, call);
+    const closeReason = unlessDone(givenCloseReasons.find((known) => known === reason));
+    await api.streams.closeStream({ name, streamId, closeReason, ...(fence.length > 0 && { fence }) }, call);
     toast(`Closed ${name}.`);
   }
   return (
@@ -84,6 +89,13 @@ export function CloseDialog({ stream, onClose }: ChangeProps): VNode {
         It keeps its {counted(recordCount(stream), "record")}. Tails and workers stop when they reach its end.
         <RoutedGroups stream={name} />
       </Notice>
+      <Field
+        label="Reason"
+        hint="Readers get it at the end."
+        options={{ done: "Done", stopped: "Stopped", failed: "Failed" }}
+        value={reason}
+        onChange={setReason}
+      />
     </FormDialog>
   );
 }

@@ -2,8 +2,11 @@
  * The facts about a stream that the tree and the stream's page both show.
  * @module
  */
+
 import type { VNode } from "preact";
 import { formatRate } from "../../base/units.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
+import { toCloseReason } from "../../wire/close-reason.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { href } from "../core/route.ts";
 import { textOf } from "../records/bytes.ts";
@@ -16,7 +19,18 @@ export function recordCount({ highWatermark, logStart }: Stream): bigint {
   return highWatermark - logStart;
 }
 
-export function StateBadge({ stream }: { readonly stream: Pick<Stream, "state" | "closed" | "fence"> }): VNode {
+const closeLabels: Record<CloseReason, string> = {
+  done: "Closed",
+  stopped: "Closed: stopped",
+  failed: "Closed: failed",
+  abandoned: "Closed: abandoned",
+};
+
+export function StateBadge({
+  stream,
+}: {
+  readonly stream: Pick<Stream, "state" | "closed" | "closeReason" | "fence">;
+}): VNode {
   switch (stream.state) {
     case StreamState.UNAVAILABLE:
       return <Badge tone="bad">Unavailable</Badge>;
@@ -25,7 +39,12 @@ export function StateBadge({ stream }: { readonly stream: Pick<Stream, "state" |
     case StreamState.DELETING:
       return <Badge tone="warning">Deleting</Badge>;
   }
-  if (stream.closed) return <Badge>Closed</Badge>;
+  if (stream.closed) {
+    const reason = toCloseReason(stream.closeReason);
+    return (
+      <Badge tone={reason === "failed" || reason === "abandoned" ? "warning" : undefined}>{closeLabels[reason]}</Badge>
+    );
+  }
   return stream.fence.length > 0 ? <Badge tone="info">Fenced</Badge> : <Badge tone="good">Open</Badge>;
 }
 

@@ -14,6 +14,9 @@ const entries = {
   "./http2": "client/http2",
   "./grpc": "client/grpc",
   "./push": "client/push",
+  "./ai": "client/ai/index",
+  "./react": "client/react",
+  "./resumable-stream": "client/resumable-stream",
   "./proto": "wire/proto",
 };
 
@@ -80,8 +83,11 @@ function copyReached(folder, extension) {
 }
 
 function manifest() {
-  const { version, license, engines, dependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
+  const { version, license, engines, dependencies, peerDependencies } = JSON.parse(
+    readFileSync(join(root, "package.json"), "utf8"),
+  );
   const versionsOf = (...names) => Object.fromEntries(names.map((name) => [name, dependencies[name]]));
+  const peers = { ...versionsOf("@connectrpc/connect-node"), ...peerDependencies };
   const conditionsOf = (entry) => mapValues(formats, ({ folder }) => `./${folder}/${entry}.js`);
   const subpaths = Object.entries(entries).filter(([path]) => path !== ".");
   return {
@@ -96,8 +102,8 @@ function manifest() {
     main: conditionsOf(entries["."]).require,
     typesVersions: { "*": Object.fromEntries(subpaths.map(([path, entry]) => [path.slice(2), [`cjs/${entry}.d.ts`]])) },
     dependencies: versionsOf("@bufbuild/protobuf", "@connectrpc/connect"),
-    peerDependencies: versionsOf("@connectrpc/connect-node"),
-    peerDependenciesMeta: { "@connectrpc/connect-node": { optional: true } },
+    peerDependencies: peers,
+    peerDependenciesMeta: mapValues(peers, () => ({ optional: true })),
   };
 }
 

@@ -123,6 +123,18 @@ test("gRPC names the optional peer that it lacks, and works once that is install
   assert.equal(run(app, "node", "grpc.mjs", node.url), "1\n");
 });
 
+test("the adapters load with their frameworks, and the hook is marked for the client", slow, () => {
+  run(app, "node", "-e", 'require("tailrace-client/resumable-stream")');
+  for (const peer of ["ai", "react"])
+    fs.symlinkSync(path.join(root, "node_modules", peer), path.join(app, "node_modules", peer));
+  const program = `
+    import { handleChat } from "tailrace-client/ai";
+    import { useStream } from "tailrace-client/react";
+    console.log(typeof handleChat, typeof useStream);`;
+  assert.equal(run(app, "node", "--input-type=module", "-e", program), "function function\n");
+  assert.match(fs.readFileSync(path.join(installed, "esm/client/react.js"), "utf8"), /^"use client"/);
+});
+
 function withoutRequireOfModules(): string[] {
   const flag = "--no-experimental-require-module";
   return spawnSync("node", [flag, "--version"]).status === 0 ? [flag] : [];

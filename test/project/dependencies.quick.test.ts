@@ -6,13 +6,18 @@ import { test } from "node:test";
 
 const root = new URL("../../", import.meta.url);
 const read = (file: URL | string) => fs.readFileSync(new URL(file, root), "utf8");
-const manifest: { dependencies: Record<string, string>; exports: Record<string, { default: string }> } = JSON.parse(
-  read("package.json"),
-);
+const manifest: {
+  dependencies: Record<string, string>;
+  peerDependencies: Record<string, string>;
+  exports: Record<string, { default: string }>;
+} = JSON.parse(read("package.json"));
 
 test("each dependency is imported by published code, which imports no other package", () => {
   const exported = Object.values(manifest.exports).map((entry) => entry.default.replace(/dist(.*)\.js$/, "src$1.ts"));
-  assert.deepEqual(packagesLoadedBy([...exported, "src/cli/main.ts"]), Object.keys(manifest.dependencies).sort());
+  assert.deepEqual(
+    packagesLoadedBy([...exported, "src/cli/main.ts"]),
+    Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }).sort(),
+  );
 });
 
 /** Follows the imports from these files. An import of types loads nothing, so it doesn't count. */

@@ -162,12 +162,8 @@ export class SharedTails {
     }
     begun.abort();
     if (signal.aborted) return;
-    const { detail, reason } = error === undefined ? {} : toRequestError(error);
-    // A replaced stream and its successor may be in the same call.
-    const successor = reason === "STREAM_REPLACED" && detail?.streamId;
-    const culprit = firsts.find(
-      ({ position }) => position.stream === detail?.stream && position.streamId !== successor,
-    );
+    const detail = error === undefined ? undefined : toRequestError(error).detail;
+    const culprit = firsts.find(({ position }) => position.stream === detail?.stream);
     if (this.#packer.adoptLimit(streams, detail)) ended = [];
     else if (culprit) ended = [culprit];
     for (const reader of ended) this.#end(reader, error);

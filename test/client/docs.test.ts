@@ -66,15 +66,14 @@ test("a program that runs twice appends once", async () => {
 });
 
 test("a fence admits only the appends with its token", () => {
-  const printing = `const ledger = tailrace.stream("ledger");
-    await ledger.append(fence).catch(({ reason }) => console.log(reason));
+  const printing = `await ledger.append("late").catch(({ reason }) => console.log(reason));
     console.log((await ledger.describe()).nextOffset);`;
   return assertPrints([beginning, fenced, printing], ["FENCED", "1"]);
 });
 
-test("a stream is configured, forked and listed", () => {
+test("a stream is configured and listed", () => {
   const printing = "console.log((await orders.describe()).settings.retentionAgeMs)";
-  return assertPrints([beginning, managed, listed, printing], ["orders", "orders-test", "86400000"]);
+  return assertPrints([beginning, managed, listed, printing], ["orders", "86400000"]);
 });
 
 test("a reader gets the last records", () => assertPrints([beginning, lastTen], ["0 7", "1 8"]));

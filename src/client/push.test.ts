@@ -107,7 +107,7 @@ test("a missing or malformed secret, and a body that was read, are errors of the
   await assert.rejects(verifyPush(request, { secret }), /^TypeError: .*its body was already read/);
 });
 
-test("a handler answers 204, the function's own response, or 500 without the error's text", async () => {
+test("a handler answers 204, the function's own response, or 500 without a body", async () => {
   const errors: unknown[] = [];
   const handler = pushHandler(
     { secret: (env: { SECRET: string }) => env.SECRET, codec: json<number>(), onError: (error) => errors.push(error) },

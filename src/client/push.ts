@@ -1,9 +1,11 @@
 /**
- * `tailrace/client/push`: receives the requests of a subscription in any `fetch` handler. It needs no connection to a
- * node, and has none of the client's code but the codecs.
+ * `tailrace/client/push`: receives the requests of a subscription in a `fetch` handler or a Node server. It needs no
+ * connection to a node, and has none of the client's code but the codecs.
  * @module
  */
+import { errorTextOf } from "../base/error-text.ts";
 import { bytes, type Codec } from "./common/codec.ts";
+import { fetchRequestOf, isNodeRequest, type NodeRequest, type NodeResponse, respond } from "./push-node.ts";
 import { fromBase64, PushError, type PushSecrets, type SignatureOptions, verifiedBody } from "./push-signature.ts";
 import type { DecodeOptions, StoredRecord } from "./read/stored-record.ts";
 
@@ -36,27 +38,43 @@ export interface PushHandlerOptions<Out, Context extends unknown[]> extends Omit
   readonly onError?: ((error: unknown) => void) | undefined;
 }
 
+/** A handler for node:http and Express, and a `fetch` handler. */
+export interface PushHandler<Context extends unknown[]> {
+  (request: NodeRequest, response: NodeResponse): Promise<void>;
+  (request: Request, ...context: Context): Promise<Response>;
+}
+
 /**
- * Turns a function into a `fetch` handler, which calls it for verified requests only. The handler answers 204 when the
+ * Turns a function into a request handler, which calls it for verified requests only. The handler answers 204 when the
  * function resolves, which acknowledges the records, and 500 if it throws. If the function returns a `Response`, that is
  * the answer. A request that fails verification gets the status of its `PushError`.
  */
 export function pushHandler<Out = Uint8Array, Context extends unknown[] = []>(
   options: PushHandlerOptions<Out, Context>,
   handle: (push: Push<Out>, ...context: Context) => unknown,
-): (request: Request, ...context: Context) => Promise<Response> {
+): PushHandler<Context> {
   const { secret: source, onError = console.error } = options;
-  return async (request, ...context) => {
+  const answer = async (given: Request | NodeRequest, context: Context) => {
+    let body: Uint8Array | undefined;
     try {
       const secret = typeof source === "function" ? await source(...context) : source;
-      const result = await handle(await verifyPush(request, { ...options, secret }), ...context);
+      const request = fetchRequestOf(given);
+      body = await verifiedBody(request, { ...options, secret });
+      const result = await handle(await pushOf(request, body, options), ...context);
       return isResponse(result) ? result : new Response(null, { status: 204 });
     } catch (error) {
       if (error instanceof PushError) return new Response(error.message, { status: error.status });
       onError(error);
-      return new Response(null, { status: 500 });
+      // Only the sender of a verified request learns the error.
+      const headers = body ? { "tailrace-error": encodeURIComponent(errorTextOf(error)) } : {};
+      return new Response(null, { status: 500, headers });
     }
   };
+  const handler = async (request: Request | NodeRequest, ...context: unknown[]): Promise<unknown> => {
+    const response = await answer(request, context as Context);
+    return isNodeRequest(request) ? await respond(context[0] as NodeResponse, response) : response;
+  };
+  return handler as PushHandler<Context>;
 }
 
 /** `instanceof` isn't enough: some servers replace the global class, and a missed error status would lose records. */
@@ -69,9 +87,14 @@ function isResponse(value: unknown): value is Response {
  * @throws {PushError} The request is not an authentic and recent push.
  * @throws {TypeError} The secret is missing or malformed, the body was already read, or the codec rejects a record.
  */
-export async function verifyPush<Out = Uint8Array>(request: Request, options: PushOptions<Out>): Promise<Push<Out>> {
+export async function verifyPush<Out = Uint8Array>(given: Request | NodeRequest, options: PushOptions<Out>): Promise<Push<Out>> {
+  const request = fetchRequestOf(given);
+  return await pushOf(request, await verifiedBody(request, options), options);
+}
+
+async function pushOf<Out>(request: Request, body: Uint8Array, options: Omit<PushOptions<Out>, "secret">): Promise<Push<Out>> {
   const { codec = bytes, onUndecodable } = options;
-  const { records: stored, ...origin } = parseBody(await verifiedBody(request, options));
+  const { records: stored, ...origin } = parseBody(body);
   const records: StoredRecord<Out>[] = [];
   for (const record of stored) {
     try {

@@ -259,11 +259,11 @@ export class ConsumerGroups {
   release(
     log: Stream,
     leased: LeasedRecords,
-    { delayMs, dead }: { readonly delayMs: number; readonly dead: boolean },
+    { delayMs, dead, error }: { readonly delayMs: number; readonly dead: boolean; readonly error: string },
     isRouteStopped: (group: StoredConsumerGroup) => boolean,
   ): Promise<readonly number[]> {
     return this.#change(log, leased, (group) => {
-      const release = { dueMs: group.written.ms + delayMs, isDead: dead, keepsDead: isRouteStopped(group) };
+      const release = { dueMs: group.written.ms + delayMs, isDead: dead, error, keepsDead: isRouteStopped(group) };
       return releaseRecords(group, leased.leaseId, leased.offsets, release);
     });
   }

@@ -8,12 +8,15 @@
  * - An unchanged group is returned as the same object.
  * @module
  */
-import type { ClockTime, OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
+import { errorTextOf } from "../base/error-text.ts";
+import { type ClockTime, distinctErrors, type OpenRecord, type StoredConsumerGroup } from "../wire/consumer-group.ts";
 import { firstOfKeys, groupOpenMax, newRecord, type RecordFacts, rescan, skipBlocked } from "./backlogs.ts";
 import { type DelayOptions, Delays, inLeaseOrder } from "./delays.ts";
 
 /** How long a node may take to move records to the dead-letter stream. After that, they may be leased again. */
 const deadLeaseMaxMs = 30_000;
+/** Limit on the distinct errors in a group, which is rewritten with each change. Further dead letters get none. */
+const groupErrorsMaxBytes = 64 << 10;
 
 export interface LeaseRequest {
   /** If true, records that were delivered too often are delivered again, as without a dead-letter stream. */
@@ -105,6 +108,7 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
           ...record,
           deliveries: deliveries + 1,
           unreleased: unreleased + 1,
+          ...(record.error && { error: "" }),
           isDead,
           leaseId,
           dueMs: nowMs + request.leaseMs,
@@ -215,6 +219,8 @@ export function postponeRecords(
   return changeRecords(group, leaseId, offsets, (record) => ({ ...record, dueMs }));
 }
 
+interface Release extends Pick<OpenRecord, "dueMs" | "isDead" | "error">, Pick<LeaseRequest, "keepsDead"> {}
+
 /**
  * Takes records back from a worker that has failed to process them. They may be leased again from `dueMs` on. Dead ones
  * are due at once, because they hold up their key.
@@ -223,12 +229,15 @@ export function releaseRecords(
   group: StoredConsumerGroup,
   leaseId: number,
   offsets: readonly number[],
-  { dueMs, isDead, keepsDead }: Pick<OpenRecord, "dueMs" | "isDead"> & Pick<LeaseRequest, "keepsDead">,
+  { dueMs, isDead, keepsDead, error: given = "" }: Release,
 ): LeaseUpdate {
+  const error = errorTextOf(given);
+  const errors = new Set(distinctErrors(group)).add(error);
+  const keepsError = error !== "" && new TextEncoder().encode([...errors].join("")).length <= groupErrorsMaxBytes;
   return changeRecords(group, leaseId, offsets, (record) => {
     const released = { ...record, unreleased: 0, isDead, dueMs };
     return nextStep(released, deliveriesMaxOf(group, keepsDead)) === "dead"
-      ? { ...released, dueMs: group.written.ms }
+      ? { ...released, dueMs: group.written.ms, ...(keepsError && { error }) }
       : released;
   });
 }

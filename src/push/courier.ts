@@ -139,14 +139,15 @@ export class Courier {
     this.#failed(worker, delivery, describe(outcome), outcome.kind === "response" ? outcome.status : 0);
     const failures = Math.max(...records.map(({ deliveries }) => deliveries));
     const delayMs = backoffMs(failures, outcome, random());
-    worker.settle(delivery, verdict === "failed" ? { kind: "failed", delayMs } : { kind: "undone" });
+    const error = describe(outcome) + (outcome.kind === "response" && outcome.error ? `: ${outcome.error}` : "");
+    worker.settle(delivery, verdict === "failed" ? { kind: "failed", delayMs, error } : { kind: "undone" });
   }
 
   /** A record that can't be moved stays leased, and is moved after that lease. It may then be stored twice. */
   move(subscription: Subscription, worker: GroupWorker, delivery: Delivery): Started {
-    const records = delivery.records.map(({ offset, deliveries, stored }) => {
+    const records = delivery.records.map(({ stored, ...record }) => {
       const payload = new Uint8Array(bytesOf(stored));
-      return { offset, deliveries, stored: { ...stored, payload, start: 0, end: payload.length } };
+      return { ...record, stored: { ...stored, payload, start: 0, end: payload.length } };
     });
     const bytes = deadCopies * records.reduce((sum, { stored }) => sum + stored.end, 0);
     return { bytes, ended: this.#move(subscription, worker, { ...delivery, records }) };
@@ -159,7 +160,7 @@ export class Courier {
         const { offset, deliveries, stored } = record;
         // A replayed dead letter already names its origin.
         const origin = worker.isReplay ? {} : { stream: worker.name.stream, offset, subscription: name, deliveries };
-        await appendDead(to, stored, origin);
+        await appendDead(to, stored, origin, record.error);
         this.counters.deadLetters++;
         worker.settle({ ...delivery, records: [record] }, { kind: "done" });
       }

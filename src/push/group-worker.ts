@@ -41,12 +41,12 @@ export interface Delivery {
   readonly leaseId: number;
   /** When the lease ends, on this node's monotonic clock. */
   readonly leaseEndMs: number;
-  readonly records: readonly { readonly offset: number; readonly deliveries: number; readonly stored: StoredRecord }[];
+  readonly records: readonly { readonly offset: number; readonly deliveries: number; readonly stored: StoredRecord; readonly error: string | undefined }[];
   readonly isDead: boolean;
 }
 
 /** The outcome of a delivery. `undone` doesn't count as a delivery. */
-export type Settlement = { readonly kind: "done" | "undone" } | { readonly kind: "failed"; readonly delayMs: number };
+export type Settlement = { readonly kind: "done" | "undone" } | { readonly kind: "failed"; readonly delayMs: number; readonly error: string };
 
 /** The limits of one lease. */
 export interface Allowance {
@@ -536,7 +536,7 @@ export class GroupWorker implements Scheduled {
           const [record, stored] = [byOffset.get(offset), records.get(offset)];
           if (record === undefined || stored === undefined || dead.has(offset) !== isDead) return [];
           leaseEndMs = record.dueMs;
-          return { offset, deliveries: record.deliveries, stored };
+          return { offset, deliveries: record.deliveries, stored, error: record.error };
         });
         return found.length === 0 ? [] : { leaseId, leaseEndMs, records: found, isDead };
       }),
@@ -551,7 +551,7 @@ export class GroupWorker implements Scheduled {
     const writes: Promise<unknown>[] = outcomes.map(({ leaseId, offsets, settlement }) => {
       const leased = { name: this.name, leaseId, offsets };
       if (settlement.kind === "failed") {
-        return groups.release(log, leased, { delayMs: settlement.delayMs, dead: false }, () => false);
+        return groups.release(log, leased, { ...settlement, dead: false }, () => false);
       }
       return settlement.kind === "done" ? groups.acknowledge(log, leased) : groups.undoDelivery(log, leased);
     });

@@ -343,6 +343,7 @@ describe("a record that fails", () => {
       "tailrace-offset=0",
       "tailrace-subscription=s",
       "tailrace-deliveries=30",
+      "tailrace-error=the endpoint answered 500",
     ];
     assert.deepEqual(await world.records("dead"), [{ value: "1", headers }]);
     assert.deepEqual([world.status("s").state, world.status("s").lag], ["ACTIVE", 0]);

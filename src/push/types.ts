@@ -38,7 +38,7 @@ export interface Post {
 
 /** `why` continues a sentence, such as "the connection was refused". It has no part of the URL but its origin. */
 export type PostOutcome =
-  | { readonly kind: "response"; readonly status: number; readonly retryAfterMs: number | undefined }
+  | { readonly kind: "response"; readonly status: number; readonly retryAfterMs: number | undefined; readonly error?: string }
   /** The endpoint takes no requests, and has not received this one. */
   | { readonly kind: "unreachable"; readonly why: string }
   /** The endpoint may have received the request, but no response has arrived. */

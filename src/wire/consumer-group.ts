@@ -96,10 +96,19 @@ export interface OpenRecord {
   readonly dueMs: number;
   /** It has a due time, which has passed. Only set from `GroupPages.timedOffset` on. */
   readonly isTimed?: boolean;
+  /** Why its last delivery has failed. Only set while it waits for its move to the dead-letter stream. */
+  readonly error?: string;
+}
+
+export function distinctErrors({ open }: StoredConsumerGroup): string[] {
+  const errors = new Set<string>();
+  for (const { error } of open) if (error) errors.add(error);
+  return [...errors];
 }
 
 export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
   const { open, written, lastLeaseId, setter, pages } = group;
+  const errors = distinctErrors(group);
   const message = create(GroupSchema, {
     id: fromPosition(group.id),
     stream: group.stream,
@@ -127,6 +136,8 @@ export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
     dueSteps: open.map(({ dueMs }) => BigInt(dueMs - written.ms)),
     unreleased: open.map(({ unreleased }) => unreleased),
     deadOffsets: open.filter(({ isDead }) => isDead).map(({ offset }) => fromPosition(offset)),
+    errors,
+    errorNumbers: errors.length === 0 ? [] : open.map(({ error = "" }) => errors.indexOf(error) + 1),
     backlogs: group.backlogs.map(({ key, offset, count }) => {
       return { key, offset: fromPosition(offset), count: fromPosition(count) };
     }),
@@ -171,7 +182,8 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
     written,
     open: message.offsetSteps.map((step, at) => {
       offset += Number(step);
-      const record = {
+      const errorNumber = message.errorNumbers[at];
+      let record: OpenRecord = {
         offset,
         key: keys[at] ?? 0n,
         bytes: bytes[at] ?? 0,
@@ -181,6 +193,7 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
         leaseId: lastLeaseId - Number(leaseSteps[at] ?? 0n),
         dueMs: written.ms + Number(dueSteps[at] ?? 0n),
       };
+      if (errorNumber) record = { ...record, error: message.errors[errorNumber - 1] ?? "" };
       return timed.has(at) ? { ...record, isTimed: true } : record;
     }),
     backlogs: message.backlogs.map(({ key, offset, count }) => ({ key, offset: Number(offset), count: Number(count) })),

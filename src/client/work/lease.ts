@@ -161,7 +161,7 @@ export class Leases {
    */
   async release(
     records: readonly HeldRecord[],
-    how: { delayMs?: number; undelivered?: boolean; dead?: boolean },
+    how: { delayMs?: number; undelivered?: boolean; dead?: boolean; error?: string },
   ): Promise<void> {
     const lease = records[0]?.lease;
     if (lease === undefined) return;

@@ -8,6 +8,7 @@
  */
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import { errorTextOf } from "../../base/error-text.ts";
 import type { ReceiveRecordsResponse } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { checkWhole } from "../common/arguments.ts";
@@ -407,7 +408,7 @@ class Worker<Out> {
     }
     const askedMs = typeof retryDelayMs === "number" ? retryDelayMs : retryDelayMs(record.deliveries);
     const delayMs = Math.min(Math.max(Math.ceil(askedMs) || 0, 0), timeMaxMs);
-    await this.#leases.release([record], { delayMs, dead });
+    await this.#leases.release([record], { delayMs, dead, error: errorTextOf(error) });
   }
 
   #report(error: unknown, { offset }: HeldRecord): void {

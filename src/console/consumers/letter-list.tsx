@@ -196,6 +196,15 @@ function letterColumns({ stream }: Route): Column<Letter>[] {
       ),
     },
     { title: "Value", kind: "main", cell: ({ record }) => <Preview bytes={record.fields.value} /> },
+    {
+      title: "Error",
+      isOptional: true,
+      cell: ({ error }) => (
+        <div class="consumers-key">
+          <Preview bytes={error === undefined ? undefined : new TextEncoder().encode(error)} />
+        </div>
+      ),
+    },
     { title: "Deliveries", kind: "number", isOptional: true, cell: ({ origin }) => origin?.deliveries ?? <None /> },
     { title: "Failed", isOptional: true, cell: ({ record }) => <Time at={record.appendTime} isRelative /> },
   ];

@@ -22,6 +22,7 @@ export interface Route {
 
 export interface Letter {
   readonly record: StreamRecord;
+  readonly error: string | undefined;
   /** Undefined if the record has no headers that name it, or if they name an earlier stream of the same name. */
   readonly origin: { readonly offset: bigint; readonly deliveries: string | undefined } | undefined;
 }
@@ -98,5 +99,5 @@ function letterOf({ group, stream }: Route, record: StreamRecord): Letter | unde
   const { appendTime } = record;
   const isOlder = appendTime && stream.created && toMicros(appendTime, "time") < toMicros(stream.created, "created");
   const isKnown = named.stream !== undefined && offset !== undefined && !isOlder;
-  return { record, origin: isKnown ? { offset: BigInt(offset), deliveries } : undefined };
+  return { record, error: header("error"), origin: isKnown ? { offset: BigInt(offset), deliveries } : undefined };
 }

@@ -134,8 +134,8 @@ export class GuardedOutbound implements Outbound {
       result = await sendOn(await connect(), { listenMs });
     }
     if (result.kind !== "response") return abort(call, result.why);
-    const { status, retryAfter = "" } = result.head;
-    call.end({ kind: "response", status, retryAfterMs: retryAfterWaitMs(retryAfter, this.#clock.nowMicros() / 1000) });
+    const { retryAfter = "", ...head } = result.head;
+    call.end({ kind: "response", ...head, retryAfterMs: retryAfterWaitMs(retryAfter, this.#clock.nowMicros() / 1000) });
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Reads one response of HTTP/1.1 (RFC 9112). It keeps the status and `Retry-After`, and skips the body, so that the
+ * Reads one response of HTTP/1.1 (RFC 9112). It keeps the status and two headers, and skips the body, so that the
  * connection can be reused.
  * @module
  */
@@ -7,6 +7,8 @@
 export interface ResponseHead {
   readonly status: number;
   readonly retryAfter: string | undefined;
+  /** The header `tailrace-error`, decoded. */
+  readonly error?: string;
 }
 
 /** `complete`: the connection can carry another request. `abandoned`: it must be closed. */
@@ -96,7 +98,7 @@ export class ResponseReader {
   }
 
   #readHeader(line: string): Expected {
-    const name = /^(connection|content-length|transfer-encoding|retry-after):/i.exec(line)?.[1]?.toLowerCase();
+    const name = /^(connection|content-length|transfer-encoding|retry-after|tailrace-error):/i.exec(line)?.[1]?.toLowerCase();
     if (name === undefined) return "header";
     const value = line.slice(name.length + 1).trim();
     const earlier = this.#headers.get(name);
@@ -108,7 +110,8 @@ export class ResponseReader {
     const status = this.#status;
     const headers = this.#headers;
     if (status < 200) return status === 101 ? undefined : "status";
-    this.head = { status, retryAfter: headers.get("retry-after") };
+    const error = headers.get("tailrace-error");
+    this.head = { status, retryAfter: headers.get("retry-after"), ...(error && { error: percentDecoded(error) }) };
     this.#budgetBytes = bodyMaxBytes;
     if (this.#isHttp10 || /\bclose\b/i.test(headers.get("connection") ?? "")) return undefined;
     if (status === 204 || status === 304) return "nothing";
@@ -129,5 +132,13 @@ export class ResponseReader {
   #beginSkipping(bytes: number, part: "body" | "chunk"): Expected | undefined {
     this.#skipBytes = bytes;
     return bytes > this.#budgetBytes ? undefined : part;
+  }
+}
+
+function percentDecoded(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
   }
 }

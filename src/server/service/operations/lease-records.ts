@@ -73,6 +73,7 @@ export function leasing(
           delayed: fromPosition(group.delayed),
           dueMs,
           deadOffsets: [...dead].map(fromPosition),
+          errors: dead.size === 0 ? [] : records.map(({ error = "" }) => error),
           deadLetterStream: group.deadLetterStream,
           groupId: fromPosition(group.id),
           alone: granted.isAlone,

@@ -430,10 +430,11 @@ class Receiver {
     if (isMoving) return;
     try {
       if (stored !== undefined) {
-        const deliveries = granted.deliveries[granted.offsets.indexOf(fromPosition(offset))] ?? 0;
+        const at = granted.offsets.indexOf(fromPosition(offset));
+const deliveries = granted.deliveries[at] ?? 0;
         const facts = { stream: name.stream, offset, group: name.name, deliveries };
         const to = openStreams(api).get(granted.deadLetterStream, undefined, itself);
-        await appendDead(to, stored, facts);
+        await appendDead(to, stored, facts, granted.errors[at]);
       }
       await acknowledgeDead(api, name, moving.get(offset) ?? granted.leaseId, offset);
     } finally {

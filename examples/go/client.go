@@ -81,8 +81,8 @@ func (c *Client) Append(ctx context.Context, stream string, record *pb.Record) (
 	return response.GetStartOffset(), nil
 }
 
-// Tail calls handle for each record from an offset on, and waits for new ones, until handle returns an error or the context
-// ends. After a lost connection it continues with the next record.
+// Tail calls handle for each record from an offset on, and waits for new ones, until the stream is closed, handle
+// returns an error or the context ends. After a lost connection it continues with the next record.
 func (c *Client) Tail(ctx context.Context, stream string, offset uint64, handle func(uint64, *pb.Record) error) error {
 	return c.call(ctx, func(log pb.LogServiceClient) error {
 		ctx, cancel := context.WithCancel(ctx)
@@ -94,7 +94,10 @@ func (c *Client) Tail(ctx context.Context, stream string, offset uint64, handle 
 			if frame, err = tail.Recv(); err != nil {
 				break
 			}
-			if frame.GetEnd().GetReason() == pb.TailEndReason_TAIL_END_REASON_DELETED {
+			switch frame.GetEnd().GetReason() {
+			case pb.TailEndReason_TAIL_END_REASON_CLOSED:
+				return nil
+			case pb.TailEndReason_TAIL_END_REASON_DELETED:
 				return errors.New("the stream was deleted")
 			}
 			for _, record := range frame.GetBatch().GetRecords() {

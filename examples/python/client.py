@@ -11,6 +11,7 @@ from grpc_status import rpc_status
 from tailrace.v1.error_pb2 import ErrorDetail
 from tailrace.v1.log_pb2 import (
     ROUTING_REFUSE,
+    TAIL_END_REASON_CLOSED,
     TAIL_END_REASON_DELETED,
     AppendRequest,
     Position,
@@ -69,7 +70,7 @@ class Client:
                 raise
 
     def tail(self, stream: str, offset: int) -> Iterator[tuple[int, Record]]:
-        """Yields each record from an offset on, with its offset, and waits for new ones.
+        """Yields each record from an offset on, with its offset, until the stream is closed or deleted.
 
         After a lost connection it continues with the next record.
         """
@@ -78,7 +79,7 @@ class Client:
             detail = None
             try:
                 for frame in self._log().Tail(TailRequest(streams=[start])):
-                    if frame.end.reason == TAIL_END_REASON_DELETED:
+                    if frame.end.reason in (TAIL_END_REASON_CLOSED, TAIL_END_REASON_DELETED):
                         return
                     for record in frame.batch.records:
                         yield offset, record

@@ -10,4 +10,5 @@ testExample({
   download,
   variables: { PIP_NO_INDEX: "1", PIP_FIND_LINKS: pathToFileURL(download.path("wheels")).href },
   program: ".venv/bin/python main.py",
+  worker: ".venv/bin/python worker.py",
 });

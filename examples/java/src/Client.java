@@ -94,7 +94,7 @@ public final class Client implements AutoCloseable {
 
   /**
    * Calls the handler for each record, starting at an offset, and waits for new ones, until the handler returns false
-   * or the stream is deleted. After a lost connection it continues with the next record.
+   * or the stream is closed or deleted. After a lost connection it continues with the next record.
    */
   public void tail(String stream, long offset, Handler handler) throws InterruptedException {
     while (true) {
@@ -107,7 +107,8 @@ public final class Client implements AutoCloseable {
         Iterator<TailResponse> frames = log().tail(TailRequest.newBuilder().addStreams(start).build());
         while (frames.hasNext()) {
           TailResponse frame = frames.next();
-          if (frame.getEnd().getReason() == TailEndReason.TAIL_END_REASON_DELETED) return;
+          TailEndReason end = frame.getEnd().getReason();
+          if (end == TailEndReason.TAIL_END_REASON_CLOSED || end == TailEndReason.TAIL_END_REASON_DELETED) return;
           for (Record record : frame.getBatch().getRecordsList()) {
             if (!handler.handle(offset, record)) return;
             offset++;

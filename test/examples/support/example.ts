@@ -9,6 +9,7 @@ import * as fs from "node:fs";
 import { after, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { present } from "../../../src/base/assert.ts";
+import { connect, text } from "../../../src/client/index.ts";
 import { check, stepsIn } from "../../support/console-steps.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
 import { type DevCluster, startDev } from "../../support/dev-cluster.ts";
@@ -29,6 +30,8 @@ export interface Example {
   readonly variables: Readonly<Record<string, string>>;
   /** Runs its program. */
   readonly program: string;
+  /** Runs its worker, if it has one. */
+  readonly worker?: string;
 }
 
 /** Compilations take a while. */
@@ -36,7 +39,7 @@ const timeout = 300_000;
 const stream = "lines";
 const linesPerLeader = 50;
 
-export function testExample({ language, folder, download, variables, program }: Example): void {
+export function testExample({ language, folder, download, variables, program, worker }: Example): void {
   const options = { timeout, ...needs(download), ...needsPrograms(...download.recipe.needs) };
   const cwd = `${examples}/${folder}`;
   const data = temporaryFolder();
@@ -48,9 +51,9 @@ export function testExample({ language, folder, download, variables, program }: 
     await cluster?.end("SIGTERM");
   });
 
-  const start = (args: string, nodes: readonly string[]) => {
+  const start = (args: string, nodes: readonly string[], command = program) => {
     const env = { ...process.env, ...variables, TAILRACE_NODES: nodes.join() };
-    const started = startProgram(`${program} ${args}`, { cwd, env });
+    const started = startProgram(`${command} ${args}`, { cwd, env });
     programs.push(started);
     return started;
   };
@@ -66,6 +69,37 @@ export function testExample({ language, folder, download, variables, program }: 
       test(step.command, options, () =>
         check(step, step.command, { ...process.env, ...variables, TAILRACE_NODES: urls().join() }, cwd),
       );
+    }
+
+    test("a tail ends when its stream is closed", options, async () => {
+      await using tailrace = connect(urls());
+      const closing = tailrace.stream("closing", { codec: text });
+      await closing.append("a");
+      const tail = start("tail closing 0", urls());
+      await until(() => tail.lines().length > 0);
+      await closing.append("b", { close: true });
+      await until(() => tail.child.exitCode !== null);
+      assert.deepEqual([await tail.ended, tail.lines()], [0, ["0 a", "1 b"]]);
+    });
+
+    if (worker !== undefined) {
+      test("its worker writes no second answer, ends a half one, and stops with its queue", options, async () => {
+        await using tailrace = connect(urls());
+        const streamOf = (name: string) => tailrace.stream(name, { codec: text });
+        await streamOf("q").appendAll(Array(3).fill({ value: "a b" }), { close: true });
+        await streamOf("q/answers/0").append("whole", { close: true });
+        await streamOf("q/answers/1").append("half");
+        const working = start("q", urls(), worker);
+        const names = [0, 1, 2].map((offset) => `q/answers/${offset}`);
+        await until(() => working.lines().length >= names.length || working.child.exitCode !== null);
+        assert.deepEqual(working.lines(), names);
+        assert.equal(await working.ended, 0);
+        const seen: string[] = [];
+        const onClose = (reason: string) => void seen.push(reason);
+        for (const name of names)
+          for await (const { value } of streamOf(name).read({ from: 0, onClose })) seen.push(value);
+        assert.deepEqual(seen, ["whole", "done", "half", "failed", "A", "B", "done"]);
+      });
     }
 
     test("appends each line once, and tails without a gap, while leaders are stopped", options, async () => {

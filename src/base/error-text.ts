@@ -6,7 +6,9 @@ const errorMaxBytes = 500;
 /** A handler's error as one short line of well-formed text. Never throws. */
 export function errorTextOf(error: unknown): string {
   try {
-    const line = errorMessageOf(error).slice(0, errorMaxBytes).replace(/\p{Cc}+/gu, " ");
+    const line = errorMessageOf(error)
+      .slice(0, errorMaxBytes)
+      .replace(/\p{Cc}+/gu, " ");
     // `stream` drops a character that the limit has split.
     return new TextDecoder().decode(new TextEncoder().encode(line).subarray(0, errorMaxBytes), { stream: true });
   } catch {

@@ -4,6 +4,7 @@
  * @module
  */
 import { errorTextOf } from "../base/error-text.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { bytes, type Codec } from "./common/codec.ts";
 import { fetchRequestOf, isNodeRequest, type NodeRequest, type NodeResponse, respond } from "./push-node.ts";
 import { fromBase64, PushError, type PushSecrets, type SignatureOptions, verifiedBody } from "./push-signature.ts";
@@ -11,7 +12,7 @@ import type { DecodeOptions, StoredRecord } from "./read/stored-record.ts";
 
 export { bytes, type Codec, json, protobuf, text } from "./common/codec.ts";
 export { headerText, keyText } from "./read/record-text.ts";
-export { PushError, type PushSecrets, type SignatureOptions, type StoredRecord };
+export { type CloseReason, PushError, type PushSecrets, type SignatureOptions, type StoredRecord };
 
 /** The content of a verified request. */
 export interface Push<Out> {
@@ -24,6 +25,8 @@ export interface Push<Out> {
   /** The highest number of deliveries among the records, including this one. The signature doesn't cover it. */
   readonly deliveries: number;
   readonly records: StoredRecord<Out>[];
+  /** Set if the request reports the stream's close. It then has no records. See the subscription's setting `events`. */
+  readonly closed?: { readonly reason: CloseReason; readonly endOffset: number };
 }
 
 export interface PushOptions<Out> extends SignatureOptions, DecodeOptions {
@@ -87,12 +90,19 @@ function isResponse(value: unknown): value is Response {
  * @throws {PushError} The request is not an authentic and recent push.
  * @throws {TypeError} The secret is missing or malformed, the body was already read, or the codec rejects a record.
  */
-export async function verifyPush<Out = Uint8Array>(given: Request | NodeRequest, options: PushOptions<Out>): Promise<Push<Out>> {
+export async function verifyPush<Out = Uint8Array>(
+  given: Request | NodeRequest,
+  options: PushOptions<Out>,
+): Promise<Push<Out>> {
   const request = fetchRequestOf(given);
   return await pushOf(request, await verifiedBody(request, options), options);
 }
 
-async function pushOf<Out>(request: Request, body: Uint8Array, options: Omit<PushOptions<Out>, "secret">): Promise<Push<Out>> {
+async function pushOf<Out>(
+  request: Request,
+  body: Uint8Array,
+  options: Omit<PushOptions<Out>, "secret">,
+): Promise<Push<Out>> {
   const { codec = bytes, onUndecodable } = options;
   const { records: stored, ...origin } = parseBody(body);
   const records: StoredRecord<Out>[] = [];
@@ -117,6 +127,7 @@ interface JsonBody {
   readonly stream: string;
   readonly streamId: string;
   readonly records: readonly JsonRecord[];
+  readonly closed?: { readonly reason: CloseReason; readonly endOffset: string };
 }
 
 /** Bytes are text if they are valid UTF-8, and Base64 otherwise. */
@@ -136,8 +147,14 @@ interface JsonRecord extends JsonValue {
 
 function parseBody(body: Uint8Array): Omit<Push<Uint8Array>, "id" | "deliveries"> {
   try {
-    const { subscription, stream, streamId, records }: JsonBody = JSON.parse(new TextDecoder().decode(body));
-    return { subscription, stream, streamId: BigInt(streamId), records: records.map(recordOf) };
+    const { subscription, stream, streamId, records, closed }: JsonBody = JSON.parse(new TextDecoder().decode(body));
+    return {
+      subscription,
+      stream,
+      streamId: BigInt(streamId),
+      records: records.map(recordOf),
+      ...(closed && { closed: { reason: closed.reason, endOffset: Number(closed.endOffset) } }),
+    };
   } catch {
     throw new PushError(400, "its body has no records. Check that only a subscription uses this secret");
   }

@@ -259,7 +259,7 @@ export class ConsumerGroups {
   release(
     log: Stream,
     leased: LeasedRecords,
-    { delayMs, dead, error }: { readonly delayMs: number; readonly dead: boolean; readonly error: string },
+    { delayMs, dead, error = "" }: { readonly delayMs: number; readonly dead: boolean; readonly error?: string },
     isRouteStopped: (group: StoredConsumerGroup) => boolean,
   ): Promise<readonly number[]> {
     return this.#change(log, leased, (group) => {

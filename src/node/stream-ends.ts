@@ -16,7 +16,7 @@ import type { Storage } from "./storage.ts";
 
 export function watchEndsOf({ fault }: NodeContext, guarded: GuardedStreams, { folder }: Storage): WatchEnds {
   const { streams, routing } = guarded;
-  return (patterns, listener) => {
+  return ({ patterns, closePatterns }, listener) => {
     const stopping = new AbortController();
     const report = (ends: readonly StreamEnd[]) => {
       try {
@@ -27,10 +27,11 @@ export function watchEndsOf({ fault }: NodeContext, guarded: GuardedStreams, { f
       }
     };
     const watchHere = async () => {
-      for await (const ends of localEnds({ folder, streams }, patterns, stopping.signal)) report(ends);
+      const closes = { patterns: closePatterns, clock: systemClock };
+      for await (const ends of localEnds({ folder, streams }, patterns, stopping.signal, closes)) report(ends);
     };
     watchHere().catch(fault.raise);
-    const stopOthers = routing && watchOthers(routing, patterns, report);
+    const stopOthers = routing && watchOthers(routing, { patterns, closePatterns }, report);
     return () => {
       stopping.abort();
       stopOthers?.();
@@ -38,7 +39,7 @@ export function watchEndsOf({ fault }: NodeContext, guarded: GuardedStreams, { f
   };
 }
 
-function watchOthers({ membership, clusterId, connect }: Routing, ...[patterns, listener]: Parameters<WatchEnds>) {
+function watchOthers({ membership, clusterId, connect }: Routing, ...[watched, listener]: Parameters<WatchEnds>) {
   const watches = new Map<string, { readonly peerAddress: string; readonly stop: () => void }>();
   const followMembers = () => {
     const others = membership.members().filter((member) => !member.isSelf && mayBeUp(member));
@@ -50,7 +51,7 @@ function watchOthers({ membership, clusterId, connect }: Routing, ...[patterns, 
     for (const { id, peerAddress } of others) {
       if (watches.has(id)) continue;
       const connection = connect(`http://${peerAddress}`, { node: id });
-      const stop = watchPeerEnds({ connection, clusterId, patterns, listener, clock: systemClock });
+      const stop = watchPeerEnds({ connection, clusterId, ...watched, listener, clock: systemClock });
       watches.set(id, { peerAddress, stop });
     }
   };

@@ -227,7 +227,7 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     ...systemStreamsService(systemStreams),
     ...proposalsService(proposals, errorMapper(logger, messageMaxBytes)),
     ...latestCallersService(latestCallers),
-    ...endsService(ends),
+    ...endsService(ends, options.clock),
     ...sizesService((clusterId) => ends(clusterId)?.streams.quotas),
     ...logEndsService(logEnds),
     call: (request, context) => ready().call(request, context),

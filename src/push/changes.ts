@@ -26,6 +26,7 @@ export interface SubscriptionSettings {
   readonly concurrency: number | undefined;
   readonly timeoutMs: number | undefined;
   readonly ordersStream: boolean | undefined;
+  readonly events: Subscription["events"] | undefined;
   readonly deadLetterStream: string | undefined;
   readonly deliveriesMax: number | undefined;
   readonly takesOver: boolean;
@@ -62,6 +63,7 @@ export function withSettings(
   if ((given.ordersStream ?? base.ordersStream) !== base.ordersStream) {
     throw immutable("order", base, `orders by ${base.ordersStream ? "stream" : "key"}`);
   }
+  if ((given.events ?? base.events) !== base.events) throw immutable("events", base, `has the events "${base.events}"`);
   // After the loss of a push key, a URL replaces the whole endpoint, and the subscription keeps its position.
   const before = known && openEndpoint(context.keys, known);
   const url = given.url ?? before?.url;
@@ -148,6 +150,7 @@ function blankSubscription(given: SubscriptionSettings, { clusterId, nowMicros }
     concurrency: 16,
     timeoutMs: 30_000,
     ordersStream: given.ordersStream ?? false,
+    events: given.events ?? "records",
     deadLetterStream: "",
     deliveriesMax: 30,
     pauseReason: "",

@@ -88,7 +88,7 @@ export class Courier {
   send(route: Route, worker: GroupWorker, delivery: Delivery, isProbe: boolean): Started {
     const { clock, nowMicros } = this.#context;
     const { subscription, endpoint, outbound } = route;
-    const { records, leaseId, leaseEndMs } = delivery;
+    const { records, close, leaseId, leaseEndMs } = delivery;
     const deadlineMs = Math.min(clock.monotonicMs() + subscription.timeoutMs, leaseEndMs - leaseGuardMs);
     if (deadlineMs <= clock.monotonicMs()) {
       worker.settle(delivery, { kind: "undone" });
@@ -97,7 +97,7 @@ export class Courier {
     const isRotating = nowMicros() < subscription.previousSecretUntilMicros;
     const secrets = isRotating ? [endpoint.secret, endpoint.previousSecret] : [endpoint.secret];
     const stream = { name: worker.name.stream, id: worker.name.streamId };
-    const { headers, body } = pushRequest({ subscription, stream, records, secrets, nowMicros: nowMicros() });
+    const { headers, body } = pushRequest({ subscription, stream, records, close, secrets, nowMicros: nowMicros() });
     // Earlier releases have stored headers that are reserved now.
     for (const { name, value } of endpoint.headers) {
       if (!Object.hasOwn(headers, name.toLowerCase())) headers[name.toLowerCase()] = value;

@@ -121,7 +121,7 @@ export class DeletedStreams {
 
 function missedIn(
   { orphan, deletion, witnessed }: Loss,
-  { countedIndex, fromMicros, streams }: Subscription,
+  { countedIndex, fromMicros, streams, events }: Subscription,
 ): { readonly count: number; readonly mayBeMore?: boolean } {
   if (deletion !== undefined && deletion.index < (countedIndex ?? 0)) return { count: 0 };
   const count = orphan?.missed(deletion?.extent?.endOffset) ?? 0;
@@ -131,6 +131,8 @@ function missedIn(
   const { entry, end } = witnessed ?? {};
   if (extent === undefined)
     return { count, mayBeMore: !entry || (!entry.fork?.isDraft && coversStream(streams, entry.creation.name)) };
+  // A deletion doesn't record whether the stream was closed.
+  if (events === "closes") return { count, mayBeMore: orphan === undefined && witnessed === undefined };
   if (orphan?.hasStart || extent.endOffset <= extent.startOffset) return { count };
   if (extent.createdMicros >= fromMicros) return { count: extent.endOffset - extent.startOffset };
   if (end && end.appendTimeMicros < fromMicros) return { count: Math.max(extent.endOffset - end.endOffset, 0) };

@@ -7,6 +7,7 @@ import { timerMaxMs } from "../base/timer-limit.ts";
 import { groupOpenMax } from "../consumer/backlogs.ts";
 import type { ConsumerName } from "../consumer/consumer-log.ts";
 import type { Timer } from "../host/clock.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
 import { Courier, type Route } from "./courier.ts";
@@ -126,8 +127,8 @@ export class Dispatcher {
     if (!worker.isInRound) this.#open -= worker.progress?.open ?? 0;
   }
 
-  extend(worker: GroupWorker, endOffset: number): void {
-    worker.extend(endOffset);
+  extend(worker: GroupWorker, endOffset: number, closeReason?: CloseReason): void {
+    worker.extend(endOffset, closeReason);
     this.#update(worker);
   }
 

@@ -12,10 +12,12 @@ import { errorMessageOf } from "../base/thrown.ts";
 import { groupOpenMax, hasFailed, rescanOffset, skippedOf } from "../consumer/backlogs.ts";
 import { leasedPatienceMs, readLeased, readWindow, type StoredRecord, type Window } from "../consumer/group-reads.ts";
 import type { ConsumerGroupName, Granted } from "../consumer/groups.ts";
+import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
 import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
 import { Batches, type BatchRules, busyUntilMs } from "./batches.ts";
+import { type Close, closeRecord, closeTimeMicros, closeWindow } from "./closes.ts";
 import type { Scheduled } from "./schedule.ts";
 import type { Subscription } from "./subscriptions.ts";
 import type { Obstacle, PushedStream, SenderContext } from "./types.ts";
@@ -41,12 +43,21 @@ export interface Delivery {
   readonly leaseId: number;
   /** When the lease ends, on this node's monotonic clock. */
   readonly leaseEndMs: number;
-  readonly records: readonly { readonly offset: number; readonly deliveries: number; readonly stored: StoredRecord; readonly error: string | undefined }[];
+  readonly records: readonly {
+    readonly offset: number;
+    readonly deliveries: number;
+    readonly stored: StoredRecord;
+    readonly error: string | undefined;
+  }[];
   readonly isDead: boolean;
+  /** Set if the only record stands for the close of the stream. */
+  readonly close: Close | undefined;
 }
 
 /** The outcome of a delivery. `undone` doesn't count as a delivery. */
-export type Settlement = { readonly kind: "done" | "undone" } | { readonly kind: "failed"; readonly delayMs: number; readonly error: string };
+export type Settlement =
+  | { readonly kind: "done" | "undone" }
+  | { readonly kind: "failed"; readonly delayMs: number; readonly error: string };
 
 /** The limits of one lease. */
 export interface Allowance {
@@ -130,6 +141,8 @@ export class GroupWorker implements Scheduled {
   readonly #context: SenderContext;
   /** The records below this offset are to be delivered. */
   #endOffset = 0;
+  /** Undefined unless the stream is known to be closed, and the subscription sends closes. */
+  #close: Close | undefined;
   /** Below this offset, only records with a due time are delivered. 0 unless this worker has created the group. */
   #fromOffset = 0;
   /** When the next open or delayed record can be leased. */
@@ -173,13 +186,27 @@ export class GroupWorker implements Scheduled {
     return (this.progress?.open ?? 0) > 0;
   }
 
+  get closeOffset(): number | undefined {
+    return this.#close?.endOffset;
+  }
+
+  get #endWithClose(): number {
+    return this.#endOffset + Number(this.#close !== undefined);
+  }
+
+  /** The close waits until all records are acknowledged or dead letters. */
+  get #leasableEnd(): number {
+    const { open = 0, skipped = 0, delayed = 0 } = this.progress ?? {};
+    return open + skipped + delayed === 0 ? this.#endWithClose : this.#endOffset;
+  }
+
   get leaseAtMs(): number {
     const setback = this.#setback;
     if (this.#isReadLate) return never;
     if (setback?.error !== undefined) return setback.untilMs;
     // An outcome may free the next record of a key.
     if (this.#outcomes !== undefined) return 0;
-    const newAtMs = (this.progress?.windowOffset ?? 0) < this.#endOffset ? (setback?.untilMs ?? 0) : never;
+    const newAtMs = (this.progress?.windowOffset ?? 0) < this.#leasableEnd ? (setback?.untilMs ?? 0) : never;
     return Math.max(Math.min(newAtMs, this.#dueAtMs), this.#busyUntilMs);
   }
 
@@ -199,7 +226,7 @@ export class GroupWorker implements Scheduled {
 
   /** The unacknowledged records, without the delayed ones. */
   get lag(): number {
-    return this.#unacknowledged(Math.max(this.logStart, this.#fromOffset), this.#endOffset);
+    return this.#unacknowledged(Math.max(this.logStart, this.#fromOffset), this.#endWithClose);
   }
 
   /**
@@ -215,7 +242,7 @@ export class GroupWorker implements Scheduled {
     finalEnd: number | undefined;
   }): number {
     const { endOffset: storedEnd = 0, delayed = 0, deleted = 0 } = this.progress ?? {};
-    const endOffset = Math.max(this.#endOffset, storedEnd, this.isReplay ? 0 : finalEnd);
+    const endOffset = Math.max(this.#endWithClose, storedEnd, this.isReplay ? 0 : finalEnd);
     if (this.progress === undefined) return Math.max(endOffset - firstOffset, 0);
     return this.#unacknowledged(this.#fromOffset, endOffset) + delayed + deleted;
   }
@@ -227,13 +254,14 @@ export class GroupWorker implements Scheduled {
   }
 
   /** Notes that the stream has records below `endOffset`. A trim repeats the last end. */
-  extend(endOffset: number): void {
-    if (endOffset > (this.progress?.nextOffset ?? 0) || this.hasOpenRecords) {
+  extend(endOffset: number, closeReason?: CloseReason): void {
+    const before = this.#endWithClose;
+    if (endOffset > this.#endOffset) [this.#endOffset, this.#close] = [endOffset, undefined];
+    if (closeReason !== undefined && endOffset === this.#endOffset) this.#close = { reason: closeReason, endOffset };
+    if (this.#endWithClose > (this.progress?.nextOffset ?? 0) || this.hasOpenRecords) {
       this.#noteAtMs = Math.min(this.#noteAtMs, this.#context.clock.monotonicMs() + noteChangeMs);
     }
-    if (endOffset <= this.#endOffset) return;
-    this.#endOffset = endOffset;
-    if (this.#setback?.error === undefined) this.#setback = undefined;
+    if (this.#endWithClose > before && this.#setback?.error === undefined) this.#setback = undefined;
   }
 
   /** Notes an outcome for the next round. */
@@ -290,7 +318,7 @@ export class GroupWorker implements Scheduled {
   async #round(round: Round): Promise<readonly Delivery[]> {
     const isLeasing = round.wantedRecords > 0;
     if (isLeasing) this.lackedBytes = 0;
-    const before = { endOffset: this.#endOffset, windowOffset: this.progress?.windowOffset };
+    const before = { endOffset: this.#leasableEnd, windowOffset: this.progress?.windowOffset };
     let stream: PushedStream;
     let window: Window;
     try {
@@ -313,7 +341,7 @@ export class GroupWorker implements Scheduled {
     if (isLeasing && offsets.length === 0 && this.lackedBytes > 0) return [];
     const hasWrapped = round.isProbe && this.#probeOffset > 0 && offsets.length === 0;
     if (isLeasing) this.#probeOffset = round.isProbe ? (offsets[0]?.[0] ?? -1) + 1 : 0;
-    const hasNews = this.#endOffset > before.endOffset || this.progress?.windowOffset !== before.windowOffset;
+    const hasNews = this.#leasableEnd > before.endOffset || this.progress?.windowOffset !== before.windowOffset;
     const deliveries = await this.#load(stream, round, { granted, batches: offsets, records: window.records });
     if (isLeasing) this.#arrived = none;
     if (isLeasing && offsets.length === 0 && !hasWrapped && !hasNews) this.#stall();
@@ -356,7 +384,7 @@ export class GroupWorker implements Scheduled {
   #stall(): void {
     const nowMs = this.#context.clock.monotonicMs();
     const isDue = this.#dueAtMs <= nowMs;
-    const hasRecords = isDue || (this.progress?.windowOffset ?? 0) < this.#endOffset;
+    const hasRecords = isDue || (this.progress?.windowOffset ?? 0) < this.#leasableEnd;
     if (!hasRecords || this.#setback?.error !== undefined) this.#setback = undefined;
     if (hasRecords) this.#setBack(undefined);
     if (isDue) this.#dueAtMs = nowMs + roundRetryMinMs;
@@ -380,7 +408,8 @@ export class GroupWorker implements Scheduled {
     if (this.#settings?.deadLetterStream === deadLetterStream && this.#settings.deliveriesMax === deliveriesMax) {
       return stream;
     }
-    let startOffset = this.progress?.nextOffset ?? this.#createdOffset(round);
+    const closeOffset = subscription.events === "closes" ? this.closeOffset : undefined;
+    let startOffset = this.progress?.nextOffset ?? closeOffset ?? this.#createdOffset(round);
     let mayHaveMissed = false;
     if (startOffset === undefined) {
       const patienceMs = stream.readPatienceMs(stream.logStart);
@@ -415,6 +444,9 @@ export class GroupWorker implements Scheduled {
     const isSearch = startOffset < nextOffset || this.#wasPassedOver;
     const maxRecords = isSearch ? groupOpenMax : Math.min(wantedRecords + windowSpareRecords, groupOpenMax);
     this.logStart = Math.max(this.logStart, stream.logStart);
+    if (wantedRecords > 0 && this.#close?.endOffset === nextOffset && nextOffset < this.#leasableEnd) {
+      return await this.#closeWindow(stream, round, this.#close);
+    }
     const endOffset = wantedRecords === 0 ? 0 : this.#endOffset;
     const reader = this.#context.memory.reader(holderOf(subscription.owner), stream);
     const fits = (bytes: number, isFirst: boolean) =>
@@ -423,7 +455,9 @@ export class GroupWorker implements Scheduled {
     const patienceMs = stream.readPatienceMs(Math.max(startOffset, this.logStart));
     const window = await this.#unlessLate(round, "window", patienceMs, reading);
     const { facts, records } = window;
-    const fromMicros = this.isReplay ? 0 : subscription.fromMicros;
+    // A subscription to closes meets records only if a recovery has opened their stream again.
+    const wantedFromMicros = subscription.events === "closes" ? never : subscription.fromMicros;
+    const fromMicros = this.isReplay ? 0 : wantedFromMicros;
     const excluded = new Set<number>();
     for (const [offset, { appendTimeMicros }] of records) {
       const dueMicros = (facts.dues?.[offset - facts.startOffset] ?? 0) * 1000;
@@ -434,6 +468,19 @@ export class GroupWorker implements Scheduled {
       subscription.ordersStream || excluded.has(facts.startOffset + at) ? 0n : key,
     );
     return { records, facts: { ...facts, keys, excluded } };
+  }
+
+  async #closeWindow(stream: PushedStream, round: Round, close: Close): Promise<Window> {
+    const { fromMicros, owner } = round.subscription;
+    const { local, memory } = this.#context;
+    const createdMicros = local.catalogue.stream(this.streamId)?.createdMicros ?? 0;
+    if (createdMicros >= fromMicros) return closeWindow(close, this.logStart, false);
+    // The time in the report of an old close may be that of a later election.
+    const logStart = await stream.resolve({ at: "earliest" });
+    const reading = closeTimeMicros(memory.reader(holderOf(owner), stream), close, logStart);
+    const patienceMs = stream.readPatienceMs(Math.max(close.endOffset - 1, logStart));
+    const micros = await this.#unlessLate(round, "window", patienceMs, reading);
+    return closeWindow(close, logStart, micros !== undefined && micros < fromMicros);
   }
 
   async #lease(
@@ -460,7 +507,7 @@ export class GroupWorker implements Scheduled {
       openMax,
       leaseMs: subscription.timeoutMs + leaseMarginMs,
       mustExist: true,
-      endOffset: this.#endOffset,
+      endOffset: this.#endWithClose,
       useFeature,
       select: (group) => {
         const batches = new Batches(rules, group);
@@ -508,6 +555,8 @@ export class GroupWorker implements Scheduled {
   async #load(stream: PushedStream, round: Round, { granted, batches, records }: Lease): Promise<Delivery[]> {
     const { group, records: leased, dead } = granted;
     const leaseId = group.lastLeaseId;
+    const close = leased[0]?.offset === this.closeOffset ? this.#close : undefined;
+    if (close !== undefined) records.set(close.endOffset, closeRecord(close));
     // A lease of a dead record counts no delivery, so there is none to undo.
     const undo = (unread: typeof leased) => {
       const living = unread.filter(({ offset }) => !dead.has(offset));
@@ -538,7 +587,7 @@ export class GroupWorker implements Scheduled {
           leaseEndMs = record.dueMs;
           return { offset, deliveries: record.deliveries, stored, error: record.error };
         });
-        return found.length === 0 ? [] : { leaseId, leaseEndMs, records: found, isDead };
+        return found.length === 0 ? [] : { leaseId, leaseEndMs, records: found, isDead, close };
       }),
     );
   }

@@ -11,11 +11,14 @@ import { version } from "../base/version.ts";
 import type { StoredRecord } from "../consumer/group-reads.ts";
 import { jsonMembersOfRecord, restStyle } from "../wire/record-json.ts";
 import { fromMicros } from "../wire/timestamp.ts";
+import { type Close, closeJson } from "./closes.ts";
 
 export interface PushedRecords {
   readonly subscription: { readonly name: string; readonly id: number; readonly generation: number };
   readonly stream: { readonly name: string; readonly id: number };
   readonly records: readonly { readonly offset: number; readonly deliveries: number; readonly stored: StoredRecord }[];
+  /** Is sent in place of the record that stands for it. */
+  readonly close?: Close | undefined;
   /** The request gets one signature for each. */
   readonly secrets: readonly Uint8Array[];
   readonly nowMicros: number;
@@ -41,11 +44,11 @@ export function pushRequest(delivery: PushedRecords): { headers: Record<string, 
   return { headers, body };
 }
 
-function bodyOf({ subscription, stream, records }: PushedRecords): Uint8Array {
+function bodyOf({ subscription, stream, records, close }: PushedRecords): Uint8Array {
   // Formatting a time costs more than the rest of a small record, and the records of one append share it.
   let appendTimeMicros: number | undefined;
   let appendTime = "";
-  const objects = records.map(({ offset, stored }) => {
+  const objects = (close ? [] : records).map(({ offset, stored }) => {
     if (stored.appendTimeMicros !== appendTimeMicros) {
       appendTimeMicros = stored.appendTimeMicros;
       appendTime = style.formatTime(fromMicros(appendTimeMicros));
@@ -53,15 +56,16 @@ function bodyOf({ subscription, stream, records }: PushedRecords): Uint8Array {
     return `{${jsonMembersOfRecord(stored, offset, appendTime, style)}}`;
   });
   const names = `"subscription":${JSON.stringify(subscription.name)},"stream":${JSON.stringify(stream.name)}`;
-  return Buffer.from(`{${names},"streamId":"${stream.id}","records":[${objects.join(",")}]}`);
+  const closed = close ? `,"closed":${closeJson(close)}` : "";
+  return Buffer.from(`{${names},"streamId":"${stream.id}","records":[${objects.join(",")}]${closed}}`);
 }
 
 /**
  * Receivers drop a request whose id they have seen. So the id covers the generation, which a replay raises, and the
  * append times, because a restore from a backup can assign an offset again.
  */
-function webhookId({ subscription, stream, records }: PushedRecords): string {
-  const positions = records.map(({ offset, stored }) => `${offset}@${stored.appendTimeMicros}`);
+function webhookId({ subscription, stream, records, close }: PushedRecords): string {
+  const positions = records.map(({ offset, stored }) => `${offset}@${close?.reason ?? stored.appendTimeMicros}`);
   const identity = `${subscription.id} ${subscription.generation} ${stream.id} ${positions.join(" ")}`;
   return `msg_${hash("sha256", identity, "hex").slice(0, 32)}`;
 }

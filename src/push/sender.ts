@@ -248,20 +248,27 @@ export class Sender {
     };
     for (const { streamId, name } of this.#ends.values())
       if (patterns.covering(name).length === 0) this.#ends.delete(streamId);
+    const closing = [...byPattern].filter(([, all]) =>
+      all.some(({ subscription }) => subscription.events !== "records"),
+    );
+    const watched = { patterns: [...byPattern.keys()], closePatterns: closing.map(([pattern]) => pattern) };
     this.#stopEnds();
-    this.#stopEnds = byPattern.size === 0 ? () => {} : this.#context.watchEnds([...byPattern.keys()], onEnds);
+    this.#stopEnds = byPattern.size === 0 ? () => {} : this.#context.watchEnds(watched, onEnds);
   }
 
   /** Returns false if the stream has nothing for the subscription. Such a stream costs no worker and no group. */
-  #extend(dispatcher: Dispatcher, { streamId, name: stream, endOffset, appendTimeMicros }: StreamEnd): boolean {
+  #extend(dispatcher: Dispatcher, end: StreamEnd): boolean {
+    const { streamId, name: stream, endOffset, appendTimeMicros } = end;
     const { subscription } = dispatcher;
+    const closeReason = subscription.events === "records" ? undefined : end.closeReason;
+    if (closeReason === undefined && (subscription.events === "closes" || endOffset === 0)) return false;
     const hasPending = (dispatcher.superseded.get(streamId)?.pendingOffset ?? endOffset) < endOffset;
     const isOld = appendTimeMicros < subscription.fromMicros && !hasPending && !dispatcher.workers.has(streamId);
     if (isOld || this.#context.streams.isDeleted(streamId)) return false;
     const isNew = !dispatcher.workers.has(streamId) && !dispatcher.superseded.has(streamId);
     const worker = this.#workerOf(dispatcher, { streamId, stream, name: groupNameOf(subscription) });
     if (isNew) worker.unseenOffset = this.#unseenOffset(subscription, streamId) ?? worker.unseenOffset;
-    dispatcher.extend(worker, endOffset);
+    dispatcher.extend(worker, endOffset, closeReason);
     return true;
   }
 
@@ -307,7 +314,8 @@ function orphanGroups(dispatcher: Dispatcher, streamId: number, entry?: StoredSt
   const groups = [worker, superseded].flatMap((group) => group?.name ?? []);
   if (groups.length === 0) return;
   const isAllWanted = entry !== undefined && entry.createdMicros >= dispatcher.subscription.fromMicros;
-  const firstOffset = superseded?.pendingOffset ?? (isAllWanted ? entry.creation.startOffset : undefined);
+  const recordsOffset = superseded?.pendingOffset ?? (isAllWanted ? entry.creation.startOffset : undefined);
+  const firstOffset = (dispatcher.subscription.events === "closes" ? worker?.closeOffset : undefined) ?? recordsOffset;
   const missed = (finalEnd?: number) => {
     if (worker === undefined) return Math.max((finalEnd ?? 0) - (firstOffset ?? 0), 0);
     // An older sender stores no end, and leaves the groups that it has counted behind.

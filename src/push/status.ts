@@ -11,6 +11,7 @@ import {
   SubscriptionState,
 } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { fromPosition } from "../wire/position.ts";
+import { pushEvents } from "../wire/push-events.ts";
 import { fromMicros } from "../wire/timestamp.ts";
 import { keyLostHint } from "./changes.ts";
 import type { Dispatcher } from "./dispatcher.ts";
@@ -41,6 +42,7 @@ export function statusOf(dispatcher: Dispatcher, context: SenderContext): Subscr
     batch: subscription.batch,
     concurrency: subscription.concurrency,
     timeoutMs: subscription.timeoutMs,
+    events: pushEvents[subscription.events],
     order: subscription.ordersStream ? PushOrder.STREAM : PushOrder.KEY,
     deadLetterStream: subscription.deadLetterStream,
     deliveriesMax: subscription.deliveriesMax,

@@ -38,7 +38,12 @@ export interface Post {
 
 /** `why` continues a sentence, such as "the connection was refused". It has no part of the URL but its origin. */
 export type PostOutcome =
-  | { readonly kind: "response"; readonly status: number; readonly retryAfterMs: number | undefined; readonly error?: string }
+  | {
+      readonly kind: "response";
+      readonly status: number;
+      readonly retryAfterMs: number | undefined;
+      readonly error?: string;
+    }
   /** The endpoint takes no requests, and has not received this one. */
   | { readonly kind: "unreachable"; readonly why: string }
   /** The endpoint may have received the request, but no response has arrived. */
@@ -69,7 +74,10 @@ export type { StreamEnd };
  * Reports the ends of all streams of the cluster that the patterns cover, then each change, until the returned function
  * is called. Reports may repeat, or be lower than earlier ones. The latest end is always reported, whichever nodes fail.
  */
-export type WatchEnds = (patterns: readonly string[], listener: (ends: readonly StreamEnd[]) => void) => () => void;
+export type WatchEnds = (
+  watched: { readonly patterns: readonly string[]; readonly closePatterns: readonly string[] },
+  listener: (ends: readonly StreamEnd[]) => void,
+) => () => void;
 
 /** The dependencies of a sender, for one term of the leader of `_consumers`. */
 export interface SenderContext {

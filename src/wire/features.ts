@@ -30,6 +30,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `key_backlogs`: it would drop the backlogs of a consumer group, and never deliver their records.
  * - `forks`: it would serve a fork whose copy is not complete.
  * - `push`: it would send nothing for subscriptions, deliver delayed records early, and drop those that were set aside.
+ * - `push_closes`: it would send a subscription's records instead of its closes.
  * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
  * - `quotas`: it would drop the quotas at its next checkpoint, and enforce none.
  * - `close_reasons`: it would report every close as done, and drop the reason at its next checkpoint.
@@ -43,6 +44,7 @@ const namedFeatures = [
   "key_backlogs",
   "forks",
   "push",
+  "push_closes",
   "many_streams",
   "quotas",
   "close_reasons",
@@ -74,6 +76,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "key_backlogs",
       "forks",
       "push",
+      "push_closes",
       "many_streams",
       "quotas",
       "close_reasons",

@@ -3,6 +3,7 @@ import { fromCreator, type TokenCreator, toCreator } from "./catalogue.ts";
 import { SubscriptionSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import type { PushFailure } from "./gen/tailrace/v1/push_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
+import { type PushEventsName, pushEvents, pushEventsName } from "./push-events.ts";
 
 /** A subscription as stored in a record of `_consumers`. The record's key holds its name. */
 export interface StoredSubscription {
@@ -26,6 +27,7 @@ export interface StoredSubscription {
   readonly concurrency: number;
   readonly timeoutMs: number;
   readonly ordersStream: boolean;
+  readonly events: PushEventsName;
   /** Empty for none. */
   readonly deadLetterStream: string;
   readonly deliveriesMax: number;
@@ -48,6 +50,7 @@ export function encodeSubscription(subscription: StoredSubscription): Uint8Array
   const { id, fromMicros, owner, headerNames, previousSecretUntilMicros, replayed, deleted, ...plain } = subscription;
   const message = create(SubscriptionSchema, {
     ...plain,
+    events: pushEvents[plain.events],
     id: fromPosition(id),
     fromUs: fromPosition(fromMicros),
     owner: toCreator(owner),
@@ -80,6 +83,7 @@ export function decodeSubscription(value: Uint8Array): StoredSubscription {
     concurrency: message.concurrency,
     timeoutMs: message.timeoutMs,
     ordersStream: message.ordersStream,
+    events: pushEventsName(message.events) ?? "records",
     deadLetterStream: message.deadLetterStream,
     deliveriesMax: message.deliveriesMax,
     pauseReason: message.pauseReason,

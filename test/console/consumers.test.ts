@@ -84,7 +84,8 @@ describe("the console's consumers", ifChromium, () => {
     await until(async () => {
       const { leaseId, records: leased } = await api.consumers.receiveRecords({ stream, group, maxRecords: 1 });
       const offsets = leased.map(({ offset }) => offset);
-      if (offsets.length > 0) await api.consumers.releaseRecords({ stream, group, leaseId, offsets, dead: true });
+      if (offsets.length > 0)
+        await api.consumers.releaseRecords({ stream, group, leaseId, offsets, dead: true, error: "<b>no</b>" });
       return (await api.consumers.getGroup({ stream, group })).group?.lag === 0n;
     });
   }
@@ -277,6 +278,12 @@ describe("the console's consumers", ifChromium, () => {
         ["0", "0"],
       ];
       await shows(page, "Dead letters", [1, 2], origins);
+      await shows(
+        page,
+        "Dead letters",
+        [5],
+        origins.map(() => ["<b>no</b>"]),
+      );
       await page.getByRole("link", { name: "Dead letter 0" }).click();
       await page.reload();
       await page.getByRole("dialog").getByText(markup).first().waitFor();

@@ -9,6 +9,7 @@ import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import {
   GetSubscriptionResponseSchema,
   ListSubscriptionsResponseSchema,
+  PushEvents,
   PushService,
   SubscriptionState,
 } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
@@ -85,6 +86,7 @@ describe("the console's subscriptions", ifChromium, () => {
       await button(page, "Create subscription").click();
       await field(page, "Name").fill("mail");
       await field(page, "Streams").fill("mail/*");
+      await field(page, "Events").selectOption("both");
       await field(page, "URL").fill(`${endpoint.url}/hook`);
       await field(page, "Headers").fill("x-team: mail\nhunter2");
       await submit(page);
@@ -95,6 +97,7 @@ describe("the console's subscriptions", ifChromium, () => {
       endpoint.secret = await takeSecret(page);
       await append("mail/eu");
       await endpoint.records(1);
+      assert.equal((await stored("mail"))?.events, PushEvents.BOTH);
 
       await button(page, "Edit").click();
       await field(page, "Batch").fill("50");

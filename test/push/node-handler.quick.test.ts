@@ -46,7 +46,12 @@ async function post(listener: http.RequestListener, value: string, key = secret)
   const server = http.createServer(listener);
   await once(server.listen(0, "127.0.0.1"), "listening");
   const time = new Date();
-  const body = JSON.stringify({ subscription: "s", stream: "a", streamId: "7", records: [{ offset: "0", time, value }] });
+  const body = JSON.stringify({
+    subscription: "s",
+    stream: "a",
+    streamId: "7",
+    records: [{ offset: "0", time, value }],
+  });
   try {
     const { status, headers } = await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}`, {
       method: "POST",

@@ -110,6 +110,12 @@ function addSet(push: Command): void {
     // The action explains surplus arguments. Commander's message wouldn't mention the shell.
     .allowExcessArguments()
     .option("--from <time>", `where a new subscription starts: ${fromHelp} (default: now)`)
+    .addOption(
+      new Option(
+        "--events <kind>",
+        "send records, the close of each stream, or both; can't be changed (default: records)",
+      ).choices(["records", "closes", "both"]),
+    )
     .option("--batch <number>", "maximum records in a request (default: 1)", countUpTo(1_000))
     .option("--concurrency <number>", "maximum requests in flight (default: 16)", countUpTo(256))
     .option(

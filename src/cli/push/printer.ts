@@ -11,6 +11,7 @@ import {
   SubscriptionState,
 } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { toPosition } from "../../wire/position.ts";
+import { pushEventsName } from "../../wire/push-events.ts";
 import { isoOf, shortTime } from "../common/iso-of.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { columns } from "../common/table.ts";
@@ -56,6 +57,7 @@ export function subscriptionText(subscription: Subscription): string {
     ["last error", lastError === undefined ? "-" : failureText(lastError)],
     ["next attempt", shortTime(subscription.nextAttempt)],
     ["from", from === undefined ? "earliest" : shortTime(from)],
+    ["events", pushEventsName(subscription.events) ?? "records"],
     ["batch", `${subscription.batch}`],
     ["concurrency", `${subscription.concurrency}`],
     ["timeout", formatDuration(subscription.timeoutMs)],
@@ -97,6 +99,7 @@ export function subscriptionJson(subscription: Subscription): object {
     },
     nextAttempt: iso(subscription.nextAttempt),
     from: iso(subscription.from),
+    events: pushEventsName(subscription.events) ?? "records",
     batch: subscription.batch,
     concurrency: subscription.concurrency,
     timeoutMs: subscription.timeoutMs,

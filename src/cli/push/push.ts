@@ -8,6 +8,7 @@ import { present } from "../../base/assert.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { type NodeClient, RequestError } from "../../client/index.ts";
 import { PushOrder, type Subscription, SubscriptionState } from "../../wire/gen/tailrace/v1/push_pb.ts";
+import { type PushEventsName, pushEvents } from "../../wire/push-events.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
 import { noticeNoneReadable } from "../common/credentials.ts";
@@ -29,6 +30,7 @@ interface SetOptions extends ClientOptions, HeaderFlags, SecretFlags {
   readonly concurrency?: number;
   /** In milliseconds. */
   readonly timeout?: number;
+  readonly events?: PushEventsName;
   readonly order?: "key" | "stream";
   readonly deadLetters?: string;
   readonly deliveries?: number;
@@ -45,7 +47,7 @@ const orders = { key: PushOrder.KEY, stream: PushOrder.STREAM };
 
 /** Only a generated secret goes to standard output, for scripts. */
 export async function setSubscription([name = "", ...words]: readonly string[], options: SetOptions): Promise<void> {
-  const { from = "now", batch, concurrency, timeout, order, deadLetters, deliveries } = options;
+  const { from = "now", batch, concurrency, timeout, events, order, deadLetters, deliveries } = options;
   const target = targetOf(words);
   if (options.secretFile === "-" && options.headerFile === "-") {
     throw new CommandError("only one of --secret-file and --header-file can read standard input.", exitCodes.usage);
@@ -62,6 +64,7 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
     ...(batch === undefined ? {} : { batch }),
     ...(concurrency === undefined ? {} : { concurrency }),
     ...(timeout === undefined ? {} : { timeoutMs: timeout }),
+    ...(events === undefined ? {} : { events: pushEvents[events] }),
     ...(order === undefined ? {} : { order: orders[order] }),
     ...(deadLetters === undefined ? {} : { deadLetterStream: deadLetters }),
     ...(deliveries === undefined ? {} : { deliveriesMax: deliveries }),
@@ -76,6 +79,9 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
   if (!options.json) {
     const keep = secret === "" ? "" : " Keep its signing secret, which is shown only once.";
     notice(`${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${subscription.origin}.${keep}`);
+  }
+  if (events !== undefined && events !== "records" && subscription.events !== pushEvents[events]) {
+    notice(`the node is too old for --events, so ${name} sends only records. Remove it, and upgrade the cluster.`);
   }
   noticePause(name, subscription.state);
   // The state is from before the change, so it says nothing about a new owner.

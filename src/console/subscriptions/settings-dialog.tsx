@@ -13,6 +13,7 @@ import { toast } from "../ui/toast.tsx";
 import type { OpenProps } from "./dialogs.tsx";
 import { labels, requestOf, type Texts, textsOf } from "./settings-text.ts";
 
+const events = { records: "Records", closes: "Closes", both: "Both" };
 const orders = { key: "By key", stream: "By stream" };
 
 export interface SettingsDialogProps extends OpenProps {
@@ -63,7 +64,14 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
             {field("streams", { required: true, hint: "A name, or a prefix such as orders/*" })}
           </div>
           {field("url", { required: true, hint: "Only its origin is shown again." })}
-          {field("from", { placeholder: "now", hint: `Or ${timeHint}.` })}
+          <div class="columns">
+            {field("from", { placeholder: "now", hint: `Or ${timeHint}.` })}
+            {field("events", {
+              value: texts.events ?? "records",
+              options: events,
+              hint: "A close follows the stream's last record. It can't be changed later.",
+            })}
+          </div>
         </>
       )}
       <div class="columns">

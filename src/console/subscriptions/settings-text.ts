@@ -5,11 +5,13 @@
 import { create } from "@bufbuild/protobuf";
 import { parseDurationMs } from "../../base/units.ts";
 import {
+  PushEvents,
   PushOrder,
   type SetSubscriptionRequest,
   SetSubscriptionRequestSchema,
   type Subscription,
 } from "../../wire/gen/tailrace/v1/push_pb.ts";
+import { pushEvents } from "../../wire/push-events.ts";
 import { parseOffset, parseTime } from "../records/position.ts";
 
 export const labels = {
@@ -17,6 +19,7 @@ export const labels = {
   streams: "Streams",
   url: "URL",
   from: "Records from",
+  events: "Events",
   order: "Order",
   timeout: "Timeout",
   batch: "Batch",
@@ -59,6 +62,7 @@ export function requestOf(texts: Texts, { dropsHeaders }: { readonly dropsHeader
     streams: textOf("streams"),
     url: textOf("url"),
     from: /^(now)?$/.test(textOf("from")) ? undefined : parseTime(textOf("from")),
+    events: new Map(Object.entries(pushEvents)).get(textOf("events")) ?? PushEvents.UNSPECIFIED,
     order: { key: PushOrder.KEY, stream: PushOrder.STREAM }[textOf("order")] ?? PushOrder.UNSPECIFIED,
     timeoutMs: numberOf("timeout", parseDurationMs, "a time with its unit, such as 30s"),
     batch: numberOf("batch"),

@@ -2,6 +2,7 @@ import { History, KeyRound, Pause, Pencil, Play, RotateCw, SearchX, Trash2 } fro
 import type { VNode } from "preact";
 import { counted, formatCount } from "../../base/units.ts";
 import { PushOrder, type Subscription, SubscriptionState } from "../../wire/gen/tailrace/v1/push_pb.ts";
+import { pushEventsName } from "../../wire/push-events.ts";
 import { Lag, type LagHistory, LagLine, withLag } from "../consumers/lag.tsx";
 import { OffsetLink } from "../consumers/links.tsx";
 import { type Action, useAction } from "../core/action.ts";
@@ -183,6 +184,7 @@ function Settings({ subscription }: { readonly subscription: Subscription }): VN
         Streams: <a href={streamsHref}>{streams}</a>,
         Endpoint: subscription.origin,
         Headers: subscription.headerNames.join(", ") || "none",
+        Events: pushEventsName(subscription.events) ?? "records",
         Order: subscription.order === PushOrder.STREAM ? "by stream" : "by key",
         Batch: counted(subscription.batch, "record"),
         Concurrency: counted(subscription.concurrency, "request"),

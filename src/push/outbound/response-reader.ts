@@ -98,7 +98,9 @@ export class ResponseReader {
   }
 
   #readHeader(line: string): Expected {
-    const name = /^(connection|content-length|transfer-encoding|retry-after|tailrace-error):/i.exec(line)?.[1]?.toLowerCase();
+    const name = /^(connection|content-length|transfer-encoding|retry-after|tailrace-error):/i
+      .exec(line)?.[1]
+      ?.toLowerCase();
     if (name === undefined) return "header";
     const value = line.slice(name.length + 1).trim();
     const earlier = this.#headers.get(name);

@@ -9,6 +9,7 @@ import { streamsOf } from "../../../test/support/streams.ts";
 import { present } from "../../base/assert.ts";
 import { ConsumerLog, clientIdOf } from "../../consumer/consumer-log.ts";
 import { ConsumerGroups } from "../../consumer/groups.ts";
+import type { CloseReason } from "../../model/close-reason.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import { coversStream } from "../../model/stream-pattern.ts";
@@ -116,7 +117,7 @@ export class World {
         isDeleted: (id) => streams.isDeleted(id),
         onChange: (listener) => streams.onChange(listener),
       },
-      watchEnds: (patterns, listener) => {
+      watchEnds: ({ patterns }, listener) => {
         const watch = (end: StreamEnd) => patterns.some((each) => coversStream(each, end.name)) && listener([end]);
         this.#watches.add(watch);
         queueMicrotask(() => this.#watches.has(watch) && [...this.#ends.values()].map(watch));
@@ -184,6 +185,17 @@ export class World {
     return receipt.appendTimeMicros;
   }
 
+  /** Reports the close with a later time, as a node does after an election. */
+  async close(name: string, closeReason: CloseReason = "done"): Promise<void> {
+    const stream = await this.streams.getForAppend(name);
+    if (!stream.closed) await stream.append(new Uint8Array(), { close: closeReason });
+    const appendTimeMicros = Number.MAX_SAFE_INTEGER;
+    const end = { streamId: stream.id, name, endOffset: stream.highWatermark, appendTimeMicros, closeReason };
+    this.#ends.set(stream.id, end);
+    for (const watch of this.#watches) watch(end);
+    await this.pass(0);
+  }
+
   async records(name: string): Promise<{ value: string; headers: string[] }[]> {
     const { batches } = await this.streams.get(name).read({ startOffset: 0, maxBytes: 1 << 20, controlBatches: false });
     const text = (bytes: Uint8Array) => Buffer.from(bytes).toString();
@@ -219,8 +231,9 @@ export class World {
   }
 
   async #post(post: Post): Promise<PostOutcome> {
-    const { subscription, stream, records } = JSON.parse(Buffer.from(post.body).toString());
+    const { subscription, stream, records, closed } = JSON.parse(Buffer.from(post.body).toString());
     const values = records.map(({ value }: { value: string }) => value);
+    if (closed) values.push(`${closed.reason} at ${closed.endOffset}`);
     const id = post.headers["webhook-id"] ?? "";
     const request = { subscription, stream, values, id, atMs: this.clock.monotonicMs(), post };
     this.requests.push(request);

@@ -431,7 +431,7 @@ class Receiver {
     try {
       if (stored !== undefined) {
         const at = granted.offsets.indexOf(fromPosition(offset));
-const deliveries = granted.deliveries[at] ?? 0;
+        const deliveries = granted.deliveries[at] ?? 0;
         const facts = { stream: name.stream, offset, group: name.name, deliveries };
         const to = openStreams(api).get(granted.deadLetterStream, undefined, itself);
         await appendDead(to, stored, facts, granted.errors[at]);

@@ -18,12 +18,15 @@ import { formatSecret, newSecret, parseSecret } from "../../../push/secrets.ts";
 import type { Subscription } from "../../../push/subscriptions.ts";
 import { appendTimeSpreadMicros } from "../../../stream/agreed-clock.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
+import type { GatedFeature } from "../../../wire/features.ts";
 import {
+  PushEvents,
   PushOrder,
   type SetSubscriptionRequest,
   type SetSubscriptionResponse,
   SetSubscriptionResponseSchema,
 } from "../../../wire/gen/tailrace/v1/push_pb.ts";
+import { pushEventsName } from "../../../wire/push-events.ts";
 import { toMicros } from "../../../wire/timestamp.ts";
 import { asOwner, takeOverHint } from "../auth/push-owners.ts";
 import type { Call } from "../call/call.ts";
@@ -56,6 +59,11 @@ export function settingsOf(request: SetSubscriptionRequest): SubscriptionSetting
   if (order !== PushOrder.UNSPECIFIED && order !== PushOrder.KEY && order !== PushOrder.STREAM) {
     throw invalidField("order", `${order} is not a known order`, "Use PUSH_ORDER_KEY or PUSH_ORDER_STREAM");
   }
+  const events = pushEventsName(request.events);
+  if (events === undefined && request.events !== PushEvents.UNSPECIFIED) {
+    const hint = "Use PUSH_EVENTS_RECORDS, PUSH_EVENTS_CLOSES or PUSH_EVENTS_BOTH";
+    throw invalidField("events", `${request.events} is not a known value`, hint);
+  }
   checkHeaders(request.headers?.headers ?? []);
   return {
     name,
@@ -67,6 +75,7 @@ export function settingsOf(request: SetSubscriptionRequest): SubscriptionSetting
     batch,
     concurrency,
     timeoutMs,
+    events,
     ordersStream: order === PushOrder.UNSPECIFIED ? undefined : order === PushOrder.STREAM,
     deadLetterStream,
     deliveriesMax,
@@ -77,13 +86,17 @@ export function settingsOf(request: SetSubscriptionRequest): SubscriptionSetting
 /** Keeps the request from an older leader, and from a cluster in which push is off. */
 export async function prepareSubscription(
   api: ApiContext,
-  { name }: SetSubscriptionRequest,
+  { name, events }: SetSubscriptionRequest,
   call: Call,
 ): Promise<void> {
   const what = `Cannot set subscription "${name}"`;
   asOwner(call.caller, what);
   accessOf(api, what);
-  await call.race(openCluster(api).features.check(["push"], what));
+  await call.race(openCluster(api).features.check(featuresFor(events), what));
+}
+
+function featuresFor(events: PushEvents): GatedFeature[] {
+  return events === PushEvents.CLOSES || events === PushEvents.BOTH ? ["push", "push_closes"] : ["push"];
 }
 
 export async function setSubscription(
@@ -118,7 +131,7 @@ export async function setSubscription(
   apply(target.known, changeContext(api, what));
   if (given.deadLetterStream) await checkDeadLetterStream(api, given.deadLetterStream, call);
   await call.race(cluster.features.nodes.checkPushKey(keys.fingerprints[0], what));
-  await call.race(cluster.features.use(["push"], what));
+  await call.race(cluster.features.use(featuresFor(request.events), what));
 
   const context = changeContext(api, what);
   let last: SetResult | undefined;

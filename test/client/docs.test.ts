@@ -73,7 +73,7 @@ test("a fence admits only the appends with its token", () => {
 
 test("a stream is configured and listed", () => {
   const printing = "console.log((await orders.describe()).settings.retentionAgeMs)";
-  return assertPrints([beginning, managed, listed, printing], ["orders", "86400000"]);
+  return assertPrints([beginning, managed, listed, printing], ["orders false", "86400000"]);
 });
 
 test("a reader gets the last records", () => assertPrints([beginning, lastTen], ["0 7", "1 8"]));

@@ -155,11 +155,13 @@ export function conditionsIn(query: Query): AppendOptions {
     expectedOffset: bigintOf(query, "expected_offset"),
     writerSequence: writerSequence === undefined ? undefined : new TextEncoder().encode(writerSequence),
     close: oneOf(query, "close", { false: false, true: true }),
-    closeReason: oneOf(query, "close_reason", {
-      done: CloseReason.DONE,
-      stopped: CloseReason.STOPPED,
-      failed: CloseReason.FAILED,
-    }),
+    closeReason: query.has("close_reason")
+      ? oneOf(query, "close_reason", {
+          done: CloseReason.DONE,
+          stopped: CloseReason.STOPPED,
+          failed: CloseReason.FAILED,
+        })
+      : undefined,
   });
   return conditionsOf(request);
 }

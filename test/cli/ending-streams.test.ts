@@ -102,7 +102,7 @@ test("verify accepts closed streams, and a repair that rebuilds the catalogue ke
   assert.match(await runOk("", ["repair", data, "--accept-loss"]), /rebuilt from the remaining streams \(1\)/);
   const { url } = await start(data);
   const { closeReason, keptUntil } = await describeOf(url, "the-answer");
-  assert.deepEqual([closeReason, keptUntil], ["failed", "2100-01-01T00:00:00Z"]);
+  assert.deepEqual([closeReason, keptUntil], ["CLOSE_REASON_FAILED", "2100-01-01T00:00:00Z"]);
   assert.match(await (await fetch(`${url}/v1/cluster`)).text(), /"blockedBy":\[[^\]]*"close_reasons"/);
 });
 

@@ -204,11 +204,11 @@ test("settings whose cost no quota counts keep the defaults of the prefix", asyn
   await succeeds(call("SetDefaults", { prefix: "f/", settings: { replicationFactor: 2 } }));
   await setQuota("f/", { maxStreams: 9 });
   for (const settings of [{ replicationFactor: 7 }, { replicationFactor: 0 }, { segmentMaxAgeS: 60 }]) {
-    await fails(create("f/new", settings), /only the default/);
-    await fails(rpcs.fork({ name: "f/new", source: "f/old", settings }), /only the default/);
-    await fails(call("UpdateStream", { name: "f/old", settings }), /only the default/);
+    await fails(create("f/new", settings), /differ from the default/);
+    await fails(rpcs.fork({ name: "f/new", source: "f/old", settings }), /differ from the default/);
+    await fails(call("UpdateStream", { name: "f/old", settings }), /differ from the default/);
   }
-  await fails(create("f/new", { localRetentionAgeS: 1 }), /only the default/);
+  await fails(create("f/new", { localRetentionAgeS: 1 }), /differ from the default/);
   assert.equal((await rpcs.fork({ name: "f/fork", source: "f/old" })).stream.settings.replicationFactor, "2");
   await succeeds(call("UpdateStream", { name: "f/old", settings: { replicationFactor: 2 } }));
 });

@@ -282,7 +282,7 @@ describe("the console's consumers", ifChromium, () => {
         page,
         "Dead letters",
         [5],
-        origins.map(() => ["<b>no</b>"]),
+        origins.map(([, origin]) => [origin === "unknown" ? "–" : "<b>no</b>"]),
       );
       await page.getByRole("link", { name: "Dead letter 0" }).click();
       await page.reload();

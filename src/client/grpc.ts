@@ -6,9 +6,10 @@
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { sendPipelined } from "./append/pipelined-sender.ts";
+import { mismatch } from "./common/errors.ts";
 import type { Http } from "./page-client.ts";
 import { type Certificates, renewable } from "./transport/certificates.ts";
-import { CallLimit, failureOf, isRenewable, messageMaxBytes } from "./transport/fetch-transport.ts";
+import { CallLimit, failureOf, isRenewable, messageMaxBytes, wrongServerStatus } from "./transport/fetch-transport.ts";
 import { GrpcConnection } from "./transport/grpc-connection.ts";
 import { trackCalls } from "./transport/open-calls.ts";
 import { renewedAfterFreeze } from "./transport/thaw.ts";
@@ -56,7 +57,7 @@ function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens
       return { response: await send(headers), bearer };
     } catch (error) {
       noteRejection(error, chosen, bearer);
-      throw error;
+      throw explained(baseUrl, error);
     }
   };
 
@@ -106,4 +107,14 @@ function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens
       return { ...response, message: messages() };
     },
   };
+}
+
+/** Names the address if a server doesn't answer with gRPC. Connect has the HTTP status only in its message. */
+function explained(address: string, error: unknown): unknown {
+  if (!(error instanceof ConnectError)) return error;
+  const { rawMessage, code, metadata } = error;
+  const [found, status = "200"] = /^HTTP (\d+)$|^unsupported content type \w+\//.exec(rawMessage) ?? [];
+  if (!found || !wrongServerStatus.test(status)) return error;
+  const message = `the response from ${address} (${rawMessage}) is not from a tailrace node's API. Check the address`;
+  return mismatch(new ConnectError(message, code, metadata));
 }

@@ -111,7 +111,15 @@ export class PageClient {
     const closed = this.closed;
     const routed =
       typeof transport === "function"
-        ? new ClusterTransport({ addresses, transportOf: transport, mayCall, resolver, picker, closed })
+        ? new ClusterTransport({
+            addresses,
+            transportOf: transport,
+            mayCall,
+            resolver,
+            picker,
+            closed,
+            judgesFirstContact: !options.transport,
+          })
         : transport;
     const report = (connection: Connection) => {
       const isChange = connection.state !== this.#connection.state;

@@ -114,6 +114,10 @@ export class Http2ServerSocket implements ServerEvents {
     this.#socket.flushSoon();
   }
 
+  confirmProgress(): void {
+    this.#socket.confirmProgress();
+  }
+
   /** Sends a ping. A client that stays silent for several pings is disconnected. */
   ping(): void {
     this.#socket.ping();

@@ -38,6 +38,9 @@ export interface Http2SocketOptions {
   readonly onSilence: () => void;
 }
 
+/** More than the acknowledgements that need no answer. */
+const uploadMinBytes = 1_024;
+
 export class Http2Socket {
   readonly #socket: net.Socket;
   readonly #connection: Connection;
@@ -52,6 +55,8 @@ export class Http2Socket {
   #hasInputEnded = false;
   /** Pings since the last sign of life. */
   #silentPings = 0;
+  /** Bytes received since the last write. */
+  #unansweredBytes = 0;
 
   /** @param socket Nothing else may read from it or write to it. */
   constructor(socket: net.Socket, connection: Connection, options: Http2SocketOptions) {
@@ -60,6 +65,7 @@ export class Http2Socket {
     this.#options = options;
     socket.on("data", (bytes: Uint8Array) => {
       if (!this.#isOver) this.#silentPings = 0;
+      this.#unansweredBytes += bytes.length;
       this.#receive(plainBytes(bytes));
     });
     socket.on("end", () => {
@@ -86,6 +92,13 @@ export class Http2Socket {
       this.flushSoon();
     } else if (this.#isOver) this.#socket.destroy();
     else this.#options.onSilence();
+  }
+
+  /** Shows a slow sender that its data arrives. Its own pings can't, because they wait behind that data. */
+  confirmProgress(): void {
+    if (this.#unansweredBytes < uploadMinBytes) return;
+    this.#connection.ping();
+    this.flushSoon();
   }
 
   /** Closes the socket once the connection's remaining output has been written. */
@@ -138,6 +151,7 @@ export class Http2Socket {
     while (this.#isWritable && !this.#socket.destroyed) {
       const parts = this.#connection.take();
       if (parts.length === 0) break;
+      this.#unansweredBytes = 0;
       for (const part of parts) this.#isWritable = this.#socket.write(part, (error) => error || recycle(part));
       if (!this.#isWritable) this.#options.onBlocked?.(true);
     }

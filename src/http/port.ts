@@ -578,6 +578,7 @@ export class Port {
         const { certificate } = connection;
         if (this.#options.closesBeforeExpiry && isExpiring(certificate, expiryMs)) this.#askToReconnect(connection);
         if (isPingDue) connection.http2?.ping();
+        else connection.http2?.confirmProgress();
         if (connection.http2?.wasUsed()) connection.idleSinceMs = nowMs;
         if (connection.calls > 0 || nowMs - connection.idleSinceMs < idleTimeoutMs) continue;
         if (this.#options.keepsHttp2 && connection.http2?.hadCall) continue;

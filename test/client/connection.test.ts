@@ -66,12 +66,12 @@ test("a port without a node is reported at once, and the append succeeds when th
     const wrongPort = connect(node.url, { onConnection: () => setTimeout(() => giveUp.abort()) });
     const giveUp = new AbortController();
     const aborted = wrongPort.stream("a", { codec: text }).append("x", giveUp);
-    const appended = wrongPort.stream("a", { codec: text }).append("a");
+    const appended = stream.append("a");
     await assert.rejects(aborted, { nothingWritten: true, message: /the signal has aborted, and .* can't be reached/ });
     const { message, nothingWritten, todo } = wrongPort.connection.error ?? {};
     assert.deepEqual(
       [message, nothingWritten, todo],
-      [`${node.url} can't be reached`, true, "Start the node, or check its address"],
+      [`${node.url} can't be reached: it refuses connections`, true, "Start the node, or check its address"],
     );
 
     node = await startNode({ data, args: ["--listen", new URL(node.url).host] });

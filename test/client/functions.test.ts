@@ -18,8 +18,8 @@ const programs = programsOf(source).filter(({ runtime }) => runtime !== "deno" |
 const timeout = 120_000;
 /** Longer than the client trusts an idle connection, and shorter than any runtime keeps one. */
 const frozenMs = 2_500;
-/** Without help, a dead connection is noticed after 10 s with HTTP/2, and after 60 s with `fetch`. */
-const promptMs = 7_000;
+/** Without a freeze, a dead connection is noticed after 10 s with HTTP/2, and after 6 s with `fetch`. */
+const promptMs = 6_000;
 
 let node: TestNode;
 before(async () => {
@@ -135,7 +135,7 @@ test("after a freeze, the copies of an append to a slow node are stored once", {
   }
 });
 
-test("after a freeze, the commit of a cursor is sent again, too", { timeout }, async () => {
+test("after a freeze, the commit of a cursor probes the connections, too", { timeout }, async () => {
   const slow = await startNode({ data: temporaryFolder() });
   try {
     using proxy = await startProxy(slow.url);

@@ -13,17 +13,22 @@ let proxy: http.Server;
 let proxyUrl: string;
 let appends = 0;
 let beforeLoss = async () => {};
+/** Later requests wait for this, because the client sends a copy of an overdue append. */
+let losing = Promise.resolve();
 
 before(async () => {
   node = await startTestNode();
   // The proxy forwards every append, but drops every second response.
-  proxy = http.createServer((request, response) => {
+  proxy = http.createServer(async (request, response) => {
+    await losing;
     const isAppend = request.url?.endsWith("/Append") === true;
     const isLost = isAppend && appends++ % 2 === 0;
     const options = { method: request.method ?? "POST", headers: request.headers };
     const forwarded = http.request(`${node.url}${request.url}`, options, (answer) => {
       if (isLost) {
-        answer.resume().once("end", () => beforeLoss().then(() => response.destroy()));
+        answer.resume().once("end", () => {
+          losing = beforeLoss().then(() => void response.destroy());
+        });
         return;
       }
       response.writeHead(answer.statusCode ?? 502, answer.headers);
@@ -69,6 +74,7 @@ test("a first append whose producer is forgotten before the retry is stored once
   }
   appends = 0;
   beforeLoss = async () => {
+    beforeLoss = async () => {};
     for await (const _ of log.appendStream(others()));
   };
   const stream = connect(proxyUrl).stream("forgotten", { codec: text });

@@ -21,15 +21,7 @@ import { fromPosition, positionLimit, toPosition } from "../../wire/position.ts"
 import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
-import {
-  backoffMs,
-  defaultTriesMax,
-  lastTryMs,
-  patientTriesMax,
-  pause,
-  whenAdmitted,
-  whenAnswered,
-} from "../common/retry.ts";
+import { defaultTriesMax, patientTriesMax, pause, retryDelays, whenAdmitted, whenAnswered } from "../common/retry.ts";
 import { bytesOf } from "./new-record.ts";
 
 /** A condition of every kind of append. */
@@ -134,17 +126,16 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
     const identity = producer && producerMessage(producer, producer.sequence, mayBeStored ? firstTryAtMs : undefined);
     return client.log.append({ ...request, producer: identity }, callOptions);
   };
-  let lastTryAtMs = Number.POSITIVE_INFINITY;
-  for (let failedTries = 0; ; ) {
+  const delayAfter = retryDelays(triesMax);
+  for (;;) {
     try {
       return acknowledged(await whenAdmitted(send, signal));
     } catch (error) {
       const failure = toRequestError(error, signal);
-      if (failedTries === 0) lastTryAtMs = Date.now() + lastTryMs;
-      const isLast = failedTries + 1 >= triesMax || Date.now() >= lastTryAtMs;
-      if (!failure.isWorthATry || isLast) throw mayBeStored ? withUnknownOutcome(failure) : failure;
+      const delayMs = delayAfter(failure);
+      if (!failure.isWorthATry || delayMs === undefined) throw mayBeStored ? withUnknownOutcome(failure) : failure;
       mayBeStored ||= !failure.nothingWritten;
-      const paused = pause(Math.max(failure.retryAfterMs, backoffMs(failedTries++)), signal);
+      const paused = pause(delayMs, signal);
       await (mayBeStored ? paused : (options.whileUnstored?.(paused, failure) ?? paused));
     }
   }

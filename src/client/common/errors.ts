@@ -78,7 +78,8 @@ export class RequestError extends Error {
     if (this.detail !== undefined) return this.detail.todo;
     if (tlsProblem(this) !== undefined) return "Check the URL's scheme, and the certificates passed to http2()";
     if (isTokenFailure(this)) return "Make the token function return a token";
-    if (this.kind === "lost") return "Check the node, the network, and whether this process is overloaded";
+    if (isMismatch(this)) return "Check the URL's scheme, host and port, and the certificates";
+    if (this.kind === "lost") return "Check the node, its address, the network, and whether this process is overloaded";
     const isDown = this.kind === "unreachable" && this.code === Code.Unavailable;
     return isDown ? "Start the node, or check its address" : "";
   }
@@ -103,6 +104,7 @@ export class RequestError extends Error {
    * and node is not transient.
    */
   get isPassing(): boolean {
+    if (marksOf(this).firstContact === "mismatch") return false;
     if (this.kind === "unreachable") return !isPermanent(tlsProblem(this));
     if (this.kind === "lost") return true;
     // NOT_LEADER is permanent, because this request forbids forwarding. The detail names the leader.
@@ -254,6 +256,30 @@ export function isDeletion({ detail }: RequestError): boolean {
 /** For a reader that has asked for an offset which the stream once had: whether a restore has lost records. */
 export function hasLostRecords({ reason }: RequestError): boolean {
   return reason === "HISTORY_CHANGED" || reason === "PAST_END";
+}
+
+/** Why a client has never reached a node: all its addresses are mismatches, or some accept no connection. */
+export type FirstContact = "mismatch" | "down";
+
+/** Set on the errors of transports, so that they last through every conversion to a `RequestError`. */
+interface Marks {
+  isMismatch?: true;
+  firstContact?: FirstContact;
+}
+
+export function marksOf({ cause }: RequestError): Marks {
+  return Object(cause);
+}
+
+/** Marks the error of a server that is not a node's API, or whose TLS doesn't match the client's. */
+export function mismatch(error: ConnectError): ConnectError & Marks {
+  return Object.assign(error, { isMismatch: true as const });
+}
+
+export function isMismatch(error: RequestError): boolean {
+  // A load balancer without a node may end a handshake, too.
+  const problem = error.kind === "unreachable" && tlsProblem(error);
+  return marksOf(error).isMismatch ?? (!!problem && problem !== "closed" && problem !== "no agreement");
 }
 
 /** Thrown by a transport that could not connect: no byte of the request was sent. */

@@ -2,7 +2,7 @@
  * Retries, backoff and timeouts.
  * @module
  */
-import { isTokenFailure, SilenceError, toRequestError } from "./errors.ts";
+import { isTokenFailure, marksOf, type RequestError, SilenceError, toRequestError } from "./errors.ts";
 
 const firstDelayMs = 100;
 const lastDelayMs = 5_000;
@@ -29,7 +29,7 @@ export async function whenAdmitted<T>(request: () => Promise<T>, signal?: AbortS
   }
 }
 
-/** After this time without a response to a unary call, the connection counts as dead. */
+/** Deadline of a unary call. Transports notice a dead connection sooner. */
 export const responseMaxMs = 30_000;
 
 /** Default deadline for stopping a worker or closing a client. */
@@ -47,20 +47,47 @@ export const patientTriesMax = 20;
  */
 export const lastTryMs = 60_000;
 
+/** The same if no address has ever accepted a connection. A wrong port looks like a node that restarts. */
+const firstContactMaxMs = 5_000;
+
+/**
+ * Returns a function that counts a failed try. Its result is the delay before the next try, or undefined after the last.
+ * @param awaitsStart Whether the caller, such as a worker, may have been started before the nodes.
+ */
+export function retryDelays(triesMax: number, awaitsStart = false): (failure: RequestError) => number | undefined {
+  let failedTries = 0;
+  let firstAtMs: number | undefined;
+  return (failure) => {
+    firstAtMs ??= Date.now();
+    const maxMs = marksOf(failure).firstContact && !awaitsStart ? firstContactMaxMs : lastTryMs;
+    const leftMs = firstAtMs + maxMs - Date.now();
+    if (failedTries + 1 >= triesMax || leftMs <= 0) return undefined;
+    return Math.max(failure.retryAfterMs, Math.min(backoffMs(failedTries++), leftMs));
+  };
+}
+
 /** Retries an idempotent request while the connection fails or nodes aren't ready. @throws {RequestError} */
-export async function whenAnswered<T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-  let lastTryAtMs = Number.POSITIVE_INFINITY;
-  for (let failedTries = 0; ; ) {
+export async function whenAnswered<T>(
+  request: () => Promise<T>,
+  signal?: AbortSignal,
+  awaitsStart = false,
+): Promise<T> {
+  const delayAfter = retryDelays(patientTriesMax, awaitsStart);
+  for (;;) {
     try {
       return await whenAdmitted(request, signal);
     } catch (error) {
       const failure = toRequestError(error, signal);
-      if (failedTries === 0) lastTryAtMs = Date.now() + lastTryMs;
-      const isLast = failedTries + 1 >= patientTriesMax || Date.now() >= lastTryAtMs;
-      if (!failure.isPassing || isLast || isTokenFailure(failure)) throw failure;
-      await pause(Math.max(failure.retryAfterMs, backoffMs(failedTries++)), signal);
+      const delayMs = delayAfter(failure);
+      if (!failure.isPassing || delayMs === undefined || isTokenFailure(failure)) throw failure;
+      await pause(delayMs, signal);
     }
   }
+}
+
+/** Like `whenAnswered`, for the first requests of workers and followers, which wait for the nodes to start. */
+export function whenStarted<T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+  return whenAnswered(request, signal, true);
 }
 
 /**

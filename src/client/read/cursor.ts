@@ -6,7 +6,7 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { checkWhole } from "../common/arguments.ts";
 import type { NodeClient } from "../common/client.ts";
 import { isDiskFull, toRequestError } from "../common/errors.ts";
-import { pause, responseMaxMs, whenAnswered } from "../common/retry.ts";
+import { pause, responseMaxMs, whenAnswered, whenStarted } from "../common/retry.ts";
 import type { PendingWork } from "../common/sharing.ts";
 
 /** Conditions that the stream must still meet for a commit to succeed. */
@@ -50,7 +50,7 @@ export class Cursor {
   ): Promise<(CommitConditions & { readonly offset: number; readonly streamId: bigint }) | undefined> {
     const request = { stream: this.#stream, cursor: this.name };
     const options = { ...(signal && { signal }), timeoutMs: responseMaxMs };
-    const { cursor } = await whenAnswered(() => this.#client.consumers.getCursor(request, options), signal);
+    const { cursor } = await whenStarted(() => this.#client.consumers.getCursor(request, options), signal);
     if (cursor === undefined) return undefined;
     const { offset, streamId, previousDigest } = cursor;
     return { offset: toPosition(offset, "offset"), streamId, ...(previousDigest && { previousDigest }) };

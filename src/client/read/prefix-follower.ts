@@ -29,7 +29,7 @@ import {
   silenceMaxMs,
   Watchdog,
   whenAdmitted,
-  whenAnswered,
+  whenStarted,
 } from "../common/retry.ts";
 import { type CommitConditions, Cursor } from "./cursor.ts";
 import { noDigest, type StartPosition } from "./reader.ts";
@@ -318,7 +318,7 @@ export class PrefixFollower {
     do {
       const options = { signal, timeoutMs: responseMaxMs };
       const list = () => this.#client.consumers.listCursors({ pageSize, pageToken }, options);
-      const page = await whenAnswered(list, signal);
+      const page = await whenStarted(list, signal);
       for (const { name, streamId, offset, previousDigest = noDigest } of page.cursors) {
         if (name === cursor)
           offsets.set(streamId, { next: toPosition(offset, "offset"), previousDigest: previousDigest.slice() });
@@ -333,7 +333,7 @@ export class PrefixFollower {
     this.#firstListAtMs ||= Date.now();
     if (this.#isFirstList) this.#cursors = await this.#findCursors(signal);
     this.#calmUntilMs = Date.now() + calmListEveryMs;
-    const repeat = failsFast && this.#isFirstList ? whenAdmitted : whenAnswered;
+    const repeat = failsFast && this.#isFirstList ? whenAdmitted : whenStarted;
     const chosenNames = new Set<string>();
     for (const position of this.#positions.values()) {
       position.missing += 1;

@@ -71,6 +71,8 @@ export const noDigest: Uint8Array = new Uint8Array(0);
 const offsetMaxWaitMs = 10_000;
 /** The size of responses after one has timed out. It arrives in time at 20 kbit/s. */
 const slowLinkMaxBytes = 64 << 10;
+/** Their deadline. A batch is never split, so such a response may still have megabytes. */
+const slowLinkMaxMs = 300_000;
 /** If such a response arrives within this time, the link is fast enough for the default size. */
 const fastResponseMs = 1_000;
 /** The only stream whose id is 0. */
@@ -105,7 +107,8 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
     const send = async (): Promise<ReadResponse> => {
       try {
         const beginMs = Date.now();
-        const response = await client.log.read({ ...request, maxBytes }, { signal, timeoutMs: responseMaxMs });
+        const timeoutMs = maxBytes > 0 ? slowLinkMaxMs : responseMaxMs;
+        const response = await client.log.read({ ...request, maxBytes }, { signal, timeoutMs });
         if (Date.now() - beginMs < fastResponseMs) maxBytes = 0;
         return checkComplete(response, options.stream);
       } catch (error) {

@@ -23,7 +23,15 @@ import {
   type TailResponse,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { createClient, once, resumed, type TailraceClient } from "../common/client.ts";
-import { isCopyFailure, type RequestError, stalenessOf, toRequestError } from "../common/errors.ts";
+import {
+  type FirstContact,
+  isCopyFailure,
+  isMismatch,
+  marksOf,
+  type RequestError,
+  stalenessOf,
+  toRequestError,
+} from "../common/errors.ts";
 import { pause, stallMinMs, unref } from "../common/retry.ts";
 import { isWorkerd, type SharedAbort } from "../common/sharing.ts";
 import type { PickedCall, Picker, ReachableNode } from "./picker.ts";
@@ -38,6 +46,8 @@ export interface ClusterTransportOptions {
   readonly resolver: Resolver;
   /** With "configured", every call goes to `#anyNode`. */
   readonly picker: Picker | "configured";
+  /** Whether errors say that no address has ever worked. Those of a custom transport don't show that. */
+  readonly judgesFirstContact: boolean;
   /** Aborts when the client is closed. */
   readonly closed: SharedAbort;
 }
@@ -92,6 +102,8 @@ class Node implements ReachableNode {
   /** NaN until the expected node has answered at this address. */
   latencyMs = Number.NaN;
   readonly calls = new Set<AbortController>();
+  /** The latest failure before the client's first contact with any node. */
+  firstContact: FirstContact | undefined;
   failedChecks = 0;
   checkAtMs = 0;
   /** From this time on, the node is forgotten if it is down. 0 while the resolver lists it. */
@@ -143,6 +155,8 @@ export class ClusterTransport implements Transport {
   readonly #options: ClusterTransportOptions;
   readonly #nodes = new Map<string, Node>();
   readonly #streams = new RecentValues<KnownStream>(streamsMax, isJustAppended);
+  /** Whether any call may have reached a node. */
+  #hadContact = false;
   #calls = 0;
   #openCalls = 0;
   #idleTimer: ReturnType<typeof setTimeout> | undefined;
@@ -178,6 +192,7 @@ export class ClusterTransport implements Transport {
         const call = this.#enter(node, signal);
         try {
           const response = await node.transport.unary(method, call.signal, timeoutMs, header, message, contextValues);
+          this.#hadContact = true;
           staleness = this.#whyLeave(node, response.message);
           return response;
         } finally {
@@ -202,6 +217,7 @@ export class ClusterTransport implements Transport {
         this.#failed(node, toRequestError(error, signal), method.name === "AppendStream");
       try {
         const response = await node.transport.stream(method, call.signal, timeoutMs, header, messages, contextValues);
+        this.#hadContact = true;
         const check = this.#stalenessCheck(node, request);
         return { ...response, message: watched(response.message, check, failed, end) };
       } catch (error) {
@@ -358,7 +374,9 @@ export class ClusterTransport implements Transport {
   }
 
   /** Records a failed call. Returns whether another node may succeed. */
-  #failed(node: Node, { kind, code, detail }: RequestError, needsLeader = false): boolean {
+  #failed(node: Node, failure: RequestError, needsLeader = false): boolean {
+    const { kind, code, detail } = failure;
+    if (kind !== "aborted" && this.#options.judgesFirstContact) this.#judgeFirstContact(node, failure);
     if (needsLeader && (detail?.reason === Reason.NOT_READY || detail?.fate === Fate.UNKNOWN)) {
       node.avoidUntilMs = Date.now() + avoidMs;
       // Its claim to lead may be outdated too. Another node's redirect restores that.
@@ -373,6 +391,17 @@ export class ClusterTransport implements Transport {
     if (code === Code.DeadlineExceeded) node.transport = this.#options.transportOf(node.url);
     this.#resolveAtMs = Math.min(this.#resolveAtMs, Date.now() + resolveSoonMs);
     return true;
+  }
+
+  /** Marks a failure if every address has failed as a wrong one does, and none has ever done anything else. */
+  #judgeFirstContact(node: Node, failure: RequestError): void {
+    if (isMismatch(failure)) node.firstContact = "mismatch";
+    else if (failure.kind === "unreachable") node.firstContact = "down";
+    else this.#hadContact = true;
+    // A service worker may answer for a page that is offline.
+    if (this.#hadContact || globalThis.navigator?.onLine === false) return;
+    const all = [...this.#nodes.values()].map((each) => each.firstContact);
+    if (all.every(Boolean)) marksOf(failure).firstContact = all.includes("down") ? "down" : "mismatch";
   }
 
   #known(stream: string): KnownStream {

@@ -7,6 +7,7 @@
 import {
   create,
   type DescMessage,
+  type DescMethod,
   type DescMethodStreaming,
   type DescMethodUnary,
   fromBinary,
@@ -19,11 +20,12 @@ import { codeFromHttpStatus, endStreamFromJson, errorFromJsonBytes } from "@conn
 import { joinBytes } from "../../base/bytes.ts";
 import { varintBytes, writeVarint } from "../../base/varint.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import { NotConnectedError } from "../common/errors.ts";
-import { isWorkerd } from "../common/sharing.ts";
+import type { AppendRequest } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { mismatch, NotConnectedError, SilenceError } from "../common/errors.ts";
+import { silenceMaxMs } from "../common/retry.ts";
 import type { Token } from "../common/token.ts";
 import { isPage } from "./resolver.ts";
-import { pastStaleConnections } from "./stale-connections.ts";
+import { pastStaleConnections, readWhileAlive } from "./stale-connections.ts";
 import type { Tokens } from "./tokens.ts";
 
 export interface FetchTransportOptions {
@@ -54,6 +56,7 @@ const prefixBytes = 5;
 const lengthDelimited = 2;
 /** Upper bound for a message from a node: a batch of 8 MiB, plus a margin for the other fields. */
 export const messageMaxBytes = 16 << 20;
+const unaryType = "application/proto";
 const streamType = "application/connect+proto";
 const timedOut = "the response took too long";
 
@@ -71,23 +74,43 @@ interface FetchCall {
 export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: FetchTransportOptions): Transport {
   const base = baseUrl.replace(/\/+$/, "");
   const urlOf = (method: DescMethodUnary | DescMethodStreaming) => `${base}/${method.parent.typeName}/${method.name}`;
-  // Browsers and workerd look after their connections while a script is idle.
-  const mayBeStale = post === postByFetch && !isPage() && !isWorkerd;
+  // An HTTP/2 client notices silence by its pings.
+  const isFetch = post === postByFetch;
+  const openAlive = (
+    call: FetchCall,
+    method: DescMethod,
+    input: object,
+    limit: CallLimit,
+    token: Token | undefined,
+  ) => {
+    if (!isFetch) return open(call, post, token);
+    const url = `${base}/tailrace.v1.AccessService/GetCaller`;
+    return pastStaleConnections({
+      address: base,
+      method: method.name,
+      input,
+      bytes: "length" in call.body ? call.body.length : 0,
+      signal: call.signal,
+      send: (signal, ageMs) =>
+        open({ ...call, signal, body: agedBody(method, input, ageMs) ?? call.body }, post, token),
+      probe: (signal) =>
+        open({ ...call, url, type: unaryType, body: new Uint8Array(0), signal }, post, token).then(bytesOf),
+      onSilence: limit.silence,
+    });
+  };
   return {
     async unary(method, signal, timeoutMs, header, input, context) {
       const chosen = tokens?.of(context);
       const body = joinBytes(serialized(method.input, input));
-      const call = { url: urlOf(method), type: "application/proto", body, header, timeoutMs };
+      const call = { url: urlOf(method), type: unaryType, body, header, timeoutMs };
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
         const send = async () => {
           const bearer = await chosen?.bearer();
-          const exchange = async (signal: AbortSignal) => {
-            const response = await open({ ...call, signal, bearer }, post, chosen?.token);
-            return { headers: response.headers, bytes: await bytesOf(response) };
-          };
-          const unary = { address: base, method, input, bytes: body.length, signal: limit.signal };
-          return await (mayBeStale ? pastStaleConnections(unary, exchange) : exchange(limit.signal));
+          const sent = { ...call, signal: limit.signal, bearer };
+          const response = await openAlive(sent, method, input, limit, chosen?.token);
+          const parts = isFetch && response.body && (await readWhileAlive(response.body, limit.silence));
+          return { headers: response.headers, bytes: parts ? joinBytes(parts) : await bytesOf(response) };
         };
         const { headers, bytes } = await send().catch((error) => {
           if (isRenewable(error, chosen?.token)) return send();
@@ -108,13 +131,22 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
         const bearer = await chosen?.bearer();
-        const response = await open({ ...call, signal: limit.signal, bearer }, post, chosen?.token);
+        const response = await openAlive({ ...call, signal: limit.signal, bearer }, method, {}, limit, chosen?.token);
         const rejected = () => bearer !== undefined && chosen?.token.reject(bearer);
         const message = messagesOf(method.output, response, { trailer, limit, rejected });
         return { stream: true, service: method.parent, method, header: response.headers, trailer, message };
       });
     },
   };
+}
+
+/** The copy of a producer's first batch is a retry: a stream that has forgotten the producer must not store it again. */
+function agedBody(method: DescMethod, input: Partial<AppendRequest>, ageMs: number): PostRequest["body"] | undefined {
+  const { producer } = input;
+  if (ageMs === 0 || !producer || producer.sequence) return undefined;
+  const retryAgeMs = Math.min((producer.retryAgeMs ?? 0) + ageMs, 2 ** 32 - 1);
+  const aged: Record<string, unknown> = { ...input, producer: { ...producer, retryAgeMs } };
+  return joinBytes(serialized(method.input, aged));
 }
 
 /**
@@ -161,6 +193,9 @@ export class CallLimit {
     this.#caller?.removeEventListener("abort", this.#follow);
   }
 
+  /** Aborts the call because its connection is dead. */
+  readonly silence = (): void => this.#abort.abort(new SilenceError(silenceMaxMs));
+
   readonly #follow = (): void => this.#abort.abort(this.#caller?.reason);
 }
 
@@ -185,9 +220,23 @@ async function open(call: FetchCall, post: Post, token: Token | undefined): Prom
   // Browsers report a redirect as status 0.
   const received = status === 200 ? `content type ${contentType}` : status === 0 ? "a redirect" : `status ${status}`;
   const message = `the response from ${new URL(url).origin} (${received}) is not from a tailrace node`;
-  const fallback = new ConnectError(message, codeFromHttpStatus(status), response.headers);
-  throw errorFromJsonBytes(await bytesOf(response), response.headers, fallback);
+  let error = new ConnectError(message, codeFromHttpStatus(status), response.headers);
+  const bytes = await bytesOf(response);
+  try {
+    error = errorFromJsonBytes(bytes, response.headers, error);
+  } catch {
+    // The body is not a Connect error.
+  }
+  // A proxy that has lost a node's response may send an empty one.
+  const isEmpty = status === 200 && bytes.length === 0;
+  if (error.details.length > 0 || isEmpty || !wrongServerStatus.test(`${status}`)) throw error;
+  const { rawMessage, code, metadata } = error;
+  const why = rawMessage === message ? `${message}. Check the address` : `${new URL(url).origin}: ${rawMessage}`;
+  throw mismatch(new ConnectError(why, code, metadata));
 }
+
+/** A proxy doesn't answer with these while its node restarts. */
+export const wrongServerStatus = /^([0-3]|40[045]|415|501)/;
 
 async function bytesOf(response: PostResponse): Promise<Uint8Array> {
   return "arrayBuffer" in response ? new Uint8Array(await response.arrayBuffer()) : await response.bytes();
@@ -235,8 +284,7 @@ async function postByFetch(url: string, { headers, body, signal }: PostRequest):
     // Next.js stops prerendering a route by throwing from `fetch`, and recognizes that error by its `digest`.
     const { message, digest } = Object(error);
     if (digest) throw Object.assign(new ConnectError(message, Code.FailedPrecondition), { digest });
-    if (!isWithoutServer(error)) throw error;
-    throw new NotConnectedError(`${new URL(url).origin} can't be reached`, { cause: error });
+    throw explained(new URL(url).origin, error);
   }
 }
 
@@ -379,6 +427,7 @@ class Frames {
 /** Converts any failure to a ConnectError, including an abort by the caller's signal or the deadline. */
 export function failureOf(error: unknown, signal: AbortSignal): ConnectError {
   if (signal.reason instanceof ConnectError) return signal.reason;
+  if (signal.reason instanceof SilenceError) return ConnectError.from(signal.reason, Code.DeadlineExceeded);
   if (signal.aborted) {
     const isLate = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
     const code = isLate ? Code.DeadlineExceeded : Code.Canceled;
@@ -390,13 +439,25 @@ export function failureOf(error: unknown, signal: AbortSignal): ConnectError {
 }
 
 /**
- * Matches the errors by which runtimes report that no connection was made. Browsers give no reason, so their errors
- * never match. After any other error, a connection may have been open.
+ * Recognizes the errors by which runtimes report that no connection was made. Browsers and workerd give no reason, so
+ * their errors never match. After any other error, a connection may have been open.
  */
-const withoutServer = /ECONNREFUSED|Connection ?refused|ENOTFOUND|EAI_AGAIN/i;
-
-function isWithoutServer(error: unknown): boolean {
-  if (!(error instanceof Error)) return false;
-  const code = "code" in error ? String(error.code) : "";
-  return withoutServer.test(`${code} ${error.message}`) || isWithoutServer(error.cause);
+function explained(origin: string, cause: unknown): Error {
+  let all = "";
+  let innermost = "";
+  for (let error = cause; error instanceof Error; error = error.cause) {
+    innermost = error.message;
+    all += ` ${Object(error).code} ${innermost}`;
+  }
+  const notConnected = (why: string) => new NotConnectedError(`${origin} can't be reached: ${why}`, { cause });
+  if (/ECONNREFUSED|Connection ?refused|bad port/i.test(all)) return notConnected("it refuses connections");
+  if (/ENOTFOUND|EAI_AGAIN|dns error/.test(all)) return notConnected("its host name can't be resolved");
+  // These have no `cause`: its code would end the retries of a client that has had contact, too.
+  const wrongTls = (why: string) =>
+    mismatch(ConnectError.from(new NotConnectedError(`${origin} ${why}`), Code.Unavailable));
+  if (/WRONG_VERSION|handshake failed. Does|Connect.*InvalidContentType/.test(all))
+    return wrongTls("does not speak TLS. Use http://");
+  if (/CERT_|_CERT|_VERIFY_|peer certificate/.test(all))
+    return wrongTls(`failed the TLS handshake (${innermost}). Check the certificates`);
+  return new Error(`no response from ${origin} (${innermost})`, { cause });
 }

@@ -1,70 +1,169 @@
 /**
- * Gets a call past the dead connections in the pool of `fetch`. While a process is frozen, as on AWS Lambda, a NAT or
- * proxy may drop its connections silently, and `fetch` has no option to ask for a new one. So if the first call after a
- * freeze gets no response, copies of it are sent. Each takes another connection, until one is alive or new.
+ * Gets a call of `fetch` past connections that have died silently. `fetch` has no pings, shows no progress of an upload,
+ * and has no option to ask for a new connection. So a call whose response is overdue stays open, and probes are sent.
+ * - Each probe uses up a dead connection of the pool, until one is alive or new.
+ * - Once a probe is answered, a copy of the call races the original, which may just be slow.
+ * - If no probe is answered, the call fails.
  * @module
  */
-import type { DescMethodUnary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
-import { pause } from "../common/retry.ts";
+import { hasTooManyOpen, isAboutRecords, SilenceError, toRequestError } from "../common/errors.ts";
+import { silenceMaxMs, stallMinMs } from "../common/retry.ts";
+import { isWorkerd } from "../common/sharing.ts";
+import { isPage } from "./resolver.ts";
 import { countFreezes } from "./thaw.ts";
 
-/** Interval between copies. A millisecond is added for each `uploadBytesPerMs` of the request. */
-const copyAfterMs = 500;
-const uploadBytesPerMs = 1_000;
-/** Limit for the copies of one call. */
-const copiesMax = 8;
+/** A response is overdue after this time. A copy gets no longer, because it takes bandwidth from a slow upload. */
+const overdueMs = 6_000;
+/** The same after a freeze or a silent call. A millisecond is added for each `fastBytesPerMs` of the request. */
+const suspectOverdueMs = 500;
+const fastBytesPerMs = 1_000;
+/** A long poll is overdue this long after its `waitMs`. */
+const pollMarginMs = 2_000;
+/** Probes get at least this long. */
+const probingMinMs = 5_000;
+/** For all calls to an address together. A Cloudflare Worker has few subrequests. */
+const probeIntervalMs = isWorkerd ? 1_000 : 200;
+/** Most probes end early, to free a browser's six connections. One in `patientProbeEvery` waits for a slow link. */
+const probeMaxMs = 1_000;
+const patientProbeEvery = 8;
+/** A call that can't be copied gets the time to upload its request at this speed. */
+const slowBytesPerMs = 2;
 const addressesMax = 100;
 
-/** For each address, the count of freezes when its last answered call began. All clients of a process share it, as they share the pool. */
-const freezesAtResponse = new RecentValues<number>(addressesMax);
+/** These calls have the same effect however often they are sent. */
+const repeatable = /^(Read|Tail|Watch|Get|List|CommitCursor|Acknowledge|(Create|Close|Trim|Fork)Stream)/;
+/** These administrative calls may take any time. */
+const lengthy = /Profile|Archive|Voter|Transfer|Recover|Finalize|Update/;
 
-interface UnaryCall {
+/** The connections to an address. It has no promises or timers, which the requests of a Worker can't share. */
+interface Pool {
+  /** The count of freezes when the last answered call began, or -1 after a silent call. */
+  freezes: number;
+  probedAtMs: number;
+  answeredProbes: number;
+}
+
+/** All clients of a process share these, as they share the connections. */
+const pools = new RecentValues<Pool>(addressesMax);
+
+export interface WatchedCall<T> {
   readonly address: string;
-  readonly method: DescMethodUnary;
-  readonly input: object;
+  readonly method: string;
+  readonly input: { readonly producer?: object; readonly waitMs?: number };
   readonly bytes: number;
   readonly signal: AbortSignal;
+  /** Resolves when the response begins. @param ageMs For a copy, the time since the original was sent. Otherwise 0. */
+  readonly send: (signal: AbortSignal, ageMs: number) => Promise<T>;
+  readonly probe: (signal: AbortSignal) => Promise<unknown>;
+  /** Aborts `signal` with a `SilenceError`. */
+  readonly onSilence: () => void;
 }
 
-/** Resolves with the first response. @param send Sends the call, and reads the whole response. */
-export async function pastStaleConnections<T>(call: UnaryCall, send: (signal: AbortSignal) => Promise<T>): Promise<T> {
-  const { address, signal } = call;
-  const freezes = countFreezes();
-  const isStale = (freezesAtResponse.get(address) ?? freezes) < freezes;
-  const response = await (isStale && isRepeatable(call) ? sendCopies(call, send) : send(signal));
-  freezesAtResponse.set(address, Math.max(freezes, freezesAtResponse.get(address) ?? 0));
-  return response;
+/** Resolves with the first response. */
+export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
+  const { address, method, input, bytes, signal } = call;
+  const { producer, waitMs = 0 } = input;
+  signal.throwIfAborted();
+  // Browsers and workerd look after their connections while a script is idle.
+  const freezes = isPage() || isWorkerd ? 0 : countFreezes();
+  const pool = pools.get(address) ?? { freezes, probedAtMs: 0, answeredProbes: 0 };
+  pools.set(address, pool);
+  const isRepeatable = producer !== undefined || repeatable.test(method);
+  const sentAtMs = Date.now();
+  const isSuspect = pool.freezes < freezes;
+  const usualMs = Math.max(overdueMs, waitMs + pollMarginMs);
+  const silentMs = Math.max(silenceMaxMs, usualMs + probingMinMs);
+
+  // These times count from the start of the call, without the stalls of this process.
+  let elapsedMs = 0;
+  let probeFromMs = isSuspect ? suspectOverdueMs + bytes / fastBytesPerMs : usualMs;
+  let failAtMs = silentMs;
+  let tickAtMs = sentAtMs;
+  let { answeredProbes } = pool;
+  let probes = 0;
+  let isCopied = false;
+  /** The open requests, each with the time at which it is given up. */
+  const requests = new Map<AbortController, number>();
+  const begin = (maxMs: number) => {
+    const request = new AbortController();
+    requests.set(request, elapsedMs + maxMs);
+    return request;
+  };
+
+  let timer: ReturnType<typeof setInterval>;
+  let winner: AbortController | undefined;
+  return new Promise<T>((resolve, reject) => {
+    const send = async (request: AbortController) => {
+      const isCopy = isCopied;
+      try {
+        resolve(await call.send(request.signal, isCopy ? Math.max(Date.now() - sentAtMs, elapsedMs) : 0));
+        winner ??= request;
+        pool.freezes = Math.max(freezes, pool.freezes);
+      } catch (error) {
+        const failure = toRequestError(error);
+        if (request.signal.aborted || (isCopy && (failure.isThrottled || hasTooManyOpen(failure)))) return;
+        // The error of one copy doesn't show that no other copy was stored.
+        const isUnknown = isCopied && producer && !isAboutRecords(failure);
+        reject(isUnknown ? new ConnectError(`the outcome is unknown: ${failure.message}`, Code.Unavailable) : error);
+      }
+    };
+    const probe = async ({ signal }: AbortController) => {
+      pool.probedAtMs = tickAtMs;
+      // An error is no silence either.
+      await call.probe(signal).catch(() => {});
+      if (!signal.aborted) pool.answeredProbes += 1;
+    };
+    const tick = () => {
+      const wasProbing = elapsedMs >= probeFromMs;
+      elapsedMs += Math.min(Math.abs(Date.now() - tickAtMs), stallMinMs);
+      tickAtMs = Date.now();
+      for (const [request, endMs] of requests) if (elapsedMs >= endMs && requests.delete(request)) request.abort();
+      if (wasProbing && pool.answeredProbes > answeredProbes) {
+        probeFromMs = 2 * elapsedMs + usualMs;
+        probes = 0;
+        failAtMs = silentMs + (isRepeatable || lengthy.test(method) ? probeFromMs : bytes / slowBytesPerMs);
+        isCopied = isRepeatable;
+        if (isRepeatable) void send(begin(usualMs));
+      } else if (elapsedMs >= failAtMs) call.onSilence();
+      else if (elapsedMs >= probeFromMs && Math.abs(tickAtMs - pool.probedAtMs) >= probeIntervalMs) {
+        void probe(begin(probes++ % patientProbeEvery ? probeMaxMs : silenceMaxMs));
+      }
+      answeredProbes = pool.answeredProbes;
+    };
+    timer = setInterval(tick, probeIntervalMs / 2);
+    // This listener stays while the response is read.
+    signal.addEventListener("abort", () => {
+      if (signal.reason instanceof SilenceError) pool.freezes = -1;
+      winner?.abort();
+      reject(signal.reason);
+    });
+    void send(begin(Number.POSITIVE_INFINITY));
+  }).finally(() => {
+    clearInterval(timer);
+    for (const request of requests.keys()) if (request !== winner) request.abort();
+  });
 }
 
-/** Whether the call is answered at once, and has the same effect however often it is sent. */
-function isRepeatable({ method, input }: UnaryCall): boolean {
-  const { producer, waitMs } = input as { producer?: object; waitMs?: number };
-  if (method.name === "Append") return producer !== undefined;
-  return /^(Read|Get|List|CommitCursor|Acknowledge|(Create|Close|Trim)Stream)/.test(method.name) && !waitMs;
-}
-
-async function sendCopies<T>(call: UnaryCall, send: (signal: AbortSignal) => Promise<T>): Promise<T> {
-  const ended = new AbortController();
-  const end = () => ended.abort();
-  call.signal.throwIfAborted();
-  call.signal.addEventListener("abort", end);
-  const sent = [send(ended.signal)];
+/** Reads a body for as long as its bytes keep arriving. */
+export async function readWhileAlive(body: ReadableStream<Uint8Array>, onSilence: () => void): Promise<Uint8Array[]> {
+  const reader = body.getReader();
+  const parts: Uint8Array[] = [];
+  // A stall of this process counts as one tick.
+  let silentTicks = 0;
+  const timer = setInterval(() => {
+    if (++silentTicks * stallMinMs < silenceMaxMs) return;
+    onSilence();
+    reader.cancel().catch(() => {});
+  }, stallMinMs);
   try {
-    for (;;) {
-      if (sent.length > copiesMax) return await Promise.race(sent);
-      const due = pause(copyAfterMs + call.bytes / uploadBytesPerMs, ended.signal);
-      const response = await Promise.race([...sent, due]);
-      if (response !== undefined) return response;
-      ended.signal.throwIfAborted();
-      sent.push(send(ended.signal));
+    for (; ; silentTicks = 0) {
+      const { done, value } = await reader.read();
+      if (done) return parts;
+      parts.push(value);
     }
-  } catch (error) {
-    if (sent.length === 1 || call.method.name !== "Append") throw error;
-    // The error of one copy doesn't show that no other copy was stored.
-    throw new ConnectError(`the outcome is unknown: ${ConnectError.from(error).rawMessage}`, Code.Unavailable);
   } finally {
-    end();
+    clearInterval(timer);
   }
 }

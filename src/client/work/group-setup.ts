@@ -5,7 +5,7 @@
  */
 import type { Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { NodeClient } from "../common/client.ts";
-import { responseMaxMs, whenAnswered } from "../common/retry.ts";
+import { responseMaxMs, whenStarted } from "../common/retry.ts";
 import { type ReadOptions, readParts } from "../read/reader.ts";
 
 export interface GroupSettings {
@@ -32,18 +32,18 @@ export async function setUpGroup(
   if ((settings.deadLetters ?? deliveriesMax ?? origin) === undefined) return;
   const options = { signal, timeoutMs: responseMaxMs };
   const set = (change: Parameters<typeof client.consumers.setGroup>[0]) =>
-    whenAnswered(() => client.consumers.setGroup({ ...change, ...name }, options), signal);
+    whenStarted(() => client.consumers.setGroup({ ...change, ...name }, options), signal);
   const known = await findGroup(client, name, signal);
   // A worker that may not see the group's dead-letter stream can't compare it, and leaves it as it is.
   const deadLetters = known?.deadLetterStreamHidden ? undefined : settings.deadLetters;
   // The stream may exist with other settings, or be someone else's to create. SetGroup fails if it is missing.
   const create = () => client.streams.createStream({ name: deadLetters ?? "" }, options);
-  if (deadLetters) await whenAnswered(create, signal).catch(() => {});
+  if (deadLetters) await whenStarted(create, signal).catch(() => {});
 
   let startOffset: bigint | undefined;
   if (known === undefined && origin !== undefined) {
     const read = { ...origin, stream: name.stream, maxRecords: 1, linearizable: true, signal };
-    const { value } = await whenAnswered(() => readParts(client, read).next(), signal);
+    const { value } = await whenStarted(() => readParts(client, read).next(), signal);
     startOffset = BigInt(value?.startOffset ?? 0);
   }
   const deadLetterStream = deadLetters === known?.deadLetterStream ? undefined : deadLetters;
@@ -57,5 +57,5 @@ export async function setUpGroup(
 /** @throws {RequestError} */
 export async function findGroup(client: NodeClient, name: GroupName, signal: AbortSignal): Promise<Group | undefined> {
   const get = () => client.consumers.getGroup(name, { signal, timeoutMs: responseMaxMs });
-  return (await whenAnswered(get, signal)).group;
+  return (await whenStarted(get, signal)).group;
 }

@@ -1,0 +1,160 @@
+/** Runs all cases of `bad-links.test.ts` at once, with each transport. Prints a line for each. */
+import assert from "node:assert/strict";
+import { fromBinary } from "@bufbuild/protobuf";
+import { grpc } from "../../../src/client/grpc.ts";
+import { http2 } from "../../../src/client/http2.ts";
+import { connect, RequestError, text } from "../../../src/client/index.ts";
+import { AppendRequestSchema } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { startLink } from "../../support/faulty-link.ts";
+import { until } from "../../support/until.ts";
+
+const [, , runtime, url = "", tlsUrl = "", peerUrl = "", webUrl = "", web2Url = "", closedUrl = ""] = process.argv;
+const transports = { fetch: undefined, http2: http2(), grpc: grpc() };
+/** Below the shortest deadline of a call, which would otherwise hide a silence that nothing has noticed. */
+const caseMaxMs = 29_000;
+const large = "x".repeat(360_000);
+/** `large` takes 18 s, which is longer than a connection may be silent. */
+const slowBytesPerS = 20_000;
+
+async function arrange(name: string, http: (typeof transports)["grpc"] | undefined) {
+  const link = await startLink(url);
+  const states: string[] = [];
+  const clientOf = (...urls: string[]) =>
+    connect(urls, { http, resolver: async function* () {}, onConnection: ({ state }) => states.push(state) });
+  const streamAt = (...urls: string[]) => clientOf(...urls).stream(name, { codec: text });
+  const client = clientOf(link.url);
+  const stream = client.stream(name, { codec: text });
+  const direct = connect(url, { resolver: async function* () {} }).stream(name, { codec: text });
+  await stream.append("first");
+  // Leaves several connections in the pool of `fetch`.
+  if (!http) await Promise.all(Array.from({ length: 10 }, () => stream.describe()));
+  return { name, http, link, states, client, stream, direct, streamAt };
+}
+
+type Case = (arranged: Awaited<ReturnType<typeof arrange>>) => Promise<unknown>;
+
+function wrongAddress(address: string, cause: RegExp, isPassing = false): Case {
+  return async ({ streamAt }) => {
+    for (const call of [() => streamAt(address).append("a"), () => streamAt(address).describe()]) {
+      const error = await call().catch((error) => error);
+      assert.ok(error instanceof RequestError);
+      assert.match(error.message, cause);
+      assert.ok(error.message.includes(address) && error.todo && error.isPassing === isPassing, error.message);
+    }
+  };
+}
+
+const cases: Record<string, Case> = {
+  async "an append whose response is lost is stored once"({ link, stream, direct }) {
+    link.silence();
+    assert.equal((await stream.append(large)).offset, 1);
+    assert.equal((await direct.describe())?.nextOffset, 2);
+  },
+  async "a first batch that is sent again states its age"({ link, client, name, http }) {
+    link.requests.length = 0;
+    link.silence();
+    await client.stream(`${name}/new`, { codec: text }).append("a");
+    const appends = link.requests.filter(({ method }) => method === "Append");
+    const [first, second] = appends.map(({ body }) => fromBinary(AppendRequestSchema, body).producer?.retryAgeMs);
+    assert.ok(http || (first === 0 && second));
+  },
+  async "other calls continue"({ link, stream, client, name }) {
+    link.silence();
+    await Promise.all([stream.create(), stream.describe(), client.list(name), stream.read().next()]);
+  },
+  async "a response that stops midway is read again"({ link, stream, direct }) {
+    await direct.append(large);
+    link.silence(50_000);
+    assert.ok((await stream.read({ from: 1 }).next()).value?.value === large);
+  },
+  async "a follower continues"({ link, stream, direct }) {
+    for await (const { offset } of stream.read({ follow: true })) {
+      if (offset === 3) return;
+      if (offset === 2) link.silence();
+      await direct.append("next");
+    }
+  },
+  async "a worker continues"({ link, stream, direct }) {
+    const seen = new Set<string>();
+    void stream.work("g", ({ value }) => seen.add(value));
+    await until(() => seen.has("first"));
+    link.silence();
+    await direct.append("second");
+    await until(() => seen.has("second"));
+  },
+  async "a silent address is reported and left"({ link, streamAt, states }) {
+    const stream = streamAt(link.url, url);
+    await stream.describe();
+    link.isDown = true;
+    link.silence();
+    assert.equal((await stream.append("second")).offset, 1);
+    assert.deepEqual(states.slice(-2), ["offline", "online"]);
+  },
+  async "a slow upload survives"({ link, stream, states }) {
+    link.bytesPerS = slowBytesPerS;
+    assert.equal((await stream.append(large)).offset, 1);
+    assert.deepEqual(states, ["online"]);
+  },
+  async "a slow download survives"({ link, stream, direct, states }) {
+    await direct.append(large);
+    link.bytesPerS = slowBytesPerS;
+    assert.ok((await stream.read({ from: 1 }).next()).value?.value === large);
+    assert.deepEqual(states, ["online"]);
+  },
+  async "a long poll takes one request"({ link, client, name, http }) {
+    link.requests.length = 0;
+    await client.services.log.read({ stream: name, start: { at: { case: "offset", value: 1n } }, waitMs: 18_000 });
+    assert.deepEqual(
+      link.requests.map(({ method }) => method),
+      http ? [] : ["Read"],
+    );
+  },
+  "a closed port": wrongAddress(closedUrl, /refuses connections/, true),
+  "http to a port with TLS": wrongAddress(tlsUrl.replace("https:", "http:"), /TLS/),
+  "https to a port without TLS": wrongAddress(url.replace("http:", "https:"), /does not speak TLS/),
+  "an untrusted certificate": wrongAddress(tlsUrl, /certificate/),
+  "the peer port": wrongAddress(peerUrl, /peer port|node's API/),
+  "another web server": (arranged) => wrongAddress(arranged.http ? web2Url : webUrl, /not from a tailrace/)(arranged),
+  "one right address is enough": ({ streamAt }) => streamAt(tlsUrl, webUrl, closedUrl, url).append("second"),
+  async "known clients, followers and workers outlast an outage, and a new client its end"({ link, stream, streamAt }) {
+    link[Symbol.dispose]();
+    const waiting = [
+      stream.append("second"),
+      streamAt(link.url).read({ follow: true, cursor: "c" }).next(),
+      new Promise((resolve, reject) => streamAt(link.url).work("g", resolve, { from: 0 }).catch(reject)),
+    ];
+    const restart = async () => {
+      // The first call may find the pool's old connections.
+      await until(() =>
+        streamAt(link.url)
+          .read()
+          .next()
+          .then(Boolean, ({ kind }) => kind === "unreachable"),
+      );
+      await assert.rejects(streamAt(link.url).append("never"), { nothingWritten: true });
+      const appended = streamAt(link.url).append("third");
+      await assert.rejects(streamAt(link.url).read().next());
+      await startLink(url, Number(new URL(link.url).port));
+      await appended;
+    };
+    await Promise.all([...waiting, restart()]);
+  },
+};
+
+const runs: Promise<void>[] = [];
+for (const [index, [title, run]] of Object.entries(cases).entries()) {
+  for (const [protocol, http] of Object.entries(transports)) {
+    const arranged = await arrange(`${runtime}/${protocol}/${index}`, http);
+    const beginMs = Date.now();
+    const late = new Promise((_, reject) => setTimeout(reject, caseMaxMs, "stalled"));
+    const print = (outcome: string) => console.log(`${outcome}: ${protocol}: ${title} (${Date.now() - beginMs} ms)`);
+    runs.push(
+      Promise.race([run(arranged), late]).then(
+        () => print("ok"),
+        (error) => print(`failed with ${JSON.stringify(String(error))}`),
+      ),
+    );
+  }
+}
+await Promise.all(runs);
+process.exit();

@@ -116,9 +116,12 @@ export class LocalStream implements Stream, RetainedStream {
     return appended;
   }
 
-  keepAlive(): Promise<void> {
+  async keepAlive(): Promise<void> {
     this.log.context.writers.heard(this.log);
-    return this.confirm();
+    await this.confirm();
+    // A close may be on its way. The caller must not take the stream for open.
+    const { closedAt } = this.log.machine;
+    if (closedAt !== undefined) await this.log.replica?.whenCommitted(closedAt);
   }
 
   fence(token: Uint8Array): Promise<number> {

@@ -166,3 +166,70 @@ test("a node with a made-up batch 0 stops no leader, and catches up once _meta i
     await cluster.until(() => cluster.leader.folder.log(metaGroup)?.base.index !== 0);
     await cluster.until(() => joining.process?.streams.count === 1 && joining.process.streams.defaults.size === 1);
   }));
+
+/** Plays with a stream that has a writer timeout, in a cluster whose idle groups sleep. */
+function withTimedStream(play: (scene: TimedScene) => Promise<void>, writerTimeoutS = 3): Promise<void> {
+  return Directed.run(1, async (cluster) => {
+    const { world } = cluster;
+    await cluster.leader.streams.meta.append({ kind: "featureUsed", feature: "many_streams" });
+    const { id } = (await cluster.leader.streams.create("s", { replicationFactor: 3, writerTimeoutS })).stream;
+    await cluster.until(() => world.nodes.some((node) => node.leads(id)));
+    const leader = world.nodes.find((node) => node.leads(id)) ?? assert.fail();
+    const reasons = () =>
+      world.nodes.flatMap(({ process }) => (process ? [process.streams.byId(id)?.closeReason] : []));
+    const closesAfter = async (openMs: number, lateMs: number) => {
+      await wait(world, openMs);
+      assert.deepEqual(new Set(reasons()), new Set([undefined]));
+      await wait(world, lateMs);
+      assert.deepEqual(new Set(reasons()), new Set(["abandoned"]));
+    };
+    await play({ cluster, world, id, leader, closesAfter });
+  });
+}
+
+interface TimedScene {
+  readonly cluster: Directed;
+  readonly world: CatalogueWorld;
+  readonly id: number;
+  readonly leader: CatalogueNode;
+  closesAfter(openMs: number, lateMs: number): Promise<void>;
+}
+
+test("a stream that is never written stays awake until its writer timeout, then sleeps", { timeout }, () =>
+  withTimedStream(async ({ cluster, world, id, closesAfter }) => {
+    await closesAfter(59_000, 2_500);
+    await cluster.until(() => world.nodes.every(({ process }) => process?.driver.group(id)?.isDormant));
+  }, 60),
+);
+
+test("a new stream is abandoned without a grace period", { timeout }, () =>
+  withTimedStream(({ closesAfter }) => closesAfter(2_900, 1_000)),
+);
+
+test("a new leader gives the writer time to find it, although nobody calls", { timeout }, () =>
+  withTimedStream(async ({ world, leader, closesAfter }) => {
+    await wait(world, 2_500);
+    leader.crash({ isPowerCut: false });
+    await closesAfter(10_000, 4_000);
+  }),
+);
+
+test("an open stream is woken and abandoned after all nodes have restarted", { timeout }, () =>
+  withTimedStream(async ({ world, closesAfter }) => {
+    await wait(world, 2_500);
+    for (const node of world.nodes) node.crash({ isPowerCut: true });
+    for (const node of world.nodes) node.start();
+    await closesAfter(10_000, 6_000);
+  }),
+);
+
+test("time without a majority is not the writer's silence", { timeout }, () =>
+  withTimedStream(async ({ cluster, world, id, leader, closesAfter }) => {
+    await wait(world, 2_800);
+    for (const node of world.nodes) cluster.isolate(node);
+    await wait(world, 20_000);
+    assert.equal(leader.process?.streams.byId(id)?.log.machine.closedAt, undefined);
+    world.network.healAll();
+    await closesAfter(10_000, 6_000);
+  }),
+);

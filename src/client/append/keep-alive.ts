@@ -4,7 +4,7 @@
  */
 import type { TailraceClient } from "../common/client.ts";
 import { isDeletion, type RequestError, toRequestError } from "../common/errors.ts";
-import { backoffMs, pause } from "../common/retry.ts";
+import { backoffMs, pause, responseMaxMs } from "../common/retry.ts";
 import { isWorkerd } from "../common/sharing.ts";
 import type { NewStreamSettings } from "./append.ts";
 
@@ -46,19 +46,22 @@ export async function keepAlive(
     try {
       const waitMs = kept.isWatched && !failedTries ? intervalMs : 0;
       const request = { name, streamId: kept.streamId, waitMs, allowMissing: true };
-      const timeoutMs = waitMs + lateMs * Math.min(failedTries + 1, 3);
+      const isUrgent = kept.timeoutMs ?? settings?.writerTimeoutS;
+      const timeoutMs =
+        waitMs + (isUrgent ? Math.max(intervalMs, lateMs * Math.min(failedTries + 1, 3)) : responseMaxMs);
       const { streamId, writerTimeoutS } = await streams.keepAlive(request, { signal, timeoutMs });
-      if (!streamId && kept.mayCreate && (settings?.writerTimeoutS ?? writerTimeoutS)) {
+      const timeoutS = streamId ? writerTimeoutS : Number(settings?.writerTimeoutS ?? writerTimeoutS);
+      if (!streamId && timeoutS && kept.mayCreate) {
         // The first append reports why the stream can't be created.
         await streams.createStream({ name, settings }, { signal, timeoutMs }).catch(() => {});
         kept.mayCreate = false;
         continue;
       }
-      if (streamId) kept.timeoutMs = writerTimeoutS * 1000;
-      if (!writerTimeoutS && !kept.isWatched) break;
+      if (streamId) kept.timeoutMs = timeoutS * 1000;
+      if (!timeoutS && !kept.isWatched) break;
       if (streamId) kept.streamId ??= streamId;
       failedTries = 0;
-      intervalMs = Math.min(Math.ceil((writerTimeoutS * 1000) / callsPerTimeout) || intervalMaxMs, intervalMaxMs);
+      intervalMs = Math.min(Math.ceil((timeoutS * 1000) / callsPerTimeout) || intervalMaxMs, intervalMaxMs);
       if (!kept.isWatched) pauseMs = intervalMs;
     } catch (error) {
       const failure = toRequestError(error, signal);

@@ -2,6 +2,7 @@
  * One run of the lifecycle simulator. In each episode, writers create streams, append to them, close them and leave them
  * to expire, while faults are injected (`lifecycle-faults.ts`). `ledger.ts` checks the promises all the time. After the
  * faults have ended, every stream with a lifetime must be gone from every node, and `_meta` must be short.
+ * Every stream with a writer timeout must be closed (`timed-writer.ts`).
  * @module
  */
 
@@ -21,11 +22,13 @@ import { founder } from "./founding.ts";
 import { Ledger } from "./ledger.ts";
 import { endFaults, faultEvents, injectFaults } from "./lifecycle-faults.ts";
 import { type CatalogueProcess, type CatalogueWorld, startMicros } from "./node.ts";
+import { TimedWriter } from "./timed-writer.ts";
 import { type Episodes, outcomeOf, progressMs, runWorld, wait } from "./world.ts";
 
 export const lifecycleEvents = {
   ...faultEvents,
   closed: "a stream was closed",
+  abandoned: "a stream was abandoned",
   rejected: "an append to a closed stream was rejected",
   duplicate: "a retry of a close was a duplicate",
   expired: "a stream expired",
@@ -65,6 +68,7 @@ export function runLifecycle(
 class Run {
   readonly #world: CatalogueWorld;
   readonly #ledgers: Ledger[] = [];
+  readonly #timed: TimedWriter[] = [];
   #names = 0;
 
   constructor(world: CatalogueWorld) {
@@ -79,7 +83,11 @@ class Run {
       const random = SimRandom.of(seed, 3, episode);
       const untilMs = world.timeline.nowMs + faultsMs;
       const writing = Array.from({ length: writers }, () => this.#writeStreams(random.fork(), untilMs));
-      await Promise.all([injectFaults(world, random.fork(), untilMs), ...writing]);
+      await Promise.all([
+        injectFaults(world, random.fork(), untilMs),
+        ...writing,
+        this.#abandonStreams(random.fork(), untilMs),
+      ]);
       await this.#recover(random);
     }
   }
@@ -87,7 +95,8 @@ class Run {
   #checkAll(): void {
     const { timeline, fail } = this.#world;
     try {
-      for (const process of this.#running) for (const ledger of this.#ledgers) ledger.check(process, timeline.nowMs);
+      const checked = [...this.#ledgers, ...this.#timed];
+      for (const process of this.#running) for (const each of checked) each.check(process, timeline.nowMs);
     } catch (error) {
       fail(error);
     }
@@ -104,6 +113,21 @@ class Run {
       const ledger = await this.#create(random);
       if (ledger === undefined) await wait(world, 200);
       else await this.#write(ledger, random, untilMs);
+    }
+  }
+
+  /** Starts writers that die without a close, some before their first record. */
+  async #abandonStreams(random: SimRandom, untilMs: number): Promise<void> {
+    const world = this.#world;
+    for (; world.timeline.nowMs < untilMs; await wait(world, 3_000)) {
+      const { nowMs } = world.timeline;
+      const settings = { replicationFactor: random.pick([1, 3, 3]), writerTimeoutS: random.pick([3, 6]) };
+      const leader = this.#leaderOf(metaGroup, random);
+      const outcome = leader && (await outcomeOf(world, leader.streams.create(`s${this.#names++}`, settings)));
+      if (outcome === undefined || outcome instanceof Error) continue;
+      const writer = new TimedWriter(outcome.stream, nowMs);
+      this.#timed.push(writer);
+      void writer.live(world, random.fork(), random.pick([nowMs, nowMs + 5_000, untilMs + 5_000]));
     }
   }
 
@@ -239,6 +263,7 @@ class Run {
       await wait(world, 250);
     }
     if (nodes.some(({ process }) => process?.folder.log(metaGroup)?.base.index)) count(world, lifecycleEvents.trimmed);
+    if (this.#timed.length > 0) count(world, lifecycleEvents.abandoned);
     for (const { id, expires } of this.#ledgers) {
       if (expires) count(world, lifecycleEvents.expired);
       if (this.#running.some(({ streams }) => streams.byId(id)?.logStart)) count(world, lifecycleEvents.retained);
@@ -264,7 +289,8 @@ class Run {
       if (leftover !== undefined) return `${node} still has a log of stream ${leftover}`;
       if ((folder.log(metaGroup)?.segmentSizes().length ?? 0) > metaSegmentsMax) return `${node} has a long _meta`;
     }
-    return undefined;
+    const open = this.#timed.find(({ isAbandoned }) => !isAbandoned);
+    return open && `stream ${open.id} is not abandoned`;
   }
 }
 

@@ -3,6 +3,7 @@ import type { Mutants } from "./runner.ts";
 const directed = "test/sim/lifecycle.test.ts";
 const close = "src/stream/close.test.ts";
 const expiry = "src/stream/expiry.test.ts";
+const writers = "src/stream/writer-timeouts.test.ts";
 const clocks = "src/stream/agreed-clock.test.ts";
 const served = "test/protocols/ending-streams.test.ts";
 const restored = "src/offline/new-catalogue.test.ts";
@@ -12,6 +13,37 @@ export const lifecycle: Mutants = {
   simulator: "lifecycle",
   calm: "src/raft/scripts.slow.test.ts > only-voter",
   mutants: [
+    {
+      broken: "writer timeouts: a new leader gives no time to find it",
+      rule: "new-term-times-afresh",
+      instead: "watch.term = term;",
+      fails: `${directed} > a new leader gives the writer time`,
+      runs: { seeds: 30, says: /abandoned early/ },
+    },
+    {
+      broken: "writer timeouts: an open stream stays dormant",
+      rule: "open-stream-seeks-leader",
+      instead: "",
+      fails: `${directed} > an open stream is woken`,
+    },
+    {
+      broken: "writer timeouts: a leader without a majority closes",
+      rule: "confirm-before-abandoning",
+      instead: "",
+      fails: `${directed} > time without a majority`,
+    },
+    {
+      broken: "writer timeouts: a stall counts as silence",
+      rule: "stall-is-no-silence",
+      instead: "",
+      fails: `${writers} > a stall of the process`,
+    },
+    {
+      broken: "writer timeouts: a pending append counts as silence",
+      rule: "pending-append-is-no-silence",
+      instead: "void append.catch(() => {}).then(() => watch.pending++);",
+      fails: `${writers} > an append that waits`,
+    },
     {
       broken: "an open stream is deleted without a batch in its log",
       rule: "open-stream-needs-its-leader",

@@ -1,0 +1,89 @@
+/** Writer timeouts on a standalone node, in virtual time. `test/sim/lifecycle.test.ts` has those of a cluster. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ManualClock } from "../../test/support/manual-clock.ts";
+import { MemoryFolder } from "../../test/support/memory-folder.ts";
+import { payloadOf, type StreamsTestOptions, streamsOf } from "../../test/support/streams.ts";
+import type { Clock } from "../host/clock.ts";
+import { writerGraceMs } from "./writer-timeouts.ts";
+
+async function start(folder = new MemoryFolder(), options: StreamsTestOptions = {}) {
+  const manual = new ManualClock();
+  const skew = { stalledMs: 0, wallMicros: 0 };
+  const clock: Clock = {
+    nowMicros: () => manual.nowMicros() + skew.wallMicros,
+    monotonicMs: () => manual.monotonicMs() + skew.stalledMs,
+    after: (delayMs, wake) => manual.after(delayMs, wake),
+  };
+  const streams = await streamsOf(folder, { ...options, clock });
+  const stream = await streams.getForAppend("s", undefined, undefined, { writerTimeoutS: 3 });
+  const pass = (ms: number) => manual.pass(ms);
+  const closesAfter = async (ms: number, timed = stream) => {
+    await pass(ms - 100);
+    assert.equal(timed.closeReason, undefined);
+    await pass(1_000);
+    assert.equal(timed.closeReason, "abandoned");
+  };
+  return { folder, streams, stream, skew, pass, closesAfter };
+}
+
+test("a stream without a log is abandoned, whatever the wall clock does", async () => {
+  const { skew, closesAfter } = await start();
+  skew.wallMicros = 1e12;
+  await closesAfter(3_000);
+});
+
+test("appends, keep-alives and fences restart the timeout, and the close passes the fence", async () => {
+  const { stream, pass, closesAfter } = await start();
+  for (const sign of [
+    () => stream.append(payloadOf("a")),
+    () => stream.keepAlive(),
+    () => stream.fence(Uint8Array.of(1)),
+  ]) {
+    await pass(2_500);
+    await sign();
+  }
+  await closesAfter(3_000);
+  assert.equal(stream.highWatermark, 1);
+});
+
+test("an append that waits for the disk is no silence", async () => {
+  const { folder, stream, pass, closesAfter } = await start();
+  await stream.append(payloadOf("a"));
+  folder.hold = true;
+  const appended = stream.append(payloadOf("b"));
+  await pass(20_000);
+  folder.release();
+  await appended;
+  await closesAfter(3_000);
+});
+
+test("a stall of the process is no silence", async () => {
+  const { skew, pass, closesAfter } = await start();
+  await pass(2_900);
+  skew.stalledMs = 60_000;
+  await closesAfter(writerGraceMs);
+});
+
+test("a writer gets time to retry after a limit, which doesn't prevent the close", async () => {
+  const { stream, closesAfter } = await start(undefined, { limits: { storedMaxBytes: 5_000 } });
+  await assert.rejects(stream.append(payloadOf("a".repeat(6_000))), { reason: "limit" });
+  await closesAfter(writerGraceMs);
+});
+
+test("after a restart, a stream is abandoned although nobody calls", async () => {
+  const { folder, streams, stream } = await start();
+  await stream.append(payloadOf("a"));
+  streams.stop();
+  await (await start(folder.reopen())).closesAfter(writerGraceMs);
+});
+
+test("a fork's timeout begins when its copy is complete", async () => {
+  const { streams, stream, pass, closesAfter } = await start();
+  const range = { startOffset: 0, endOffset: 0, partialBytes: 0, isAtEnd: true };
+  const fork = { ...range, ancestors: ["s"], sourceId: stream.id, isDraft: true };
+  const id = await streams.forks.begin({ name: "fork", settings: stream.settings, fork });
+  await pass(6_000);
+  await streams.forks.end({ name: "fork", id, isComplete: true });
+  await closesAfter(3_000, streams.get("fork"));
+});

@@ -18,7 +18,7 @@ test("the hook hydrates, renders a burst in few steps, and follows a changing na
   timeout: 120_000,
 }, async () => {
   const pages = await startPages({ script: bundleWorker(new URL("support/react-view.ts", import.meta.url)) });
-  const node = await startNode({ data: temporaryFolder() });
+  const node = await startNode({ data: temporaryFolder(), args: ["--cors-origins", pages.origin] });
   try {
     await using tailrace = connect(node.url);
     const [a, b] = [tailrace.stream("a", { codec: json() }), tailrace.stream("b", { codec: json() })];

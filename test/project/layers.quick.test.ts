@@ -257,6 +257,7 @@ const layers: readonly Layer[] = [
     imports: ["client", "host", "base"],
     typesOf: ["client/transport/certificates.ts"],
     packages: ["node:*"],
+    touchesWorld: true,
   },
   {
     part: "client/grpc.ts",

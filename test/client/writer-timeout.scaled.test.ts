@@ -12,7 +12,7 @@ import { until } from "../support/until.ts";
 import { bundleWorker, startWorker } from "../support/workerd.ts";
 import type { Answer } from "./support/counted-worker.ts";
 
-const options = { timeout: 240_000 };
+const options = { timeout: isLong ? 240_000 : 90_000 };
 let cluster: Cluster;
 let tailrace: Tailrace;
 let url: string;
@@ -57,7 +57,7 @@ test(
     writable.signal.throwIfAborted();
     await writable.getWriter().write(new Uint8Array(1));
     setTimeout(() => {}, 1_000);`;
-    await promisify(execFile)(process.execPath, ["-e", script]);
+    await promisify(execFile)(process.execPath, ["-e", script], { timeout: 20_000 });
     await reaches("timed/exited", 1, "abandoned");
     await reaches("silent", 1, "abandoned");
     await cli.write(Buffer.from("a\n"));

@@ -183,13 +183,15 @@ export class ClusterTransport implements Transport {
   }
 
   unary: Transport["unary"] = async (method, signal, timeoutMs, header, input, contextValues) => {
+    // Discovery holds the process until the client is idle. So keep-alives count as idle, or they would never end.
+    const isIdle = method.name === "KeepAlive" && this.#calls > 1 && this.#anyNode().isUp;
     // Start discovery at the second call: a client that makes only one call doesn't need other nodes. With
     // "configured", other nodes are only a fallback, which must be known before the first node fails.
-    if (this.#calls++ > 0 || this.#options.picker === "configured") this.#maintain();
+    if (!isIdle && (this.#calls++ > 0 || this.#options.picker === "configured")) this.#maintain();
     let staleness: RequestError | undefined;
     const send = () =>
       this.#send(method.name, input, signal, async (node, message) => {
-        const call = this.#enter(node, signal);
+        const call = this.#enter(node, signal, isIdle);
         try {
           const response = await node.transport.unary(method, call.signal, timeoutMs, header, message, contextValues);
           this.#hadContact = true;
@@ -422,21 +424,26 @@ export class ClusterTransport implements Transport {
   }
 
   /** Registers a call at a node. The call aborts with the caller's signal, or when the node stops responding. */
-  #enter(node: Node, callerSignal: AbortSignal | undefined): { signal: AbortSignal; leave: () => void } {
+  #enter(
+    node: Node,
+    callerSignal: AbortSignal | undefined,
+    isIdle = false,
+  ): { signal: AbortSignal; leave: () => void } {
     const call = new AbortController();
     if (isWorkerd) return { signal: callerSignal ?? call.signal, leave: () => {} };
     // Avoid AbortSignal.any(): a long-lived signal shared by all calls to a node would keep every call in memory.
     const abort = () => call.abort(callerSignal?.reason);
     callerSignal?.addEventListener("abort", abort);
     if (callerSignal?.aborted) abort();
-    clearTimeout(this.#idleTimer);
-    this.#openCalls += 1;
+    if (!isIdle) {
+      clearTimeout(this.#idleTimer);
+      this.#openCalls += 1;
+    }
     node.calls.add(call);
     const leave = () => {
       callerSignal?.removeEventListener("abort", abort);
       node.calls.delete(call);
-      this.#openCalls -= 1;
-      if (this.#openCalls > 0) return;
+      if (isIdle || --this.#openCalls > 0) return;
       this.#idleTimer = setTimeout(() => this.#background?.abort(), idleMs);
       unref(this.#idleTimer);
     };

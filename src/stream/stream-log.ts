@@ -36,7 +36,6 @@ import { explainNoSpace, nodeStopping, streamNotFound, streamReplaced, withUnkno
 import { StreamMachine } from "./stream-machine.ts";
 import type { CountedLog, Usage } from "./usage.ts";
 import { Watchers } from "./watchers.ts";
-import type { WriterTimeouts } from "./writer-timeouts.ts";
 
 export interface StreamContext {
   readonly logs: Replicas;
@@ -55,7 +54,8 @@ export interface StreamContext {
   readonly markFactor: (id: number) => Promise<void>;
   readonly useFeature: UseFeature;
   readonly renewals: Pick<StreamRenewals, "use" | "hold" | "admit">;
-  readonly writers: Pick<WriterTimeouts, "heard" | "appending">;
+  /** Receives the signs of writers: see `writer-timeouts.ts`. */
+  readonly writers: { heard(log: StreamLog): void; appending(log: StreamLog, append: Promise<unknown>): void };
   readonly time: Pick<AgreedClock, "now">;
   readonly mayTrimCatalogue: () => boolean;
   /** Undefined if this node was started without an archive. */

@@ -11,7 +11,9 @@ import { json } from "./common/codec.ts";
 import { isDeletion, toRequestError } from "./common/errors.ts";
 import type { CloseReason } from "./index.ts";
 import { PageClient } from "./page-client.ts";
-import type { PageStream } from "./stream.ts";
+import { type ReadPart, readParts } from "./read/reader.ts";
+import { startOf } from "./read/stream-read.ts";
+import { PageStream } from "./stream.ts";
 
 export interface CreateResumableStreamContextOptions {
   /** Streams are named `KEYPREFIX/ID`. Default: `resumable-stream`. */
@@ -57,14 +59,14 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
     tailrace.stream(await nameOf(options.keyPrefix || "resumable-stream", id), settings);
 
   const hasExistingStream = async (id: string) => {
-    const found = await (await streamOf(id)).describe();
+    const found = await endOf(await streamOf(id));
     if (found === undefined) return null;
-    return found.closed ? "DONE" : true;
+    return found.closeReason ? "DONE" : true;
   };
   const resumeExistingStream = async (id: string, skipCharacters?: number) => {
     const stream = await streamOf(id);
-    const found = await stream.describe();
-    return found && (found.closed ? null : read(stream, found.streamId, skipCharacters));
+    const found = await endOf(stream);
+    return found && (found.closeReason ? null : read(stream, found.streamId, skipCharacters));
   };
   const resumableStream = async (id: string, makeStream: () => Chunks, skipCharacters?: number) => {
     const stream = await streamOf(id);
@@ -109,6 +111,17 @@ async function nameOf(keyPrefix: string, id: string): Promise<string> {
   const name = `${prefix}/${encodeName(id)}`;
   // No encoded id has a dot.
   return name.length <= streamNameMaxBytes ? name : `${prefix}/sha256.${await hashOf(name)}`;
+}
+
+/** Undefined if the stream is missing. Unlike `describe()`, this sees every acknowledged close. */
+async function endOf(stream: PageStream<string>): Promise<ReadPart | undefined> {
+  const request = { stream: stream.name, ...startOf("latest"), linearizable: true, isPatient: true };
+  try {
+    for await (const part of readParts(PageStream.contextOf(stream).client, request)) return part;
+  } catch (error) {
+    if (!isDeletion(toRequestError(error))) throw error;
+  }
+  return undefined;
 }
 
 /** Makes the caller the producer, and returns the stream's id. Undefined if another caller came first. */

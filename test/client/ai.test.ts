@@ -179,9 +179,10 @@ test("a model's error fails the answer, and only an error chunk's text reaches t
 
 test("the answer of a backend that has gone is abandoned", async () => {
   const { ask, chat, backend } = application({ writerTimeoutMs: 2_000 });
-  const { ended } = await ask("q", "a");
+  const { model, ended } = await ask("q", "a");
   await backend.close({ timeoutMs: 0 });
   await ended;
+  model.close();
   assert.deepEqual(
     [stateOf(chat), chat.lastMessage?.metadata],
     [["abandoned", "q", "a"], { closeReason: "abandoned" }],

@@ -5,22 +5,25 @@ import type * as original from "resumable-stream";
 import { connect } from "../../src/client/index.ts";
 import { createResumableStreamContext } from "../../src/client/resumable-stream.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { type DevCluster, startDev } from "../support/dev-cluster.ts";
 import { until } from "../support/until.ts";
 import { manualSource } from "./support/manual-source.ts";
 
 const create: typeof original.createResumableStreamContext = createResumableStreamContext;
 const data = temporaryFolder();
 const work: Promise<unknown>[] = [];
-let node: NodeProcess;
+let dev: DevCluster;
 let context: original.ResumableStreamContext;
-before(async () => {
-  node = await startNode({ data });
-  process.env["TAILRACE_SERVER"] = node.url;
-  context = create({ waitUntil: (each) => work.push(each), keyPrefix: "my:app" });
-  delete process.env["TAILRACE_SERVER"];
-});
-after(() => node.end("SIGTERM"));
+before(
+  async () => {
+    dev = await startDev({ nodes: 3, data });
+    process.env["TAILRACE_SERVER"] = dev.urls.join();
+    context = create({ waitUntil: (each) => work.push(each), keyPrefix: "my:app" });
+    delete process.env["TAILRACE_SERVER"];
+  },
+  { timeout: 120_000 },
+);
+after(() => dev.end("SIGINT"));
 
 async function chunksOf(stream: ReadableStream<string> | null | undefined): Promise<string[]> {
   assert.ok(stream);
@@ -82,7 +85,7 @@ test("a producer that fails or dies ends its readers with an error", async () =>
   source.fail(new Error("an expected failure"));
   await assert.rejects(chunksOf(failing), /closed as failed/);
 
-  const tailrace = connect(node.url);
+  const tailrace = connect(dev.urls);
   const dying = createResumableStreamContext({
     waitUntil: null,
     keyPrefix: "my:app",

@@ -139,7 +139,7 @@ export class WriterTimeouts {
     if (replica?.leadership.kind === "unknown") replica.requestLeader();
     if (term === undefined) {
       // A checkpoint has replaced the log, and may have closed the stream.
-      if (replica?.isLoaded === false && !replica.isCorrupt) replica.ready();
+      if (replica?.isLoaded === false && !replica.isCorrupt) void replica.ready();
       return;
     }
     // rule new-term-times-afresh: the writer may have been calling another leader, and must first find this one

@@ -12,7 +12,6 @@ export interface Answer {
 
 const realFetch = globalThis.fetch.bind(globalThis);
 
-// biome-ignore lint/style/noDefaultExport: workerd needs it
 export default {
   async fetch(request: Request): Promise<Response> {
     const { url, name, tokens, tokenMs, subrequestsMax, batchIntervalMs }: Answer = await request.json();

@@ -49,7 +49,7 @@ describe("a reader of the guide", () => {
   });
 
   test("writes a function and backends", options, async () => {
-    running = await reader.dev("guide/web-app.md");
+    running = await reader.dev("guide/client.md");
     reader.save("guide/client.md");
     await reader.follow("guide/client.md");
     assert.equal(await running.end("SIGINT"), 0);
@@ -157,7 +157,7 @@ describe("a reader of the guide", () => {
   });
 
   test("has run every tailrace command of these pages", { ...options, ...needsLoopbackHosts }, () => {
-    const pages = ["first-steps", "concepts", "client", "push", "security", "web-app", "users", "fly", "operations"];
+    const pages = ["first-steps", "concepts", "client", "push", "security", "users", "fly", "operations"];
     assert.deepEqual(shell.notRun(...pages.map((name) => `guide/${name}.md`)), []);
   });
 });

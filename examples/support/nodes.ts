@@ -10,6 +10,7 @@ import { fileURLToPath } from "node:url";
 
 export interface Nodes {
   readonly urls: string[];
+  readonly folder: string;
   /** The current process ids, in the order of `urls`. A node that is killed restarts after a second. */
   readonly pids: number[];
 }
@@ -17,8 +18,8 @@ export interface Nodes {
 const program = fileURLToPath(new URL("../../src/cli/main.ts", import.meta.url));
 
 /** Resolves when all nodes are ready. */
-export async function startNodes(count: number): Promise<Nodes> {
-  const args = ["--no-env-file", program, "dev", "--nodes", `${count}`, "--port", "0"];
+export async function startNodes(count: number, flags: readonly string[] = []): Promise<Nodes> {
+  const args = ["--no-env-file", program, "dev", "--nodes", `${count}`, "--port", "0", ...flags];
   const dev = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
   process.once("exit", () => dev.kill());
   for (const signal of ["SIGINT", "SIGTERM"]) {
@@ -40,6 +41,7 @@ export async function startNodes(count: number): Promise<Nodes> {
   const urls = [...output.matchAll(/^ {2}n\d+ {2}(http\S+)$/gm)].map(([, url = ""]) => url);
   return {
     urls,
+    folder,
     get pids() {
       return urls.map((_, at) => Number(readFileSync(join(folder, `n${at + 1}.pid`), "utf8")));
     },

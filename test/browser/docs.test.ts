@@ -1,23 +1,21 @@
-/** The web application of the guide, on an open cluster and then on a secured one: verbatim except for ports. */
+/** The web application of the guide, on `tailrace dev` and then on a secured cluster: verbatim except for ports. */
 
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import type { Page } from "playwright-core";
 import { shellWord } from "../../src/base/shell-word.ts";
-import { connect } from "../../src/client/index.ts";
-import { read } from "../support/doc-pages.ts";
+import { ChatPage, isCount } from "../examples/support/chat-page.ts";
+import { read, root } from "../support/doc-pages.ts";
 import { hasNginx, runNginx } from "../support/nginx.ts";
 import type { ServerProcess } from "../support/node-process.ts";
 import { Reader } from "../support/reader.ts";
 import { unless } from "../support/skip.ts";
-import { until } from "../support/until.ts";
-import { bundling } from "../support/web-app.ts";
+import { linkPackages } from "../support/web-app.ts";
 import { ifChromium, startPages } from "./support/pages.ts";
 
 const guide = "guide/web-app.md";
 const withTokens = "guide/users.md";
-const answer = "Each word is on two disks before you see it. ";
 const timeout = 120_000;
 
 describe("the web application of the guide", ifChromium, () => {
@@ -25,96 +23,51 @@ describe("the web application of the guide", ifChromium, () => {
   const { shell } = reader;
   const closing: (() => Promise<unknown>)[] = [];
   let page: Page;
-  let url = "";
+  let chat: ChatPage<Page>;
   let nodes: ServerProcess;
-  let backend: ServerProcess;
   after(async () => {
     for (const close of closing.reverse()) await close();
   });
 
-  async function untilShown(isExpected: (shown: string) => boolean): Promise<void> {
-    let shown = "";
-    const check = async () => {
-      shown = await page.evaluate(() => document.body.textContent ?? "");
-      return isExpected(shown);
-    };
-    await until(check, () => `the page shows "${shown}"`);
+  async function open(backend: ServerProcess): Promise<void> {
+    await page.goto(await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]));
   }
 
-  async function startBackend(from: string): Promise<void> {
-    reader.save(from);
-    shell.write("server.ts", adapted(shell.read("server.ts"), { "port: 3000": "port: 0" }));
-    assert.equal(shell.command(from, "npx bun build"), bundling);
-    shell.sh(bundling);
-    // The test must be able to stop the backend, so it doesn't run below npx.
-    backend = shell.start(from, "npx bun server.ts", { "npx bun": process.execPath });
-    url = await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]);
-  }
-
-  /** Returns the name of the answer's stream, once the page shows its first word. */
-  async function openAnswer(): Promise<string> {
-    await page.goto(url);
-    await untilShown((shown) => shown.startsWith("Each") && shown !== answer);
-    return `answers/${new URL(page.url()).hash.slice(1)}`;
+  async function assertBundleAnswers(nodes: string): Promise<void> {
+    await open(shell.spawn(`env -C web NODES=${nodes} ${shellWord(process.execPath)} server.js`));
+    await chat.ask("Count to 3");
+    assert.deepEqual((await chat.untilEnded("Done")).answers, ["1 2 3"]);
   }
 
   test("starts", { timeout }, async () => {
     nodes = await reader.dev(guide);
     closing.push(() => nodes.end("SIGINT"));
-    await startBackend(guide);
+    const packages = shell.command(guide, "npm init").split(" bun ")[1]?.split(" ") ?? [];
+    linkPackages(
+      shell.folder,
+      packages.map((name) => name.replace(/\/.*/, "")),
+    );
+    shell.run(guide, "cp ", { "PATH-TO-THE-CHECKOUT": shellWord(root) });
+    shell.write("server.ts", reader.adapted(shell.read("server.ts")));
+    shell.env["PORT"] = "0";
+    delete shell.env["NODE_ENV"];
     const pages = await startPages({ script: "" });
     closing.push(() => pages.close());
     page = await pages.open();
+    chat = new ChatPage(page);
+    // The test must be able to stop the backend, so it doesn't run below npx.
+    await open(shell.start(guide, "npx bun server.ts", { "npx bun": process.execPath }));
+    await chat.signIn("alice@example.com");
   });
 
-  test("says that an answer is gone", { timeout }, async () => {
-    await page.goto(`${url}#${crypto.randomUUID()}`);
-    await untilShown((shown) => shown === "This answer has expired.");
-  });
-
-  test("ends the page and the writer when an answer is closed", { timeout }, async () => {
-    await using tailrace = connect(reader.adapted("http://127.0.0.1:8400"));
-    await tailrace.stream(await openAnswer()).close();
-    await until(async () => (await page.title()) === "Complete");
-    await until(() => /has stopped after \d+ records.*closed/.test(backend.output()), backend.output.bind(backend));
-  });
-
-  test("completes an answer although a node is killed", { timeout }, async () => {
-    await openAnswer();
+  test("continues an answer although a node is killed, and stops it", { timeout }, async () => {
+    await chat.press("Count until I stop you");
+    await chat.untilGrown();
     shell.run(guide, "kill -9");
-    await untilShown((shown) => shown === answer);
-  });
-
-  test("warns when the writer is killed", { timeout }, async () => {
-    await openAnswer();
-    await backend.end("SIGKILL");
-    await untilShown((shown) => shown.endsWith("The writer may have stopped."));
-  });
-
-  test("moves to a cluster with users", { timeout }, async () => {
-    await nodes.end("SIGINT");
-    nodes = await reader.dev(withTokens);
-    await startBackend(withTokens);
-  });
-
-  test("shows an answer once, although the page is reloaded", { timeout }, async () => {
-    await page.goto(url);
-    await untilShown((shown) => shown !== "");
-    await page.reload();
-    await untilShown((shown) => shown === answer);
-  });
-
-  test("lists the user's answers, and logs no error", { timeout }, async () => {
-    const logged: string[] = [];
-    page.on("console", (message) => logged.push(message.text()));
-    const name = await openAnswer();
-    assert.match(logged.join("\n"), new RegExp(`^My answers: users/alice_40example_2Ecom/${name} \\S+$`));
-  });
-
-  test("shows an answer once, although a node is killed", { timeout }, async () => {
-    await openAnswer();
-    shell.run(withTokens, "kill -9");
-    await untilShown((shown) => shown === answer);
+    await chat.untilGrown();
+    await chat.press("Stop");
+    assert.deepEqual((await chat.untilEnded("Stopped")).answers.map(isCount), [true]);
+    assert.deepEqual(shell.notRun(guide), []);
   });
 
   test("moves to the secured cluster, with its keys in variables", { timeout }, async () => {
@@ -126,14 +79,11 @@ describe("the web application of the guide", ifChromium, () => {
     for (const rule of ["'jwt:backend:*' view ", "jwt:service"]) shell.run(withTokens, `tailrace acl allow ${rule}`);
     shell.env["BACKEND_KEY"] = shell.read("keys/backend.key");
     shell.env["SERVICE_KEY"] = shell.read("keys/service.key");
-    await startBackend(withTokens);
   });
 
-  test("runs as the bundles for Fly.io", { timeout }, async () => {
-    for (const program of ["server", "page"]) shell.run("guide/fly.md", `npx bun build ${program}.ts`);
-    const backend = shell.spawn(`env -C web ${shellWord(process.execPath)} server.js`);
-    await page.goto(await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]));
-    await untilShown((shown) => shown === answer);
+  test("runs as the bundle for Fly.io", { timeout }, async () => {
+    shell.run("guide/fly.md", "npx bun build");
+    await assertBundleAnswers(reader.adapted("http://127.0.0.1:8400"));
   });
 
   test("shows an answer through nginx", { timeout, ...unless(hasNginx, "nginx is not installed") }, async () => {
@@ -147,12 +97,8 @@ describe("the web application of the guide", ifChromium, () => {
       }),
     );
     closing.push(() => proxy.close());
-    const nodes = `const nodes = ["https://log.example.com:${new URL(proxy.url).port}"];`;
-    shell.write("page.ts", shell.read("page.ts").replace(/const nodes = .*/, nodes));
-    assert.ok(shell.read("page.ts").includes(nodes));
-    shell.sh(bundling);
-    await page.goto(url);
-    await untilShown((shown) => shown === answer);
+    shell.env["NODE_EXTRA_CA_CERTS"] = path.join(shell.folder, "certs", "ca.crt");
+    await assertBundleAnswers(`https://127.0.0.1:${new URL(proxy.url).port}`);
   });
 });
 

@@ -8,8 +8,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "./data-folder.ts";
 
-/** The command in docs/guide/web-app.md. */
-export const bundling = "npx bun build page.ts --target=browser --minify --outfile=page.js";
+const bundling = "npx bun build page.ts --target=browser --minify --outfile=page.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 
@@ -30,6 +29,12 @@ export function createWebApp(): string {
   fs.symlinkSync(path.join(root, "node_modules"), path.join(installed, "node_modules"));
   fs.symlinkSync(path.join(root, "node_modules", ".bin"), path.join(folder, "node_modules", ".bin"));
   return folder;
+}
+
+/** Adds packages that the project in `from` has installed. */
+export function linkPackages(folder: string, names: readonly string[], from = root): void {
+  for (const name of names)
+    fs.symlinkSync(path.join(from, "node_modules", name), path.join(folder, "node_modules", name));
 }
 
 /** Bundles the code of a page in the application's folder. Returns the script. */

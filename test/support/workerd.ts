@@ -28,7 +28,7 @@ export function bundleWorker(source: URL): string {
 
 export async function startWorker(options: WorkerOptions): Promise<ServerProcess & { readonly url: string }> {
   const { folder, script, date = latestCompatibilityDate, env = {} } = options;
-  const bindings = Object.entries(env).map(([name, text]) => `(name = "${name}", text = "${text}")`);
+  const bindings = Object.entries(env).map(([name, text]) => `(name = "${name}", text = ${JSON.stringify(text)})`);
   const config = `
     using Workerd = import "/workerd/workerd.capnp";
     const config :Workerd.Config = (

@@ -6,9 +6,9 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
+import * as os from "node:os";
 import * as path from "node:path";
 import { freePorts } from "../../../src/cli/serve/free-ports.ts";
-import { temporaryFolder } from "../../support/data-folder.ts";
 import type { Skip } from "../../support/skip.ts";
 import { needsPrograms } from "../../support/tools.ts";
 import { until, waitMaxMs } from "../../support/until.ts";
@@ -78,10 +78,9 @@ const firefoxPreferences = {
 };
 
 async function driveFirefox(): Promise<Browser> {
-  const profile = temporaryFolder();
   const lines = Object.entries(firefoxPreferences).map(([name, value]) => `user_pref("${name}", ${value});\n`);
-  fs.writeFileSync(path.join(profile, "user.js"), lines.join(""));
-  const group = startGroup("firefox-esr", ["--headless", "--profile", profile, "--remote-debugging-port", "0"]);
+  const args = ["--headless", "--profile", ".", "--remote-debugging-port", "0"];
+  const group = startGroup("firefox-esr", args, { "user.js": lines.join("") });
   const address = () => /listening on (ws:\S+)\n/.exec(group.output())?.[1];
   await until(() => address() !== undefined, group.output);
 
@@ -182,8 +181,9 @@ function clickActions(x: number, y: number): object[] {
 }
 
 /** A browser is many processes, so it gets a process group. It inherits no proxy, display or home folder. */
-function startGroup(command: string, args: readonly string[]): { output(): string; end(): Promise<void> } {
-  const home = temporaryFolder();
+function startGroup(command: string, args: readonly string[], files: Readonly<Record<string, string>> = {}) {
+  const home = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-browser-"));
+  for (const [name, text] of Object.entries(files)) fs.writeFileSync(path.join(home, name), text);
   const env = {
     PATH: process.env["PATH"],
     HOME: home,
@@ -194,7 +194,7 @@ function startGroup(command: string, args: readonly string[]): { output(): strin
     GIO_USE_NETWORK_MONITOR: "base",
     WEBKIT_DISABLE_COMPOSITING_MODE: "1",
   };
-  const child = spawn(command, args, { detached: true, env, stdio: ["ignore", "pipe", "pipe"] });
+  const child = spawn(command, args, { detached: true, cwd: home, env, stdio: ["ignore", "pipe", "pipe"] });
   let output = "";
   for (const pipe of [child.stdout, child.stderr]) {
     pipe.on("data", (text) => {
@@ -209,6 +209,7 @@ function startGroup(command: string, args: readonly string[]): { output(): strin
     async end() {
       kill();
       await exited;
+      await fs.promises.rm(home, { recursive: true, force: true, maxRetries: 10 });
     },
   };
 }

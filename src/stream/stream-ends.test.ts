@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { ManualClock } from "../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import type { Fork } from "../model/fork.ts";
@@ -73,4 +74,25 @@ test("a watch that is stopped while it waits leaves no listener", async (t) => {
   stopping.abort();
   assert.equal(await waiting, undefined);
   assert.equal(folder.commitListeners.size, 0);
+});
+
+test("after a restart, closes are loaded newest first, and an append doesn't wait for them", async (t) => {
+  const before = await scene(t, []);
+  await before.append("live", "a");
+  for (let i = 0; i < 100; i++) {
+    await (await before.streams.getForAppend(`s/${i}`)).append(new Uint8Array(), { close: "done" });
+  }
+  const { folder, streams, stopping } = await scene(t, [], before.folder.reopen());
+  const closes = { patterns: ["s/*"], clock: new ManualClock(0) };
+  const names: string[] = [];
+  const watch = async () => {
+    for await (const ends of localEnds({ folder, streams }, ["s/*"], stopping.signal, closes)) {
+      if (names.push(...ends.map(({ name }) => name)) === 100) return;
+    }
+  };
+  const watching = watch();
+  await streams.get("live").ready();
+  assert.ok(names.length < 50, `${names.length} logs were loaded first`);
+  await watching;
+  assert.deepEqual([names[0], new Set(names).size], ["s/99", 100]);
 });

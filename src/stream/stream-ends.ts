@@ -36,6 +36,8 @@ export interface EndsSource {
 
 /** A report with this many of the longest names has about 300 KB. */
 const endsPerReportMax = 1_000;
+/** Appends wait for the same few load slots, so a watch must not fill their queue. */
+const loadsMax = 2;
 const loadRetryMs = 5_000;
 
 /**
@@ -55,25 +57,7 @@ export async function* localEnds(
     changed.add(id);
     waker.wake();
   };
-  const closing = new PatternSet(closes?.patterns ?? []);
-  /** The logs that are being loaded, or wait for another attempt. */
-  const loads = new Map<number, Timer | undefined>();
-  /** Only a loaded log knows its close. Any other is checked again after its load. */
-  const closeOf = (id: number) => {
-    const log = source.streams.byId(id)?.log;
-    if (log === undefined || closing.covering(log.name).length === 0 || loads.has(id)) return undefined;
-    const loading = log.replica?.ready();
-    if (loading === undefined) return log.closeReason;
-    const checkAgain = () => {
-      loads.delete(id);
-      mark(id);
-    };
-    loads.set(id, undefined);
-    loading.then(checkAgain, () => {
-      if (!signal.aborted) loads.set(id, closes?.clock.after(loadRetryMs, checkAgain));
-    });
-    return undefined;
-  };
+  const finder = closes && new CloseFinder(source, closes, mark);
   const stopCommits = source.folder.onCommit(mark);
   const stopChanges = source.streams.onChange((events) => {
     for (const { kind, stream } of events) {
@@ -88,17 +72,87 @@ export async function* localEnds(
       const ends: StreamEnd[] = [];
       for (const id of changed) {
         changed.delete(id);
-        const end = endOf(id, source, covered, closeOf(id));
+        const end = endOf(id, source, covered, finder?.closeOf(id));
         if (end !== undefined && ends.push(end) === endsPerReportMax) break;
       }
       if (ends.length > 0) yield ends;
       else await waker.sleep();
     }
   } finally {
-    for (const timer of loads.values()) timer?.cancel();
+    finder?.stop();
     stopCommits();
     stopChanges();
     signal.removeEventListener("abort", waker.wake);
+  }
+}
+
+/** Only a loaded log knows its close. The newest logs are loaded first, because their closes are most likely unsent. */
+class CloseFinder {
+  readonly #streams: EndsSource["streams"];
+  readonly #patterns: PatternSet;
+  readonly #clock: Clock;
+  readonly #checkAgain: (id: number) => void;
+  /** The logs that wait for their turn, are being loaded, or wait for another attempt. */
+  readonly #pending = new Map<number, Timer | undefined>();
+  /** The last one is loaded next. */
+  readonly #waiting: number[];
+  #loads = 0;
+  #isStopped = false;
+
+  constructor({ folder, streams }: EndsSource, { patterns, clock }: WatchedCloses, checkAgain: (id: number) => void) {
+    this.#streams = streams;
+    this.#patterns = new PatternSet(patterns);
+    this.#clock = clock;
+    this.#checkAgain = checkAgain;
+    this.#waiting = [...folder.groups()].filter((id) => this.#watched(id)?.isLoaded === false).sort((a, b) => a - b);
+    for (const id of this.#waiting) this.#pending.set(id, undefined);
+    this.#startLoads();
+  }
+
+  /** Undefined for a log that is not loaded. It is checked again after its load. */
+  closeOf(id: number): CloseReason | undefined {
+    const log = this.#watched(id);
+    if (log?.isLoaded === false && !this.#pending.has(id)) {
+      this.#pending.set(id, undefined);
+      this.#waiting.push(id);
+      this.#startLoads();
+    }
+    return log?.closeReason;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    for (const timer of this.#pending.values()) timer?.cancel();
+  }
+
+  #watched(id: number) {
+    const log = this.#streams.byId(id)?.log;
+    return log && this.#patterns.covering(log.name).length > 0 && log.replica ? log : undefined;
+  }
+
+  #startLoads(): void {
+    while (this.#loads < loadsMax && !this.#isStopped) {
+      const id = this.#waiting.pop();
+      if (id === undefined) return;
+      void this.#load(id);
+    }
+  }
+
+  /** Never rejects. */
+  async #load(id: number): Promise<void> {
+    const finish = () => {
+      this.#pending.delete(id);
+      this.#checkAgain(id);
+    };
+    this.#loads++;
+    try {
+      await this.#watched(id)?.replica?.ready();
+      finish();
+    } catch {
+      if (!this.#isStopped) this.#pending.set(id, this.#clock.after(loadRetryMs, finish));
+    }
+    this.#loads--;
+    this.#startLoads();
   }
 }
 

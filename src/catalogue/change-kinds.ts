@@ -47,6 +47,8 @@ export interface DeletedExtent {
   readonly createdMicros: number;
   readonly startOffset: number;
   readonly endOffset: number;
+  /** Absent if unknown. */
+  readonly closed?: boolean;
 }
 
 /** A stream whose deadline has passed. It expires only if `renewedMicros` is still the time of its last renewal. */
@@ -108,13 +110,15 @@ export const changeKinds = {
       createdUs: fromPosition(extent?.createdMicros ?? 0),
       startOffset: fromPosition(extent?.startOffset ?? 0),
       endOffset: fromPosition(extent?.endOffset ?? 0),
+      ...(extent?.closed !== undefined && { closed: extent.closed }),
     }),
-    fromMessage({ id, name, createdUs, startOffset, endOffset }) {
+    fromMessage({ id, name, createdUs, startOffset, endOffset, closed }) {
       const extent = {
         name,
         createdMicros: toPosition(createdUs, "stream_deleted.created_us"),
         startOffset: toPosition(startOffset, "stream_deleted.start_offset"),
         endOffset: toPosition(endOffset, "stream_deleted.end_offset"),
+        ...(closed !== undefined && { closed }),
       };
       return { id: toPosition(id, "stream_deleted.id"), ...(name && { extent }) };
     },

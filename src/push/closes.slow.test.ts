@@ -95,3 +95,65 @@ test("a group that was rewound sends the close again, but no record", async () =
   await world.takeOver();
   assert.deepEqual(world.delivered, ["done at 2", "done at 2"]);
 });
+
+for (const events of ["closes", "both"] as const) {
+  for (const isWitnessed of [true, false]) {
+    test(`with "${events}", an unreported close that is deleted ${isWitnessed ? "under" : "before"} a sender is missed`, async () => {
+      const world = await World.start();
+      await world.set("s", { events });
+      await world.streams.meta.append({ kind: "featureUsed", feature: "push" });
+      const [others, unreported] = [
+        ["orders/open", "orders/sent"],
+        ["orders/full", "orders/empty"],
+      ];
+      for (const name of [...others, "orders/full"]) await world.append(name, "a");
+      await world.close("orders/sent");
+      if (!isWitnessed) world.sender.stop();
+      for (const name of unreported) {
+        await (await world.streams.getForAppend(name)).append(new Uint8Array(), { close: "done" });
+      }
+      for (const name of [...others, ...unreported]) await world.streams.delete(name);
+      if (isWitnessed) await Promise.all([world.sender.save(), world.pass(0)]);
+      await world.takeOver();
+      const { deleted, uncountedLosses } = world.status("s");
+      assert.deepEqual([deleted, uncountedLosses], [2n, 0]);
+    });
+  }
+
+  test(`with "${events}", a deletion that can't tell of a close is an uncounted loss, unless the close was sent`, async () => {
+    const world = await World.start();
+    await world.set("s", { events });
+    await world.close("orders/sent");
+    await world.streams.create("orders/unknown", {});
+    for (const name of ["orders/sent", "orders/unknown"]) {
+      const extent = { name, createdMicros: 1, startOffset: 0, endOffset: 0 };
+      await world.streams.meta.append({ kind: "deleted", id: world.streams.get(name).id, extent });
+    }
+    await Promise.all([world.sender.save(), world.pass(0)]);
+    const { deleted, uncountedLosses } = world.status("s");
+    assert.deepEqual([deleted, uncountedLosses], [0n, 1]);
+  });
+
+  test(`with "${events}", an inherited close is sent as soon as it is reported`, async () => {
+    const world = await World.start();
+    await world.set("s", { events });
+    await world.append("orders/1", "a");
+    world.reply = () => 500;
+    await world.close("orders/1");
+    world.reply = () => 200;
+    const { watchEnds } = world.context;
+    const errors: unknown[] = [];
+    let report = () => {};
+    await world.takeOver({
+      failed: (error) => errors.push(error),
+      watchEnds(...watch) {
+        report = () => watchEnds(...watch);
+        return () => {};
+      },
+    });
+    for (let i = 0; i < 6; i++) await world.pass(10_000);
+    report();
+    await world.pass(0);
+    assert.deepEqual([errors, world.delivered.at(-1)], [[], "done at 1"]);
+  });
+}

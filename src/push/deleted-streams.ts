@@ -39,6 +39,11 @@ interface Scan {
   readonly endIndex: number;
 }
 
+interface Missed {
+  readonly count: number;
+  readonly mayBeMore?: boolean;
+}
+
 type Store = (name: string, change: SubscriptionChange, options: ChangeOptions) => Promise<void>;
 
 export class DeletedStreams {
@@ -105,9 +110,10 @@ export class DeletedStreams {
         if (known?.id !== id) return known;
         let { deleted, uncountedLosses } = known;
         if (known.countedIndex !== undefined && known.countedIndex < scan.trimmedIndex) uncountedLosses++;
-        for (const { count, mayBeMore } of some.map((loss) => missedIn(loss, known))) {
-          deleted += count;
-          if (mayBeMore) uncountedLosses++;
+        for (const loss of some) {
+          const [records, close] = [missedIn(loss, known), missedClose(loss, known)];
+          deleted += records.count + close.count;
+          if (records.mayBeMore || close.mayBeMore) uncountedLosses++;
         }
         const counted = { ...known, deleted, uncountedLosses };
         if (known.countedIndex === undefined && nextIndex !== undefined) return counted;
@@ -122,7 +128,7 @@ export class DeletedStreams {
 function missedIn(
   { orphan, deletion, witnessed }: Loss,
   { countedIndex, fromMicros, streams, events }: Subscription,
-): { readonly count: number; readonly mayBeMore?: boolean } {
+): Missed {
   if (deletion !== undefined && deletion.index < (countedIndex ?? 0)) return { count: 0 };
   const count = orphan?.missed(deletion?.extent?.endOffset) ?? 0;
   // Without `countedIndex`, an older sender may have delivered the records, and dropped the group.
@@ -131,10 +137,22 @@ function missedIn(
   const { entry, end } = witnessed ?? {};
   if (extent === undefined)
     return { count, mayBeMore: !entry || (!entry.fork?.isDraft && coversStream(streams, entry.creation.name)) };
-  // A deletion doesn't record whether the stream was closed.
-  if (events === "closes") return { count, mayBeMore: orphan === undefined && witnessed === undefined };
-  if (orphan?.hasStart || extent.endOffset <= extent.startOffset) return { count };
+  if (events === "closes" || orphan?.hasStart || extent.endOffset <= extent.startOffset) return { count };
   if (extent.createdMicros >= fromMicros) return { count: extent.endOffset - extent.startOffset };
   if (end && end.appendTimeMicros < fromMicros) return { count: Math.max(extent.endOffset - end.endOffset, 0) };
   return { count, mayBeMore: true };
+}
+
+/** Counts a close that the stream's group had not learned of. `missedIn` counts any other. */
+function missedClose(
+  { orphan, deletion, witnessed }: Loss,
+  { countedIndex = 0, fromMicros, events }: Subscription,
+): Missed {
+  if (events === "records" || deletion?.extent === undefined || deletion.index < countedIndex) return { count: 0 };
+  const { closed, endOffset, createdMicros } = deletion.extent;
+  const isInGroup = orphan?.hasStart && orphan.missed(endOffset + 1) === orphan.missed(endOffset);
+  // A reported close gets a worker, unless it is older than the subscription.
+  const isOld = orphan === undefined && witnessed?.end?.closeReason !== undefined;
+  if (closed === false || isInGroup || isOld) return { count: 0 };
+  return closed && createdMicros >= fromMicros ? { count: 1 } : { count: 0, mayBeMore: true };
 }

@@ -143,6 +143,7 @@ export class GroupWorker implements Scheduled {
   #endOffset = 0;
   /** Undefined unless the stream is known to be closed, and the subscription sends closes. */
   #close: Close | undefined;
+  #sendsCloses = false;
   /** Below this offset, only records with a due time are delivered. 0 unless this worker has created the group. */
   #fromOffset = 0;
   /** When the next open or delayed record can be leased. */
@@ -200,9 +201,15 @@ export class GroupWorker implements Scheduled {
     return open + skipped + delayed === 0 ? this.#endWithClose : this.#endOffset;
   }
 
+  /** The last sender has leased beyond the reported end. That may be the close, which only a report can supply. */
+  get #awaitsReport(): boolean {
+    const isAhead = this.hasOpenRecords && (this.progress?.nextOffset ?? 0) > this.#endOffset;
+    return this.#sendsCloses && this.#close === undefined && isAhead;
+  }
+
   get leaseAtMs(): number {
     const setback = this.#setback;
-    if (this.#isReadLate) return never;
+    if (this.#isReadLate || this.#awaitsReport) return never;
     if (setback?.error !== undefined) return setback.untilMs;
     // An outcome may free the next record of a key.
     if (this.#outcomes !== undefined) return 0;
@@ -297,6 +304,7 @@ export class GroupWorker implements Scheduled {
   /** Runs one round, and resolves with the records that it has leased. Never rejects. */
   async round(round: Round): Promise<readonly Delivery[]> {
     this.isInRound = true;
+    this.#sendsCloses = round.subscription.events !== "records" && !this.isReplay;
     const hasNote = this.#noteAtMs !== never;
     this.#noteAtMs = never;
     try {

@@ -241,8 +241,7 @@ export class Sender {
         for (const dispatcher of patterns.covering(end.name).flatMap((pattern) => byPattern.get(pattern) ?? [])) {
           if (this.#extend(dispatcher, end)) touched.add(dispatcher);
         }
-        const isHigher = end.endOffset > (this.#ends.get(end.streamId)?.endOffset ?? 0);
-        if (isHigher && !this.#context.streams.isDeleted(end.streamId)) this.#ends.set(end.streamId, end);
+        this.#noteEnd(end);
       }
       for (const dispatcher of touched) dispatcher.dispatch();
     };
@@ -254,6 +253,14 @@ export class Sender {
     const watched = { patterns: [...byPattern.keys()], closePatterns: closing.map(([pattern]) => pattern) };
     this.#stopEnds();
     this.#stopEnds = byPattern.size === 0 ? () => {} : this.#context.watchEnds(watched, onEnds);
+  }
+
+  #noteEnd(end: StreamEnd): void {
+    const { streamId, endOffset, closeReason } = end;
+    if (this.#context.streams.isDeleted(streamId)) return;
+    const known = this.#ends.get(streamId);
+    if (endOffset > (known?.endOffset ?? 0)) this.#ends.set(streamId, end);
+    else if (closeReason !== undefined) this.#ends.set(streamId, { ...(known ?? end), closeReason });
   }
 
   /** Returns false if the stream has nothing for the subscription. Such a stream costs no worker and no group. */

@@ -231,7 +231,10 @@ export class LocalStreams implements Streams<LocalStream> {
     if (log === undefined) return;
     // A new leader may repeat a deletion. Subscriptions must count it once, and a missing extent would mean "unknown".
     const isCounted = !log.isDraft && !this.#meta.catalogue.hasUncommittedDeletion(id);
-    const extent = this.catalogue.uses("push") && { ...extentOf(log, closedEnd), ...(!isCounted && { endOffset: 0 }) };
+    const extent = this.catalogue.uses("push") && {
+      ...extentOf(log, closedEnd),
+      ...(!isCounted && { endOffset: 0, closed: false }),
+    };
     await this.#meta.append({ kind: "deleted", id, ...(extent && { extent }) });
   }
 
@@ -557,10 +560,13 @@ function metaStream(meta: MetaLog, context: StreamContext): LocalStream {
   return new LocalStream(log);
 }
 
-function extentOf({ name, stored, replica }: StreamLog, closedEnd: number) {
+function extentOf(log: StreamLog, closedEnd: number) {
+  const { name, stored, replica } = log;
   // After a start, the replica may not have learned its commit index.
   const endOffset = closedEnd || (replica?.durableOffset ?? 0);
-  return { name, createdMicros: stored.createdMicros, startOffset: stored.creation.startOffset, endOffset };
+  const extent = { name, createdMicros: stored.createdMicros, startOffset: stored.creation.startOffset, endOffset };
+  const canTell = replica?.isLoaded && replica.durableOffset >= endOffset;
+  return canTell ? { ...extent, closed: log.machine.closedAt !== undefined } : extent;
 }
 
 function checkNoDraft(stream: LocalStream | undefined): void {

@@ -6,7 +6,7 @@
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { sendPipelined } from "./append/pipelined-sender.ts";
-import { mismatch } from "./common/errors.ts";
+import { marked } from "./common/errors.ts";
 import type { Http } from "./page-client.ts";
 import { type Certificates, renewable } from "./transport/certificates.ts";
 import { CallLimit, failureOf, isRenewable, messageMaxBytes, wrongServerStatus } from "./transport/fetch-transport.ts";
@@ -116,5 +116,8 @@ function explained(address: string, error: unknown): unknown {
   const [found, status = "200"] = /^HTTP (\d+)$|^unsupported content type \w+\//.exec(rawMessage) ?? [];
   if (!found || !wrongServerStatus.test(status)) return error;
   const message = `the response from ${address} (${rawMessage}) is not from a tailrace node's API. Check the address`;
-  return mismatch(new ConnectError(message, code, metadata));
+  return marked(new ConnectError(message, code, metadata), {
+    isMismatch: true,
+    isUnrouted: error.rawMessage === "HTTP 404",
+  });
 }

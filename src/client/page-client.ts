@@ -44,6 +44,8 @@ export interface ConnectOptions {
    * address.
    */
   readonly transport?: Transport | ((address: string) => Transport) | undefined;
+  /** Retry for the usual minute even if no node has ever answered. By default, that counts as a wrong address after 5 s. */
+  readonly waitForNode?: boolean | undefined;
   /** Region of the client. Reads prefer nodes in this region. Default: the region of the fastest node. */
   readonly region?: string | undefined;
   /** Discovers the nodes. Default: `clusterNodes`. */
@@ -118,7 +120,7 @@ export class PageClient {
             resolver,
             picker,
             closed,
-            judgesFirstContact: !options.transport,
+            judgesFirstContact: !options.transport && !options.waitForNode,
           })
         : transport;
     const report = (connection: Connection) => {

@@ -263,7 +263,14 @@ export type FirstContact = "mismatch" | "down";
 
 /** Set on the errors of transports, so that they last through every conversion to a `RequestError`. */
 interface Marks {
-  isMismatch?: true;
+  /** The server is not a node's API, or its TLS doesn't match the client's. */
+  isMismatch?: boolean;
+  /** A 404 that is not from a node. Some proxies answer so until their node has started. */
+  isUnrouted?: boolean;
+  /** No response began, and the runtime hides whether it has connected. */
+  isOpaque?: boolean;
+  /** Only this call's connection has failed. */
+  isNodeUp?: boolean;
   firstContact?: FirstContact;
 }
 
@@ -271,9 +278,13 @@ export function marksOf({ cause }: RequestError): Marks {
   return Object(cause);
 }
 
-/** Marks the error of a server that is not a node's API, or whose TLS doesn't match the client's. */
-export function mismatch(error: ConnectError): ConnectError & Marks {
-  return Object.assign(error, { isMismatch: true as const });
+export function marked(error: ConnectError, marks: Marks): ConnectError {
+  return Object.assign(error, marks);
+}
+
+/** Whether a caller that waits for the nodes to start should retry. */
+export function mayBeStarting(failure: RequestError): boolean {
+  return marksOf(failure).isUnrouted || failure.isPassing;
 }
 
 export function isMismatch(error: RequestError): boolean {

@@ -2,7 +2,7 @@
  * Retries, backoff and timeouts.
  * @module
  */
-import { isTokenFailure, marksOf, type RequestError, SilenceError, toRequestError } from "./errors.ts";
+import { isTokenFailure, marksOf, mayBeStarting, type RequestError, SilenceError, toRequestError } from "./errors.ts";
 
 const firstDelayMs = 100;
 const lastDelayMs = 5_000;
@@ -48,7 +48,7 @@ export const patientTriesMax = 20;
 export const lastTryMs = 60_000;
 
 /** The same if no address has ever accepted a connection. A wrong port looks like a node that restarts. */
-const firstContactMaxMs = 5_000;
+export const firstContactMaxMs = 5_000;
 
 /**
  * Returns a function that counts a failed try. Its result is the delay before the next try, or undefined after the last.
@@ -79,7 +79,8 @@ export async function whenAnswered<T>(
     } catch (error) {
       const failure = toRequestError(error, signal);
       const delayMs = delayAfter(failure);
-      if (!failure.isPassing || delayMs === undefined || isTokenFailure(failure)) throw failure;
+      const canWait = awaitsStart ? mayBeStarting(failure) : failure.isPassing;
+      if (!canWait || delayMs === undefined || isTokenFailure(failure)) throw failure;
       await pause(delayMs, signal);
     }
   }
@@ -126,6 +127,12 @@ export const silenceMaxMs = 15_000;
 /** A timer that is this late shows that the process has stalled. Responses may then be waiting unread. */
 export const stallMinMs = 1_000;
 
+/**
+ * A transport calls these while the bytes of a large message arrive. A streaming call is identified by its response's
+ * headers, which reach the caller through all wrappers of the transport.
+ */
+export const progressListeners: WeakMap<Headers, () => void> = new WeakMap();
+
 /** Ends a call that receives nothing for too long. */
 export class Watchdog {
   readonly #abort = new AbortController();
@@ -151,9 +158,15 @@ export class Watchdog {
     }, this.#maxMs);
   }
 
+  /** Restarts the timer, unless it is stopped. */
+  readonly extend = (): void => {
+    if (this.#timer !== undefined) this.reset();
+  };
+
   /** Stops the timer until the next `reset`. */
   rest(): void {
     clearTimeout(this.#timer);
+    this.#timer = undefined;
   }
 
   end(): void {

@@ -16,11 +16,12 @@ import {
   hasTooManyOpen,
   isCopyFailure,
   isTokenFailure,
+  mayBeStarting,
   RequestError,
   stalenessOf,
   toRequestError,
 } from "../common/errors.ts";
-import { backoffMs, lastTryMs, patientTriesMax, pause, Watchdog } from "../common/retry.ts";
+import { backoffMs, lastTryMs, patientTriesMax, pause, progressListeners, Watchdog } from "../common/retry.ts";
 import { atOffset, type Freshness, type ReadPart, readParts, recordsOf, type StartPosition } from "./reader.ts";
 
 /** The `Freshness` options apply to the first read request of each connection. */
@@ -48,7 +49,9 @@ export interface FollowOptions extends Freshness {
   /** Called on each connection, when the caller has taken the records that were stored before. */
   readonly onCaughtUp?: (() => unknown) | undefined;
   /** Supplies the frames of the tail. Default: a call of its own. */
-  readonly tail?: ((position: TailPosition, signal: AbortSignal) => AsyncIterable<TailResponse>) | undefined;
+  readonly tail?:
+    | ((position: TailPosition, signal: AbortSignal, onProgress: () => void) => AsyncIterable<TailResponse>)
+    | undefined;
 }
 
 /** Where a tail starts in one stream. */
@@ -122,9 +125,9 @@ export async function* followParts(client: TailraceClient, options: FollowOption
       }
       if (failedTries === 0) lastTryAtMs = Date.now() + lastTryMs;
       const hasTries = failedTries + 1 < patientTriesMax && Date.now() < lastTryAtMs;
-      const isDown = failure.kind !== "refused" && !isTokenFailure(failure) && options.isPatient && hasTries;
+      const isDown = !failure.detail && !isTokenFailure(failure) && options.isPatient && hasTries;
       const canWait = position.streamId !== undefined || isDown || isNotReady(failure, options);
-      if (!failure.isThrottled && !(failure.isPassing && canWait)) throw failure;
+      if (!failure.isThrottled && !(mayBeStarting(failure) && canWait)) throw failure;
       wasLost ||= failure.kind === "lost";
       const delayMs = Math.max(failure.retryAfterMs, backoffMs(failedTries++));
       options.onDisconnected?.(failure, delayMs);
@@ -144,7 +147,7 @@ function isNotReady({ detail }: RequestError, { atLeastOffset }: Freshness): boo
 /** Yields the parts of one connection, and updates `position` for the next connection. Returns at a close. */
 async function* partsOfConnection(
   client: TailraceClient,
-  { stream, onCaughtUp, onStaleness, tail = (from, signal) => openTail(client, [from], signal) }: FollowOptions,
+  { stream, onCaughtUp, onStaleness, tail = (from, ...call) => openTail(client, [from], ...call) }: FollowOptions,
   position: FollowPosition,
   signal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
@@ -177,9 +180,11 @@ export function openTail(
   client: TailraceClient,
   positions: readonly TailPosition[],
   signal: AbortSignal,
+  onProgress: () => void,
 ): AsyncIterable<TailResponse> {
   const streams = positions.map(({ next, ...others }) => ({ ...others, start: { at: atOffset(next) } }));
-  return client.log.tail({ streams, form: Form.PAYLOAD }, { signal });
+  const onHeader = (header: Headers) => progressListeners.set(header, onProgress);
+  return client.log.tail({ streams, form: Form.PAYLOAD }, { signal, onHeader });
 }
 
 async function* tailParts(
@@ -192,7 +197,7 @@ async function* tailParts(
   let { next, previousDigest: digest } = from;
   const watchdog = new Watchdog(callerSignal);
   try {
-    for await (const { frame } of tail(from, watchdog.signal)) {
+    for await (const { frame } of tail(from, watchdog.signal, watchdog.extend)) {
       watchdog.reset();
       if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) {
         const closeReason = toCloseReason(frame.value.closeReason);

@@ -24,6 +24,7 @@ interface Reader {
   /** When a call for this reader was last opened. */
   openedAtMs: number;
   readonly waker: Waker;
+  readonly onProgress: () => void;
   /** Defined when no more frames will arrive. */
   end?: { readonly error?: unknown };
 }
@@ -61,8 +62,12 @@ export class SharedTails {
   }
 
   /** Yields the frames of one stream, as its own call would. */
-  async *tail(position: TailPosition, signal: AbortSignal): AsyncGenerator<TailResponse, void> {
-    const reader: Reader = { position, frames: [], bytes: 0, openedAtMs: 0, waker: new Waker() };
+  async *tail(
+    position: TailPosition,
+    signal: AbortSignal,
+    onProgress = (): void => {},
+  ): AsyncGenerator<TailResponse, void> {
+    const reader: Reader = { position, frames: [], bytes: 0, openedAtMs: 0, waker: new Waker(), onProgress };
     signal.addEventListener("abort", reader.waker.wake);
     try {
       for (;;) {
@@ -152,7 +157,10 @@ export class SharedTails {
     let error: unknown;
     try {
       const positions = firsts.map(({ position }) => position);
-      for await (const response of openTail(this.#clientFor({ stream: owner }), positions, signal)) {
+      const onProgress = () => {
+        for (const reader of streams.flat()) reader.onProgress();
+      };
+      for await (const response of openTail(this.#clientFor({ stream: owner }), positions, signal, onProgress)) {
         if (signal.aborted) return;
         if (!begun.signal.aborted) begun.abort();
         for (const reader of streams[response.stream] ?? []) this.#deliver(reader, response);

@@ -8,8 +8,15 @@ import type { Appended } from "../append/outbox.ts";
 import { checkWhole, timestampOf } from "../common/arguments.ts";
 import type { NodeClient } from "../common/client.ts";
 import type { Codec } from "../common/codec.ts";
-import { checkOpen, isTokenFailure, type RequestError, toRequestError } from "../common/errors.ts";
-import { backoffMs, pause } from "../common/retry.ts";
+import {
+  checkOpen,
+  isTokenFailure,
+  marksOf,
+  mayBeStarting,
+  type RequestError,
+  toRequestError,
+} from "../common/errors.ts";
+import { backoffMs, firstContactMaxMs, pause } from "../common/retry.ts";
 import type { PendingWork, SharedAbort } from "../common/sharing.ts";
 import type { Tokens } from "../transport/tokens.ts";
 import { Committer, Cursor } from "./cursor.ts";
@@ -41,7 +48,7 @@ export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
   readonly ifDeleted?: "earliest" | "latest" | undefined;
   /** With "wait", wait until a node is reachable and the stream exists. By default a missing stream is an error. */
   readonly ifMissing?: "wait" | undefined;
-  /** Like `ifMissing: "wait"`, but fail with STREAM_NOT_FOUND after about this time. An outage doesn't count. */
+  /** Like `ifMissing: "wait"`, but fail with STREAM_NOT_FOUND after about this time. An outage doesn't count, but a wrong address fails. */
   readonly waitForStreamMs?: number | undefined;
   /** Read only the stream with this id. If it is gone, fail at once with STREAM_NOT_FOUND or STREAM_REPLACED. */
   readonly streamId?: bigint | undefined;
@@ -110,7 +117,7 @@ export async function* readRecords<Out>(
     const hasId = (options.streamId ?? origin.streamId) !== undefined;
     const waitMaxMs = options.after || (typeof from === "number" && from > 0) ? 0 : waitForStreamMs;
     const waits = !hasId && (options.ifMissing === "wait" || waitForStreamMs !== undefined);
-    if (waits && (await waitForStream(context, signal, waitMaxMs))) {
+    if (waits && (await waitForStream(context, signal, waitMaxMs, waitForStreamMs === undefined))) {
       // All records of the new stream were appended after reading began.
       if (origin.start.case === "latest" || origin.start.case === "beforeEnd") origin = startOf("earliest");
     }
@@ -150,13 +157,16 @@ export async function* readRecords<Out>(
 /**
  * Resolves when the stream exists, with whether it was missing.
  * @param leftMs Counts only the pauses after a node has reported the stream missing: an outage delays its writer too.
+ * @param awaitsStart Whether to keep waiting if the client has never reached a node.
  * @throws {RequestError}
  */
 export async function waitForStream(
   { client, name }: ReadContext<unknown>,
   signal: AbortSignal,
   leftMs = Number.POSITIVE_INFINITY,
+  awaitsStart = true,
 ): Promise<boolean> {
+  const beginMs = Date.now();
   let wasMissing = false;
   for (let tries = 0; ; tries++) {
     try {
@@ -165,7 +175,8 @@ export async function waitForStream(
     } catch (error) {
       const failure = toRequestError(error, signal);
       const isMissing = failure.reason === "STREAM_NOT_FOUND";
-      const canWait = isMissing ? leftMs > 0 : failure.isPassing || failure.isThrottled;
+      if (!awaitsStart && marksOf(failure).firstContact && Date.now() - beginMs >= firstContactMaxMs) throw failure;
+      const canWait = isMissing ? leftMs > 0 : mayBeStarting(failure) || failure.isThrottled;
       if (!canWait || (tries === 0 && isTokenFailure(failure))) throw failure;
       wasMissing ||= isMissing;
       const delayMs = isMissing ? Math.min(backoffMs(tries), missingCheckMaxMs, leftMs) : backoffMs(tries);

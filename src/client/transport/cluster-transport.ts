@@ -387,7 +387,7 @@ export class ClusterTransport implements Transport {
     }
     if (kind === "refused") return detail?.reason === Reason.NOT_READY;
     // The node is not at fault if the token function has failed.
-    if (kind === "aborted" || code === Code.Unauthenticated) return false;
+    if (kind === "aborted" || code === Code.Unauthenticated || marksOf(failure).isNodeUp) return false;
     node.isUp = false;
     // The connection may be dead without having closed, and the transport would reuse it.
     if (code === Code.DeadlineExceeded) node.transport = this.#options.transportOf(node.url);
@@ -398,10 +398,11 @@ export class ClusterTransport implements Transport {
   /** Marks a failure if every address has failed as a wrong one does, and none has ever done anything else. */
   #judgeFirstContact(node: Node, failure: RequestError): void {
     if (isMismatch(failure)) node.firstContact = "mismatch";
-    else if (failure.kind === "unreachable") node.firstContact = "down";
+    else if (failure.kind === "unreachable" || marksOf(failure).isOpaque) node.firstContact = "down";
     else this.#hadContact = true;
-    // A service worker may answer for a page that is offline.
-    if (this.#hadContact || globalThis.navigator?.onLine === false) return;
+    // The failures of a page that is offline, or is just coming back, say nothing about its addresses.
+    this.#hadContact ||= globalThis.navigator?.onLine === false;
+    if (this.#hadContact) return;
     const all = [...this.#nodes.values()].map((each) => each.firstContact);
     if (all.every(Boolean)) marksOf(failure).firstContact = all.includes("down") ? "down" : "mismatch";
   }

@@ -21,8 +21,9 @@ import { joinBytes } from "../../base/bytes.ts";
 import { varintBytes, writeVarint } from "../../base/varint.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import type { AppendRequest } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { mismatch, NotConnectedError, SilenceError } from "../common/errors.ts";
-import { silenceMaxMs } from "../common/retry.ts";
+import { marked, NotConnectedError, SilenceError } from "../common/errors.ts";
+import { progressListeners, silenceMaxMs } from "../common/retry.ts";
+import { isWorkerd } from "../common/sharing.ts";
 import type { Token } from "../common/token.ts";
 import { isPage } from "./resolver.ts";
 import { pastStaleConnections, readWhileAlive } from "./stale-connections.ts";
@@ -232,10 +233,13 @@ async function open(call: FetchCall, post: Post, token: Token | undefined): Prom
   if (error.details.length > 0 || isEmpty || !wrongServerStatus.test(`${status}`)) throw error;
   const { rawMessage, code, metadata } = error;
   const why = rawMessage === message ? `${message}. Check the address` : `${new URL(url).origin}: ${rawMessage}`;
-  throw mismatch(new ConnectError(why, code, metadata));
+  throw marked(new ConnectError(why, code, metadata), {
+    isMismatch: true,
+    isUnrouted: status === 404 && rawMessage === message,
+  });
 }
 
-/** A proxy doesn't answer with these while its node restarts. */
+/** Except for 404, a proxy doesn't answer with these while its node restarts. */
 export const wrongServerStatus = /^([0-3]|40[045]|415|501)/;
 
 async function bytesOf(response: PostResponse): Promise<Uint8Array> {
@@ -367,6 +371,7 @@ async function* messagesOf<O extends DescMessage>(
       const part = await reader?.read();
       if (part?.value === undefined) throw new ConnectError("the response is truncated", Code.Unavailable);
       frames.add(part.value);
+      if (frames.isIncomplete) progressListeners.get(response.headers)?.();
     }
   } catch (error) {
     throw failureOf(error, limit.signal);
@@ -400,14 +405,18 @@ class Frames {
     this.#bytes += part.length;
   }
 
+  get isIncomplete(): boolean {
+    return this.#bytes < this.#due;
+  }
+
   next(): { readonly flags: number; readonly data: Uint8Array } | undefined {
-    if (this.#bytes < this.#due) return undefined;
+    if (this.isIncomplete) return undefined;
     const all = this.#joined();
     const length = new DataView(all.buffer, all.byteOffset).getUint32(1);
     if (length > messageMaxBytes)
       throw new ConnectError(`a message of ${length} bytes is too large`, Code.ResourceExhausted);
     this.#due = prefixBytes + length;
-    if (this.#bytes < this.#due) return undefined;
+    if (this.isIncomplete) return undefined;
     const frame = { flags: all[0] ?? 0, data: all.subarray(prefixBytes, this.#due) };
     this.#parts = [all.subarray(this.#due)];
     this.#bytes -= this.#due;
@@ -435,8 +444,13 @@ export function failureOf(error: unknown, signal: AbortSignal): ConnectError {
   }
   if (error instanceof ConnectError) return error;
   const message = error instanceof Error ? error.message : String(error);
-  return new ConnectError(message, Code.Unavailable, undefined, undefined, error);
+  return marked(new ConnectError(message, Code.Unavailable, undefined, undefined, error), {
+    isOpaque: error instanceof OpaqueError,
+  });
 }
+
+/** A failure of `fetch` in a runtime that gives no reason. */
+class OpaqueError extends Error {}
 
 /**
  * Recognizes the errors by which runtimes report that no connection was made. Browsers and workerd give no reason, so
@@ -454,10 +468,12 @@ function explained(origin: string, cause: unknown): Error {
   if (/ENOTFOUND|EAI_AGAIN|dns error/.test(all)) return notConnected("its host name can't be resolved");
   // These have no `cause`: its code would end the retries of a client that has had contact, too.
   const wrongTls = (why: string) =>
-    mismatch(ConnectError.from(new NotConnectedError(`${origin} ${why}`), Code.Unavailable));
+    marked(ConnectError.from(new NotConnectedError(`${origin} ${why}`), Code.Unavailable), { isMismatch: true });
   if (/WRONG_VERSION|handshake failed. Does|Connect.*InvalidContentType/.test(all))
     return wrongTls("does not speak TLS. Use http://");
   if (/CERT_|_CERT|_VERIFY_|peer certificate/.test(all))
     return wrongTls(`failed the TLS handshake (${innermost}). Check the certificates`);
-  return new Error(`no response from ${origin} (${innermost})`, { cause });
+  const message = `no response from ${origin} (${innermost})`;
+  if (!isPage() && !isWorkerd) return new Error(message, { cause });
+  return new OpaqueError(`${message}. Check the URL's scheme and port${isWorkerd ? "" : ", and CORS"}`, { cause });
 }

@@ -3,12 +3,13 @@
  * and has no option to ask for a new connection. So a call whose response is overdue stays open, and probes are sent.
  * - Each probe uses up a dead connection of the pool, until one is alive or new.
  * - Once a probe is answered, a copy of the call races the original, which may just be slow.
+ * - A call that can't be copied waits for its deadline, except for a long poll, whose duration is known.
  * - If no probe is answered, the call fails.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
-import { hasTooManyOpen, isAboutRecords, SilenceError, toRequestError } from "../common/errors.ts";
+import { hasTooManyOpen, isAboutRecords, marked, SilenceError, toRequestError } from "../common/errors.ts";
 import { silenceMaxMs, stallMinMs } from "../common/retry.ts";
 import { isWorkerd } from "../common/sharing.ts";
 import { isPage } from "./resolver.ts";
@@ -28,14 +29,10 @@ const probeIntervalMs = isWorkerd ? 1_000 : 200;
 /** Most probes end early, to free a browser's six connections. One in `patientProbeEvery` waits for a slow link. */
 const probeMaxMs = 1_000;
 const patientProbeEvery = 8;
-/** A call that can't be copied gets the time to upload its request at this speed. */
-const slowBytesPerMs = 2;
 const addressesMax = 100;
 
 /** These calls have the same effect however often they are sent. */
 const repeatable = /^(Read|Tail|Watch|Get|List|CommitCursor|Acknowledge|(Create|Close|Trim|Fork)Stream)/;
-/** These administrative calls may take any time. */
-const lengthy = /Profile|Archive|Voter|Transfer|Recover|Finalize|Update/;
 
 /** The connections to an address. It has no promises or timers, which the requests of a Worker can't share. */
 interface Pool {
@@ -56,7 +53,7 @@ export interface WatchedCall<T> {
   readonly signal: AbortSignal;
   /** Resolves when the response begins. @param ageMs For a copy, the time since the original was sent. Otherwise 0. */
   readonly send: (signal: AbortSignal, ageMs: number) => Promise<T>;
-  readonly probe: (signal: AbortSignal) => Promise<unknown>;
+  readonly probe: (signal: AbortSignal) => Promise<object>;
   /** Aborts `signal` with a `SilenceError`. */
   readonly onSilence: () => void;
 }
@@ -103,7 +100,8 @@ export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
         pool.freezes = Math.max(freezes, pool.freezes);
       } catch (error) {
         const failure = toRequestError(error);
-        if (request.signal.aborted || (isCopy && (failure.isThrottled || hasTooManyOpen(failure)))) return;
+        const isTransient = !failure.detail || failure.isPassing || failure.isThrottled || hasTooManyOpen(failure);
+        if (request.signal.aborted || (isCopy && isTransient)) return;
         // The error of one copy doesn't show that no other copy was stored.
         const isUnknown = isCopied && producer && !isAboutRecords(failure);
         reject(isUnknown ? new ConnectError(`the outcome is unknown: ${failure.message}`, Code.Unavailable) : error);
@@ -111,9 +109,8 @@ export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
     };
     const probe = async ({ signal }: AbortController) => {
       pool.probedAtMs = tickAtMs;
-      // An error is no silence either.
-      await call.probe(signal).catch(() => {});
-      if (!signal.aborted) pool.answeredProbes += 1;
+      // A rejection is an answer too, unlike a failed connection.
+      if (await call.probe(signal).catch((error) => error instanceof ConnectError)) pool.answeredProbes += 1;
     };
     const tick = () => {
       const wasProbing = elapsedMs >= probeFromMs;
@@ -123,11 +120,13 @@ export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
       if (wasProbing && pool.answeredProbes > answeredProbes) {
         probeFromMs = 2 * elapsedMs + usualMs;
         probes = 0;
-        failAtMs = silentMs + (isRepeatable || lengthy.test(method) ? probeFromMs : bytes / slowBytesPerMs);
+        failAtMs = silentMs + probeFromMs;
         isCopied = isRepeatable;
         if (isRepeatable) void send(begin(usualMs));
       } else if (elapsedMs >= failAtMs) call.onSilence();
-      else if (elapsedMs >= probeFromMs && Math.abs(tickAtMs - pool.probedAtMs) >= probeIntervalMs) {
+      else if (elapsedMs >= silentMs && !isRepeatable && "waitMs" in input) {
+        reject(marked(new ConnectError(`no response from ${address}`, Code.Unavailable), { isNodeUp: true }));
+      } else if (elapsedMs >= probeFromMs && Math.abs(tickAtMs - pool.probedAtMs) >= probeIntervalMs) {
         void probe(begin(probes++ % patientProbeEvery ? probeMaxMs : silenceMaxMs));
       }
       answeredProbes = pool.answeredProbes;

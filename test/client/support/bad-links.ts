@@ -1,11 +1,14 @@
 /** Runs all cases of `bad-links.test.ts` at once, with each transport. Prints a line for each. */
 import assert from "node:assert/strict";
+import { createServer } from "node:http";
+import { buffer } from "node:stream/consumers";
+import { setTimeout as delay } from "node:timers/promises";
 import { fromBinary } from "@bufbuild/protobuf";
 import { grpc } from "../../../src/client/grpc.ts";
 import { http2 } from "../../../src/client/http2.ts";
 import { connect, RequestError, text } from "../../../src/client/index.ts";
 import { AppendRequestSchema } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
-import { startLink } from "../../support/faulty-link.ts";
+import { listen, startLink } from "../../support/faulty-link.ts";
 import { until } from "../../support/until.ts";
 
 const [, , runtime, url = "", tlsUrl = "", peerUrl = "", webUrl = "", web2Url = "", closedUrl = ""] = process.argv;
@@ -29,6 +32,19 @@ async function arrange(name: string, http: (typeof transports)["grpc"] | undefin
   // Leaves several connections in the pool of `fetch`.
   if (!http) await Promise.all(Array.from({ length: 10 }, () => stream.describe()));
   return { name, http, link, states, client, stream, direct, streamAt };
+}
+
+/** Forwards unary calls. Those of `method` wait for `intercept`, which may return a status to answer with. */
+function startProxy(method: string, intercept: () => Promise<number | undefined>): Promise<string> {
+  const headers = { "content-type": "application/proto" };
+  const server = createServer(async (request, response) => {
+    const body = new Uint8Array(await buffer(request).catch(() => []));
+    const status = request.url?.endsWith(method) && (await intercept());
+    if (status) return void response.writeHead(status).end("no node");
+    const answer = await fetch(url + request.url, { method: "POST", headers, body });
+    response.writeHead(answer.status, headers).end(new Uint8Array(await answer.arrayBuffer()));
+  });
+  return listen(server);
 }
 
 type Case = (arranged: Awaited<ReturnType<typeof arrange>>) => Promise<unknown>;
@@ -101,6 +117,42 @@ const cases: Record<string, Case> = {
     assert.ok((await stream.read({ from: 1 }).next()).value?.value === large);
     assert.deepEqual(states, ["online"]);
   },
+  async "a tail's slow frame survives"({ link, stream, direct, states, http }) {
+    if (http === transports.grpc) return;
+    for await (const { offset } of stream.read({ follow: true })) {
+      if (offset === 2) break;
+      link.bytesPerS = slowBytesPerS;
+      await direct.append(offset === 0 ? "second" : large);
+    }
+    assert.deepEqual(states, ["online"]);
+  },
+  async "a copy's 503 leaves the slow original alone"({ name, http }) {
+    if (http) return;
+    let calls = 0;
+    const proxy = await startProxy("GetStream", async () => (calls++ > 0 ? 503 : await delay(12_000, undefined)));
+    await connect(proxy).services.streams.getStream({ name });
+    assert.ok(calls > 1);
+  },
+  async "a slow call that can't be copied survives"({ name, http }) {
+    if (http) return;
+    const proxy = await startProxy("DeleteStream", () => delay(17_000, undefined));
+    await connect(proxy).services.streams.deleteStream({ name });
+  },
+  async "followers outlast a proxy's 404"({ streamAt, http }) {
+    if (http) return;
+    for (const options of [{}, { cursor: "c" }, { ifMissing: "wait" as const }]) {
+      let calls = 0;
+      const proxy = await startProxy("", async () => (calls++ < 3 ? 404 : undefined));
+      assert.equal(
+        (
+          await streamAt(proxy)
+            .read({ follow: true, ...options })
+            .next()
+        ).value?.value,
+        "first",
+      );
+    }
+  },
   async "a long poll takes one request"({ link, client, name, http }) {
     link.requests.length = 0;
     await client.services.log.read({ stream: name, start: { at: { case: "offset", value: 1n } }, waitMs: 18_000 });
@@ -116,10 +168,17 @@ const cases: Record<string, Case> = {
   "the peer port": wrongAddress(peerUrl, /peer port|node's API/),
   "another web server": (arranged) => wrongAddress(arranged.http ? web2Url : webUrl, /not from a tailrace/)(arranged),
   "one right address is enough": ({ streamAt }) => streamAt(tlsUrl, webUrl, closedUrl, url).append("second"),
-  async "known clients, followers and workers outlast an outage, and a new client its end"({ link, stream, streamAt }) {
+  async "known clients, followers and workers outlast an outage, and a new client its end"({
+    link,
+    stream,
+    streamAt,
+    name,
+    http,
+  }) {
     link[Symbol.dispose]();
     const waiting = [
       stream.append("second"),
+      connect(link.url, { http, waitForNode: true }).stream(name).describe(),
       streamAt(link.url).read({ follow: true, cursor: "c" }).next(),
       new Promise((resolve, reject) => streamAt(link.url).work("g", resolve, { from: 0 }).catch(reject)),
     ];

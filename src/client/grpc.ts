@@ -118,6 +118,6 @@ function explained(address: string, error: unknown): unknown {
   const message = `the response from ${address} (${rawMessage}) is not from a tailrace node's API. Check the address`;
   return marked(new ConnectError(message, code, metadata), {
     isMismatch: true,
-    isUnrouted: error.rawMessage === "HTTP 404",
+    isUnrouted: status === "404",
   });
 }

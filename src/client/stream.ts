@@ -5,7 +5,7 @@
 
 import type { GivenCloseReason } from "../model/close-reason.ts";
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
-import { fromPosition, toPosition } from "../wire/position.ts";
+import { fromPosition } from "../wire/position.ts";
 import type { NewStreamSettings } from "./append/append.ts";
 import { appendNumbered, type Fenced, fenceOf, type Numbering } from "./append/append.ts";
 import { createChecked } from "./append/create.ts";
@@ -16,6 +16,7 @@ import { checkCloseReason, checkWhole } from "./common/arguments.ts";
 import { type Codec, forWrites } from "./common/codec.ts";
 import { checkOpen, isDeletion, type RequestError, toRequestError } from "./common/errors.ts";
 import { iterable } from "./common/iterable.ts";
+import { toPosition } from "./common/position.ts";
 import { either, responseMaxMs, whenAnswered } from "./common/retry.ts";
 import type { PendingWork } from "./common/sharing.ts";
 import { Cursor } from "./read/cursor.ts";

@@ -16,5 +16,10 @@ export function toMicros(time: Timestamp, field: string): number {
   const seconds = Number(time.seconds);
   const inRange = seconds >= timeMinSeconds && seconds <= timeMaxSeconds && time.nanos >= 0 && time.nanos < 1e9;
   if (!inRange) throw invalidField(field, "it is not a valid timestamp", "Use a time from year 1 to year 9999");
-  return seconds * 1e6 + Math.ceil(time.nanos / 1000);
+  return microsOf(time);
+}
+
+/** Like `toMicros`, for a time that a node has checked. */
+export function microsOf(time: Timestamp): number {
+  return Number(time.seconds) * 1e6 + Math.ceil(time.nanos / 1000);
 }

@@ -17,10 +17,11 @@ import {
   Routing,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { StreamSettingsSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { fromPosition, positionLimit, toPosition } from "../../wire/position.ts";
+import { fromPosition, positionLimit } from "../../wire/position.ts";
 import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
+import { toPosition } from "../common/position.ts";
 import { defaultTriesMax, patientTriesMax, pause, retryDelays, whenAdmitted, whenAnswered } from "../common/retry.ts";
 import { bytesOf } from "./new-record.ts";
 

@@ -11,9 +11,9 @@
 import { Code } from "@connectrpc/connect";
 import { joinBytes } from "../../base/bytes.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { toPosition } from "../../wire/position.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { inContext, isAboutRecords, isForgotten, RequestError, toRequestError } from "../common/errors.ts";
+import { toPosition } from "../common/position.ts";
 import { patientTriesMax } from "../common/retry.ts";
 import { isWorkerd, nextPoll, PendingWork, SharedAbort, SharedWork } from "../common/sharing.ts";
 import type { Tokens } from "../transport/tokens.ts";

@@ -5,12 +5,12 @@
  */
 
 import { Code, ConnectError } from "@connectrpc/connect";
-import { isPermanent, tlsProblem, wasNotAccepted } from "../../base/http2-errors.ts";
+import { wasNotAccepted } from "../../base/http2-errors.ts";
 import { retryAfterWaitMs } from "../../base/retry-after.ts";
 import type { CloseReason } from "../../model/close-reason.ts";
 import { toCloseReason } from "../../wire/close-reason.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import { toPosition } from "../../wire/position.ts";
+import { toPosition } from "./position.ts";
 
 /**
  * How a request failed.
@@ -76,7 +76,8 @@ export class RequestError extends Error {
   /** A hint of one sentence on what to do. Empty if there is none. */
   get todo(): string {
     if (this.detail !== undefined) return this.detail.todo;
-    if (tlsProblem(this) !== undefined) return "Check the URL's scheme, and the certificates passed to http2()";
+    const tls = tlsOf(this);
+    if (tls) return tls.todo;
     if (isTokenFailure(this)) return "Make the token function return a token";
     if (isMismatch(this)) return "Check the URL's scheme, host and port, and the certificates";
     if (this.kind === "lost") return "Check the node, its address, the network, and whether this process is overloaded";
@@ -105,7 +106,7 @@ export class RequestError extends Error {
    */
   get isPassing(): boolean {
     if (marksOf(this).firstContact === "mismatch") return false;
-    if (this.kind === "unreachable") return !isPermanent(tlsProblem(this));
+    if (this.kind === "unreachable") return !tlsOf(this)?.isPermanent;
     if (this.kind === "lost") return true;
     // NOT_LEADER is permanent, because this request forbids forwarding. The detail names the leader.
     return this.code === Code.Unavailable && this.detail?.reason !== Reason.NOT_LEADER;
@@ -288,14 +289,19 @@ export function mayBeStarting(failure: RequestError): boolean {
 }
 
 export function isMismatch(error: RequestError): boolean {
-  // A load balancer without a node may end a handshake, too.
-  const problem = error.kind === "unreachable" && tlsProblem(error);
-  return marksOf(error).isMismatch ?? (!!problem && problem !== "closed" && problem !== "no agreement");
+  return marksOf(error).isMismatch ?? tlsOf(error)?.isMismatch ?? false;
+}
+
+function tlsOf(error: unknown): NotConnectedError["tls"] {
+  if (error instanceof NotConnectedError) return error.tls;
+  return error instanceof Error ? tlsOf(error.cause) : undefined;
 }
 
 /** Thrown by a transport that could not connect: no byte of the request was sent. */
 export class NotConnectedError extends Error {
   override readonly name = "NotConnectedError";
+  /** Set if the TLS handshake has failed. */
+  declare tls?: { readonly isMismatch: boolean; readonly isPermanent: boolean; readonly todo: string };
 }
 
 /**

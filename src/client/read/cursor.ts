@@ -2,10 +2,11 @@
  * Cursors: named positions in streams, stored by the cluster.
  * @module
  */
-import { fromPosition, toPosition } from "../../wire/position.ts";
+import { fromPosition } from "../../wire/position.ts";
 import { checkWhole } from "../common/arguments.ts";
 import type { NodeClient } from "../common/client.ts";
 import { isDiskFull, toRequestError } from "../common/errors.ts";
+import { toPosition } from "../common/position.ts";
 import { pause, responseMaxMs, whenAnswered, whenStarted } from "../common/retry.ts";
 import type { PendingWork } from "../common/sharing.ts";
 

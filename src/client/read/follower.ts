@@ -10,7 +10,6 @@ import { toCloseReason } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { Form, type TailEnd, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
-import { toPosition } from "../../wire/position.ts";
 import type { TailraceClient } from "../common/client.ts";
 import {
   hasTooManyOpen,
@@ -21,6 +20,7 @@ import {
   stalenessOf,
   toRequestError,
 } from "../common/errors.ts";
+import { toPosition } from "../common/position.ts";
 import { backoffMs, lastTryMs, patientTriesMax, pause, progressListeners, Watchdog } from "../common/retry.ts";
 import { atOffset, type Freshness, type ReadPart, readParts, recordsOf, type StartPosition } from "./reader.ts";
 

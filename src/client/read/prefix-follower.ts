@@ -17,10 +17,10 @@ import type { CloseReason } from "../../model/close-reason.ts";
 import { closeReasonIn } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { toPosition } from "../../wire/position.ts";
-import { fromMicros, toMicros } from "../../wire/timestamp.ts";
+import { fromMicros, microsOf } from "../../wire/timestamp.ts";
 import type { NodeClient } from "../common/client.ts";
 import { hasTooManyOpen, isDeletion, RequestError, StaleError, stalenessOf, toRequestError } from "../common/errors.ts";
+import { toPosition } from "../common/position.ts";
 import {
   backoffMs,
   either,
@@ -425,7 +425,7 @@ export class PrefixFollower {
     if (!isLatest) return { next, start };
     // The stream's end at the first listing is unknown, so only their time tells which records are new.
     const micros = this.#firstListAtMs * 1_000;
-    const hasNew = lastAppendTime !== undefined && toMicros(lastAppendTime, "last_append_time") >= micros;
+    const hasNew = lastAppendTime !== undefined && microsOf(lastAppendTime) >= micros;
     return hasNew ? { next, start: { case: "appendTime", value: fromMicros(micros) } } : { next: end };
   }
 

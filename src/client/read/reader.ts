@@ -11,9 +11,10 @@ import { toCloseReason } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, Form, PositionSchema, type ReadResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
-import { fromPosition, toPosition } from "../../wire/position.ts";
+import { fromPosition } from "../../wire/position.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { RequestError, toRequestError } from "../common/errors.ts";
+import { toPosition } from "../common/position.ts";
 import { either, pause, responseMaxMs, whenAdmitted, whenAnswered } from "../common/retry.ts";
 
 /** Where to start reading: one case of the protobuf oneof `Position.at`. */

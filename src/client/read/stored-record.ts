@@ -6,7 +6,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { eachRecord, onlyValue, sliceRecords } from "../../model/records.ts";
 import { type Batch, type Record as RecordMessage, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
-import { toMicros } from "../../wire/timestamp.ts";
+import { microsOf } from "../../wire/timestamp.ts";
 import type { Codec } from "../common/codec.ts";
 import { atOffset, type ReadOptions, type ReadPart, recordsOf } from "./reader.ts";
 
@@ -147,5 +147,5 @@ function withValue<Out>(record: ReadRecord<unknown>, value: Out): ReadRecord<Out
 }
 
 export function dateOf(time: Timestamp | undefined): Date {
-  return new Date(time === undefined ? 0 : toMicros(time, "time") / 1_000);
+  return new Date(time === undefined ? 0 : microsOf(time) / 1_000);
 }

@@ -12,7 +12,7 @@ import { Waker } from "../../base/waker.ts";
 import type { CloseReason } from "../../model/close-reason.ts";
 import { toCloseReason } from "../../wire/close-reason.ts";
 import { Form, PositionSchema, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { fromPosition, toPosition } from "../../wire/position.ts";
+import { fromPosition } from "../../wire/position.ts";
 import type { TailraceClient } from "../common/client.ts";
 import {
   hasLostRecords,
@@ -24,7 +24,8 @@ import {
   stalenessOf,
   toRequestError,
 } from "../common/errors.ts";
-import { backoffMs, pause, silenceMaxMs, Watchdog } from "../common/retry.ts";
+import { toPosition } from "../common/position.ts";
+import { backoffMs, pause, progressListeners, silenceMaxMs, Watchdog } from "../common/retry.ts";
 import { partOf } from "./follower.ts";
 import { atOffset, noDigest, type ReadPart, type StartPosition } from "./reader.ts";
 import { TailPacker } from "./tail-packer.ts";
@@ -84,7 +85,7 @@ interface OpenTail {
   readonly positions: readonly StreamPosition[];
   readonly frames: AsyncIterator<TailResponse>;
   readonly abort: AbortController;
-  /** When the pending frame was requested. */
+  /** When the pending frame was requested, or a part of it last arrived. */
   requestedAtMs: number;
   hasBegun?: boolean;
 }
@@ -202,7 +203,7 @@ export class TailSet {
   async *catchUp(positions: readonly StreamPosition[]): AsyncGenerator<PartOfStream, void> {
     const watchdog = new Watchdog(this.#options.signal);
     try {
-      for await (const frame of this.#open(positions, watchdog.signal, true)) {
+      for await (const frame of this.#open(positions, watchdog.signal, true, watchdog.extend)) {
         const part = this.#take(positions, frame);
         // Heartbeats don't reset the watchdog: a truncated stream may never reach the end that was listed.
         if (part === undefined) continue;
@@ -273,8 +274,10 @@ export class TailSet {
   #begin(positions: readonly StreamPosition[]): void {
     const abort = new AbortController();
     const signal = AbortSignal.any([this.#options.signal, abort.signal]);
-    const frames = this.#open(positions, signal, false);
-    const tail = { positions, frames, abort, requestedAtMs: 0 };
+    const frames = this.#open(positions, signal, false, () => {
+      tail.requestedAtMs = Date.now();
+    });
+    const tail: OpenTail = { positions, frames, abort, requestedAtMs: 0 };
     this.#tails.add(tail);
     this.#request(tail);
   }
@@ -301,6 +304,7 @@ export class TailSet {
     positions: readonly StreamPosition[],
     signal: AbortSignal,
     isToEnd: boolean,
+    onProgress: () => void,
   ): AsyncGenerator<TailResponse> {
     const streams = positions.map(({ stream, streamId, next, start, end, previousDigest }) => {
       const turnEnd = start === undefined ? Math.min(Math.max(end, next), next + turnMaxRecords) : end;
@@ -316,8 +320,9 @@ export class TailSet {
         if (position.isListed) this.#options.onStaleness(position.stream, new StaleError("no node serves the stream"));
       }
     });
+    const options = { signal, onHeader: (header: Headers) => progressListeners.set(header, onProgress) };
     let hasBegun = false;
-    for await (const frame of this.#client.log.tail({ streams, form: Form.PAYLOAD, passive: true }, { signal })) {
+    for await (const frame of this.#client.log.tail({ streams, form: Form.PAYLOAD, passive: true }, options)) {
       if (!hasBegun) for (const position of positions) this.#opening.delete(position);
       hasBegun = true;
       yield frame;

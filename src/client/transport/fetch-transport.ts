@@ -16,7 +16,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
-import { codeFromHttpStatus, endStreamFromJson, errorFromJsonBytes } from "@connectrpc/connect/protocol-connect";
+import { codeFromHttpStatus } from "@connectrpc/connect/protocol-connect";
 import { joinBytes } from "../../base/bytes.ts";
 import { varintBytes, writeVarint } from "../../base/varint.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -25,6 +25,7 @@ import { marked, NotConnectedError, SilenceError } from "../common/errors.ts";
 import { progressListeners, silenceMaxMs } from "../common/retry.ts";
 import { isWorkerd } from "../common/sharing.ts";
 import type { Token } from "../common/token.ts";
+import { parseEnd, parseError } from "./error-json.ts";
 import { isPage } from "./resolver.ts";
 import { pastStaleConnections, readWhileAlive } from "./stale-connections.ts";
 import type { Tokens } from "./tokens.ts";
@@ -221,13 +222,8 @@ async function open(call: FetchCall, post: Post, token: Token | undefined): Prom
   // Browsers report a redirect as status 0.
   const received = status === 200 ? `content type ${contentType}` : status === 0 ? "a redirect" : `status ${status}`;
   const message = `the response from ${new URL(url).origin} (${received}) is not from a tailrace node`;
-  let error = new ConnectError(message, codeFromHttpStatus(status), response.headers);
   const bytes = await bytesOf(response);
-  try {
-    error = errorFromJsonBytes(bytes, response.headers, error);
-  } catch {
-    // The body is not a Connect error.
-  }
+  const error = parseError(bytes, new ConnectError(message, codeFromHttpStatus(status), response.headers));
   // A proxy that has lost a node's response may send an empty one.
   const isEmpty = status === 200 && bytes.length === 0;
   if (error.details.length > 0 || isEmpty || !wrongServerStatus.test(`${status}`)) throw error;
@@ -362,10 +358,7 @@ async function* messagesOf<O extends DescMessage>(
         }
         if ((frame.flags & flagCompressed) !== 0) throw new ConnectError("the response is compressed", Code.Internal);
         if ((frame.flags & flagEnd) === 0) continue;
-        const { error, metadata } = endStreamFromJson(frame.data);
-        if (error?.code === Code.Unauthenticated) rejected();
-        if (error !== undefined) throw error;
-        for (const [name, value] of metadata) trailer.append(name, value);
+        for (const [name, value] of parseEnd(frame.data)) trailer.append(name, value);
         return;
       }
       const part = await reader?.read();
@@ -374,6 +367,7 @@ async function* messagesOf<O extends DescMessage>(
       if (frames.isIncomplete) progressListeners.get(response.headers)?.();
     }
   } catch (error) {
+    if (ConnectError.from(error).code === Code.Unauthenticated) rejected();
     throw failureOf(error, limit.signal);
   } finally {
     limit.end();
@@ -466,7 +460,6 @@ function explained(origin: string, cause: unknown): Error {
   const notConnected = (why: string) => new NotConnectedError(`${origin} can't be reached: ${why}`, { cause });
   if (/ECONNREFUSED|Connection ?refused|bad port/i.test(all)) return notConnected("it refuses connections");
   if (/ENOTFOUND|EAI_AGAIN|dns error/.test(all)) return notConnected("its host name can't be resolved");
-  // These have no `cause`: its code would end the retries of a client that has had contact, too.
   const wrongTls = (why: string) =>
     marked(ConnectError.from(new NotConnectedError(`${origin} ${why}`), Code.Unavailable), { isMismatch: true });
   if (/WRONG_VERSION|handshake failed. Does|Connect.*InvalidContentType/.test(all))

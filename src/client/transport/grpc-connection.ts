@@ -4,6 +4,7 @@
  * once, and keeps the connection's flow-control window at 64 KiB.
  * @module
  */
+
 import * as http2 from "node:http2";
 import { every } from "../../base/every.ts";
 import { notConnected, TlsRequiredError } from "../../base/http2-errors.ts";
@@ -11,6 +12,7 @@ import { systemClock } from "../../host/clock.ts";
 import { NotConnectedError } from "../common/errors.ts";
 import { silenceMaxMs } from "../common/retry.ts";
 import type { Keys } from "./certificates.ts";
+import { notConnectedError } from "./not-connected.ts";
 
 const handshakeMaxMs = 10_000;
 const checkIntervalMs = 1_000;
@@ -76,7 +78,7 @@ export class GrpcConnection {
       const timeout = () => fail(new Error(`no handshake within ${handshakeMaxMs / 1_000} s`));
       const timer = systemClock.after(handshakeMaxMs, timeout);
       const rejectWith = (cause: unknown) =>
-        reject(new NotConnectedError(notConnected(this.authority, cause).message, { cause }));
+        reject(notConnectedError(notConnected(this.authority, cause).message, cause));
       // Stays attached: after the handshake, it only disposes of the session, whose calls get the error themselves.
       const fail = (cause?: unknown) => {
         timer.cancel();

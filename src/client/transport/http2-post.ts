@@ -7,8 +7,8 @@ import { borrowBytes } from "../../base/buffer-pool.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { NotReachedError } from "../../base/http2-errors.ts";
 import type { ClientRequest, Http2Client } from "../../http/http2-client.ts";
-import { NotConnectedError } from "../common/errors.ts";
 import type { PostRequest, PostResponse } from "./fetch-transport.ts";
+import { notConnectedError } from "./not-connected.ts";
 
 /**
  * Each response has its own flow-control window. The connection's window is made so large that paused readers can't use
@@ -50,7 +50,7 @@ export function postOver(
       if (hasEnded) return;
       end();
       response?.error(error);
-      reject(error instanceof NotReachedError ? new NotConnectedError(error.message, { cause: error }) : error);
+      reject(error instanceof NotReachedError ? notConnectedError(error.message, error) : error);
     };
     const abort = () => fail(signal.reason);
     const source: UnderlyingDefaultSource<Uint8Array> = {

@@ -32,7 +32,7 @@ const patientProbeEvery = 8;
 const addressesMax = 100;
 
 /** These calls have the same effect however often they are sent. */
-const repeatable = /^(Read|Tail|Watch|Get|List|CommitCursor|Acknowledge|(Create|Close|Trim|Fork)Stream)/;
+const repeatable = /^(Read|Tail|Watch|Get|List|CommitCursor|Acknowledge|ExtendLease|(Create|Close|Trim|Fork)Stream)/;
 
 /** The connections to an address. It has no promises or timers, which the requests of a Worker can't share. */
 interface Pool {

@@ -138,6 +138,14 @@ const cases: Record<string, Case> = {
     const proxy = await startProxy("DeleteStream", () => delay(17_000, undefined));
     await connect(proxy).services.streams.deleteStream({ name });
   },
+  async "a lost long poll fails, but its node stays in use"({ name, http }) {
+    if (http) return;
+    let calls = 0;
+    const proxy = await startProxy("KeepAlive", async () => (calls++ > 0 ? 403 : await delay(caseMaxMs, 403)));
+    const { streams } = connect([proxy, url], { resolver: async function* () {} }).services;
+    await assert.rejects(streams.keepAlive({ name, waitMs: 1 }), /no response/);
+    await assert.rejects(streams.keepAlive({ name }), /403/);
+  },
   async "followers outlast a proxy's 404"({ streamAt, http }) {
     if (http) return;
     for (const options of [{}, { cursor: "c" }, { ifMissing: "wait" as const }]) {

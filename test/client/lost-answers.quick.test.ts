@@ -34,6 +34,8 @@ before(async () => {
       response.writeHead(answer.statusCode ?? 502, answer.headers);
       answer.pipe(response);
     });
+    // On a slow machine, the client sends probes and abandons them.
+    forwarded.on("error", () => response.destroy());
     request.pipe(forwarded);
   });
   await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));

@@ -2,6 +2,7 @@
  * Verifies a request as Standard Webhooks specifies, with WebCrypto alone.
  * @module
  */
+import { readBody } from "./common/request-body.ts";
 
 /** A signing secret, or several of which any one may match. Undefined stands for a variable that is not set. */
 export type PushSecrets = string | undefined | readonly (string | undefined)[];
@@ -47,7 +48,8 @@ export async function verifiedBody(request: Request, options: SignatureOptions):
     throw new PushError(401, `webhook-timestamp is not within toleranceMs (${toleranceMs}) of now. Check the clocks`);
   }
   const head = new TextEncoder().encode(`${id}.${timestamp}.`);
-  const signed = await readBody(request, head, bodyMaxBytes);
+  const signed = await readBody(request, bodyMaxBytes, head);
+  if (signed === undefined) throw new PushError(413, `its body is over bodyMaxBytes (${bodyMaxBytes})`);
   for (const secret of secrets) {
     // `subtle.verify` would hash the body once for each signature, and the sender chooses how many there are.
     const key = await crypto.subtle.importKey("raw", secret, hmac, false, ["sign"]);
@@ -78,28 +80,6 @@ function headerOf(request: Request, name: string): string {
   const value = request.headers.get(name);
   if (!value) throw new PushError(401, `it has no ${name} header`);
   return value;
-}
-
-/** Returns `head`, followed by the body. */
-async function readBody(request: Request, head: Uint8Array, maxBytes: number): Promise<Uint8Array<ArrayBuffer>> {
-  const chunks = [head];
-  let bodyBytes = 0;
-  const reader = request.body?.getReader();
-  for (let next = await reader?.read(); next?.done === false; next = await reader?.read()) {
-    chunks.push(next.value);
-    bodyBytes += next.value.length;
-    if (bodyBytes <= maxBytes) continue;
-    // Cancelling a cloned body resolves only when its twin is cancelled too.
-    reader?.cancel().catch(() => {});
-    throw new PushError(413, `its body is over bodyMaxBytes (${maxBytes})`);
-  }
-  const joined = new Uint8Array(head.length + bodyBytes);
-  let at = 0;
-  for (const chunk of chunks) {
-    joined.set(chunk, at);
-    at += chunk.length;
-  }
-  return joined;
 }
 
 function equalInConstantTime(given: string, expected: string): boolean {

@@ -53,7 +53,7 @@ function application(options: Partial<HandleChatOptions> = {}) {
     return call.stream;
   };
   const route = (init?: RequestInit) =>
-    handleChat(new Request("http://127.0.0.1/", init), {
+    handleChat(new Request("http://127.0.0.1/", { headers: { "content-type": "application/json" }, ...init }), {
       tailrace: backend,
       prefix,
       answer,
@@ -246,6 +246,22 @@ test("a message that continues after a tool's result resumes whole, and the tool
   assert.deepEqual(JSON.parse(JSON.stringify(tab.messages)), JSON.parse(JSON.stringify(chat.messages)));
 });
 
+test("two tabs that continue the same message call the model once", async () => {
+  const { ask, begin, chat, page, prefix, route, reasons } = application();
+  const { model, ended } = await ask("q", "a");
+  model.close();
+  await ended;
+  const other = new TailraceChatTransport({ tailrace: page, prefix, fetch: (_, init) => route(init) });
+  const tabs = [chat, new Chat(await other.load(chat.id))];
+  for (const text of ["b", "c"]) {
+    const continued = tabs.map((tab) => tab.sendMessage());
+    (await begin(text)).close();
+    await Promise.all(continued);
+  }
+  assert.deepEqual(tabs.map(stateOf), Array(2).fill(["ready", "q", "abc"]));
+  assert.deepEqual(await reasons(), ["done", "done", "done"]);
+});
+
 test("with a database, no messages are stored, and a replay replaces the saved answer", async () => {
   const { ask, chat, transport, load } = application({ history: false });
   const { model, ended } = await ask("q", "a");
@@ -261,6 +277,11 @@ test("a malformed request, or a stop of an unknown answer, creates nothing", asy
   for (const body of ["", "null", '{"id":1}', '{"id":"a","messages":[null]}', `{"id":"${"a".repeat(300)}"}`]) {
     assert.equal((await route({ method: "POST", body })).status, 400, body);
   }
+  assert.equal(
+    (await route({ method: "POST", body: '{"id":"a"}', headers: { "content-type": "text/plain" } })).status,
+    415,
+  );
+  assert.equal((await route({ method: "POST", body: '{"id":"a"}'.padEnd(17 << 20) })).status, 413);
   assert.equal((await route({ method: "POST", body: '{"id":"../a","stopAnswer":"b"}' })).status, 200);
   assert.deepEqual((await admin.list(prefix)).streams, []);
 });

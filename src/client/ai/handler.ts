@@ -7,6 +7,7 @@ import { streamNameMaxBytes } from "../../model/stream-name.ts";
 import { defaultIdleTtlMs, defaultWriterTimeoutMs, hashOf, readableOf } from "../common/adapters.ts";
 import { json } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
+import { readBody } from "../common/request-body.ts";
 import { either, pause } from "../common/retry.ts";
 import type { PageClient } from "../page-client.ts";
 import type { PageStream } from "../stream.ts";
@@ -57,6 +58,9 @@ interface Body<Message> extends Record<string, unknown> {
 }
 
 const statuses = { failed: 500, abandoned: 500, gone: 410, denied: 403, quota: 413, unavailable: 503 };
+/** Limit on a request, and on the turns of a chat, which each request loads. */
+const chatMaxBytes = 16 << 20;
+const tooLong = `This chat is longer than ${chatMaxBytes >> 20} MiB. Start a new one.`;
 const titleMaxLength = 100;
 /** A try fails when another turn of the same chat comes first. */
 const turnTriesMax = 10;
@@ -73,7 +77,13 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
   if (typeof prefix !== "string") throw new TypeError('handleChat needs a prefix, such as "users/alice/"');
   if (request.bodyUsed) throw new TypeError("Cannot read the chat's request twice. Read request.clone() instead");
   if (request.method !== "POST") return new Response("Use POST", { status: 405, headers: { allow: "POST" } });
-  const body: unknown = await request.json().catch(() => undefined);
+  // A form of another site can send the user's cookies, but not this content type.
+  if (!/^application\/json\b/i.test(request.headers.get("content-type") ?? "")) {
+    return new Response("The content type must be application/json", { status: 415 });
+  }
+  const bytes = await readBody(request, chatMaxBytes);
+  if (bytes === undefined) return new Response(tooLong, { status: 413 });
+  const body: unknown = await new Response(bytes).json().catch(() => undefined);
   if (!isBody<Message>(body)) {
     return new Response("The body must be JSON with the chat's id and messages", { status: 400 });
   }
@@ -109,7 +119,8 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
     await adding;
     return openUntil(writing);
   } catch (error) {
-    const { reason, message } = new ChatError(report(error));
+    onError(error);
+    const { reason, message } = toChatError(error);
     return Response.json({ chatError: reason, message }, { status: statuses[reason] });
   }
 }
@@ -144,6 +155,7 @@ async function addTurn(
   for (let tries = 1; ; tries++) {
     const turns = await readValues(chat);
     if (turns.some(({ answerId }) => answerId === turn.answerId)) return false;
+    if (JSON.stringify(turns).length > chatMaxBytes) throw new ChatError("quota", { message: tooLong });
     // The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
     await answer.create();
     if (turns.length === 0) await chat.create();

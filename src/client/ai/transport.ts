@@ -12,6 +12,7 @@ import {
   type UIMessage,
   type UIMessageChunk,
 } from "ai";
+import { RecentValues } from "../../base/recent-values.ts";
 import { newStreamWaitMs, readableOf } from "../common/adapters.ts";
 import { json } from "../common/codec.ts";
 import { backoffMs, pause } from "../common/retry.ts";
@@ -54,7 +55,9 @@ type SendRequest<Message extends UIMessage> = Parameters<ChatTransport<Message>[
 type ResumeRequest = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0];
 type Answer = Pick<Turn, "chatId" | "answerId" | "continued">;
 
-const stopTriesMax = 5;
+/** About a minute, which covers a deployment of the backend. */
+const stopTriesMax = 20;
+const chatsRememberedMax = 100;
 /** How long a page waits for the backend to say why an answer has failed. */
 const causeWaitMaxMs = 2_000;
 
@@ -65,6 +68,8 @@ let latestResume: { readonly chatId: string } | undefined;
 export class TailraceChatTransport<Message extends UIMessage = UIMessage> implements ChatTransport<Message> {
   readonly resumeStreamIsReplay = true;
   readonly #options: TailraceChatTransportOptions<Message>;
+  /** The id of the answer that was read last, by chat. */
+  readonly #lastAnswers = new RecentValues<string>(chatsRememberedMax);
 
   constructor(options: TailraceChatTransportOptions<Message>) {
     if (typeof options.prefix !== "string") throw new TypeError('The transport needs a prefix, such as "users/alice/"');
@@ -74,8 +79,8 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
   async sendMessages(request: SendRequest<Message>): Promise<Chunks> {
     const { chatId, abortSignal } = request;
     abortSignal?.throwIfAborted();
-    const answer = { chatId, answerId: generateId() };
-    const posting = post(this.#options, request, answer.answerId);
+    const answer = { chatId, answerId: this.#answerIdFor(request) };
+    const posting = post(this.#options, request, { answerId: answer.answerId });
     const response = await new Promise<Chunks>((resolve, reject) => {
       posting.then(resolve, reject);
       abortSignal?.addEventListener("abort", () => {
@@ -141,6 +146,14 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
     return { chats, nextPageToken: page.nextPageToken };
   }
 
+  /** After a tool's result, every tab may continue the message. With one id, the model is called once. */
+  #answerIdFor({ chatId, trigger, messages }: SendRequest<Message>): string {
+    const last = this.#lastAnswers.get(chatId);
+    if (last === undefined || trigger !== "submit-message" || messages.at(-1)?.role !== "assistant")
+      return generateId();
+    return last.replace(/(?:-step(\d+))?$/, (_, step = 0) => `-step${Number(step) + 1}`);
+  }
+
   async #turnToResume({ chatId, abortSignal: signal }: ResumeRequest): Promise<Turn | undefined> {
     latestResume = { chatId };
     try {
@@ -179,6 +192,7 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
 
   /** @param cause The backend's account of a failure, which a stream over its quota can't store. */
   #read(answer: Answer, cause?: Promise<ChatError | undefined>): Chunks {
+    this.#lastAnswers.set(answer.chatId, answer.answerId);
     const stream = this.#chunksOf(answer);
     return readableOf<UIMessageChunk>(async function* (signal) {
       const end: { reason?: string; error?: ChatError } = {};
@@ -217,7 +231,8 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
     const request = { chatId, headers, body: { ...body, stopAnswer: answerId }, messages: [], messageId: undefined };
     for (let tries = 1; ; tries++) {
       try {
-        await failureIn(await post(options, { ...request, trigger: "submit-message" }));
+        // A stop should outlast its page, but `keepalive` fails with a large body.
+        await failureIn(await post(options, { ...request, trigger: "submit-message" }, { keepalive: tries === 1 }));
         return;
       } catch (error) {
         if (tries === stopTriesMax) return console.error(`Cannot stop the answer of chat "${chatId}":`, error);
@@ -235,22 +250,22 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
   }
 }
 
-/** Sends the request as the SDK would. @param answerId Absent for a stop, which should outlast its page. */
+/** Sends the request as the SDK would. */
 function post<Message extends UIMessage>(
   options: HttpChatTransportInitOptions<Message>,
   request: Omit<SendRequest<Message>, "abortSignal">,
-  answerId?: string,
+  { answerId, keepalive = false }: { readonly answerId?: string; readonly keepalive?: boolean },
 ): Promise<Chunks> {
   const send: typeof fetch = async (url, init) => {
     const headers = new Headers(init?.headers);
     if (answerId) headers.set(answerIdHeader, answerId);
-    const response = await (options.fetch ?? fetch)(url, { ...init, headers, keepalive: !answerId });
+    const response = await (options.fetch ?? fetch)(url, { ...init, headers, keepalive });
     if (response.ok) return response;
     const body = await response
       .clone()
       .json()
       .catch(() => undefined);
-    if (isChatErrorReason(body?.chatError)) throw new ChatError(body.chatError);
+    if (isChatErrorReason(body?.chatError)) throw new ChatError(body.chatError, { message: body.message });
     return response;
   };
   return new DefaultChatTransport({ ...options, fetch: send }).sendMessages({ ...request, abortSignal: undefined });

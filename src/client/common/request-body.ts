@@ -1,0 +1,25 @@
+/** Returns `head`, followed by the request's body. Undefined if the body is larger than `maxBytes`. */
+export async function readBody(
+  request: Request,
+  maxBytes: number,
+  head = new Uint8Array(),
+): Promise<Uint8Array<ArrayBuffer> | undefined> {
+  const chunks = [head];
+  let bodyBytes = 0;
+  const reader = request.body?.getReader();
+  for (let next = await reader?.read(); next?.done === false; next = await reader?.read()) {
+    chunks.push(next.value);
+    bodyBytes += next.value.length;
+    if (bodyBytes <= maxBytes) continue;
+    // Cancelling a cloned body resolves only when its twin is cancelled too.
+    reader?.cancel().catch(() => {});
+    return undefined;
+  }
+  const joined = new Uint8Array(head.length + bodyBytes);
+  let at = 0;
+  for (const chunk of chunks) {
+    joined.set(chunk, at);
+    at += chunk.length;
+  }
+  return joined;
+}

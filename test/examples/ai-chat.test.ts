@@ -83,7 +83,11 @@ describe(`in ${installed.map(({ name }) => name).join(", ")}`, unless(installed.
   before(
     async () => {
       const messages = [{ id: "1", role: "user", parts: [{ type: "text", text: "Hello" }] }];
-      const request = new Request(url, { method: "POST", body: JSON.stringify({ id: "old", messages }) });
+      const request = new Request(url, {
+        method: "POST",
+        headers: { "content-type": "application/json" },
+        body: JSON.stringify({ id: "old", messages }),
+      });
       const answer = () => createUIMessageStream({ execute: ({ writer }) => writer.write({ type: "finish" }) });
       const response = await handleChat(request, { tailrace: admin, prefix: "users/carol/", idleTtlMs: 5_000, answer });
       assert.equal(response.status, 200, await response.text());

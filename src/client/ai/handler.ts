@@ -207,7 +207,7 @@ async function writeAnswer<Message extends UIMessage>(
 
 async function* chunksUntil(signal: AbortSignal, chunks: Chunks): AsyncGenerator<UIMessageChunk> {
   if (typeof chunks?.getReader !== "function") {
-    throw new TypeError("answer() must return a stream of UI message chunks, such as result.toUIMessageStream()");
+    throw new TypeError("answer() must return a stream of UI message chunks, as toUIMessageStream() does");
   }
   const reader = chunks.getReader();
   const done = new AbortController();

@@ -44,6 +44,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     clock: systemClock,
     broken: context.fault.raise,
     useFeature,
+    acceptsCalls: ports.api.acceptsCalls,
     archive: archive?.live,
     time: context.time,
     cluster: replicating && catalogueCluster(replicating),

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { sameBytes } from "../base/bytes.ts";
 import { type ArchivePage, endOf, keptStartOf } from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
@@ -116,8 +117,9 @@ export class LocalStream implements Stream, RetainedStream {
     return appended;
   }
 
-  async keepAlive(): Promise<void> {
-    this.log.context.writers.heard(this.log);
+  async keepAlive(fence?: Uint8Array): Promise<void> {
+    if (fence) await this.log.ready();
+    if (!fence || sameBytes(fence, this.log.machine.latestFacts.fence)) this.log.context.writers.heard(this.log);
     await this.confirm();
     // A close may be on its way. The caller must not take the stream for open.
     const { closedAt } = this.log.machine;

@@ -67,6 +67,8 @@ export interface StreamsOptions extends FirstStart {
   /** Called if changes to the catalogue can't be applied. The node must exit. */
   readonly broken: (error: unknown) => void;
   readonly useFeature: UseFeature;
+  /** Writer timeouts run only while this is true. Default: always. */
+  readonly acceptsCalls?: (() => boolean) | undefined;
   /** Default: `clock`, as on a standalone node. */
   readonly time?: Pick<AgreedClock, "now">;
   /** Undefined on a standalone node. */
@@ -132,7 +134,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#options = options;
     this.#meta = meta;
     this.#renewals = renewals;
-    this.#writers = new WriterTimeouts(clock, failed);
+    this.#writers = new WriterTimeouts(clock, failed, options.acceptsCalls);
     this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
     const streams = () => this.#byName.values();
     const defaultsOf = (name: string) => this.#settingsOf(name, {});

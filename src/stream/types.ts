@@ -191,8 +191,8 @@ export interface Stream {
    * carry no token. Resolves once the fence has taken effect, with the offset of the first record after the fence.
    */
   fence(token: Uint8Array): Promise<number>;
-  /** Restarts the writer timeout. Resolves once a majority has confirmed that this node leads. */
-  keepAlive(): Promise<void>;
+  /** Restarts the writer timeout, unless `fence` is outdated. Resolves once a majority has confirmed this leader. */
+  keepAlive(fence?: Uint8Array): Promise<void>;
   /**
    * Appends a control batch of a kind in `controlKinds`. Resolves once it has taken effect, with the offset of the next
    * record. For trims and settings, which depend on the current state, use `trim` and `update`.

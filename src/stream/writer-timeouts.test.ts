@@ -87,3 +87,33 @@ test("a fork's timeout begins when its copy is complete", async () => {
   await streams.forks.end({ name: "fork", id, isComplete: true });
   await closesAfter(3_000, streams.get("fork"));
 });
+
+test("the timeout doesn't run while the node rejects calls", async () => {
+  let accepts = true;
+  const { pass, closesAfter } = await start(undefined, { acceptsCalls: () => accepts });
+  await pass(2_000);
+  accepts = false;
+  await pass(30_000);
+  accepts = true;
+  await closesAfter(writerGraceMs - 200);
+});
+
+test("repeated stalls don't restart a long timeout", async () => {
+  const { streams, skew, pass, closesAfter } = await start();
+  const stream = await streams.getForAppend("long", undefined, undefined, { writerTimeoutS: 60 });
+  for (let stalls = 0; stalls < 2; stalls++) {
+    await pass(20_000);
+    skew.stalledMs += 2_000;
+  }
+  await closesAfter(19_600, stream);
+});
+
+test("the keep-alive of a writer that is fenced out is no sign", async () => {
+  const { stream, pass, closesAfter } = await start();
+  await stream.fence(Uint8Array.of(1));
+  await pass(2_000);
+  await stream.keepAlive(Uint8Array.of(1));
+  await pass(2_000);
+  for (const fence of [Uint8Array.of(2), Uint8Array.of()]) await stream.keepAlive(fence);
+  await closesAfter(1_000);
+});

@@ -1,8 +1,8 @@
 /**
  * Closes the streams whose writers have gone silent.
  * - Only a stream's leader counts silence, in memory and by the monotonic clock. Each term starts afresh.
- * - Time counts only while a writer could have been heard: this process runs, a majority confirms the leader, and no
- *   append is pending.
+ * - Time counts only while a writer could have been heard: this node runs and accepts calls, a majority confirms the
+ *   leader, and no append is pending.
  * - Every replica of an open stream asks for a leader, so the stream ends even if no client calls.
  * - One timer serves all streams, and runs only while one is open.
  * @module
@@ -42,6 +42,7 @@ interface Watch {
 export class WriterTimeouts {
   readonly #clock: Clock;
   readonly #failed: (error: unknown) => void;
+  readonly #acceptsCalls: () => boolean;
   readonly #watches = new Map<StreamLog, Watch>();
   /** Logs that may be open. After a start these are many, and the last ones are the most likely. */
   readonly #unloaded: StreamLog[] = [];
@@ -50,7 +51,8 @@ export class WriterTimeouts {
   #isStopped = false;
 
   /** @param failed Receives the errors of work that no caller awaits. */
-  constructor(clock: Clock, failed: (error: unknown) => void) {
+  constructor(clock: Clock, failed: (error: unknown) => void, acceptsCalls = () => true) {
+    this.#acceptsCalls = acceptsCalls;
     this.#clock = clock;
     this.#failed = failed;
   }
@@ -146,7 +148,8 @@ export class WriterTimeouts {
     if (term !== watch.term) this.#beginTerm(watch, term);
     // rule stall-is-no-silence: the writer's calls may be waiting unread
     if (elapsedMs >= stallMinMs) this.#afterOutage(watch);
-    if (watch.hasSign) {
+    if (!this.#acceptsCalls()) this.#afterOutage(watch);
+    else if (watch.hasSign) {
       watch.hasSign = false;
       watch.silentMs = watch.confirmedMs = 0;
     } else if (watch.pending === 0) {
@@ -163,8 +166,8 @@ export class WriterTimeouts {
     if (term > 1 || this.#clock.monotonicMs() > createdAtMs + firstElectionMaxMs) this.#afterOutage(watch);
   }
 
+  /** Gives the writer time to retry. The silence so far still counts, or a long timeout might never pass. */
   #afterOutage(watch: Watch): void {
-    watch.hasSign = true;
     watch.graceUntilMs = this.#clock.monotonicMs() + writerGraceMs;
   }
 
@@ -181,7 +184,7 @@ export class WriterTimeouts {
       await log.ready();
       // rule confirm-before-abandoning: the close of a leader that is cut off from the writer could be committed later
       await log.replica?.confirm();
-      if (this.#clock.monotonicMs() - beganMs >= stallMinMs) this.#afterOutage(watch);
+      if (this.#clock.monotonicMs() - beganMs >= stallMinMs || !this.#acceptsCalls()) this.#afterOutage(watch);
       const isSameTerm = isHere(log) && (log.replica === undefined || log.replica.leadingTerm === watch.term);
       if (isSameTerm && this.#isDue(log, watch)) await closeAbandoned(log);
     } catch (error) {

@@ -20,6 +20,7 @@ export interface StreamsTestOptions {
   readonly retentionIntervalMs?: number;
   /** Default: the replicas of a standalone node. */
   readonly logs?: Replicas;
+  readonly acceptsCalls?: () => boolean;
   readonly useFeature?: UseFeature;
   readonly nearLimit?: (usedBytes: number, maxBytes: number) => void;
 }
@@ -34,6 +35,7 @@ export async function streamsOf(folder: DataFolder, options: StreamsTestOptions 
     createOnAppend: options.createOnAppend ?? true,
     clock: options.clock ?? systemClock,
     retentionIntervalMs: options.retentionIntervalMs ?? 2 ** 31 - 1,
+    acceptsCalls: options.acceptsCalls,
     useFeature:
       options.useFeature ??
       (async (feature) => {

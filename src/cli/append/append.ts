@@ -88,7 +88,7 @@ export async function append(stream: string, files: readonly string[], options: 
   });
   const unlessGivenUp = <T>(work: T) => Promise.race([work, givenUp]);
   const finished = new AbortController();
-  const kept = { name: stream, settings, mayCreate: !expectedOffset && fence === undefined };
+  const kept = { name: stream, settings, fence, mayCreate: !expectedOffset && fence === undefined };
   void pause(keepAliveAfterMs, finished.signal).then(() => keepAlive(connection.client, kept, finished.signal));
   try {
     const earlier = await unlessGivenUp(producer && findEarlierRun(connection.client, { stream, producer, triesMax }));

@@ -12,6 +12,7 @@ import type { NewStreamSettings } from "./append.ts";
 export interface KeptStream {
   readonly name: string;
   readonly settings: NewStreamSettings | undefined;
+  readonly fence: Uint8Array | undefined;
   /** Whether to create a missing stream that would have a timeout, so that it ends if the writer never writes. */
   mayCreate: boolean;
   streamId?: bigint | undefined;
@@ -28,8 +29,11 @@ const intervalMaxMs = isWorkerd ? 15_000 : 5_000;
 const callsPerTimeout = isWorkerd ? 2 : 3;
 /** Between two calls, a process with no other work can exit. */
 const gapMs = 50;
-/** After a response is this late, the next call goes to another node. */
-const lateMs = 2_000;
+/** A response may be late by a sixth of the timeout. That leaves a third or more for another node or connection. */
+const latePerInterval = callsPerTimeout / 6;
+const lateMinMs = 300;
+/** Applies until the interval is known. */
+const firstLateMs = 2_000;
 
 /**
  * Resolves with the error that says how the stream has ended. Resolves with undefined if the signal aborts, if there is
@@ -40,15 +44,15 @@ export async function keepAlive(
   kept: KeptStream,
   signal: AbortSignal,
 ): Promise<RequestError | undefined> {
-  const { name, settings } = kept;
+  const { name, settings, fence = new Uint8Array(0) } = kept;
   for (let intervalMs = 0, failedTries = 0; !signal.aborted; ) {
     let pauseMs = gapMs;
+    const hasTimeout = kept.timeoutMs ?? settings?.writerTimeoutS;
     try {
       const waitMs = kept.isWatched && !failedTries ? intervalMs : 0;
-      const request = { name, streamId: kept.streamId, waitMs, allowMissing: true };
-      const isUrgent = kept.timeoutMs ?? settings?.writerTimeoutS;
-      const timeoutMs =
-        waitMs + (isUrgent ? Math.max(intervalMs, lateMs * Math.min(failedTries + 1, 3)) : responseMaxMs);
+      const request = { name, streamId: kept.streamId, waitMs, fence, allowMissing: true };
+      const lateMs = Math.max(Math.ceil(intervalMs * latePerInterval) || firstLateMs, lateMinMs);
+      const timeoutMs = waitMs + (hasTimeout ? Math.min(lateMs * (failedTries + 1), 3 * firstLateMs) : responseMaxMs);
       const { streamId, writerTimeoutS } = await streams.keepAlive(request, { signal, timeoutMs });
       const timeoutS = streamId ? writerTimeoutS : Number(settings?.writerTimeoutS ?? writerTimeoutS);
       if (!streamId && timeoutS && kept.mayCreate) {
@@ -66,8 +70,8 @@ export async function keepAlive(
     } catch (error) {
       const failure = toRequestError(error, signal);
       if (failure.reason === "STREAM_CLOSED" || isDeletion(failure)) return failure;
-      if (!failure.isPassing && !failure.retryAfterMs && !kept.timeoutMs) break;
-      pauseMs = Math.min(backoffMs(failedTries++), intervalMs || lateMs);
+      if (!failure.isPassing && !failure.retryAfterMs && !hasTimeout) break;
+      pauseMs = Math.min(backoffMs(failedTries++), intervalMs || firstLateMs);
     }
     await pause(pauseMs, signal, true);
   }

@@ -40,8 +40,9 @@ export interface WriteOptions extends RecordFields, Fenced {
 
 export interface StreamWriter<In> extends WritableStream<In> {
   /**
-   * Aborts when somebody else closes or deletes the stream, or when the writer fails or is aborted. After a close, its
-   * reason is a `RequestError` with the reason STREAM_CLOSED; after a deletion, STREAM_NOT_FOUND or STREAM_REPLACED.
+   * Aborts when somebody else closes or deletes the stream, when the writer fails or is aborted, or when the client is
+   * closed. After the stream's close, its reason is a `RequestError` with the reason STREAM_CLOSED; after a deletion,
+   * STREAM_NOT_FOUND or STREAM_REPLACED.
    */
   readonly signal: AbortSignal;
 }
@@ -69,9 +70,15 @@ const deniedCodes = [Code.PermissionDenied, Code.Unauthenticated];
 
 export function createWriter<In>(context: WriterContext<In>, options: WriteOptions): StreamWriter<In> {
   const { client, name: stream, codec, settings, appending, closed } = context;
-  const kept: KeptStream = { name: stream, settings, streamId: context.streamId, mayCreate: !options.expectedOffset };
-  let { expectedOffset } = options;
   const fence = fenceOf(options);
+  const kept: KeptStream = {
+    name: stream,
+    settings,
+    fence,
+    streamId: context.streamId,
+    mayCreate: !options.expectedOffset,
+  };
+  let { expectedOffset } = options;
   const producer = takeProducer(stream, undefined);
   /** The payloads of the records that are not stored yet. */
   const queue: Uint8Array[] = [];
@@ -101,8 +108,16 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     keeping = new AbortController();
     const { signal, stop } = closed.listen(keeping.signal);
     await pause(kept.timeoutMs ? 0 : keepAliveAfterMs, signal, true);
-    const end = await keepAlive(client, kept, signal).finally(stop);
+    const end = await keepAlive(client, kept, signal);
     if (end && !hasSentClose) ended.abort(end);
+    // Even without keep-alives, the signal reports the client's close.
+    while (!end && kept.isWatched && !signal.aborted) await pause(intervalMaxMs, signal, true);
+    stop();
+    try {
+      if (!hasEnded) checkOpen(closed, `write to "${stream}"`);
+    } catch (error) {
+      ended.abort(error);
+    }
   };
   const end = () => {
     hasEnded = true;

@@ -32,7 +32,8 @@ const patientProbeEvery = 8;
 const addressesMax = 100;
 
 /** These calls have the same effect however often they are sent. */
-const repeatable = /^(Read|Tail|Watch|Get|List|CommitCursor|Acknowledge|ExtendLease|(Create|Close|Trim|Fork)Stream)/;
+const repeatable =
+  /^(Read|Tail|Watch|Get|List|KeepAlive|CommitCursor|Acknowledge|ExtendLease|(Create|Close|Trim|Fork)Stream)/;
 
 /** The connections to an address. It has no promises or timers, which the requests of a Worker can't share. */
 interface Pool {
@@ -134,7 +135,9 @@ export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
     timer = setInterval(tick, probeIntervalMs / 2);
     // This listener stays while the response is read.
     signal.addEventListener("abort", () => {
-      if (signal.reason instanceof SilenceError) pool.freezes = -1;
+      // A keep-alive has no time to wait for a `SilenceError`.
+      const isLate = method === "KeepAlive" && signal.reason?.name === "TimeoutError";
+      if (isLate || signal.reason instanceof SilenceError) pool.freezes = -1;
       winner?.abort();
       reject(signal.reason);
     });

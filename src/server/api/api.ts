@@ -105,6 +105,8 @@ export interface CloseOptions {
 }
 
 export interface Api {
+  /** False while the node starts or stops, or doesn't know the current policy. */
+  readonly acceptsCalls: () => boolean;
   /** Routes every request to the port. It can be mounted in another server, too. */
   readonly app: Hono;
   readonly rewindConsumers: (ends: NewEnds) => Promise<void>;
@@ -221,6 +223,7 @@ export function createApi(options: ApiOptions): Api {
   });
   return {
     app: app.hono,
+    acceptsCalls: () => !drain.isDraining && options.state().kind === "serving" && permissions.knowledge === "current",
     rewindConsumers: (ends) => rewindAtLeader(api, ends),
     async listen({ host, port: number }) {
       const address = await port.listen(host, number);

@@ -25,6 +25,7 @@ import { shownError } from "../shown-error.ts";
 import { withStream } from "../stream-by-name.ts";
 import { waitUntil } from "./read.ts";
 import { requestedStreamId, waitMsOf } from "./requests.ts";
+import { streamStale } from "./staleness.ts";
 
 export async function keepAlive(api: ApiContext, request: KeepAliveRequest, call: Call): Promise<KeepAliveResponse> {
   const { name, allowMissing } = request;
@@ -49,7 +50,7 @@ async function signAtLeader(stream: ServedStream, request: KeepAliveRequest): Pr
   if (stream.settings.writerTimeoutS === 0 || stream.closed) await stream.resolve({ at: "latest" });
   else {
     const here = async (local: Stream) => {
-      await local.keepAlive();
+      await local.keepAlive(request.fence);
       checkOpen(local);
       return responseFor(local);
     };
@@ -61,8 +62,11 @@ async function signAtLeader(stream: ServedStream, request: KeepAliveRequest): Pr
 }
 
 async function waitForEnd(api: ApiContext, stream: ServedStream, endMs: number, call: Call): Promise<void> {
-  await waitUntil(api, stream, () => stream.deleted || stream.closed, { endMs }, call);
+  // With a timeout, each call asks the leader.
+  const endsIfStale = stream.settings.writerTimeoutS === 0;
+  await waitUntil(api, stream, () => stream.deleted || stream.closed, { endMs, endsIfStale }, call);
   checkOpen(stream);
+  if (endsIfStale && stream.isStale?.()) throw streamStale(stream.name);
 }
 
 function checkOpen(stream: ServedStream): void {

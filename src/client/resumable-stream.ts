@@ -22,7 +22,7 @@ export interface CreateResumableStreamContextOptions {
   readonly waitUntil: ((work: Promise<unknown>) => void) | null;
   /** Default: a client for the environment variables TAILRACE_SERVER and TAILRACE_TOKEN. */
   readonly tailrace?: PageClient | undefined;
-  /** Default: 15 s. */
+  /** Default: 15 s, or 30 s in a Worker. */
   readonly writerTimeoutMs?: number | undefined;
   /** Default: a day. */
   readonly idleTtlMs?: number | undefined;

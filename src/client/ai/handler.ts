@@ -39,7 +39,7 @@ export interface HandleChatOptions<Message extends UIMessage = UIMessage> {
   readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
   /** With false, the chat's messages are not stored, because your database has them. */
   readonly history?: boolean | undefined;
-  /** Default: 15 s. */
+  /** Default: 15 s, or 30 s in a Worker. */
   readonly writerTimeoutMs?: number | undefined;
   /** Default: a day. */
   readonly idleTtlMs?: number | undefined;

@@ -2,8 +2,10 @@
  * Defaults and helpers of the adapters for other libraries.
  * @module
  */
+import { isWorkerd } from "./sharing.ts";
 
-export const defaultWriterTimeoutMs = 15_000;
+/** In a Worker, each keep-alive takes one of few subrequests. */
+export const defaultWriterTimeoutMs = isWorkerd ? 30_000 : 15_000;
 export const defaultIdleTtlMs: number = 24 * 60 * 60 * 1_000;
 
 /** A node may learn of a new stream a moment after its creator. */

@@ -73,7 +73,7 @@ describe("a page", ifChromium, () => {
       const records = tailrace.connect(url).stream("orders").read();
       return await records.next().then(() => "none", String);
     }, node.url);
-    assert.equal(failure, "RequestError: Failed to fetch");
+    assert.match(failure, /^RequestError: no response from http.*Failed to fetch.*scheme and port, and CORS$/);
     await page.close();
   });
 

@@ -38,7 +38,7 @@ export function useStream<In, Out>(
   const name = stream?.name;
   const client = stream && PageStream.contextOf(stream).client;
   const [shown, show] = useState<{ name: unknown; client: unknown; state: StreamState<Out> }>();
-  // biome-ignore lint/correctness/useExhaustiveDependencies: the handle and the options may be new in each render.
+  // The handle and the options may be new in each render, so they are no dependencies.
   useEffect(() => {
     if (!stream) return undefined;
     const ended = new AbortController();

@@ -74,7 +74,10 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
     if (streamId === undefined) return (await resumeExistingStream(id, skipCharacters)) ?? null;
     const writable = stream.writable({ batchIntervalMs: options.batchIntervalMs });
     try {
-      const writing = makeStream().pipeTo(writable, { signal: writable.signal }).catch(reportFailure);
+      const writing = makeStream()
+        .pipeThrough(splitter())
+        .pipeTo(writable, { signal: writable.signal })
+        .catch(reportFailure);
       options.waitUntil?.(writing);
     } catch (error) {
       await writable.abort(error).catch(() => {});
@@ -134,6 +137,18 @@ async function claim(stream: PageStream<string>): Promise<bigint | undefined> {
     if (reason === "OFFSET_TAKEN" || reason === "STREAM_CLOSED") return undefined;
     throw error;
   }
+}
+
+/** JSON takes up to six bytes for a character, and a record holds 1 MiB by default. */
+const chunkMaxLength = 128 << 10;
+
+function splitter(): TransformStream<string, string> {
+  return new TransformStream({
+    transform(chunk, controller) {
+      for (let at = 0; at < chunk.length; at += chunkMaxLength)
+        controller.enqueue(chunk.slice(at, at + chunkMaxLength));
+    },
+  });
 }
 
 /** Readers learn only that the stream has failed, so the cause is logged. */

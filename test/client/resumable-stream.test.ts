@@ -51,6 +51,15 @@ test("a stream of any id is missing, then resumable after its first reader has l
   }
 });
 
+test("a chunk may be larger than a record", async () => {
+  const source = manualSource<string>();
+  const stream = await context.resumableStream("large", () => source.stream);
+  const text = `a${"😀".repeat(400_000)}`;
+  source.push(text);
+  source.close();
+  assert.ok((await chunksOf(stream)).join("") === text);
+});
+
 test("racing callers have one producer, and skipCharacters counts UTF-16 units", async () => {
   const source = manualSource<string>();
   const racers = await Promise.all([1, 2, 3].map(() => context.resumableStream("race", () => source.stream)));

@@ -235,7 +235,7 @@ const layers: readonly Layer[] = [
     packages: ["@bufbuild/protobuf", "@connectrpc/connect"],
     touchesWorld: true,
   },
-  { part: "client/ai", imports: ["client", "model"], packages: ["ai", "@connectrpc/connect"] },
+  { part: "client/ai", imports: ["client", "model", "base"], packages: ["ai", "@connectrpc/connect"] },
   { part: "client/react.ts", imports: ["client"], packages: ["react"], touchesWorld: true },
   { part: "client/transport/http2-post.ts", imports: ["client", "base"], typesOf: ["http"] },
   { part: "client/transport/certificates.ts", imports: [], packages: ["node:*"] },

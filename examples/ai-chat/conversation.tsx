@@ -18,6 +18,7 @@ export function Conversation({ chat, onAnswer }: { chat: Chat<Message>; onAnswer
   }, [status, onAnswer]);
 
   function ask(text: string) {
+    if (chat.status === "submitted" || chat.status === "streaming") return;
     history.replaceState(null, "", `#${chat.id}`);
     void sendMessage({ text });
   }
@@ -41,6 +42,11 @@ export function Conversation({ chat, onAnswer }: { chat: Chat<Message>; onAnswer
             </article>
           ))}
           {error && <p role="alert">{error.message}</p>}
+          {error && "reason" in error && error.reason === "unavailable" && (
+            <button type="button" onClick={() => location.reload()}>
+              Try again
+            </button>
+          )}
         </div>
       </div>
       <div className="suggestions">

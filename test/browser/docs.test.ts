@@ -45,7 +45,7 @@ describe("the web application of the guide", ifChromium, () => {
     const packages = shell.command(guide, "npm init").split(" bun ")[1]?.split(" ") ?? [];
     linkPackages(
       shell.folder,
-      packages.map((name) => name.replace(/\/.*/, "")),
+      packages.map((name) => name.replace(/\/.*|@\d+$/, "")),
     );
     shell.run(guide, "cp ", { "PATH-TO-THE-CHECKOUT": shellWord(root) });
     shell.write("server.ts", reader.adapted(shell.read("server.ts")));

@@ -262,6 +262,40 @@ test("two tabs that continue the same message call the model once", async () => 
   assert.deepEqual(await reasons(), ["done", "done", "done"]);
 });
 
+test("a tab holds only three responses open, and the other answers continue", async () => {
+  const { begin, page, prefix, route } = application();
+  let open = 0;
+  const counting: typeof fetch = async (_, init) => {
+    await (await route(init)).body?.cancel();
+    open++;
+    return new Response(new ReadableStream({ cancel: () => void open-- }));
+  };
+  const transport = new TailraceChatTransport({ tailrace: page, prefix, fetch: counting });
+  const chats = Array.from({ length: 6 }, () => new Chat({ transport }));
+  const asked = chats.map((chat) => chat.sendMessage({ text: "q" }));
+  const models = [];
+  for (const _ of chats) models.push(await begin("a"));
+  await until(() => chats.every(({ status }) => status === "streaming") && open === 3);
+  for (const model of models) model.close();
+  await Promise.all(asked);
+  assert.deepEqual(chats.map(stateOf), Array(6).fill(["ready", "q", "a"]));
+});
+
+test("a resume that overtakes its question still finds the stopped answer", async () => {
+  const { begin, page, prefix, route } = application();
+  let resuming: Promise<void> | undefined;
+  const slow: typeof fetch = async (_, init) => {
+    if (resuming) await until(() => textsOf(chat).at(-1) === "a");
+    else resuming = chat.stop().then(() => chat.resumeStream());
+    return await route(init);
+  };
+  const chat = new Chat({ transport: new TailraceChatTransport({ tailrace: page, prefix, fetch: slow }) });
+  await chat.sendMessage({ text: "q" });
+  await begin("a");
+  await resuming;
+  assert.deepEqual([stateOf(chat), chat.lastMessage?.metadata], [["ready", "q", "a"], { closeReason: "stopped" }]);
+});
+
 test("with a database, no messages are stored, and a replay replaces the saved answer", async () => {
   const { ask, chat, transport, load } = application({ history: false });
   const { model, ended } = await ask("q", "a");

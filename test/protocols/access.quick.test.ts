@@ -44,6 +44,7 @@ const restRequests: Readonly<Record<string, (stream: string) => RestRequest>> = 
   "rest/follow": (stream) => ({ method: "GET", path: `/v1/streams/${stream}/records?follow=true&end=0` }),
   "rest/create_stream": (stream) => ({ method: "PUT", path: `/v1/streams/${stream}` }),
   "rest/fork_stream": (stream) => ({ method: "POST", path: `/v1/forks?name=${stream}&source=${stream}` }),
+  "rest/keep_alive": (stream) => ({ method: "POST", path: `/v1/keep-alive?stream=${stream}` }),
   "rest/delete_stream": (stream) => ({ method: "DELETE", path: `/v1/streams/${stream}?stream_id=999999` }),
   "rest/trim_stream": (stream) => ({ method: "DELETE", path: `/v1/streams/${stream}/records?before=0` }),
   "rest/list_streams": () => ({ method: "GET", path: "/v1/streams" }),

@@ -61,6 +61,10 @@ const chatsRememberedMax = 100;
 /** How long a page waits for the backend to say why an answer has failed. */
 const causeWaitMaxMs = 2_000;
 
+/** Over HTTP/1.1, a browser has six connections to the backend, and a stop needs one. */
+const heldResponsesMax = 3;
+const heldResponses = new Set<ReadableStreamDefaultReader>();
+
 /** Shared by all transports, because a component may create one in each render. */
 let latestResume: { readonly chatId: string } | undefined;
 
@@ -70,6 +74,8 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
   readonly #options: TailraceChatTransportOptions<Message>;
   /** The id of the answer that was read last, by chat. */
   readonly #lastAnswers = new RecentValues<string>(chatsRememberedMax);
+  /** Settles when the backend has stored the last question, by chat. */
+  readonly #lastPosts = new RecentValues<Promise<void>>(chatsRememberedMax);
 
   constructor(options: TailraceChatTransportOptions<Message>) {
     if (typeof options.prefix !== "string") throw new TypeError('The transport needs a prefix, such as "users/alice/"');
@@ -81,12 +87,14 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
     abortSignal?.throwIfAborted();
     const answer = { chatId, answerId: this.#answerIdFor(request) };
     const posting = post(this.#options, request, { answerId: answer.answerId });
+    const posted = Promise.allSettled([posting]).then(() => {});
+    this.#lastPosts.set(chatId, posted);
     const response = await new Promise<Chunks>((resolve, reject) => {
       posting.then(resolve, reject);
       abortSignal?.addEventListener("abort", () => {
         reject(abortSignal.reason);
         // A stop that overtakes the request would find no answer.
-        void Promise.allSettled([posting]).then(() => this.#stop(answer, request));
+        void posted.then(() => this.#stop(answer, request));
       });
     });
     return this.#read(answer, failureIn(response));
@@ -156,6 +164,7 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
 
   async #turnToResume({ chatId, abortSignal: signal }: ResumeRequest): Promise<Turn | undefined> {
     latestResume = { chatId };
+    await this.#lastPosts.get(chatId);
     try {
       const turns = this.#turnsOf(chatName(this.#options.prefix, chatId));
       return (await readValues(turns, { from: { last: 1 }, signal })).at(-1);
@@ -232,7 +241,8 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
     for (let tries = 1; ; tries++) {
       try {
         // A stop should outlast its page, but `keepalive` fails with a large body.
-        await failureIn(await post(options, { ...request, trigger: "submit-message" }, { keepalive: tries === 1 }));
+        const response = await post(options, { ...request, trigger: "submit-message" }, { keepalive: tries === 1 });
+        await response.pipeTo(new WritableStream());
         return;
       } catch (error) {
         if (tries === stopTriesMax) return console.error(`Cannot stop the answer of chat "${chatId}":`, error);
@@ -273,11 +283,10 @@ function post<Message extends UIMessage>(
 
 /** Holds the backend's response open until it ends. A broken response says nothing: the backend may still be writing. */
 async function failureIn(response: Chunks): Promise<ChatError | undefined> {
-  const chunk = (
-    await response
-      .getReader()
-      .read()
-      .catch(() => undefined)
-  )?.value;
+  const reader = response.getReader();
+  heldResponses.add(reader);
+  for (const old of [...heldResponses].slice(0, -heldResponsesMax)) old.cancel().catch(() => {});
+  const chunk = (await reader.read().catch(() => undefined))?.value;
+  heldResponses.delete(reader);
   return chunk?.type === "error" && isChatErrorReason(chunk.errorText) ? new ChatError(chunk.errorText) : undefined;
 }

@@ -163,7 +163,7 @@ export class PageClient {
 
   /** The services, with the prefix's token for all calls. @internal */
   protected servicesOf(prefix: string): NodeClient {
-    return this.#servicesFor({ prefix });
+    return this.#tokens ? this.#servicesFor({ prefix }) : this.services;
   }
 
   /** @internal */

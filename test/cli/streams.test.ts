@@ -105,6 +105,7 @@ test("describe shows the state of a stream", { timeout }, async () => {
       "content type",
       "expires at",
       "idle ttl",
+      "writer timeout",
     ],
   );
   assert.match(stdout, /^high watermark {8}3$/m);
@@ -128,7 +129,7 @@ test("set changes the given settings, and prints the version", { timeout }, asyn
   const expected = { ...defaults, retentionAgeS: 30 * 86_400, recordMaxBytes: 65_536, batchMaxBytes: 1 << 20 };
   assert.deepEqual({ settings, settingsVersion, name }, { settings: expected, settingsVersion: 3, name: "kept" });
   const { stdout } = await streams("describe", "kept");
-  assert.deepEqual(stdout.trimEnd().split("\n").slice(-13), [
+  assert.deepEqual(stdout.trimEnd().split("\n").slice(-14), [
     "settings version      3",
     "segment max bytes     67108864",
     "segment max age       604800 s",
@@ -142,6 +143,7 @@ test("set changes the given settings, and prints the version", { timeout }, asyn
     "content type          none",
     "expires at            none",
     "idle ttl              none",
+    "writer timeout        none",
     "writer timeout        none",
   ]);
 });

@@ -182,7 +182,7 @@ test("the answer of a backend that has gone is abandoned", async () => {
   const { model, ended } = await ask("q", "a");
   await backend.close({ timeoutMs: 0 });
   await ended;
-  model.close();
+  assert.ok(model.signal.aborted);
   assert.deepEqual(
     [stateOf(chat), chat.lastMessage?.metadata],
     [["abandoned", "q", "a"], { closeReason: "abandoned" }],

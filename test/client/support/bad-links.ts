@@ -78,6 +78,18 @@ const cases: Record<string, Case> = {
     link.silence();
     await Promise.all([stream.create(), stream.describe(), client.list(name), stream.read().next()]);
   },
+  async "a fence continues"({ link, stream }) {
+    link.silence();
+    await stream.fence("mine");
+  },
+  async "a deletion whose response is lost is repeated"({ streamAt, http, direct }) {
+    if (http) return;
+    let calls = 0;
+    await streamAt(
+      await startProxy("DeleteStream", async () => (calls++ > 0 ? undefined : await delay(caseMaxMs, 403))),
+    ).delete();
+    assert.equal(await direct.describe(), undefined);
+  },
   async "a response that stops midway is read again"({ link, stream, direct }) {
     await direct.append(large);
     link.silence(50_000);
@@ -141,10 +153,10 @@ const cases: Record<string, Case> = {
   async "a lost long poll fails, but its node stays in use"({ name, http }) {
     if (http) return;
     let calls = 0;
-    const proxy = await startProxy("KeepAlive", async () => (calls++ > 0 ? 403 : await delay(caseMaxMs, 403)));
-    const { streams } = connect([proxy, url], { resolver: async function* () {} }).services;
-    await assert.rejects(streams.keepAlive({ name, waitMs: 1 }), /no response/);
-    await assert.rejects(streams.keepAlive({ name }), /403/);
+    const proxy = await startProxy("ReceiveRecords", async () => (calls++ > 0 ? 403 : await delay(caseMaxMs, 403)));
+    const { consumers } = connect([proxy, url], { resolver: async function* () {} }).services;
+    await assert.rejects(consumers.receiveRecords({ stream: name, waitMs: 1 }), /no response/);
+    await assert.rejects(consumers.receiveRecords({ stream: name }), /403/);
   },
   async "followers outlast a proxy's 404"({ streamAt, http }) {
     if (http) return;

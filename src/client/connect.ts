@@ -8,7 +8,7 @@ import { bytesOf } from "./append/new-record.ts";
 import { checkWhole } from "./common/arguments.ts";
 import { bytes, type Codec } from "./common/codec.ts";
 import { checkOpen } from "./common/errors.ts";
-import { silenceMaxMs, whenAnswered } from "./common/retry.ts";
+import { changeMaxMs, whenAnswered } from "./common/retry.ts";
 import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
 import { type CommitConditions, Committer } from "./read/cursor.ts";
 import { PrefixFollower, type PrefixReadOptions } from "./read/prefix-follower.ts";
@@ -131,7 +131,7 @@ export class Stream<In, Out = In> extends PageStream<In, Out> {
     checkOpen(closed, `fence "${name}"`);
     const fence = bytesOf(token, "fence");
     const { signal, stop } = closed.listen();
-    const send = () => fenceStream(client, name, fence, { signal, timeoutMs: silenceMaxMs });
+    const send = () => fenceStream(client, name, fence, { signal, timeoutMs: changeMaxMs });
     return await whenAnswered(send, signal).finally(stop);
   }
 

@@ -17,7 +17,7 @@ import { type Codec, forWrites } from "./common/codec.ts";
 import { checkOpen, isDeletion, type RequestError, toRequestError } from "./common/errors.ts";
 import { iterable } from "./common/iterable.ts";
 import { toPosition } from "./common/position.ts";
-import { either, responseMaxMs, silenceMaxMs, whenAnswered } from "./common/retry.ts";
+import { changeMaxMs, either, responseMaxMs, whenAnswered } from "./common/retry.ts";
 import type { PendingWork } from "./common/sharing.ts";
 import { Cursor } from "./read/cursor.ts";
 import type { ReadRecord } from "./read/stored-record.ts";
@@ -244,9 +244,8 @@ export class PageStream<In, Out = In> {
       return { streamId: undefined };
     });
     const request = { name, streamId: found?.streamId };
-    // The transport sends no copy of this call, so only its deadline ends a silence.
     if (found)
-      await whenAnswered(() => client.streams.deleteStream(request, { timeoutMs: silenceMaxMs })).catch(unlessDeleted);
+      await whenAnswered(() => client.streams.deleteStream(request, { timeoutMs: changeMaxMs })).catch(unlessDeleted);
     this.#streamId = undefined;
   }
 

@@ -132,7 +132,7 @@ describe("the console's streams", ifChromium, () => {
       for (const [route, text] of [
         [`/${typed}`, `No stream can have the name "${markup}"`],
         [`?prefix=${typed}&open=${typed}`, `No name begins with "${markup}"`],
-        [`?page=~${typed}`, "There are no more streams"],
+        [`?page=~${typed}`, "Invalid page_token"],
         [`?q=${typed}`, `No name contains "${markup}"`],
       ] as const) {
         await page.goto(`${node.url}/console/#/streams${route}`);

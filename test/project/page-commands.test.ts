@@ -65,6 +65,9 @@ describe("the reference on security", () => {
 
   test("the policy is checked, changed and replaced", options, () => {
     run("reference/access.md", "tailrace acl check cert:billing read invoices/eu");
+    for (const operations of ["view,", "view "])
+      run("reference/access.md", `tailrace acl allow 'jwt:backend:*' ${operations}`);
+    run("reference/access.md", "tailrace acl check jwt:backend:alice");
     run("reference/access.md", "tailrace acl remove cert:billing");
     shell.write("policy.json", policyOf("reference/access.md"));
     run("reference/access.md", "tailrace acl set");

@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, afterEach, test } from "node:test";
-import type { JsonObject } from "@bufbuild/protobuf";
 import { present } from "../../src/base/assert.ts";
 import { routes as durableRoutes } from "../../src/server/front/durable-streams/routes.ts";
 import { routes as restRoutes } from "../../src/server/front/rest/routes.ts";
@@ -108,7 +107,8 @@ test("users are kept apart without a majority, through a follower, and through a
   await avoidLeaders(cluster, scenes, 2);
   await checkMatrix(scenes);
 
-  const single = await created(newScenes(), node, { replicationFactor: 1 });
+  await scenes[0]?.call("SetDefaults", { prefix: "users/", settings: { replicationFactor: 1 } });
+  const single = await created(newScenes(), node);
   await avoidLeaders(cluster, single, 1);
   await checkMatrix(single, { isOwnerScoped: true });
 });
@@ -133,7 +133,8 @@ test("beside an older node only plain rules work, and everything after its upgra
   const older = cluster.node("b");
   const excuses: MatrixOptions["excuses"] = ({ code, text }, { rpc, isScoped }) => {
     // The older node lacks some RPCs and fields.
-    if (code === "unimplemented") return /Quota|Stranded|Finalize/.test(rpc);
+    if (code === "unimplemented") return /Quota|Stranded|Finalize|KeepAlive/.test(rpc);
+    if (rpc === "KeepAlive" && text.includes("/v1/keep-alive")) return code === "not_found";
     if (text.includes("Invalid order")) return true;
     if (isScoped) return ["unauthenticated", "failed_precondition", "unavailable"].includes(code);
     if (code === "ok") return rpc.includes("Quota") && text === "{}";
@@ -182,9 +183,9 @@ function newScenes(): Scene[] {
   return scenes;
 }
 
-async function created(scenes: Scene[], node: ClusterNode, chatSettings?: JsonObject): Promise<Scene[]> {
+async function created(scenes: Scene[], node: ClusterNode): Promise<Scene[]> {
   for (const scene of scenes) scene.connect(node);
-  await Promise.all(scenes.map((scene) => scene.create(chatSettings)));
+  await Promise.all(scenes.map((scene) => scene.create()));
   return scenes;
 }
 

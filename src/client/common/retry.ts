@@ -123,6 +123,11 @@ export function unref(timer: unknown): void {
 
 /** After this time without a frame, the connection counts as dead. Nodes send a frame at least every 5 s. */
 export const silenceMaxMs = 15_000;
+/**
+ * Deadline of a small change that its caller repeats, but that `fetch` may not copy. It is above `silenceMaxMs`, so a
+ * silent node is noticed first.
+ */
+export const changeMaxMs = 18_000;
 
 /** A timer that is this late shows that the process has stalled. Responses may then be waiting unread. */
 export const stallMinMs = 1_000;

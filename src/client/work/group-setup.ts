@@ -5,7 +5,7 @@
  */
 import type { Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { NodeClient } from "../common/client.ts";
-import { silenceMaxMs, whenStarted } from "../common/retry.ts";
+import { changeMaxMs, whenStarted } from "../common/retry.ts";
 import { type ReadOptions, readParts } from "../read/reader.ts";
 
 export interface GroupSettings {
@@ -30,7 +30,7 @@ export async function setUpGroup(
 ): Promise<void> {
   const { deliveriesMax } = settings;
   if ((settings.deadLetters ?? deliveriesMax ?? origin) === undefined) return;
-  const options = { signal, timeoutMs: silenceMaxMs };
+  const options = { signal, timeoutMs: changeMaxMs };
   const set = (change: Parameters<typeof client.consumers.setGroup>[0]) =>
     whenStarted(() => client.consumers.setGroup({ ...change, ...name }, options), signal);
   const known = await findGroup(client, name, signal);
@@ -56,6 +56,6 @@ export async function setUpGroup(
 
 /** @throws {RequestError} */
 export async function findGroup(client: NodeClient, name: GroupName, signal: AbortSignal): Promise<Group | undefined> {
-  const get = () => client.consumers.getGroup(name, { signal, timeoutMs: silenceMaxMs });
+  const get = () => client.consumers.getGroup(name, { signal, timeoutMs: changeMaxMs });
   return (await whenStarted(get, signal)).group;
 }

@@ -8,7 +8,7 @@
 import type { CallOptions } from "@connectrpc/connect";
 import type { ReceiveRecordsResponse } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { NodeClient } from "../common/client.ts";
-import { pause, silenceMaxMs, whenAnswered } from "../common/retry.ts";
+import { changeMaxMs, pause, whenAnswered } from "../common/retry.ts";
 
 /** How often the leases are checked. */
 const tickMs = 50;
@@ -239,7 +239,7 @@ export class Leases {
     const { client, signal } = this.#context;
     // Each call gets a signal of its own, because Node warns of a leak if one signal has many listeners.
     const own = AbortSignal.any([signal]);
-    return whenAnswered(() => send(client.consumers, { signal: own, timeoutMs: silenceMaxMs }), own);
+    return whenAnswered(() => send(client.consumers, { signal: own, timeoutMs: changeMaxMs }), own);
   }
 
   #hasStalledSince(atMs: number): boolean {

@@ -91,9 +91,9 @@ export class Scene {
   }
 
   /** Creates everything that a backup holds. */
-  async create(chatSettings: JsonObject = {}): Promise<void> {
+  async create(): Promise<void> {
     const { chat: stream, chats, sub } = this;
-    const settings = { contentType: `text/plain; name=${mark}`, ...chatSettings };
+    const settings = { contentType: `text/plain; name=${mark}` };
     await Promise.all([
       this.call("Append", { stream, settings, records: Array(3).fill({ value: btoa(mark) }) }, sub),
       this.call("CreateStream", { name: chats + mark }, sub),

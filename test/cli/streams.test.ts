@@ -144,7 +144,6 @@ test("set changes the given settings, and prints the version", { timeout }, asyn
     "expires at            none",
     "idle ttl              none",
     "writer timeout        none",
-    "writer timeout        none",
   ]);
 });
 

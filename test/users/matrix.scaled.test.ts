@@ -107,8 +107,10 @@ test("users are kept apart without a majority, through a follower, and through a
   await avoidLeaders(cluster, scenes, 2);
   await checkMatrix(scenes);
 
-  await scenes[0]?.call("SetDefaults", { prefix: "users/", settings: { replicationFactor: 1 } });
-  const single = await created(newScenes(), node);
+  const single = newScenes();
+  for (const { chat } of single)
+    await scenes[0]?.call("SetDefaults", { prefix: chat, settings: { replicationFactor: 1 } });
+  await created(single, node);
   await avoidLeaders(cluster, single, 1);
   await checkMatrix(single, { isOwnerScoped: true });
 });

@@ -14,7 +14,7 @@ export function Conversation({ chat, onAnswer }: { chat: Chat<Message>; onAnswer
   const { messages, sendMessage, stop, resumeStream, status, error } = useChat({ chat, resume });
   const isBusy = status === "submitted" || status === "streaming";
   useEffect(() => {
-    if (status === "streaming") onAnswer();
+    if (status === "streaming" || status === "ready") onAnswer();
   }, [status, onAnswer]);
 
   function ask(text: string) {
@@ -43,7 +43,10 @@ export function Conversation({ chat, onAnswer }: { chat: Chat<Message>; onAnswer
           ))}
           {error && <p role="alert">{error.message}</p>}
           {error && "reason" in error && error.reason === "unavailable" && (
-            <button type="button" onClick={() => location.reload()}>
+            <button
+              type="button"
+              onClick={() => (messages.at(-1)?.role === "user" ? sendMessage() : location.reload())}
+            >
               Try again
             </button>
           )}

@@ -65,7 +65,7 @@ export class NodeFile implements DiskFile {
   }
 
   async readRecent(into: Uint8Array, at: number): Promise<number> {
-    assert(this.#open, `${this.#path} is used after close`);
+    this.#assertOpen();
     let filled = 0;
     try {
       while (filled < into.length) {
@@ -95,14 +95,12 @@ export class NodeFile implements DiskFile {
       position += written;
       if (position < end) rest = after(rest, written);
     }
-    assert(position === end, `${this.#path}: wrote more bytes than requested`);
+    assert(position === end, "the system wrote more bytes than requested");
   }
 
   async sync(): Promise<void> {
     const startMs = performance.now();
-    await this.#call<void>((done) => fs.fdatasync(this.#fd, done)).catch((error) => {
-      throw syncFailure(this.#path, error);
-    });
+    await this.#call<void>((done) => fs.fdatasync(this.#fd, (error) => done(error && syncFailure(this.#path, error))));
     this.#synced?.(performance.now() - startMs);
   }
 
@@ -123,8 +121,12 @@ export class NodeFile implements DiskFile {
     });
   }
 
+  #assertOpen(): void {
+    if (!this.#open) assert(false, `${this.#path} is used after close`);
+  }
+
   #writeInline(parts: readonly Uint8Array[], at: number): number {
-    assert(this.#open, `${this.#path} is used after close`);
+    this.#assertOpen();
     try {
       const [only] = parts;
       if (parts.length === 1 && only !== undefined) return fs.writeSync(this.#fd, only, 0, only.length, at);
@@ -141,7 +143,7 @@ export class NodeFile implements DiskFile {
 
   /** Runs one call in the thread pool, and counts it as in flight. */
   #call<T>(start: (done: (error: Error | null | undefined, value: T) => void) => void): Promise<T> {
-    assert(this.#open, `${this.#path} is used after close`);
+    this.#assertOpen();
     this.#inFlight += 1;
     return new Promise<T>((resolve, reject) => {
       start((error, value) => {

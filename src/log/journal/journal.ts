@@ -89,7 +89,7 @@ export class Journal {
   /** Contributors that are served before the others. */
   readonly #readyFirst = new Set<Contributor>();
   /** Contributors of the next frame that are neither written nor rejected yet. */
-  #unsettled = new Set<Contributor>();
+  #unsettled: readonly Contributor[] = [];
   /** Called when an urgent contributor arrives while a file is being reclaimed. */
   #onUrgent: (() => void) | undefined;
   #running: Promise<void> | undefined;
@@ -180,7 +180,7 @@ export class Journal {
     const opening = this.#writeStart(contributor);
     // rule start-writes-alone: making space for these records may flush logs, and the new flushed positions must not be
     // written before these records
-    this.#run(() => opening.catch(() => {}));
+    this.#running = this.#run(() => opening.catch(() => {}));
     await opening;
   }
 
@@ -267,22 +267,22 @@ export class Journal {
 
   #scheduleWrite(): void {
     if (this.#running || this.#stopped) return;
-    // Defer the write to a microtask, so that contributors submitted synchronously share a frame.
-    this.#run(() => Promise.resolve().then(() => this.#writeAll()));
+    this.#running = this.#run(() => this.#writeAll());
   }
 
   /** Runs one write at a time. */
-  #run(write: () => Promise<void>): void {
-    this.#running = write()
-      .catch((error: unknown) => {
-        this.#stopped = true;
-        this.#failure = asError(error);
-        this.#context.failed(this.#failure);
-      })
-      .finally(() => {
-        this.#running = undefined;
-        if (this.#isReady || this.#positionsDue) this.#scheduleWrite();
-      });
+  async #run(write: () => Promise<void>): Promise<void> {
+    try {
+      // Defer the write to a microtask, so that contributors submitted synchronously share a frame.
+      await Promise.resolve();
+      await write();
+    } catch (error) {
+      this.#stopped = true;
+      this.#failure = asError(error);
+      this.#context.failed(this.#failure);
+    }
+    this.#running = undefined;
+    if (this.#isReady || this.#positionsDue) this.#scheduleWrite();
   }
 
   get #isReady(): boolean {
@@ -293,7 +293,7 @@ export class Journal {
     while (this.#isReady || this.#positionsDue) {
       if (this.#failure) throw this.#failure;
       const ready = [...this.#readyFirst, ...this.#ready];
-      this.#unsettled = new Set(ready);
+      this.#unsettled = ready;
       try {
         await this.#writeReady(ready);
       } catch (error) {
@@ -302,7 +302,7 @@ export class Journal {
         this.#context.host.flushedPositions.rejected();
         // rule write-records-once: handle only the unsettled contributors, because urgent records may have been written
         // while a file was being reclaimed
-        const again = this.#rejectOrRequeue([...this.#unsettled], error);
+        const again = this.#rejectOrRequeue(this.#unsettled, error);
         if (!(await this.#writeUrgent(again))) this.#reject(again, error);
       }
     }
@@ -323,12 +323,17 @@ export class Journal {
   }
 
   #reject(contributors: readonly Contributor[], error: NoSpaceError): void {
+    this.#settle(contributors);
     for (const contributor of contributors) {
       this.#ready.delete(contributor);
       this.#readyFirst.delete(contributor);
-      this.#unsettled.delete(contributor);
       contributor.rejected(error);
     }
+  }
+
+  #settle(contributors: readonly Contributor[]): void {
+    const settled = new Set(contributors);
+    this.#unsettled = this.#unsettled.filter((contributor) => !settled.has(contributor));
   }
 
   /** Writes one frame with the records of waiting contributors, or makes space for it. */
@@ -391,10 +396,8 @@ export class Journal {
       this.#rejectOrRequeue(contributors, error);
       return false;
     }
-    for (const contributor of contributors) {
-      this.#unsettled.delete(contributor);
-      contributor.written();
-    }
+    this.#settle(contributors);
+    for (const contributor of contributors) contributor.written();
     this.#positionsWritten();
     return true;
   }
@@ -435,11 +438,11 @@ export class Journal {
     await this.#ring.append(bytes, reserveBytes, onSync);
     this.#ring.release(freed);
     this.#arena.end(bytes.length);
-    await this.#frameSynced(bytes);
+    await this.#synced.record(this.#nextNumber);
+    this.#count(bytes);
   }
 
-  async #frameSynced(frame: Uint8Array): Promise<void> {
-    await this.#synced.record(this.#nextNumber);
+  #count(frame: Uint8Array): void {
     this.#nextNumber += 1;
     this.frames += 1;
     this.frameBytes += frame.length;
@@ -500,7 +503,8 @@ export class Journal {
     // rule file-begins-with-snapshot: otherwise votes and other group state would be lost when older files are reused
     const frame = this.#snapshot(FrameKind.snapshot, next);
     await this.#ring.continueIn(next, frame, this.#nextNumber);
-    await this.#frameSynced(frame);
+    await this.#synced.record(this.#nextNumber);
+    this.#count(frame);
   }
 
   /**

@@ -159,10 +159,8 @@ export class Ring {
   locate(ringPosition: number): { file: RingFile; position: number } {
     const { journalFileBytes } = this.#context.settings;
     const slot = this.slotOf(ringPosition);
-    const file = present(
-      this.#files.find((candidate) => candidate.slot === slot),
-      `journal file ${slot} is missing`,
-    );
+    const file = slot === this.#current.slot ? this.#current : this.#files.find((other) => other.slot === slot);
+    if (!file) assert(false, `journal file ${slot} is missing`);
     return { file, position: ringPosition - slot * journalFileBytes };
   }
 
@@ -189,7 +187,8 @@ export class Ring {
   async append(frame: Uint8Array, reserveBytes: number, onSync?: () => void): Promise<void> {
     const end = this.#head + frame.length;
     // rule reserve-journal-space: without space allocated in advance, the node could not restart on a full disk
-    await this.#fill(this.#current, Math.min(end + reserveBytes, this.#context.settings.journalFileBytes));
+    const neededBytes = Math.min(end + reserveBytes, this.#context.settings.journalFileBytes);
+    if (this.#current.filledBytes < neededBytes) await this.#fill(this.#current, neededBytes);
     await this.#write(this.#current, frame, this.#head, onSync);
     this.#head = end;
   }
@@ -285,7 +284,9 @@ export class Ring {
       if (error instanceof NoSpaceError) await this.#rollBack(file, frame, position);
       throw error;
     }
-    const filledBytes = await this.#zeroAhead(file, end, Math.max(frame.length, zeros.length));
+    const { reservedBytes, journalFillBytes } = this.#context.settings;
+    const isShort = file.filledBytes - end <= reservedBytes + journalFillBytes / 4;
+    const filledBytes = isShort ? await this.#zeroAhead(file, Math.max(frame.length, zeros.length)) : file.filledBytes;
     this.#context.syncs.journal += 1;
     onSync?.();
     // rule acknowledge-after-journal-sync: until the sync returns, a power failure can still lose the frame
@@ -324,10 +325,9 @@ export class Ring {
   }
 
   /** Preallocates more of the file by writing zeros. Returns the file's allocated length as of the next sync. */
-  async #zeroAhead(file: RingFile, end: number, stepBytes: number): Promise<number> {
-    const { reservedBytes, journalFillBytes } = this.#context.settings;
+  async #zeroAhead(file: RingFile, stepBytes: number): Promise<number> {
     const bytes = Math.min(this.#fillBytes(file), stepBytes);
-    if (bytes === 0 || file.filledBytes - end > reservedBytes + journalFillBytes / 4) return file.filledBytes;
+    if (bytes === 0) return file.filledBytes;
     try {
       await file.file.write(zeroParts(bytes), file.filledBytes);
       return file.filledBytes + bytes;

@@ -28,7 +28,7 @@ export class CommitIndex {
   /** All batches below `index` are committed. */
   set(index: number): void {
     const log = this.#log;
-    assert(index <= log.durable.index, `commit ${index} is beyond the durable end ${log.durable.index}`);
+    if (index > log.durable.index) assert(false, `commit ${index} is beyond the durable end ${log.durable.index}`);
     log.committed = Math.max(log.committed, index);
     if (index <= log.commit.index) return;
     log.machine.committed(index);

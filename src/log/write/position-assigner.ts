@@ -57,6 +57,7 @@ export class PositionAssigner {
 
   /** Whether a frame (one journal write) has space for the batch, and any vote or note (voter list) saved with it. */
   fits(pending: PendingAppend, frame: FrameBuilder): boolean {
+    if (!pending.journaled) return frame.fits(pending.bytes);
     const vote = pending.batch.begins ? [voteBody.bytes] : [];
     const note = this.#noteOf(pending);
     return frame.fits(...vote, pending.bytes, ...(note ? [noteBytes(note)] : []));
@@ -118,7 +119,8 @@ export class PositionAssigner {
     const nowMicros = made?.appendTimeMicros ?? clock.nowMicros();
     const appendTimeMicros = Math.max(nowMicros, assigned.appendTimeMicros);
     const term = batch.begins?.term ?? assigned.term;
-    assert(term >= assigned.term, `group ${group} begins term ${term}, below its current term ${assigned.term}`);
+    if (term < assigned.term)
+      assert(false, `group ${group} begins term ${term}, below its current term ${assigned.term}`);
     const { index, offset: baseOffset } = assigned;
     const { kind, flags, recordCount, producer } = batch;
     const fields = {

@@ -287,7 +287,7 @@ export const log: Mutants = {
     {
       broken: "the journal's reserved space is not allocated before it is needed",
       rule: "reserve-journal-space",
-      instead: "await this.#fill(this.#current, end);",
+      instead: "const neededBytes = end;",
       fails: "test/sim/executions-costs.quick.test.ts > repeated starts succeed on a full disk",
     },
     {
@@ -716,7 +716,7 @@ export const log: Mutants = {
     {
       broken: "a record that was written while a file was reclaimed is written again",
       rule: "write-records-once",
-      before: "for (const contributor of ready) this.#unsettled.add(contributor);",
+      before: "this.#unsettled = ready;",
       fails:
         "test/sim/executions-records.quick.test.ts > is not written again after a later one, if the full journal rejects",
     },

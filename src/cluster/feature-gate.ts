@@ -38,6 +38,7 @@ export class ClusterGatePeers implements GatePeers {
     this.onLeader = onLeader;
     this.#context = context;
     this.transient = {
+      creation_wishes: new TrackedSupport(context, "creation_wishes"),
       event_digests: new TrackedSupport(context, "event_digests"),
       short_lived_streams: new TrackedSupport(context, "short_lived_streams"),
     };

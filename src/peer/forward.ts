@@ -14,6 +14,8 @@ import {
   forwardedHeader,
   forwardedIdHeader,
   forwardedSampledHeader,
+  unlessForksHeader,
+  writerAtHeader,
 } from "../protocol/forwarded-headers.ts";
 import {
   type ForwardedRequester,
@@ -113,13 +115,15 @@ export class Forward implements Peers {
   }
 
   #headersFor(
-    { address, identity, trace, requestId }: ForwardedRequester,
+    { address, identity, trace, requestId, wishes }: ForwardedRequester,
     span: Span | undefined,
   ): Readonly<Record<string, string>> {
     return {
       ...trace,
       ...(span && { traceparent: span.traceparent, [forwardedSampledHeader]: "1" }),
       ...(requestId === undefined ? undefined : { [forwardedIdHeader]: requestId }),
+      ...(wishes?.writerAt && { [writerAtHeader]: wishes.writerAt }),
+      ...(wishes?.unlessForks && { [unlessForksHeader]: "1" }),
       [forwardedHeader]: this.self,
       [forwardedForHeader]: address,
       ...(identity === undefined ? {} : { [forwardedCallerHeader]: identity }),

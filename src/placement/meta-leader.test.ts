@@ -28,7 +28,7 @@ function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
   const members = () => voters.map((id) => ({ id, role: "voter", state: "alive", region: "" }) as Member);
   const meta = () => ({
     role: { kind: "leader" },
-    log: { voters: voters.map((node) => `${node}/disk/0`), votersAreCommitted: true },
+    log: { end: catalogue.end, voters: voters.map((node) => `${node}/disk/0`), votersAreCommitted: true },
   });
   const options = {
     driver: { core: { group: (id: number) => (id === 0 ? meta() : undefined) } } as never,
@@ -83,6 +83,20 @@ describe("the leader of _meta", () => {
       await rounds(1);
     }
     assert.equal(seen.visits, 5);
+  });
+
+  test("leaves new streams at their writer's node until the voters change", async () => {
+    const { catalogue, voters, rounds, apply } = leaderOf(0, ["a", "b", "c", "d"]);
+    await rounds(1);
+    for (let at = 0; at < 10; at++) {
+      const creation = { name: `s${at}`, startOffset: 0, checkpoint: new Uint8Array(0) };
+      apply({ kind: "created", creation, nodes: ["a", "b", "c"] });
+    }
+    await rounds(20);
+    assert.deepEqual(catalogue.placement.loads.get("a"), { replicas: 10, leaders: 10 });
+    voters.push("e");
+    await rounds(20);
+    assert.equal(catalogue.placement.loads.get("a")?.replicas, 6);
   });
 
   test("completes deletions one after the other, without waiting for rounds", async () => {

@@ -18,6 +18,7 @@ import type { StoredStream } from "../wire/catalogue.ts";
 import { splitCreation } from "../wire/split-creation.ts";
 import { replicaCount } from "./candidates.ts";
 import { nodesOf } from "./nodes-of.ts";
+import { extraReplicasMax } from "./placer.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
 import { ReplicationFactors } from "./replication-factors.ts";
 
@@ -52,6 +53,8 @@ const balanceForMs = 5_000;
 const pausePerStreamMs = 0.1;
 /** Placements are checked at least this often, because the nodes of a stream without a placement change unnoticed. */
 const checkEveryMs = 60_000;
+/** While the voters stay the same, their replica counts may differ by this much, because streams come and go. */
+const replicasSlack = 2 * extraReplicasMax;
 
 /** A check that found all placements in order, and what it depended on. */
 interface Check {
@@ -78,6 +81,11 @@ export class MetaLeader {
   #voterCameUpAtMs = Number.NEGATIVE_INFINITY;
   /** The last balancing of leaders filled a whole batch, so it continues beyond `balanceForMs`. */
   #hasMoreLeaders = false;
+  /**
+   * The latest change of the voters, their regions or states. The streams that existed then, whose ids are below `end`,
+   * are spread evenly once. Younger ones stay at their writers.
+   */
+  #change = { cluster: "", end: 0, isSpread: false };
   #isPlacing = false;
   #isLeader = false;
 
@@ -117,6 +125,7 @@ export class MetaLeader {
     this.#isLeader = false;
     this.#hasMoreLeaders = false;
     this.#lastCheck = undefined;
+    this.#change.cluster = "";
     this.#factors.forget();
   }
 
@@ -127,17 +136,23 @@ export class MetaLeader {
     const voters = [...new Set(meta.log.voters.map(nodeOf))];
     const regions = new Map(membership.members().map(({ id, region }) => [id, region]));
     const isBalancing = this.#hasMoreLeaders || atMs < this.#voterCameUpAtMs + balanceForMs;
+    const described = JSON.stringify([meta.log.voters, voters.map((node) => [regions.get(node), alive(node)])]);
+    if (described !== this.#change.cluster) this.#change = { cluster: described, end: meta.log.end, isSpread: false };
     const check = {
       atMs,
       catalogue,
       placementsVersion: catalogue.placement.version,
       factorsVersion: this.#factors.version,
-      cluster: JSON.stringify([meta.log.voters, voters.map((node) => [regions.get(node), alive(node)]), isBalancing]),
+      cluster: `${described} ${isBalancing}`,
     };
     if (!isDue(check, this.#lastCheck)) return;
     const cluster = { voters, regions, alive };
-    const moved = rebalance(this.#groups(), cluster, placementsMax);
-    const placements = moved.length === 0 && isBalancing ? evenLeaders(this.#groups(), cluster, placementsMax) : moved;
+    const { end, isSpread } = this.#change;
+    const spread = isSpread ? [] : rebalance(this.#groups(end), cluster, placementsMax);
+    this.#change.isSpread = spread.length === 0 && catalogue.end >= end;
+    const moved = spread.length > 0 ? spread : rebalance(this.#groups(), cluster, placementsMax, replicasSlack);
+    const placements =
+      moved.length === 0 && isBalancing ? evenLeaders(this.#groups(end), cluster, placementsMax) : moved;
     if (moved.length === 0)
       this.#hasMoreLeaders = placements.length === placementsMax && catalogue.uses("many_streams");
     this.#lastCheck = placements.length === 0 ? check : undefined;
@@ -151,11 +166,12 @@ export class MetaLeader {
       });
   }
 
-  *#groups(): Iterable<PlacedGroup> {
+  *#groups(belowId = Number.POSITIVE_INFINITY): Iterable<PlacedGroup> {
     const { streams, driver } = this.#options;
     /** The nodes of the streams that have neither a placement nor an open group, by their first voters. */
     const byVoters = new Map<string, readonly NodeId[]>();
     for (const stored of streams.catalogue.streams()) {
+      if (stored.id >= belowId) continue;
       let { nodes } = stored;
       if (nodes.length === 0) {
         const key = driver.core.group(stored.id) ? "" : splitCreation(stored.creation).voters;

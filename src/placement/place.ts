@@ -13,15 +13,16 @@ export interface PlaceRequest extends Candidates {
 }
 
 /**
- * Returns the nodes of a new group, with its preferred leader first: the live node that leads the fewest groups. Each
+ * Returns the nodes of a new group, with its preferred leader first: by default the live node that leads fewest. Each
  * further node comes from the region that has the fewest replicas of this group. Ties go to the node that holds the
  * fewest replicas overall. Dead nodes are chosen last. They get their replica when they come back.
  */
-export function place(request: PlaceRequest): readonly NodeId[] {
+export function place(request: PlaceRequest, chosenLeader?: NodeId): readonly NodeId[] {
   const { factor, voters, load } = request;
   const replicas = (node: NodeId) => load.get(node)?.replicas ?? 0;
   const leaders = (node: NodeId) => load.get(node)?.leaders ?? 0;
-  const leader = lowestRanked(voters, (node) => [isAlive(request, node) ? 0 : 1, leaders(node), replicas(node)]);
+  const leader =
+    chosenLeader ?? lowestRanked(voters, (node) => [isAlive(request, node) ? 0 : 1, leaders(node), replicas(node)]);
   if (leader === undefined) return [];
   const nodes = [leader];
   while (nodes.length < replicaCount(factor, voters.length)) {

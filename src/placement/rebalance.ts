@@ -5,7 +5,7 @@
  *
  * 1. Replace nodes that are no longer voters, add missing replicas, and drop surplus ones.
  * 2. Move replicas from a region that has too many replicas of a group to a region that has fewer.
- * 3. Move replicas from the fullest nodes to the emptiest, until their replica counts differ by at most one, or a move
+ * 3. Move replicas from the fullest nodes to the emptiest, until their replica counts differ by at most `slack`, or a move
  *    would undo step 2.
  * 4. Balance the preferred leaders of the groups that change anyway. Other groups keep their preferred leaders, because
  *    an operator may have chosen them. `evenLeaders` balances all groups, after a node has come up or on request.
@@ -34,12 +34,13 @@ export function rebalance(
   groups: Iterable<PlacedGroup>,
   cluster: Candidates,
   changesMax: number,
+  slack = 1,
 ): readonly PlacedGroup[] {
   if (cluster.voters.length === 0) return [];
   const plan = new Plan(groups, cluster, changesMax);
   plan.repair();
   plan.spreadRegions();
-  plan.evenReplicas();
+  plan.evenReplicas(slack);
   plan.evenLeaders(0);
   return plan.changes();
 }
@@ -132,8 +133,9 @@ class Plan {
     }
   }
 
-  evenReplicas(): void {
-    for (let move = this.#replicaMove(); move; move = this.#replicaMove()) this.#replace(move.planned, move.pair);
+  evenReplicas(slack: number): void {
+    for (let move = this.#replicaMove(slack); move; move = this.#replicaMove(slack))
+      this.#replace(move.planned, move.pair);
   }
 
   /** @param changesMax How many groups may get a new preferred leader, in addition to the groups that change anyway. */
@@ -209,8 +211,8 @@ class Plan {
     return false;
   }
 
-  #replicaMove(): { planned: Planned; pair: Pair } | undefined {
-    for (const pair of uneven(this.#live, this.#replicas)) {
+  #replicaMove(slack: number): { planned: Planned; pair: Pair } | undefined {
+    for (const pair of uneven(this.#live, this.#replicas, slack)) {
       const planned = this.#movable(pair);
       if (planned) return { planned, pair };
     }
@@ -284,11 +286,11 @@ class Plan {
   }
 }
 
-/** The pairs of nodes whose counts differ by more than one, largest difference first. */
-function uneven(nodes: readonly NodeId[], counts: ReadonlyMap<NodeId, number>): readonly Pair[] {
+/** The pairs of nodes whose counts differ by more than `slack`, largest difference first. */
+function uneven(nodes: readonly NodeId[], counts: ReadonlyMap<NodeId, number>, slack = 1): readonly Pair[] {
   const differ = ({ from, to }: Pair) => countOf(counts, from) - countOf(counts, to);
   const pairs = nodes.flatMap((from) => nodes.map((to) => ({ from, to })));
-  return pairs.filter((pair) => differ(pair) > 1).sort((a, b) => differ(b) - differ(a));
+  return pairs.filter((pair) => differ(pair) > slack).sort((a, b) => differ(b) - differ(a));
 }
 
 function countOf(counts: ReadonlyMap<NodeId, number>, node: NodeId): number {

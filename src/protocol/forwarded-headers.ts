@@ -18,3 +18,9 @@ export const forwardedIdHeader = "tailrace-forwarded-request-id";
  * `traceparent` can't serve this purpose, because the client may have set it.
  */
 export const forwardedSampledHeader = "tailrace-forwarded-sampled";
+
+/** Header of a forwarded creation: the node that should lead the stream. */
+export const writerAtHeader = "tailrace-writer-at";
+
+/** Header of a forwarded creation: set if it must fail while a deleted stream of that name has forks. */
+export const unlessForksHeader = "tailrace-unless-forks";

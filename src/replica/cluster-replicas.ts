@@ -31,7 +31,7 @@ export interface ClusterReplicasOptions {
   readonly isObserver: boolean;
   readonly shared: SharedLimits;
   /** Chooses nodes for a new stream among the voters of `_meta`. The first one is the preferred leader. */
-  readonly place: (settings: VersionedSettings, pending: readonly NewStream[]) => readonly NodeId[];
+  readonly place: (settings: VersionedSettings, pending: readonly NewStream[], writerAt?: NodeId) => readonly NodeId[];
   /** Closes a log to appends, whichever node leads it. @param replica The local replica, if any. */
   readonly endLog: (group: number, replica: Replica | undefined) => Promise<number>;
   /** Default: this node. */
@@ -150,8 +150,13 @@ export class ClusterReplicas implements Replicas {
     this.#awaitRebuild(group);
   }
 
-  describeNew(state: GroupState, startOffset: number, pending: readonly NewStream[] = []): NewStream {
-    const nodes = this.#options.place(state.settings, pending);
+  describeNew(
+    state: GroupState,
+    startOffset: number,
+    pending: readonly NewStream[] = [],
+    writerAt?: NodeId,
+  ): NewStream {
+    const nodes = this.#options.place(state.settings, pending, writerAt);
     const members = this.#options.driver.core.group(metaGroup)?.log.voters ?? [];
     const voters = nodes.flatMap((node) => {
       const member = members.findLast((voter) => nodeOf(voter) === node);

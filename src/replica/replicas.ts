@@ -44,8 +44,9 @@ export interface Replicas {
   /**
    * Chooses the voters of a new stream.
    * @param pending Streams that are placed, but not in the catalogue yet. They count towards the load of their nodes.
+   * @param writerAt The node that the stream's writer calls.
    */
-  describeNew(state: GroupState, startOffset: number, pending?: readonly NewStream[]): NewStream;
+  describeNew(state: GroupState, startOffset: number, pending?: readonly NewStream[], writerAt?: string): NewStream;
   /** Whether this node should hold the stream's log. False for a missing log while the catalogue may be outdated. */
   holds(stream: Pick<StoredStream, "id" | "nodes" | "creation">): boolean;
   /**

@@ -40,6 +40,8 @@ async function lateStreams(
     renew: all.renew,
     forks: all.forks,
     hasForks: all.hasForks.bind(all),
+    mentions: all.mentions.bind(all),
+    has: (name: string, id?: number) => (name !== "a" || isKnown) && all.has(name, id),
     get: (name: string, id?: number) => {
       if (name === "a" && !isKnown) throw streamNotFound(name);
       return all.get(name, id);

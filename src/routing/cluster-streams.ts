@@ -7,8 +7,10 @@
  */
 
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
+import { withDefaults } from "../catalogue/prefix-defaults.ts";
 import type { ProducerPosition } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
+import { checkStreamName } from "../model/stream-name.ts";
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
@@ -17,9 +19,10 @@ import { consumersName } from "../stream/consumer-settings.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaName } from "../stream/meta-log.ts";
-import { nameReserved, streamNotFound } from "../stream/stream-errors.ts";
+import { nameHasForks, nameReserved, streamNotFound } from "../stream/stream-errors.ts";
 import type {
   CatalogueListener,
+  CreationWishes,
   Forks,
   NamedStream,
   PageRequest,
@@ -44,6 +47,9 @@ import { Waits } from "./waits.ts";
 /** The streams that this node knows from its copy of the catalogue. */
 export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
+  getForAppend: LocalStreams["getForAppend"];
+  has: LocalStreams["has"];
+  mentions: LocalStreams["mentions"];
   audit: LocalStreams["audit"];
   renew: LocalStreams["renew"];
   /** Resolves once this node has applied all changes of the catalogue that it knows to be committed. */
@@ -54,6 +60,10 @@ export interface ClusterStreamsOptions extends Omit<RouteContext, "waits" | "lea
   readonly local: KnownStreams;
   /** Whether an append creates a stream that doesn't exist. */
   readonly createOnAppend: boolean;
+  /** False while this node is about to stop, or has a full disk. */
+  readonly canLead?: () => boolean;
+  /** Whether all nodes follow the wishes of a forwarded creation. */
+  readonly allKnowWishes?: () => boolean;
 }
 
 export class ClusterStreams implements Streams<ServedStream> {
@@ -61,6 +71,8 @@ export class ClusterStreams implements Streams<ServedStream> {
   readonly #local: KnownStreams;
   readonly #context: RouteContext;
   readonly #createOnAppend: boolean;
+  readonly #canLead: () => boolean;
+  readonly #allKnowWishes: () => boolean;
   /**
    * Views of streams that aren't on this node. The map is weak, so a view is freed when its stream is deleted, no
    * matter which node deletes it.
@@ -68,9 +80,17 @@ export class ClusterStreams implements Streams<ServedStream> {
   readonly #views = new WeakMap<LocalStream, RemoteView>();
   #isListable = false;
 
-  constructor({ local, createOnAppend, ...options }: ClusterStreamsOptions) {
+  constructor({
+    local,
+    createOnAppend,
+    canLead = () => true,
+    allKnowWishes = () => false,
+    ...options
+  }: ClusterStreamsOptions) {
     this.#local = local;
     this.#createOnAppend = createOnAppend;
+    this.#canLead = canLead;
+    this.#allKnowWishes = allKnowWishes;
     this.#context = { ...options, waits: new Waits(options.clock), leaders: new Map() };
     this.forks = new ClusterForks({
       context: this.#context,
@@ -111,15 +131,16 @@ export class ClusterStreams implements Streams<ServedStream> {
     requester: Requester = itself,
     settings: Partial<StreamSettings> = {},
   ): Promise<ServedStream> {
-    if (!this.#createOnAppend || streamId !== undefined || this.#isKnown(name)) {
+    if (!this.#createOnAppend || streamId !== undefined || this.#local.has(name)) {
       return await this.find(name, streamId, requester);
     }
-    const here = async () => ({
-      stream: await this.#local.getForAppend(name, undefined, requester, settings),
+    checkStreamName(name, "stream");
+    const here = async (wishes: CreationWishes) => ({
+      stream: await this.#local.getForAppend(name, undefined, requester, settings, wishes),
       created: true,
     });
     try {
-      return (await this.#create(name, requester, here, settings)).stream;
+      return (await this.#create(name, requester, here, settings, { isForWriter: true })).stream;
     } catch (error) {
       // Another client created the stream with other settings. The append goes to any stream of that name.
       if (!hasReason(error, "stream_exists")) throw error;
@@ -131,9 +152,22 @@ export class ClusterStreams implements Streams<ServedStream> {
     name: string,
     settings: Partial<StreamSettings>,
     requester: Requester = itself,
+    wishes: CreationWishes = {},
   ): Promise<{ stream: ServedStream; created: boolean }> {
+    if (wishes.unlessForks && requester.routing !== "forwarded" && !this.#allKnowWishes()) {
+      await this.caughtUp(requester, name);
+      if (this.hasForks(name)) throw nameHasForks(name);
+    }
     const current = (existing: LocalStream) => this.#currentSettings(existing, requester);
-    return await this.#create(name, requester, () => this.#local.create(name, settings, requester, current), settings);
+    const here = async (all: CreationWishes) => {
+      // A new or deposed leader may lag. For a new name, the commit of the creation rules that out.
+      if (all.unlessForks && this.#local.mentions(name)) {
+        await this.caughtUp(requester, name);
+        requester.authorize?.();
+      }
+      return await this.#local.create(name, settings, requester, all, current);
+    };
+    return await this.#create(name, requester, here, settings, wishes);
   }
 
   hasForks(name: string): boolean {
@@ -277,10 +311,10 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   /** Asks the leader of `_meta` to create a system stream if it doesn't exist, and waits until this node knows it. */
   async #createSystem(name: string, creation: Pick<LeaderWork<unknown>, "here" | "there">): Promise<void> {
-    if (this.#isKnown(name)) return;
+    if (this.#local.has(name)) return;
     const label = { what: `Cannot create stream "${name}"`, stream: name };
     await this.metaRoute(itself).lead({ label, ...creation, repeats: true });
-    if (!(await this.#untilChanged(() => this.#isKnown(name)))) throw notKnownYet(label, this.#context.limits);
+    if (!(await this.#untilChanged(() => this.#local.has(name)))) throw notKnownYet(label, this.#context.limits);
   }
 
   /** Deletes the stream with this id. Retries are safe: they don't affect a later stream of the same name. */
@@ -299,7 +333,7 @@ export class ClusterStreams implements Streams<ServedStream> {
       // An earlier attempt with an unknown outcome may have deleted the stream.
       if (!isNotFound(error) || error.facts.fate !== "unknown") throw error;
     }
-    await this.#untilChanged(() => !this.#isKnown(name, id));
+    await this.#untilChanged(() => !this.#local.has(name, id));
     return id;
   }
 
@@ -307,17 +341,20 @@ export class ClusterStreams implements Streams<ServedStream> {
   async #create(
     name: string,
     requester: Requester,
-    here: () => Promise<{ stream: LocalStream; created: boolean }>,
-    settings: Partial<StreamSettings> = {},
+    here: (wishes: CreationWishes) => Promise<{ stream: LocalStream; created: boolean }>,
+    settings: Partial<StreamSettings>,
+    given: CreationWishes,
   ): Promise<{ stream: ServedStream; created: boolean }> {
     const { peers } = this.#context;
     const label = { what: `Cannot create stream "${name}"`, stream: name };
     const rejection = rejectionOfChange(this.#context, label);
-    if (rejection && !this.#isKnown(name)) throw rejection;
-    const creation = this.metaRoute(requester).lead({
+    if (rejection && !this.#local.has(name)) throw rejection;
+    const wishes =
+      requester.routing === "forwarded" ? given : { ...given, writerAt: this.#writerAt(name, settings, given) };
+    const creation = this.metaRoute(asCreator(requester, wishes)).lead({
       label,
       here: async () => {
-        const { stream, created: isNew } = await here();
+        const { stream, created: isNew } = await here(wishes);
         return { id: stream.id, created: isNew };
       },
       there: async (node, callOptions) => {
@@ -333,13 +370,15 @@ export class ClusterStreams implements Streams<ServedStream> {
       const holder = hasReason(error, "not_ready") ? this.forks.holderOf(name) : undefined;
       throw holder !== undefined && this.forks.originOf(holder)?.isDraft ? nameReserved(name) : error;
     });
-    if (!(await this.#untilChanged(() => this.#isKnown(name, id)))) throw notKnownYet(label, this.#context.limits);
-    // A node that forwarded the request needs only the stream's id. Don't make it wait while this node asks a third
-    // node to describe the stream.
-    return {
-      stream: requester.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, requester),
-      created,
-    };
+    if (!(await this.#untilChanged(() => this.#local.has(name, id)))) throw notKnownYet(label, this.#context.limits);
+    return { stream: this.get(name, id, requester), created };
+  }
+
+  /** This node, if the client will write here, and the node would keep the leadership. */
+  #writerAt(name: string, settings: Partial<StreamSettings>, { isForWriter }: CreationWishes): string | undefined {
+    const { idleTtlS, expiresAt, writerTimeoutS } = withDefaults(this.defaults, name, settings);
+    const isWritten = isForWriter || idleTtlS || expiresAt || writerTimeoutS;
+    return isWritten && this.#canLead() ? this.#context.peers.self : undefined;
   }
 
   /** Returns a stream's latest settings, confirmed with its leader. */
@@ -359,15 +398,6 @@ export class ClusterStreams implements Streams<ServedStream> {
   #untilChanged(holds: () => boolean): Promise<boolean> {
     const { waits, limits } = this.#context;
     return waits.until(holds, (listener) => this.#local.onChange(listener), limits.leaderMaxWaitMs);
-  }
-
-  #isKnown(name: string, id?: number): boolean {
-    try {
-      return this.#local.get(name, id) !== undefined;
-    } catch (error) {
-      if (isNotFound(error)) return false;
-      throw error;
-    }
   }
 
   /** The route to the leader of `_meta`. */
@@ -392,6 +422,24 @@ export class ClusterStreams implements Streams<ServedStream> {
  */
 function asItself({ address, trace, remainingMs }: Requester): Requester {
   return { ...itself, address, trace, remainingMs };
+}
+
+/** A creation is forwarded even if its append may not be: a redirect would move the writer to the leader of `_meta`. */
+function asCreator(requester: Requester, wishes: CreationWishes): Requester {
+  const { address, identity, trace, requestId, span } = requester;
+  return {
+    address,
+    identity,
+    trace,
+    requestId,
+    span,
+    wishes,
+    routing: requester.routing === "forwarded" ? "forwarded" : "pass_on",
+    get remainingMs() {
+      return requester.remainingMs;
+    },
+    authorize: () => requester.authorize?.(),
+  };
 }
 
 function isNotFound(error: unknown): error is TailraceError {

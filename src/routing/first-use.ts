@@ -176,5 +176,5 @@ const noPeers: GatePeers = {
   archives: () => undefined,
   onLeader: (_use, record) => record(),
   untilListed: pass,
-  transient: { event_digests: supported, short_lived_streams: supported },
+  transient: { creation_wishes: supported, event_digests: supported, short_lived_streams: supported },
 };

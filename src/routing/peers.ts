@@ -41,7 +41,7 @@ export interface PeerCallOptions {
 /** The client on whose behalf another node serves a request. */
 export type ForwardedRequester = Pick<
   Requester,
-  "address" | "identity" | "trace" | "requestId" | "span" | "remainingMs"
+  "address" | "identity" | "trace" | "requestId" | "span" | "wishes" | "remainingMs"
 >;
 
 /** A stream's name, and the id that it must still have. */

@@ -17,7 +17,7 @@ import type { LocalStream } from "./local-stream.ts";
 import type { MetaLog } from "./meta-log.ts";
 import { expiresInThePast, explainNoSpace, streamNotFound } from "./stream-errors.ts";
 import type { StreamContext } from "./stream-log.ts";
-import type { NewDraft, Requester } from "./types.ts";
+import type { CreationWishes, NewDraft, Requester } from "./types.ts";
 
 /** The usual size of a compact entry without its name. An estimate for creations that are not in the catalogue yet. */
 const usualEntryBytes = 16;
@@ -26,6 +26,10 @@ const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
 interface Creation {
   readonly settings: StreamSettings;
   readonly stream: Promise<LocalStream>;
+}
+
+interface Origin extends Pick<CreationWishes, "writerAt"> {
+  readonly draft?: NewDraft;
 }
 
 /** The streams that exist. */
@@ -57,7 +61,7 @@ export class Creations {
   }
 
   /** Checks the limits, then begins the creation. System streams are exempt, and call `begin` directly. */
-  start(name: string, settings: StreamSettings, requester: Requester | undefined, draft?: NewDraft): Creation {
+  start(name: string, settings: StreamSettings, requester: Requester | undefined, origin: Origin): Creation {
     const { streamsMax } = this.#context.limits;
     const what = cannotCreate(name);
     const facts = { stream: name, fate: "nothing_written" } as const;
@@ -76,11 +80,11 @@ export class Creations {
     this.#context.usage.check(0, "create", name);
     this.#context.quotas.checkCreation(name, (prefix) => this.#othersUnder(prefix, name));
     if (requester !== undefined) this.#rate.take(requester.subject ?? requester.address, name);
-    return this.begin(name, settings, draft);
+    return this.begin(name, settings, origin);
   }
 
-  begin(name: string, settings: StreamSettings, draft?: NewDraft): Creation {
-    const stream = this.#create(name, settings, draft).finally(() => this.#running.delete(name));
+  begin(name: string, settings: StreamSettings, origin: Origin = {}): Creation {
+    const stream = this.#create(name, settings, origin).finally(() => this.#running.delete(name));
     const creation = { settings, stream };
     this.#running.set(name, creation);
     return creation;
@@ -92,7 +96,7 @@ export class Creations {
     return new Set(names.filter((name) => name.startsWith(prefix) && name !== own && !this.#streams.named(name))).size;
   }
 
-  async #create(name: string, settings: StreamSettings, draft: NewDraft | undefined): Promise<LocalStream> {
+  async #create(name: string, settings: StreamSettings, { draft, writerAt }: Origin): Promise<LocalStream> {
     const isOneOfMany = !isSystemName(name) && this.#streams.count() + this.#running.size >= fewStreamsMax;
     const needsGate = isOneOfMany && !this.#meta.catalogue.uses("many_streams");
     for (const feature of featuresOf(settingsInUse(settings)))
@@ -102,7 +106,7 @@ export class Creations {
     if (needsGate) await this.#context.useFeature("many_streams", `${cannotCreate(name)}${asOneOfMany}`);
     const logStart = draft?.fork.startOffset ?? 0;
     const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
-    const placed = this.#context.logs.describeNew(state, logStart, [...this.#placed]);
+    const placed = this.#context.logs.describeNew(state, logStart, [...this.#placed], writerAt);
     this.#placed.add(placed);
     try {
       const nowMicros = this.#context.time.now()?.latestMicros;

@@ -38,6 +38,7 @@ import { fillSettings, sameSettings } from "./settings.ts";
 import { SortedNames } from "./sorted-names.ts";
 import {
   explainNoSpace,
+  nameHasForks,
   nameReserved,
   nodeStopping,
   orDiskFull,
@@ -48,7 +49,16 @@ import {
   systemStream,
 } from "./stream-errors.ts";
 import { type StreamContext, StreamLog } from "./stream-log.ts";
-import type { CatalogueListener, NamedStream, NewDraft, PageRequest, Requester, StreamPage, Streams } from "./types.ts";
+import type {
+  CatalogueListener,
+  CreationWishes,
+  NamedStream,
+  NewDraft,
+  PageRequest,
+  Requester,
+  StreamPage,
+  Streams,
+} from "./types.ts";
 import { Usage, type UsageOptions } from "./usage.ts";
 import { WriterTimeouts } from "./writer-timeouts.ts";
 
@@ -285,6 +295,18 @@ export class LocalStreams implements Streams<LocalStream> {
     return this.#find(name, streamId, "stream");
   }
 
+  /** Whether `get` would find the stream. It is cheaper than the error. */
+  has(name: string, streamId?: number): boolean {
+    this.#checkServed();
+    const log = this.#byName.get(name)?.log;
+    return log !== undefined && !log.isDraft && !log.hasExpired && (streamId ?? log.stored.id) === log.stored.id;
+  }
+
+  /** Whether the log of the catalogue, committed or not, has a stream of this name or forks of one. */
+  mentions(name: string): boolean {
+    return this.#byName.has(name) || this.hasForks(name) || this.#meta.catalogue.uncommittedNames().includes(name);
+  }
+
   async find(name: string, streamId?: number): Promise<LocalStream> {
     return this.get(name, streamId);
   }
@@ -294,6 +316,7 @@ export class LocalStreams implements Streams<LocalStream> {
     streamId?: number,
     requester?: Requester,
     given: Partial<StreamSettings> = {},
+    wishes: CreationWishes = {},
   ): Promise<LocalStream> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "stream", "appended to");
@@ -303,7 +326,7 @@ export class LocalStreams implements Streams<LocalStream> {
     if (!mayCreate || this.#byName.has(name)) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
     checkNoSecret(name, "stream");
-    const creation = this.#creations.get(name) ?? this.#start(name, given, requester);
+    const creation = this.#creations.get(name) ?? this.#start(name, given, requester, wishes);
     const stream = await creation.stream;
     checkNoDraft(stream);
     return stream;
@@ -314,11 +337,13 @@ export class LocalStreams implements Streams<LocalStream> {
     name: string,
     given: Partial<StreamSettings>,
     requester?: Requester,
+    wishes: CreationWishes = {},
     current: (existing: LocalStream) => Promise<StreamSettings> = localSettings,
   ): Promise<{ stream: LocalStream; created: boolean }> {
     this.#checkServed();
     checkStreamName(name, "name");
     if (isSystemName(name)) throw systemStream(name, "name", "created");
+    if (wishes.unlessForks && this.hasForks(name)) throw nameHasForks(name);
     const asked = this.#settingsOf(name, given);
     const settings = this.quotas.boundsOf(name).settings(asked, given);
     if (this.#byName.get(name)?.log.hasExpired) await this.#deleteOnce(this.#byName.get(name));
@@ -332,24 +357,24 @@ export class LocalStreams implements Streams<LocalStream> {
       const found = await current(existing).catch((error: unknown) =>
         existing.deleted ? undefined : Promise.reject(error),
       );
-      if (found === undefined) return await this.create(name, given, requester, current);
+      if (found === undefined) return await this.create(name, given, requester, wishes, current);
       if (!this.quotas.boundsOf(name).explains(found, asked, given)) throw streamExists(name, found, settings);
     } else if (pending !== undefined && !sameSettings(pending.settings, settings)) {
       // The other creation may fail. Its error is then thrown here too.
       checkNoDraft(await pending.stream);
       throw streamExists(name, pending.settings, settings);
     }
-    const stream = existing ?? (await (pending ?? this.#start(name, given, requester)).stream);
+    const stream = existing ?? (await (pending ?? this.#start(name, given, requester, wishes)).stream);
     checkNoDraft(stream);
     await this.#createLog(stream);
     return { stream, created: isNew };
   }
 
-  #start(name: string, given: Partial<StreamSettings>, requester: Requester | undefined) {
+  #start(name: string, given: Partial<StreamSettings>, requester: Requester | undefined, wishes: CreationWishes) {
     const bounds = this.quotas.boundsOf(name);
     const settings = bounds.settings(this.#settingsOf(name, given), given);
     bounds.checkCreation(given);
-    return this.#creations.start(name, settings, requester);
+    return this.#creations.start(name, settings, requester, wishes);
   }
 
   /** Creates a draft, unless the name is taken. Returns the stream or draft that has the name. */
@@ -360,7 +385,7 @@ export class LocalStreams implements Streams<LocalStream> {
     if (old?.log.hasExpired || old?.log.isDeleting) await this.#deleteOnce(old);
     const stream =
       this.#byName.get(name) ??
-      (await (this.#creations.get(name) ?? this.#creations.start(name, settings, requester, draft)).stream);
+      (await (this.#creations.get(name) ?? this.#creations.start(name, settings, requester, { draft })).stream);
     await this.#createLog(stream);
     return stream;
   }

@@ -328,3 +328,12 @@ export function lostBeforeBase(name: string, startOffset: number, baseOffset: nu
   };
   return new ArchiveDamageError("damaged", words, { stream: name, needsArchive: true });
 }
+
+export function nameHasForks(name: string): TailraceError {
+  const words = {
+    what: `Cannot create stream "${name}"`,
+    why: "a deleted stream of this name still has forks",
+    todo: "Choose another name, or delete the forks. REST and the RPCs can create it without that",
+  };
+  return new TailraceError("stream_exists", words, { stream: name });
+}

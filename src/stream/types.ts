@@ -318,12 +318,23 @@ export interface Requester {
   readonly requestId?: string | undefined;
   /** Set if the request is traced. */
   readonly span?: Span | undefined;
+  /** Set while a creation is forwarded. */
+  readonly wishes?: CreationWishes;
   /** `pass_on` by default. */
   readonly routing?: Routing;
   /** Time left until the request's deadline. */
   readonly remainingMs?: number | undefined;
   /** Throws if the client may no longer make the request. Called before each attempt to carry it out. */
   authorize?(): void;
+}
+
+export interface CreationWishes {
+  /** The client is about to write to the stream. That is assumed if it has a lifetime or a writer timeout. */
+  readonly isForWriter?: boolean;
+  /** The node that the writer calls. It should lead the stream. */
+  readonly writerAt?: string | undefined;
+  /** Fail with `stream_exists` if a deleted stream of this name still has forks. */
+  readonly unlessForks?: boolean;
 }
 
 /** All streams of a node. System streams can only be read. */
@@ -357,6 +368,7 @@ export interface Streams<S = Stream> {
     name: string,
     settings: Partial<StreamSettings>,
     requester?: Requester,
+    wishes?: CreationWishes,
   ): Promise<{ stream: S; created: boolean }>;
   readonly forks: Forks<S>;
   /**

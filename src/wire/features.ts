@@ -55,8 +55,9 @@ const namedFeatures = [
  * support them.
  * - `event_digests`: the ids of Server-Sent Events have digests.
  * - `short_lived_streams`: `_meta` is trimmed, and a new stream elects its leader without a delay.
+ * - `creation_wishes`: the leader of `_meta` follows the `CreationWishes` of a forwarded creation.
  */
-const transientFeatures = ["event_digests", "short_lived_streams"] as const;
+const transientFeatures = ["creation_wishes", "event_digests", "short_lived_streams"] as const;
 
 /** The level of this version. A release with new features adds one. */
 export const currentLevel = "level_1";
@@ -83,6 +84,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "writer_timeouts",
       "archive",
       "lifecycle",
+      "creation_wishes",
       "event_digests",
       "short_lived_streams",
     ],

@@ -12,6 +12,7 @@ import type { GetServersResponse, Server } from "../../src/wire/gen/tailrace/v1/
 import { ServerHealth, ServerRole, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { until } from "../support/until.ts";
+import { freePorts } from "./support/free-ports.ts";
 
 const timeout = 120_000;
 const founders = ["n1", "n2", "n3"];
@@ -252,22 +253,3 @@ test("a node reports that it has no space for appends", { timeout }, async () =>
     /^problem: Node \S+ is degraded: it accepts no appends: .* free_space_reserve keeps \d+ free\. See the log of that node\.$/m,
   );
 });
-
-/** Returns ports that are currently free. */
-async function freePorts(count: number): Promise<readonly number[]> {
-  const { createServer } = await import("node:net");
-  const servers = Array.from({ length: count }, () => createServer());
-  const ports = await Promise.all(
-    servers.map(
-      (server) =>
-        new Promise<number>((resolve) => {
-          server.listen(0, "127.0.0.1", () => {
-            const address = server.address();
-            resolve(typeof address === "object" && address ? address.port : 0);
-          });
-        }),
-    ),
-  );
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
-  return ports;
-}

@@ -318,6 +318,7 @@ export class ClusterTransport implements Transport {
       if (isRead && picked) Object.assign(known, { reader: picked, recoveries: this.#recoveries });
       if (picked) return { node: picked, isDirect: picked === leader && !isRead };
       const isLeaderUnknown = Date.now() - (known.leaderAtMs ?? 0) > leaderMaxAgeMs;
+      // A new stream is led where it was created, which is usually this node.
       if (!isRead && isLeaderUnknown && nodes[0]) return { node: nodes[0], isDirect: true };
     }
     return { node: this.#anyNode(tried), isDirect: false };

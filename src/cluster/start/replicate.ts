@@ -10,7 +10,8 @@ import { randomFraction } from "../../host/random.ts";
 import { askClock } from "../../peer/health.ts";
 import { PeerNetwork } from "../../peer/peer-network.ts";
 import type { PeerSessions } from "../../peer/peer-service.ts";
-import { loadsOf, place } from "../../placement/place.ts";
+import { loadsOf } from "../../placement/place.ts";
+import { Placer } from "../../placement/placer.ts";
 import { diskOf, lanSettings, nodeOf } from "../../raft/types.ts";
 import { ClusterReplicas } from "../../replica/cluster-replicas.ts";
 import { hexOf } from "../../replica/core-batch.ts";
@@ -101,21 +102,23 @@ function replicasOf(
   watch: ReplicationWatch,
 ): ClusterReplicas {
   const { cluster, limits, logger } = options;
+  const placer = new Placer();
   return new ClusterReplicas({
     driver,
     folder,
     isObserver: cluster.role === "observer",
     shared: sharedLimits(limits),
-    place: ({ replicationFactor }, pending) => {
+    place: ({ replicationFactor }, pending, writerAt) => {
       const members = membership.members();
       const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
-      return place({
+      const request = {
         factor: replicationFactor,
         load: loadsOf(pending, current.routing?.streams.catalogue.placement.loads),
         voters: [...new Set((driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf))],
         regions: new Map(members.map(({ id, region }) => [id, region])),
-        alive: (node) => up.has(node),
-      });
+        alive: (node: string) => up.has(node),
+      };
+      return placer.place(request, writerAt, systemClock.monotonicMs());
     },
     endLog: (group, replica) =>
       current.routing?.routed.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),

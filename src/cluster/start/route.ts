@@ -16,6 +16,7 @@ import { Contacts } from "../../routing/contacts.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
+import { canLead } from "../peer-health.ts";
 import { ReadinessCheck } from "../readiness.ts";
 import { recordFoundingLevel } from "./founding-level.ts";
 import type { Replicating } from "./replicate.ts";
@@ -82,6 +83,8 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     clock: systemClock,
     limits,
     createOnAppend,
+    canLead: () => canLead(options.health()),
+    allKnowWishes: () => current.isOnAllNodes("creation_wishes"),
     whyNoChanges: () => (isSoleVoter(replicating) ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
     leaderlessMs: () => readiness?.leaderlessMs ?? 0,
     holders: (group) => holdersOf(group, streams, replicating),

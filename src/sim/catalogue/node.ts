@@ -15,6 +15,7 @@ import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import type { Member } from "../../model/member.ts";
+import { Placer } from "../../placement/placer.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
 import { lanSettings, type NodeId, nodeOf, type RaftSettings, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { ClusterReplicas } from "../../replica/cluster-replicas.ts";
@@ -212,13 +213,22 @@ export class CatalogueNode {
         return this.#call(clock, other, async () => other?.wallMicros).catch(() => undefined);
       },
     });
+    const placer = new Placer();
     const logs = new ClusterReplicas({
       driver,
       folder,
       isObserver: this.isObserver,
       shared: sharedLimits(defaultLimits),
-      place: ({ replicationFactor }) => {
+      place: ({ replicationFactor }, _pending, writerAt) => {
         const voters = nodes.filter((node) => !node.isObserver);
+        if (writerAt !== undefined) {
+          const request = {
+            factor: replicationFactor,
+            voters: voters.map(({ id }) => id),
+            load: streams.catalogue.placement.loads,
+          };
+          return placer.place(request, writerAt, clock.monotonicMs());
+        }
         const first = random.between(0, voters.length - 1);
         return [...voters, ...voters].slice(first, first + replicationFactor).map(({ id }) => id);
       },

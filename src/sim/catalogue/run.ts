@@ -1,11 +1,13 @@
 /**
  * One run of the catalogue simulator. In each episode a stream is created and deleted, and some nodes crash right
  * after the deletion. They restart with an outdated catalogue, often without reaching its leader. The run checks that:
+ * - a new stream's first voter is on its writer's node;
  * - no append is acknowledged that began after the stream's deletion was acknowledged;
  * - after all faults have ended, the other streams accept appends, and no node has a log of a deleted stream.
  * @module
  */
 import { metaGroup } from "../../stream/meta-log.ts";
+import { createdStateBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { payloadOf } from "../cluster/payload.ts";
 import { count } from "../cluster/world.ts";
 import { Broken, must } from "../must.ts";
@@ -105,10 +107,16 @@ class Run {
   /** Creates a stream unless it exists, appends a record, and returns its id. */
   async #create(name: string, random: SimRandom): Promise<number> {
     const replicationFactor = Math.min(random.pick([1, 3, 3]), this.#world.nodes.length);
+    const writerAt = oneOf(this.#world.nodes, random)[0]?.id;
     let id = 0;
     const create = async ({ streams }: CatalogueProcess) => {
       const known = [...streams.catalogue.streams()].find(({ creation }) => creation.name === name);
-      id = known?.id ?? (await streams.create(name, { replicationFactor })).stream.id;
+      const stored =
+        known ?? (await streams.create(name, { replicationFactor }, undefined, { writerAt })).stream.log.stored;
+      id = stored.id;
+      const first = decodeCheckpoint(createdStateBytes(stored.creation)).voters[0]?.nodeId;
+      if (!known && first !== writerAt)
+        this.#world.fail(new Broken(`stream ${id} begins at ${first}, away from its writer`));
     };
     await this.#until(() => this.#atLeader(create), `stream ${name} is not created`);
     await this.#until(() => this.#append(id), `stream ${id} accepts no append`);

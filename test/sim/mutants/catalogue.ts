@@ -8,6 +8,12 @@ export const catalogue: Mutants = {
   calm: "src/raft/scripts.slow.test.ts > only-voter",
   mutants: [
     {
+      broken: "a new stream's leader is chosen without regard to its writer",
+      rule: "lead-at-writer",
+      instead: "const leader = even[0];",
+      runs: { seeds: 10, says: /away from its writer/ },
+    },
+    {
       broken: "a starting node creates missing logs from an outdated catalogue",
       rule: "create-after-catch-up",
       instead: "",

@@ -10,6 +10,7 @@ import { mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { type StreamSettings, settingsInUse } from "../../../model/stream-settings.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
+import { nameHasForks } from "../../../stream/stream-errors.ts";
 import { featuresOf } from "../../../wire/features.ts";
 import type { ForkStreamRequest } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { Call } from "../call/call.ts";
@@ -93,12 +94,13 @@ export const durableStreams = {
 /** Unlike CreateStream, it accepts an existing stream whatever its other settings are. */
 async function createStream(api: ApiContext, { name, settings }: Creation, call: Call): Promise<CreatedStream> {
   const streams = openStreams(api);
-  await checkNotReserved(api, name, call);
+  const wishes = { isForWriter: true, unlessForks: true };
   try {
-    const { stream, created } = await call.race(streams.create(name, settings, call));
+    const { stream, created } = await call.race(streams.create(name, settings, call, wishes));
     return { streamId: stream.id, created, contentType: stream.settings.contentType, firstOffset: 0 };
   } catch (error) {
     if (!(error instanceof TailraceError && error.reason === "stream_exists")) throw error;
+    await checkNotReserved(api, name, call);
     const stream = await call.race(streams.find(name, undefined, call));
     if (!hasSettings(stream, withDefaults(streams.defaults, name, settings))) throw error;
     return { streamId: stream.id, created: false, contentType: stream.settings.contentType, firstOffset: 0 };
@@ -115,13 +117,7 @@ async function createFork(api: ApiContext, request: ForkStreamRequest, call: Cal
 async function checkNotReserved(api: ApiContext, name: string, call: Call): Promise<void> {
   const streams = openStreams(api);
   await call.race(streams.caughtUp(call, name));
-  if (!streams.hasForks(name)) return;
-  const words = {
-    what: `Cannot create stream "${name}"`,
-    why: "a deleted stream of this name still has forks",
-    todo: "Choose another name, or delete the forks. REST and the RPCs can create it without that",
-  };
-  throw new TailraceError("stream_exists", words, { stream: name });
+  if (streams.hasForks(name)) throw nameHasForks(name);
 }
 
 function hasSettings({ settings }: ServedStream, asked: Partial<FixedSettings>): boolean {

@@ -1,0 +1,56 @@
+/**
+ * Places new streams. A stream is led at its writer's node, so that no append is forwarded, unless that node would get
+ * much more than its share of the work or the data.
+ * @module
+ */
+import type { NodeId } from "../raft/types.ts";
+import { isAlive, lowestRanked } from "./candidates.ts";
+import { type PlaceRequest, place } from "./place.ts";
+
+/** A node may get this many new streams a minute to lead, or `shareMax` times the mean if that is more. */
+export const leadsMaxPerMinute = 300;
+const shareMax = 1.5;
+/** For its writers, a node may hold this many replicas more than the emptiest one. */
+export const extraReplicasMax = 16;
+
+export class Placer {
+  /**
+   * New streams a minute for each leader, as an exponential average. The catalogue's totals would include closed
+   * streams, which cause no work.
+   */
+  readonly #rates = new Map<NodeId, number>();
+  #ratesAtMs = 0;
+
+  /** @param writerAt The node that the stream's writer calls, if that is known. */
+  place(request: PlaceRequest, writerAt: NodeId | undefined, nowMs: number): readonly NodeId[] {
+    const decay = Math.exp((this.#ratesAtMs - nowMs) / 60_000);
+    for (const [node, rate] of this.#rates) this.#rates.set(node, rate * decay);
+    this.#ratesAtMs = nowMs;
+    const even = place(request);
+    const nodes = writerAt === undefined ? even : this.#near(writerAt, request, even);
+    if (nodes[0] !== undefined) this.#rates.set(nodes[0], this.#rateOf(nodes[0]) + 1);
+    return nodes;
+  }
+
+  /** The leader is the writer's node, or else another voter of its region, or else as in `even`. */
+  #near(writerAt: NodeId, request: PlaceRequest, even: readonly NodeId[]): readonly NodeId[] {
+    const { voters, regions, load } = request;
+    const live = voters.filter((node) => isAlive(request, node));
+    const meanRate = live.reduce((sum, node) => sum + this.#rateOf(node), 0) / live.length;
+    const replicas = (node: NodeId) => load.get(node)?.replicas ?? 0;
+    const replicasMax = Math.min(...live.map(replicas)) + extraReplicasMax;
+    const fitting = live.filter(
+      (node) =>
+        regions?.get(node) === regions?.get(writerAt) &&
+        this.#rateOf(node) < Math.max(leadsMaxPerMinute, shareMax * meanRate) &&
+        (even.includes(node) || replicas(node) < replicasMax),
+    );
+    // rule lead-at-writer: otherwise its appends would take a second round trip
+    const leader = fitting.includes(writerAt) ? writerAt : lowestRanked(fitting, (node) => [this.#rateOf(node)]);
+    return leader === undefined ? even : place(request, leader);
+  }
+
+  #rateOf(node: NodeId): number {
+    return this.#rates.get(node) ?? 0;
+  }
+}

@@ -1,0 +1,95 @@
+/** A new stream is led at its writer's node, and its life takes few calls between nodes. */
+import assert from "node:assert/strict";
+import * as path from "node:path";
+import { after, before, test } from "node:test";
+import { pino } from "pino";
+import { connect, text } from "../../src/client/index.ts";
+import { createNode, type TailraceNode } from "../../src/node.ts";
+import { Forward } from "../../src/peer/forward.ts";
+import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { watchCalls } from "../support/method-calls.ts";
+import { until } from "../support/until.ts";
+import { freePorts } from "./support/free-ports.ts";
+
+const timeout = 120_000;
+const voters = ["a", "b", "c"];
+const nodes = new Map<string, TailraceNode>();
+const urlOf = (id: string) => nodes.get(id)?.url ?? assert.fail();
+/** The methods that nodes have called on each other for clients. */
+const calls: string[] = [];
+const stop = watchCalls(Forward.prototype, "call", ([, method]) => calls.push(path.basename(String(method))));
+after(async () => {
+  stop();
+  await Promise.all([...nodes.values()].map((node) => node.close()));
+});
+const folder = temporaryFolder();
+
+before(
+  async () => {
+    const ports = await freePorts(4);
+    const seeds = ports.slice(0, 3).map((port) => `127.0.0.1:${port}`);
+    const start = async (id: string, at: number) => {
+      const role = voters.includes(id)
+        ? ({ role: "voter", bootstrapExpect: 3 } as const)
+        : ({ role: "observer" } as const);
+      const node = await createNode({
+        dataFolder: path.join(folder, id),
+        nodeId: id,
+        logger: pino({ level: "silent" }),
+        shutdownGraceMs: 1_000,
+        listen: { host: "127.0.0.1", port: 0 },
+        cluster: {
+          peerListen: { host: "127.0.0.1", port: ports[at] ?? 0 },
+          seeds,
+          region: "",
+          votersWanted: 3,
+          ...role,
+        },
+      });
+      nodes.set(id, node);
+    };
+    await Promise.all(voters.map(start));
+    await start("observer", 3);
+    for (const id of nodes.keys()) {
+      await using client = connect(urlOf(id));
+      const servers = async () => (await client.services.cluster.getServers({})).servers;
+      await until(async () => (await servers()).filter(({ state }) => state === ServerState.ALIVE).length === 4);
+      // The first use of a feature takes calls of its own.
+      await client.stream(`first/${id}`, { writerTimeoutMs: 600_000, contentType: "text/plain" }).create();
+    }
+  },
+  { timeout },
+);
+
+async function send(method: string, url: string, body: string | null = "x"): Promise<void> {
+  const response = await fetch(url, { method, body, headers: { "content-type": "text/plain" } });
+  assert.ok(response.ok, await response.text());
+}
+
+const writers: Record<string, (url: string, name: string) => Promise<unknown>> = {
+  "a PUT with a record": (url, name) => send("PUT", `${url}/v1/stream/${name}`),
+  "an empty PUT": (url, name) => send("PUT", `${url}/v1/stream/${name}`, null),
+  "a REST append": (url, name) => send("POST", `${url}/v1/streams/${name}/records`),
+  "an append that refuses forwarding": (url, name) => send("POST", `${url}/v1/streams/${name}/records?routing=refuse`),
+  "the client's appends": async (url, name) => {
+    await using client = connect(url);
+    for (const value of "abcd") await client.stream(name, { codec: text }).append(value);
+  },
+  "a creation with a writer timeout": async (url, name) => {
+    await using client = connect(url);
+    await client.stream(name, { writerTimeoutMs: 600_000 }).create();
+  },
+};
+
+for (const [number, [how, write]] of Object.entries(writers).entries()) {
+  test(`after ${how}, the writer's node leads, and has forwarded only the creation`, { timeout }, async () => {
+    calls.length = 0;
+    for (const [at, id] of [..."aabbcc"].entries()) {
+      const name = `led/${number}/${at}`;
+      await write(urlOf(id), name);
+      await send("POST", `${urlOf(id)}/v1/streams/${name}/records?routing=refuse`);
+    }
+    assert.deepEqual([...new Set(calls)], ["CreateStream"]);
+  });
+}

@@ -17,7 +17,15 @@ import type { Replica } from "../replica/replica.ts";
 import { isCorruption, NotLeaderError, RejectedError } from "../replica/replica-errors.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import { ArchiveDamageError, HistoryUnknownError, pastEnd } from "../stream/stream-errors.ts";
-import type { AppendOptions, AppendResult, PipelineState, Receipt, Requester, Start } from "../stream/types.ts";
+import type {
+  AppendOptions,
+  AppendResult,
+  PipelineState,
+  Receipt,
+  Requester,
+  Start,
+  Watcher,
+} from "../stream/types.ts";
 import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { appendAtLeader, readAppendResponse } from "./append-messages.ts";
@@ -254,7 +262,7 @@ export class ClusterStream implements ServedStream {
     );
   }
 
-  watch(listener: () => void): () => void {
+  watch(listener: Watcher): () => void {
     let stopThere: (() => void) | undefined;
     const follow = () => {
       if (this.#replica === undefined) {
@@ -265,9 +273,9 @@ export class ClusterStream implements ServedStream {
       stopThere?.();
       stopThere = undefined;
     };
-    const stop = this.#local.watch(() => {
+    const stop = this.#local.watch((committed) => {
       follow();
-      listener();
+      listener(stopThere === undefined ? committed : undefined);
     });
     follow();
     return () => {

@@ -34,6 +34,7 @@ import type {
   Start,
   Stream,
   StreamDescription,
+  Watcher,
 } from "./types.ts";
 
 /** Position of a log that doesn't exist yet. */
@@ -219,7 +220,7 @@ export class LocalStream implements Stream, RetainedStream {
     }
   }
 
-  watch(listener: () => void): () => void {
+  watch(listener: Watcher): () => void {
     return this.log.watchers.add(listener);
   }
 

@@ -171,7 +171,8 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /** Whether the stream's close is committed on this node. False until the state machine is loaded. */
   get isClosed(): boolean {
-    const [closedAt, replica] = [this.#machine?.closedAt, this.#replica];
+    const closedAt = this.#machine?.closedAt;
+    const replica = this.#replica;
     if (closedAt === undefined || replica === undefined || !replica.isLoaded) return false;
     // rule close-counts-once-committed: a reader would stop, and a new leader could append more records
     return closedAt < replica.commit.index;
@@ -211,6 +212,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   restore(checkpoint: CheckpointState): void {
     this.machine.restore(checkpoint);
+    this.watchers.forgetBatches();
   }
 
   restoreProducers(producers: readonly StoredProducer[]): void {
@@ -245,6 +247,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   apply(batch: BatchHeader, payload: Uint8Array): void {
     this.machine.apply(batch, payload);
+    this.watchers.appended(batch, payload);
     if (batch.kind !== BatchKind.checkpoint) return;
     this.retention.changed();
     this.context.segmentStarted(this);
@@ -252,6 +255,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   truncate(index: number): void {
     this.machine.truncate(index);
+    this.watchers.forgetBatches();
   }
 
   committed(index: number): void {

@@ -225,7 +225,7 @@ export interface Stream {
   /** The offset at which reading from `start` begins. Throws `below_log_start` and `past_end`. */
   resolve(start: Start): Promise<number>;
   /** Calls `listener` after each commit and at deletion, until the returned function is called. */
-  watch(listener: () => void): () => void;
+  watch(listener: Watcher): () => void;
   /** Renews an idle lifetime, because a client has read the stream. @param forMs How long the use lasts. */
   use(forMs?: number): void;
   /** Keeps renewing an idle lifetime while a client waits for records or for a leader, until the returned function is called. */
@@ -420,3 +420,10 @@ export interface DraftEnding {
 
 /** Receives stream changes in order, once `list` reflects them. Other changes of the catalogue have no events. */
 export type CatalogueListener = (events: readonly CatalogueEvent[]) => void;
+
+/**
+ * Is told of each change of a stream.
+ * @param committed Batches of records that this change has committed, in order, without `header` and `producer`. Any
+ *   of them may be missing. Nobody may change them.
+ */
+export type Watcher = (committed?: readonly StoredBatch[]) => void;

@@ -30,7 +30,7 @@ describe("readers at the end of a stream", { timeout: 120_000 }, () => {
     until(() => [...(feeds.get(stream)?.readers ?? [])].filter(({ waitsAt }) => waitsAt === offset).length === count);
 
   for (const [size, bytes] of Object.entries({ small: 100, large: 40_000 })) {
-    test(`a ${size} batch is read once, and encoded once for each form`, async () => {
+    test(`a ${size} batch is read at most once, and encoded once for each form`, async () => {
       const { url } = node;
       const stream = size;
       await appendLines(url, stream, "old");
@@ -54,7 +54,7 @@ describe("readers at the end of a stream", { timeout: 120_000 }, () => {
         } finally {
           for (const stop of stops) stop();
         }
-        assert.equal(reads, 1);
+        assert.equal(reads, size === "small" ? 0 : 1);
         // A large body is compressed, and the two protobuf forms send the same large payload.
         assert.ok(encodings.size >= liveForms.length - 2, `only ${encodings.size} encodings were seen`);
         assert.ok(encodings.size <= liveForms.length, `${encodings.size} encodings for ${liveForms.length} forms`);
@@ -66,6 +66,22 @@ describe("readers at the end of a stream", { timeout: 120_000 }, () => {
       await until(() => feeds.get(stream)?.readers.size === 0);
     });
   }
+
+  test("a stream's only reader gets a small batch without a read, in every form", async () => {
+    const { url } = node;
+    for (const [at, form] of liveForms.entries()) {
+      const stream = `only-${at}`;
+      await appendLines(url, stream, "old");
+      const reader = readLive(form, { url, stream, offset: 1 });
+      await waiting(stream, 1, 1);
+      let reads = 0;
+      const stop = watchCalls(LocalStream.prototype, "read", () => reads++);
+      await appendLines(url, stream, marked(1, 100));
+      await until(() => reader.marks.length === 1).finally(stop);
+      await reader.close();
+      assert.deepEqual({ form, reads, marks: reader.marks }, { form, reads: 0, marks: [1] });
+    }
+  });
 
   test("each keeps its own bounds, form and event ids", async () => {
     const { url } = node;

@@ -17,7 +17,7 @@ export function sharedChunks(
   form: string,
   encode: () => Iterable<Uint8Array>,
 ): Iterable<Uint8Array> {
-  return shared === undefined ? encode() : encodedOnce(shared, form, () => [...encode()]);
+  return shared?.encodings === undefined ? encode() : encodedOnce(shared, form, () => [...encode()]);
 }
 
 /** Writes chunks in order. Returns a promise only under backpressure. */

@@ -1,7 +1,7 @@
 /**
  * Shares new batches among the readers that wait at the end of a stream: tails and long polls, of any protocol. A
- * stream that has such readers has one feed on this node. The feed watches the stream, reads each commit once, and
- * offers the result to every reader.
+ * stream that has such readers has one feed on this node. The feed watches the stream, and offers each commit to every
+ * reader. Small batches come with the commit. Others are read once, if several readers wait for them.
  *
  * Sharing only saves work. A reader that can't use an offer, because it is busy or at another offset, reads by itself.
  * @module
@@ -10,6 +10,7 @@
 import { withdraw } from "../../base/buffer-pool.ts";
 import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import type { ServedStream } from "../../routing/served-stream.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import { decodingCost } from "./decoding-cost.ts";
@@ -28,11 +29,11 @@ export interface FeedReader {
   readonly stream: ServedStream;
   /** The offset whose record the reader is waiting for. Undefined if it can't take an offer now. */
   readonly waitsAt: number | undefined;
-  /** Called when the stream has changed, with its new batches if they were read for several readers. Never throws. */
+  /** Called when the stream has changed, with its new batches if the feed has them. Never throws. */
   changed(offer: SharedRead | undefined): void;
 }
 
-/** Whole batches of records that several readers send. Nobody may change or recycle them. */
+/** Whole batches of records that any number of readers send. Nobody may change or recycle them. */
 export interface SharedRead {
   readonly slices: readonly BatchSlice[];
   readonly startOffset: number;
@@ -45,7 +46,8 @@ export interface SharedRead {
   readonly digest: Uint8Array;
   /** When the batches were read, by the monotonic clock. */
   readonly atMs: number;
-  readonly encodings: Map<string, unknown>;
+  /** Undefined if the feed has only one reader. */
+  readonly encodings: Map<string, unknown> | undefined;
 }
 
 export class Feeds {
@@ -90,6 +92,7 @@ export function isWithin({ startOffset, nextOffset, slices, bytes }: SharedRead,
  * @param form Names the front, and everything besides the batches that the encoding depends on.
  */
 export function encodedOnce<T>({ encodings }: SharedRead, form: string, encode: () => T): T {
+  if (encodings === undefined) return encode();
   const known = encodings.get(form);
   // A form has one encoder, and so one type.
   if (known !== undefined) return known as T;
@@ -106,17 +109,17 @@ export class Feed {
   readonly #clock: Clock;
   #isRunning = false;
   #hasChanged = false;
+  /** The batches that came with the last change. */
+  #committed: readonly StoredBatch[] | undefined;
 
   constructor(stream: ServedStream, clock: Clock, all: Map<number, Feed>) {
     this.stream = stream;
     this.#all = all;
     this.#clock = clock;
-    this.#stop = stream.watch(() => {
+    this.#stop = stream.watch((committed) => {
+      this.#committed = committed;
       this.#hasChanged = true;
-      if (this.#isRunning) return;
-      this.#isRunning = true;
-      // The log is in the middle of a commit.
-      void Promise.resolve().then(() => this.#run());
+      if (!this.#isRunning) void this.#run();
     });
   }
 
@@ -128,10 +131,13 @@ export class Feed {
   }
 
   async #run(): Promise<void> {
+    this.#isRunning = true;
+    // The log is in the middle of a commit.
+    await undefined;
     while (this.#hasChanged) {
       this.#hasChanged = false;
       const reading = this.#read();
-      const offer = reading && (await reading);
+      const offer = reading instanceof Promise ? await reading : reading;
       if (offer !== undefined && offer.nextOffset < this.stream.highWatermark) this.#hasChanged = true;
       let served = 0;
       for (const reader of this.readers) {
@@ -142,20 +148,34 @@ export class Feed {
     this.#isRunning = false;
   }
 
-  /** Reads for the waiting readers that are furthest behind. A single reader reads faster by itself. */
-  #read(): Promise<SharedRead | undefined> | undefined {
+  /** The batches for the waiting readers that are furthest behind. */
+  #read(): Promise<SharedRead | undefined> | SharedRead | undefined {
+    const committed = this.#committed;
+    this.#committed = undefined;
+    const { highWatermark } = this.stream;
     let first: FeedReader | undefined;
-    let startOffset = this.stream.highWatermark;
+    let startOffset = highWatermark;
     let count = 0;
     for (const reader of this.readers) {
       const { waitsAt } = reader;
       if (waitsAt === undefined || waitsAt > startOffset) continue;
-      if (waitsAt < startOffset) [first, startOffset, count] = [reader, waitsAt, 0];
+      if (waitsAt < startOffset) {
+        first = reader;
+        startOffset = waitsAt;
+        count = 0;
+      }
       count++;
     }
-    if (first === undefined || count < 2) return undefined;
+    if (first === undefined) return undefined;
+    const slices = committed && slicesOf(committed, startOffset, highWatermark);
+    if (slices && startOffset >= this.stream.logStart) return this.#share(slices, startOffset, highWatermark);
+    // A single reader reads faster by itself.
+    if (count < 2) return undefined;
     return first.stream.read({ startOffset, maxBytes: readMaxBytes, controlBatches: false }).then(
-      ({ batches, nextOffset }) => this.#share(batches, startOffset, nextOffset),
+      ({ batches, nextOffset }) => {
+        for (const { batch } of batches) withdraw(batch.payload);
+        return this.#share(batches, startOffset, nextOffset);
+      },
       // Each reader repeats the read, and handles the error in its own way.
       () => undefined,
     );
@@ -166,11 +186,21 @@ export class Feed {
     const cost = decodingCost(slices);
     if (last === undefined || cost > sharedMaxCost) return undefined;
     let bytes = 0;
-    for (const { batch } of slices) {
-      withdraw(batch.payload);
-      bytes += batch.payload.length;
-    }
-    const [digest, atMs] = [new Uint8Array(last.batch.digest), this.#clock.monotonicMs()];
-    return { slices, startOffset, nextOffset, bytes, cost, digest, atMs, encodings: new Map() };
+    for (const { batch } of slices) bytes += batch.payload.length;
+    const digest = new Uint8Array(last.batch.digest);
+    const encodings = this.readers.size > 1 ? new Map() : undefined;
+    return { slices, startOffset, nextOffset, bytes, cost, digest, atMs: this.#clock.monotonicMs(), encodings };
   }
+}
+
+/** Undefined unless the batches hold exactly the records from `startOffset` to `endOffset`. */
+function slicesOf(batches: readonly StoredBatch[], startOffset: number, endOffset: number): BatchSlice[] | undefined {
+  const slices: BatchSlice[] = [];
+  let nextOffset = startOffset;
+  for (const batch of batches) {
+    if (batch.baseOffset !== nextOffset) return undefined;
+    slices.push({ batch, skip: 0, take: batch.recordCount });
+    nextOffset += batch.recordCount;
+  }
+  return nextOffset === endOffset ? slices : undefined;
 }

@@ -69,7 +69,7 @@ export function hotHandlers({ pipeline, limits }: FrontContext): ReadonlyMap<End
       const { form } = query;
       const send = (frame: TailFrame) => {
         const encode = () => envelopedChunks(tailResponseParts(frame, form));
-        const isShared = frame.kind === "batches" && frame.shared !== undefined;
+        const isShared = frame.kind === "batches" && frame.shared?.encodings !== undefined;
         return writeChunks(exchange, isShared ? sharedChunks(frame, `rpc ${form} ${frame.stream}`, encode) : encode());
       };
       const onSent = exchange.copiesChunks ? recycleBatches : undefined;

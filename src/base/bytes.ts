@@ -3,6 +3,12 @@
  * @module
  */
 
+/**
+ * A new array of up to this size has no `ArrayBuffer`. Its first view makes the runtime allocate one, which costs four
+ * times as much as a copy, and lengthens the next garbage collection.
+ */
+const copiedMaxBytes = "Bun" in globalThis ? 1000 : 64;
+
 export function putU16(into: Uint8Array, at: number, value: number): void {
   into[at] = value;
   into[at + 1] = value >>> 8;
@@ -53,6 +59,17 @@ export function readU64(bytes: Uint8Array, at: number): number {
  */
 export function plainBytes({ buffer, byteOffset, byteLength }: Uint8Array): Uint8Array {
   return new Uint8Array(buffer, byteOffset, byteLength);
+}
+
+/** Like `plainBytes`, but returns a copy if that is cheaper. */
+export function plainOrCopied(bytes: Uint8Array): Uint8Array {
+  return bytes.length <= copiedMaxBytes ? new Uint8Array(bytes) : plainBytes(bytes);
+}
+
+/** A view or a copy of a range, whichever is cheaper. Neither array may be changed afterwards. */
+export function bytesBetween(bytes: Uint8Array, start: number, end = bytes.length): Uint8Array {
+  if (start === 0 && end === bytes.length) return bytes;
+  return bytes.length <= copiedMaxBytes ? bytes.slice(start, end) : bytes.subarray(start, end);
 }
 
 export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {

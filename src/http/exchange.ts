@@ -229,7 +229,7 @@ export abstract class Exchange {
   }
 
   get isHttp2(): boolean {
-    return this.httpVersion.startsWith("2");
+    return this.httpVersion[0] === "2";
   }
 
   /** True if nothing more can be written: the response is complete, or the client is gone. */
@@ -240,7 +240,7 @@ export abstract class Exchange {
   /** A request header, or the first of several with this name. */
   header(name: string): string | undefined {
     const value = this.headers[name];
-    return Array.isArray(value) ? value[0] : value;
+    return typeof value === "object" ? value[0] : value;
   }
 
   /**

@@ -7,18 +7,22 @@
 /** Larger data is not worth the copy: the runtime frames it. */
 export const framedMaxBytes = 16 << 10;
 
-/** A live stream sends the same data to all its readers, so each array is framed only once. */
-const chunks = new WeakMap<Uint8Array, Buffer>();
+/** A live stream sends the same data to its readers one after the other, so the last array is not framed again. */
+let lastData: Uint8Array | undefined;
+let lastChunk = Buffer.alloc(0);
+
+const [carriageReturn, lineFeed] = [0x0d, 0x0a];
 
 /** @param data Not empty, because an empty chunk ends the response. Never modified afterwards. */
 export function chunkOf(data: Uint8Array): Buffer {
-  const known = chunks.get(data);
-  if (known !== undefined) return known;
-  const size = `${data.length.toString(16)}\r\n`;
-  const chunk = Buffer.allocUnsafe(size.length + data.length + 2);
-  chunk.write(size, "latin1");
-  chunk.set(data, size.length);
-  chunk.write("\r\n", size.length + data.length, "latin1");
-  chunks.set(data, chunk);
+  if (data === lastData) return lastChunk;
+  const size = data.length.toString(16);
+  const chunk = Buffer.allocUnsafe(size.length + data.length + 4);
+  for (let at = 0; at < size.length; at++) chunk[at] = size.charCodeAt(at);
+  chunk[size.length] = chunk[chunk.length - 2] = carriageReturn;
+  chunk[size.length + 1] = chunk[chunk.length - 1] = lineFeed;
+  chunk.set(data, size.length + 2);
+  lastData = data;
+  lastChunk = chunk;
   return chunk;
 }

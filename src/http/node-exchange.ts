@@ -5,7 +5,7 @@
 import type * as http from "node:http";
 import type * as http2 from "node:http2";
 import type * as net from "node:net";
-import { plainBytes } from "../base/bytes.ts";
+import { plainOrCopied } from "../base/bytes.ts";
 import {
   aheadMaxBytes,
   type BodyReader,
@@ -114,7 +114,7 @@ export class NodeExchange extends Exchange {
     this.#resumeSocket();
     if (this.#socket !== undefined && this.isReceived && !this.#incoming.destroyed && !reader.isPaced) {
       // A short body has arrived with its head. The stream's events would deliver it several ticks later.
-      while (this.#incoming.readableLength > 0) this.#reader.data(plainBytes(this.#incoming.read()));
+      while (this.#incoming.readableLength > 0) this.#reader.data(plainOrCopied(this.#incoming.read()));
       // The stream ends only if it is read to its end, even if it is empty.
       this.#incoming.read();
       this.#reader.end();
@@ -125,7 +125,7 @@ export class NodeExchange extends Exchange {
         this.#heldBytes += chunk.length;
         if (this.#heldBytes >= aheadMaxBytes) this.#pause();
       }
-      this.#reader?.data(plainBytes(chunk));
+      this.#reader?.data(plainOrCopied(chunk));
     });
     this.#incoming.on("end", () => this.#reader?.end());
   }
@@ -174,9 +174,13 @@ export class NodeExchange extends Exchange {
     const outgoing = this.#outgoing;
     // The head of a response to HEAD is sent with its end. Otherwise Deno may never close a connection with TLS.
     if (this.isClosed || isHttp2Response(outgoing) || this.method === "HEAD") return;
-    outgoing.flushHeaders();
     // The response to a pipelined request gets the socket only after the earlier responses. The runtime queues its data.
-    if (this.#isChunked && outgoing.socket === this.#socket) this.#chunkSocket = this.#socket;
+    const socket = this.#isChunked && outgoing.socket === this.#socket ? this.#socket : undefined;
+    this.#chunkSocket = socket;
+    // The chunks that are ready now share a packet with the head.
+    socket?.cork();
+    outgoing.flushHeaders();
+    process.nextTick(() => socket?.uncork());
   }
 
   protected sendPiece(piece: Uint8Array): boolean {

@@ -6,6 +6,7 @@
 
 import * as http from "node:http";
 import type * as net from "node:net";
+import { assert } from "../base/assert.ts";
 import { every } from "../base/every.ts";
 import { writeHostPort } from "../base/host-port.ts";
 import { sleep } from "../base/sleep.ts";
@@ -20,7 +21,7 @@ import { canBeUnread, unreadWithoutUpgrade } from "./http1-upgrade.ts";
 import { headersTooLarge } from "./http2/errors.ts";
 import { Http2ServerSocket } from "./http2-server-socket.ts";
 import { openServers } from "./listen.ts";
-import { NodeExchange } from "./node-exchange.ts";
+import { NodeExchange, type NodeExchangeOptions } from "./node-exchange.ts";
 import { parseProxyHeader } from "./proxy-header.ts";
 import { rejectHttp1, rejectPlain } from "./rejections.ts";
 import { trackConnection } from "./secured-connection.ts";
@@ -94,6 +95,8 @@ interface Connection {
   closeIdle(): void;
   destroy(): void;
   http1?: net.Socket;
+  /** Shared by the calls of the connection; HTTP/1.1 only. */
+  shared?: { readonly options: NodeExchangeOptions; readonly callEnded: () => void };
   http2?: Http2ServerSocket;
 }
 
@@ -416,6 +419,19 @@ export class Port {
     };
     socket.on("close", () => this.#waitingHeads.count(socket, 0));
     connection.http1 = socket;
+    const { clock, answerStallMaxMs, proxies, isStopping } = this.#options;
+    const options = {
+      clock,
+      answerStallMaxMs,
+      proxies,
+      socket,
+      certificate: connection.certificate,
+      isEncrypted: connection.isEncrypted,
+      proxiedAddress: connection.proxiedAddress,
+      isStopping: () => connection.isClosing || connection.isLeaving || isStopping?.() === true,
+      closeConnection: connection.close,
+    };
+    connection.shared = { options, callEnded: () => this.#callEnded(socket, connection) };
     this.#watchHeads();
     this.#http1.emit("connection", socket);
   }
@@ -510,43 +526,32 @@ export class Port {
     if (closesAfterResponse || incoming.headers.upgrade !== undefined) outgoing.setHeader("connection", "close");
     const { socket } = incoming;
     const connection = this.#bySocket.get(socket);
-    if (connection !== undefined) {
-      connection.calls++;
-      this.#countPipelined(socket, connection);
-      if (connection.calls > 1) {
-        if (connection.calls > this.#settings.callsPerConnectionMax) socket.destroy();
-        if (socket.destroyed) {
-          stopParser(socket);
-          return;
-        }
+    assert(connection?.shared !== undefined, "the server gets its sockets from the port");
+    connection.calls++;
+    this.#countPipelined(socket, connection);
+    if (connection.calls > 1) {
+      if (connection.calls > this.#settings.callsPerConnectionMax) socket.destroy();
+      if (socket.destroyed) {
+        stopParser(socket);
+        return;
       }
-      outgoing.once("close", () => {
-        if (--connection.calls > 0) this.#countPipelined(socket, connection);
-        connection.bytesRead = socket.bytesRead;
-        connection.idleSinceMs = this.#clock.monotonicMs();
-        if (connection.isClosing) connection.close();
-        else if (connection.calls === 0) connection.onIdle?.();
-      });
     }
-    const { clock, answerStallMaxMs, proxies } = this.#options;
-    const exchange = new NodeExchange(incoming, outgoing, {
-      clock,
-      answerStallMaxMs,
-      proxies,
-      socket,
-      certificate: connection?.certificate,
-      isEncrypted: connection?.isEncrypted,
-      proxiedAddress: connection?.proxiedAddress,
-      isStopping: () =>
-        connection?.isClosing === true || connection?.isLeaving === true || this.#options.isStopping?.() === true,
-      closeConnection: () => connection?.close(),
-    });
+    outgoing.on("close", connection.shared.callEnded);
+    const exchange = new NodeExchange(incoming, outgoing, connection.shared.options);
     // The parser is still at the end of the head. A short body that it has received too is then ready for the listener.
     queueMicrotask(() => {
-      if (connection?.isExcess) this.#serveExcess(exchange, connection);
+      if (connection.isExcess) this.#serveExcess(exchange, connection);
       else this.#options.listener(exchange);
       exchange.pauseUntilRead();
     });
+  }
+
+  #callEnded(socket: net.Socket, connection: Connection): void {
+    if (--connection.calls > 0) this.#countPipelined(socket, connection);
+    connection.bytesRead = socket.bytesRead;
+    connection.idleSinceMs = this.#clock.monotonicMs();
+    if (connection.isClosing) connection.close();
+    else if (connection.calls === 0) connection.onIdle?.();
   }
 
   #countPipelined(socket: net.Socket, { calls }: Connection): void {

@@ -7,14 +7,17 @@ import { invalidField } from "./errors.ts";
 import { eachRecord, recordValue } from "./records.ts";
 
 export const anyBytesType = "application/octet-stream";
+const jsonType = "application/json";
 
 /** The type without its parameters, in lower case. A stream without a content type holds any bytes. */
 export function mediaTypeOf(contentType: string): string {
+  if (contentType === jsonType) return jsonType;
   const end = contentType.indexOf(";");
   return (end < 0 ? contentType : contentType.slice(0, end)).trim().toLowerCase() || anyBytesType;
 }
 
 export function isJsonType(contentType: string): boolean {
+  if (contentType === jsonType) return true;
   return contentType !== "" && /^(?:application\/json|[^;]+\+json) *(?:;|$)/i.test(contentType);
 }
 

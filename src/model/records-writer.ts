@@ -44,6 +44,13 @@ export class RecordsWriter {
     return 1 + varintBytes(recordLength) + recordLength;
   }
 
+  /** The payload of one record. See `add` for the parameters. */
+  static payloadOf(source: Uint8Array, start = 0, end = source.length, fields: Uint8Array = noBytes): Uint8Array {
+    const writer = new RecordsWriter(RecordsWriter.addedBytes(end - start, fields.length));
+    writer.add(source, start, end, fields);
+    return writer.#bytes;
+  }
+
   get count(): number {
     return this.#count;
   }

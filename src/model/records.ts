@@ -11,6 +11,7 @@
  * @module
  */
 import { assert } from "../base/assert.ts";
+import { bytesBetween } from "../base/bytes.ts";
 import { varint32, varintEnd, varintSigned64 } from "../base/varint.ts";
 import { invalidField, limitExceeded, type TailraceError } from "./errors.ts";
 import { type Limits, limitName } from "./limits.ts";
@@ -80,7 +81,7 @@ export function sliceRecords(payload: Uint8Array, skip: number, take: number): U
   for (let count = 0; count < skip; count++) at = recordEndAt(payload, at);
   const start = at;
   for (let count = 0; count < take; count++) at = recordEndAt(payload, at);
-  return payload.subarray(start, at);
+  return at - start === payload.length ? payload : payload.subarray(start, at);
 }
 
 /**
@@ -118,8 +119,10 @@ export function recordAt(payload: Uint8Array, at: number): { start: number; end:
   return { start: skipLength(payload, at + 1, end), end };
 }
 
-/** The value of the record in `payload[start, end)`, as a view. The payload must have been checked. */
+/** The value of the record in `payload[start, end)`. It may be a view. The payload must have been checked. */
 export function recordValue(payload: Uint8Array, start: number, end: number): Uint8Array {
+  const only = onlyValue(payload, start, end);
+  if (only !== undefined) return only;
   let value = payload.subarray(start, start);
   eachBytesField(payload, start, end, (tag, from, to) => {
     if (tag === valueTag) value = payload.subarray(from, to);
@@ -131,7 +134,7 @@ export function recordValue(payload: Uint8Array, start: number, end: number): Ui
 export function onlyValue(payload: Uint8Array, start: number, end: number): Uint8Array | undefined {
   if (start === end || payload[start] !== valueTag) return undefined;
   const from = skipLength(payload, start + 1, end);
-  return from + lengthBefore(payload, start + 1, from) === end ? payload.subarray(from, end) : undefined;
+  return from + lengthBefore(payload, start + 1, from) === end ? bytesBetween(payload, from, end) : undefined;
 }
 
 /**

@@ -90,7 +90,7 @@ export class HeldBody {
   constructor(budget: Budget, call: BodyOwner) {
     this.#budget = budget;
     this.call = call;
-    this.client = budget.join(this, call.clientName);
+    this.client = budget.join(call.clientName);
   }
 
   /** Whether the client is far from its share. If it isn't, its calls should slow down. */
@@ -109,6 +109,7 @@ export class HeldBody {
       this.#sinceProgressBytes = 0;
     }
     this.#add(bytes);
+    if (this.bytes > smallMaxBytes || !this.call.channel.isReceived) budget.bodies.add(this);
   }
 
   release(bytes: number): void {
@@ -171,7 +172,8 @@ class Budget {
   readonly allocated: ((bytes: number) => void) | undefined;
   readonly decoders = new Semaphore(decodersMax.node);
   readonly #clients = new Map<string, Client>();
-  readonly #bodies = new Set<HeldBody>();
+  /** The bodies that may have to give way. A small one that arrives whole never does. */
+  readonly bodies = new Set<HeldBody>();
 
   constructor(maxBytes: number, clock: Clock, allocated: Budget["allocated"]) {
     this.maxBytes = maxBytes;
@@ -183,15 +185,14 @@ class Budget {
     return this.maxBytes - this.bytes;
   }
 
-  join(body: HeldBody, name: string): Client {
+  join(name: string): Client {
     const client = this.#clients.get(name) ?? { name, bytes: 0, calls: 0, wideCalls: 0, decoders: undefined };
     if (client.calls++ === 0) this.#clients.set(name, client);
-    this.#bodies.add(body);
     return client;
   }
 
   leave(body: HeldBody): void {
-    this.#bodies.delete(body);
+    this.bodies.delete(body);
     if (--body.client.calls === 0) this.#clients.delete(body.client.name);
   }
 
@@ -202,7 +203,7 @@ class Budget {
     const isSmall = body.bytes + bytes <= smallMaxBytes;
     const isModest = client.bytes === body.bytes || client.bytes <= this.maxBytes / 8;
     const stalledSinceMs = this.clock.monotonicMs() - stalledAfterMs;
-    const others = [...this.#bodies].filter((other) => other !== body && canGiveWay(other));
+    const others = [...this.bodies].filter((other) => other !== body && canGiveWay(other));
     others.sort((a, b) => b.client.bytes - a.client.bytes || b.bytes - a.bytes);
     const isStalled = (other: HeldBody) =>
       other.progressMs <= stalledSinceMs &&

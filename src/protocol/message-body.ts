@@ -7,10 +7,10 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { readUint32 } from "../base/big-endian.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { addChunk } from "../base/chunks.ts";
-import type { Clock, Timer } from "../host/clock.ts";
-import type { Exchange } from "../http/exchange.ts";
+import type { Clock } from "../host/clock.ts";
+import type { BodyReader, Exchange } from "../http/exchange.ts";
 import { limitExceeded, type TailraceError } from "../model/errors.ts";
-import type { BodyMemory, BodyOwner } from "./body-memory.ts";
+import type { BodyMemory, BodyOwner, HeldBody } from "./body-memory.ts";
 
 export interface BodyLimits {
   readonly clock: Clock;
@@ -25,7 +25,7 @@ export interface EndingCall {
 }
 
 /**
- * Resolves with the message that `body` has assembled, once the whole request has arrived. Its memory counts until the
+ * The message that `body` assembles: a promise, unless the whole request has arrived. Its memory counts until the
  * call has ended.
  * @throws {TailraceError | ConnectError} The body is invalid or too slow, or the call ended.
  */
@@ -33,48 +33,63 @@ export function wholeBody(
   api: BodyLimits,
   call: EndingCall & BodyOwner & { readonly channel: Exchange },
   body: MessageBody,
-): Promise<Uint8Array> {
-  return new Promise((resolve, reject) => {
-    const memory = api.bodyMemory.of(call);
-    let isOver = false;
-    let timer: Timer | undefined;
-    let stop = () => {};
-    const settle = () => {
-      isOver = true;
-      timer?.cancel();
-      stop();
-    };
-    const fail = (error: unknown) => {
-      settle();
-      // Other bodies may need the memory before the call has ended.
-      memory.release(memory.bytes);
-      reject(error);
-    };
-    call.channel.read({
-      data(chunk) {
-        if (isOver) return;
-        try {
-          memory.reserve(chunk.length);
-          body.add(chunk);
-        } catch (error) {
-          fail(error);
-        }
-      },
-      end() {
-        if (isOver) return;
-        settle();
-        try {
-          resolve(body.finish());
-        } catch (error) {
-          reject(error);
-        }
-      },
-    });
-    // A short request may have arrived already.
-    if (isOver) return;
-    timer = api.clock.after(api.bodyTimeoutMs, () => fail(tooSlow(api.bodyTimeoutMs)));
-    stop = call.onEnd(fail);
+): Uint8Array | Promise<Uint8Array> {
+  const reader = new WholeBodyReader(body, api.bodyMemory.of(call));
+  call.channel.read(reader);
+  return reader.isOver ? reader.message() : laterBody(api, call, reader);
+}
+
+async function laterBody(api: BodyLimits, call: EndingCall, reader: WholeBodyReader): Promise<Uint8Array> {
+  const over = new Promise<void>((resolve) => {
+    reader.onOver = resolve;
   });
+  const timer = api.clock.after(api.bodyTimeoutMs, () => reader.fail(tooSlow(api.bodyTimeoutMs)));
+  const stop = call.onEnd((reason) => reader.fail(reason));
+  await over;
+  timer.cancel();
+  stop();
+  return reader.message();
+}
+
+class WholeBodyReader implements BodyReader {
+  isOver = false;
+  onOver: (() => void) | undefined;
+  readonly #body: MessageBody;
+  readonly #memory: HeldBody;
+  #error: unknown;
+
+  constructor(body: MessageBody, memory: HeldBody) {
+    this.#body = body;
+    this.#memory = memory;
+  }
+
+  data(chunk: Uint8Array): void {
+    if (this.isOver) return;
+    try {
+      this.#memory.reserve(chunk.length);
+      this.#body.add(chunk);
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  end(): void {
+    this.isOver = true;
+    this.onOver?.();
+  }
+
+  fail(error: unknown): void {
+    if (this.isOver) return;
+    this.#error = error;
+    // Other bodies may need the memory before the call has ended.
+    this.#memory.release(this.#memory.bytes);
+    this.end();
+  }
+
+  message(): Uint8Array {
+    if (this.#error !== undefined) throw this.#error;
+    return this.#body.finish();
+  }
 }
 
 /** Collects a body. Both methods throw as soon as the body is known to be invalid. */
@@ -185,6 +200,6 @@ export function tooSlow(timeoutMs: number): TailraceError {
 
 /** Like `joinBytes`, but if there is only one chunk, returns it without copying. */
 export function joined(chunks: readonly Uint8Array[]): Uint8Array {
-  const [only] = chunks;
+  const only = chunks[0];
   return only !== undefined && chunks.length === 1 ? only : joinBytes(chunks);
 }

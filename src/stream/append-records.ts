@@ -158,7 +158,7 @@ export function checkedRecords(
   return { payload, recordCount: checkRecords(payload, limits, field, isJson), dueMs };
 }
 
-async function send(log: StreamLog, proposal: RecordsProposal): Promise<AppendedBatch> {
+function send(log: StreamLog, proposal: RecordsProposal): Promise<AppendedBatch> {
   const { conditions, number } = proposal;
   const { pipeline } = conditions;
   const appending = log.ensureReplica().append(proposal);
@@ -168,7 +168,7 @@ async function send(log: StreamLog, proposal: RecordsProposal): Promise<Appended
       if (!(error instanceof NotAdmitted)) breakPipeline(pipeline, number);
     });
   }
-  return await appending;
+  return appending;
 }
 
 /**

@@ -1,3 +1,4 @@
+import { bytesBetween } from "../base/bytes.ts";
 import { varintBytes } from "../base/varint.ts";
 import { nanosTag, secondsTag, writeField, writeTime } from "./write-fields.ts";
 
@@ -37,7 +38,7 @@ export function encodeAppendResponse(receipt: AppendReceipt): Uint8Array {
   bytes[at++] = digestTag;
   bytes[at++] = receipt.digest.length;
   bytes.set(receipt.digest, at);
-  return bytes.subarray(0, at + receipt.digest.length);
+  return bytesBetween(bytes, 0, at + receipt.digest.length);
 }
 
 /** A serialized AppendStreamResponse. @param appended A serialized AppendResponse. */
@@ -83,7 +84,7 @@ export function decodeAppendResponse(response: Uint8Array): AppendReceipt | unde
   if (field.take(appendTimeTag) === undefined) return undefined;
   const appendTimeMicros = (field.take(secondsTag) ?? 0) * 1e6 + (field.take(nanosTag) ?? 0) / 1000;
   if (field.take(digestTag) !== response.length - field.at) return undefined;
-  return { streamId, startOffset, nextOffset, index, appendTimeMicros, digest: response.subarray(field.at) };
+  return { streamId, startOffset, nextOffset, index, appendTimeMicros, digest: bytesBetween(response, field.at) };
 }
 
 /** Reads fields that start with a one-byte tag and a varint: the value, or its length. */

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { bytesBetween } from "../base/bytes.ts";
 import { varintBytes, writeVarint } from "../base/varint.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import { sliceRecords } from "../model/records.ts";
@@ -104,7 +105,7 @@ class PartsWriter {
   }
 
   take(): Uint8Array[] {
-    if (this.#end > this.#start) this.#parts.push(this.#bytes.subarray(this.#start, this.#end));
+    if (this.#end > this.#start) this.#parts.push(bytesBetween(this.#bytes, this.#start, this.#end));
     return this.#parts;
   }
 }

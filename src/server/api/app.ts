@@ -7,7 +7,6 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Context, Hono, Next } from "hono";
 import type { Registry } from "prom-client";
-import { assert } from "../../base/assert.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { acceptsHtml, consolePage, consolePaths } from "../front/console/console.ts";
@@ -17,8 +16,8 @@ import { createPages, type Page, servePage } from "../front/pages/pages.ts";
 import { restError } from "../front/problems.ts";
 import { restPaths, serveRest } from "../front/rest/routes.ts";
 import { createRpcFront } from "../front/rpc/rpc.ts";
+import { sendResponse } from "../front/web-call.ts";
 import { WebRequest } from "../front/web-request.ts";
-import { type AnyResponse, WebResponse } from "../front/web-response.ts";
 import { traceIdOf } from "../service/call/call.ts";
 import { Mounting } from "./mounting.ts";
 import { type OriginCheckOptions, OriginChecks } from "./origin-checks.ts";
@@ -40,7 +39,7 @@ export interface AppOptions extends OriginCheckOptions {
 }
 
 /** Returns the response, or undefined if the front writes it to the exchange itself. */
-type Serve = (request: WebRequest) => Response | Promise<AnyResponse> | undefined;
+type Serve = (request: WebRequest) => Response | Promise<Response> | undefined;
 
 export function createApp(api: FrontContext, options: AppOptions): App {
   const rpcs = createRpcFront(api);
@@ -86,13 +85,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
 
   /** @param path The route, without the prefix at which a host server has mounted the app. */
   function enter(c: Context, path: string | undefined, serve: Serve): Response | Promise<Response> {
-    if (c.env instanceof WebRequest) {
-      const result = serve(c.env) ?? RESPONSE_ALREADY_SENT;
-      if (!(result instanceof Promise)) return result;
-      // Without middleware, Hono passes the result to `respond` untouched.
-      if (!c.env.hasMiddleware) return result as Promise<Response>;
-      return result.then((response) => (response instanceof WebResponse ? response.toResponse() : response));
-    }
+    if (c.env instanceof WebRequest) return serve(c.env) ?? RESPONSE_ALREADY_SENT;
     return mounting.serve(c, path, (exchange) => {
       const request = new WebRequest(exchange, c.req.url);
       respond(request, () => serve(request));
@@ -130,26 +123,14 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     if (result instanceof Promise || !request.isAnswered) void send(request, result);
   }
 
-  /** Never rejects, although a program's middleware may throw a value that Hono passes on, or consume the response. */
+  /** Never rejects, although a program's middleware may throw a value that Hono passes on. */
   async function send(request: WebRequest, result: ReturnType<Serve>): Promise<void> {
-    const { exchange } = request;
-    let response: AnyResponse | undefined;
+    let response: Response | undefined;
     try {
       response = await result;
     } catch (error) {
       response = origins.errorResponse(request, error);
     }
-    if (request.isAnswered) return;
-    try {
-      assert(response !== undefined, "a request is answered");
-      if (response instanceof WebResponse) response.sendTo(exchange);
-      else await exchange.respond(response, (bytes) => api.responseMemory.taken(exchange, bytes));
-    } catch (error) {
-      // The mapper logs the error.
-      api.mapError(error, { callId: api.pipeline.nextCallId(), rpc: "rest" });
-      exchange.destroy();
-    } finally {
-      exchange.handlerEnded();
-    }
+    if (!request.isAnswered) await sendResponse(api, request.exchange, response);
   }
 }

@@ -46,8 +46,8 @@ export class OriginChecks {
     // The node that forwarded a request has made these checks.
     if (exchange.isForwarded) return undefined;
     const { origins, onlyFrom } = this.#options;
-    const { remoteAddress } = exchange;
-    exchange.hasBypassedProxies = onlyFrom !== undefined && !onlyFrom.has(remoteAddress) && !isLoopback(remoteAddress);
+    exchange.hasBypassedProxies =
+      onlyFrom !== undefined && !onlyFrom.has(exchange.remoteAddress) && !isLoopback(exchange.remoteAddress);
     const rejected = origins.rejected(exchange);
     if (rejected !== undefined) return this.#rejectOrigin(exchange, rejected.slice(0, 200), front);
     try {

@@ -66,7 +66,8 @@ export function createCors(origins: PageOrigins): Cors {
       return new Response(null, { status: 204, headers });
     },
     allow({ headers }, origin) {
-      for (const [name, value] of Object.entries(grant(origin))) headers.set(name, value);
+      const granted = grant(origin);
+      for (const name in granted) headers.set(name, granted[name] as string);
       if (!origins.isOpen) headers.append("vary", "Origin");
     },
     headersFor(origin) {

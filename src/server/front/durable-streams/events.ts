@@ -126,11 +126,12 @@ function controlEvent(nextOffset: number, state: ReaderState, cursor: number): s
 
 /** Each character of the result stands for one byte. */
 function dataEvent(slices: readonly BatchSlice[], mediaType: string): string {
-  const { buffer, byteOffset, length } = bodyOfSlices(slices, mediaType);
-  const body = Buffer.from(buffer, byteOffset, length);
+  const body = Buffer.from(bodyOfSlices(slices, mediaType));
   if (!isText(mediaType)) return `event: data\ndata:${body.toString("base64")}\n\n`;
+  const text = body.toString("latin1");
+  if (!/^ |[\r\n]/.test(text)) return `event: data\ndata:${text}\n\n`;
   // Each line gets its own field, so no value can end the event. Parsers drop one space at the start of a field.
-  const fields = `\n${body.toString("latin1")}`.replace(/(?:\r\n?|\n)( ?)/g, "\ndata:$1$1");
+  const fields = `\n${text}`.replace(/(?:\r\n?|\n)( ?)/g, "\ndata:$1$1");
   return `event: data${fields}\n\n`;
 }
 

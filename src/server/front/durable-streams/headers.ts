@@ -74,9 +74,9 @@ export function appendOptionsIn(web: WebRequest): AppendOptions {
 
 function producerIn(web: WebRequest): ProducerPosition | undefined {
   const name = web.header("producer-id");
+  if ((name ?? web.header("producer-epoch") ?? web.header("producer-seq")) === undefined) return undefined;
   const epoch = wholeNumberIn(web, "Producer-Epoch");
   const sequence = wholeNumberIn(web, "Producer-Seq");
-  if (name === undefined && epoch === undefined && sequence === undefined) return undefined;
   if (!name || epoch === undefined || sequence === undefined) {
     const missing = !name ? "Producer-Id" : epoch === undefined ? "Producer-Epoch" : "Producer-Seq";
     throw invalidField(missing, "it is missing or empty", "Send Producer-Id, Producer-Epoch and Producer-Seq together");

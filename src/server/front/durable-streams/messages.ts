@@ -21,10 +21,11 @@ const sequenceHeaderMaxBytes = 300;
 export function payloadOf(body: Uint8Array, mediaType: string, { recordMaxBytes }: Limits): Uint8Array {
   if (body.length === 0) return body;
   if (mediaType === jsonType) return jsonPayload(body);
-  const writer = new RecordsWriter(body.length + 16);
   // A document of a type such as application/ld+json must stay whole, because the stream validates each record.
   const isWhole = body.length + sequenceHeaderMaxBytes <= recordMaxBytes || isJsonType(mediaType);
-  const partBytes = isWhole ? body.length : Math.ceil(recordMaxBytes / 2);
+  if (isWhole) return RecordsWriter.payloadOf(body);
+  const writer = new RecordsWriter(body.length + 16);
+  const partBytes = Math.ceil(recordMaxBytes / 2);
   for (let start = 0; start < body.length; ) {
     const end = characterEnd(body, start + partBytes);
     writer.add(body, start, end);
@@ -39,9 +40,7 @@ function jsonPayload(body: Uint8Array): Uint8Array {
   if (body[start] === openBracket) return wholePayload(body, { split: "array", fields: undefined });
   let end = body.length;
   while (end > start && isJsonSpace(body[end - 1])) end--;
-  const writer = new RecordsWriter(body.length + 16);
-  writer.add(body, start, end);
-  return writer.take();
+  return RecordsWriter.payloadOf(body, start, end);
 }
 
 /** The first position from `at` on that doesn't split a UTF-8 character, so that each part of a text is valid text. */

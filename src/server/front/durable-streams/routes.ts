@@ -52,7 +52,7 @@ const methods = ["PUT", "POST", "GET", "HEAD", "DELETE"] as const;
 
 const protocol: WebProtocol = { name: "durable_streams", headers: safetyHeaders, errorResponse };
 
-export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise<AnyResponse> | undefined {
+export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise<Response> | undefined {
   const method = methods.find((known) => known === web.exchange.method);
   if (method === undefined) {
     return serveUnknown(api, web, durableStreamsPattern, (requestId) => unsupportedMethod(web, methods, { requestId }));

@@ -16,7 +16,7 @@ import type { FrontContext } from "../context.ts";
 import { restError, unsupportedMethod } from "../problems.ts";
 import { serveUnknown, serveWeb } from "../web-call.ts";
 import type { WebRequest } from "../web-request.ts";
-import { type AnyResponse, json } from "../web-response.ts";
+import { json } from "../web-response.ts";
 
 const headers = { "cache-control": noStore };
 
@@ -54,7 +54,7 @@ export function createPages(registry: Registry, version: string): ReadonlyMap<st
 }
 
 /** @param page Undefined if no route matched. */
-export function servePage(api: FrontContext, web: WebRequest, page: Page | undefined): Promise<AnyResponse> {
+export function servePage(api: FrontContext, web: WebRequest, page: Page | undefined): Promise<Response> | undefined {
   if (page === undefined) {
     const message = `There is no route for ${withoutTokenSecrets(web.path).slice(0, 200)}`;
     const todo = "See /openapi.json for all paths";

@@ -130,9 +130,7 @@ async function appendStreamed(
 }
 
 function oneRecord(value: Uint8Array, fields: RecordFields | undefined): Uint8Array {
-  const writer = new RecordsWriter(value.length + 16);
-  writer.add(value, 0, value.length, fields?.encode(value));
-  return writer.view;
+  return RecordsWriter.payloadOf(value, 0, value.length, fields?.encode(value));
 }
 
 /** Adds the counts to the receipt's JSON object. They are strings of digits, like the offsets. */

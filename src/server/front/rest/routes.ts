@@ -81,7 +81,7 @@ const protocol: WebProtocol = {
 };
 
 /** @param pattern One of `restPaths`. */
-export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<AnyResponse> | undefined {
+export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<Response> | undefined {
   const part = pattern === streamsPattern ? partOf(web) : undefined;
   const path =
     part === undefined ? pattern.replace(":name", "{name}") : streamPath + (part === "stream" ? "" : `/${part}`);

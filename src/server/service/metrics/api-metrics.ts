@@ -24,7 +24,8 @@ interface CallCount {
 
 /** Metrics of the API port. The labels `rpc`, `protocol` and `code` have few values, which users can't choose. */
 export class ApiMetrics {
-  readonly #calls = new Map<string, CallCount>();
+  /** By RPC. */
+  readonly #calls = new Map<string, CallCount[]>();
   readonly #seconds = new Map<string, Distribution>();
   // Plain numbers, read at each scrape. Updating a prom-client counter on each append would cost more than all other
   // metrics here.
@@ -36,7 +37,7 @@ export class ApiMetrics {
     const { counter, counters, gauge, histograms } = scrapedMetrics(registry);
     const callsHelp = "Completed calls by RPC or route, protocol and Connect code";
     counters("tailrace_calls_total", callsHelp, ["rpc", "protocol", "code"], () =>
-      [...this.#calls.values()].map(({ labels, count }) => [labels, count]),
+      [...this.#calls.values()].flat().map(({ labels, count }) => [labels, count]),
     );
     const secondsHelp = "Time from the first byte of a unary call to its response";
     histograms("tailrace_call_seconds", secondsHelp, "rpc", this.#seconds);
@@ -60,9 +61,9 @@ export class ApiMetrics {
 
   /** @param seconds The call's duration. Absent for streaming RPCs, whose duration says nothing about the node. */
   called(rpc: string, protocol: Protocol, code: string, seconds?: number): void {
-    const key = `${rpc} ${protocol} ${code}`;
-    const counted = this.#calls.get(key);
-    if (counted === undefined) this.#calls.set(key, { labels: { rpc, protocol, code }, count: 1 });
+    const counts = this.#calls.get(rpc) ?? [];
+    const counted = counts.find(({ labels }) => labels.code === code && labels.protocol === protocol);
+    if (counted === undefined) this.#calls.set(rpc, [...counts, { labels: { rpc, protocol, code }, count: 1 }]);
     else counted.count++;
     if (seconds === undefined) return;
     let distribution = this.#seconds.get(rpc);

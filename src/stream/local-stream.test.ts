@@ -124,6 +124,25 @@ describe("LocalStream", () => {
     assert.equal((await stream.append(payloadOf("3"))).startOffset, 1);
   });
 
+  test("a watcher gets copies of small committed batches, and none that was rolled back", async () => {
+    const folder = new MemoryFolder();
+    const stream = await newStream(folder);
+    await stream.append(payloadOf("old"));
+    const seen: [number, Uint8Array][] = [];
+    stream.watch((committed = []) => {
+      for (const { baseOffset, payload } of committed) seen.push([baseOffset, payload]);
+    });
+    folder.refuse = 1;
+    await assertRejectsWith(stream.append(payloadOf("lost")), { reason: "disk_full" });
+    const reused = payloadOf("1", "2");
+    await Promise.all([reused, payloadOf("x".repeat(10_000)), payloadOf("4")].map((each) => stream.append(each)));
+    reused.fill(0);
+    assert.deepEqual(seen, [
+      [1, payloadOf("1", "2")],
+      [4, payloadOf("4")],
+    ]);
+  });
+
   test("reads below log start or past the end are rejected with both offsets", async () => {
     const stream = await newStream();
     await stream.append(payloadOf("1", "2"));

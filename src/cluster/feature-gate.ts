@@ -41,6 +41,7 @@ export class ClusterGatePeers implements GatePeers {
       creation_wishes: new TrackedSupport(context, "creation_wishes"),
       event_digests: new TrackedSupport(context, "event_digests"),
       short_lived_streams: new TrackedSupport(context, "short_lived_streams"),
+      unasked_votes: new TrackedSupport(context, "unasked_votes"),
     };
   }
 

@@ -51,7 +51,7 @@ function replica(id: number, state: Replica): Group {
     retryAtMs: 0,
   };
   const initialCommit = reportedCommit - recent;
-  const rest = { initialCommit, ownLogIsValid: false, waitsForInstall: false, isLeaving: false };
+  const rest = { initialCommit, ownLogIsValid: false, waitsForInstall: false, isLeaving: false, carriesVote: false };
   const upstream = { node: follows, replica: `${follows}/02/0`, ...answered, ...since, ...rest };
   g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };
   return g;

@@ -281,7 +281,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   create(group: NewGroup): { log: GroupLog; made: Promise<void> } {
     assert(!this.#logs.has(group.group), `group ${group.group} exists already`);
     assert(group.note.length <= noteMaxBytes, `the note of group ${group.group} is too long`);
-    const groupState = newGroupState(group.startOffset, group.note);
+    const groupState = newGroupState(group.startOffset, group.note, group.vote);
     this.#checkSnapshotLimit(recordBytes(stateBytes(groupState)));
     const state = logStateOf(group.group, firstLogNumber, groupState, new UnflushedBatches(0));
     const log = this.#add(state, []);

@@ -42,6 +42,7 @@ const followerMessages: readonly FollowerMessage[] = [
     credit: 9,
     committedOnly: true,
     leaving: false,
+    voted: true,
   },
   {
     kind: "fetch",
@@ -54,6 +55,7 @@ const followerMessages: readonly FollowerMessage[] = [
     credit: 9,
     committedOnly: false,
     leaving: true,
+    voted: false,
   },
   { kind: "ack", ...about, durable: 7, credit: 1 << 20 },
   { kind: "unfetch", ...about },

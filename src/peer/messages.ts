@@ -57,6 +57,7 @@ export function followerMessage(message: FollowerMessage): MessageInitShape<type
         credit: fromPosition(message.credit),
         committedOnly,
         leaving,
+        voted: message.voted === true,
       };
       return { group, term, kind: { case: "fetch", value } };
     }
@@ -77,11 +78,11 @@ export function readFollowerMessage(message: WireFollowerMessage): FollowerMessa
   const term = toPosition(message.term, "term");
   switch (message.kind.case) {
     case "fetch": {
-      const { id, replica, next, before, durable, credit, committedOnly, leaving } = message.kind.value;
+      const { id, replica, next, before, durable, credit, committedOnly, leaving, voted } = message.kind.value;
       checkReplica(replica, "replica");
       const place = { id: toPosition(id, "id"), replica, next: toPosition(next, "next"), before: readBefore(before) };
       const held = { durable: toPosition(durable, "durable"), credit: toPosition(credit, "credit") };
-      return { kind: "fetch", group, term, ...place, ...held, committedOnly, leaving };
+      return { kind: "fetch", group, term, ...place, ...held, committedOnly, leaving, voted };
     }
     case "ack": {
       const { durable, credit } = message.kind.value;

@@ -85,6 +85,7 @@ describe("its replica may leave", () => {
     replica: b,
     requiresLeader: false,
     isLeaving: false,
+    carriesVote: false,
     id: 1,
     isAccepted: true,
     matched: 3,

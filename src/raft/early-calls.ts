@@ -1,8 +1,8 @@
 /**
  * Keeps the calls of an election that arrive before this node has opened the group. The nodes of a new stream create
- * their logs at about the same time, and the quickest one campaigns at once. A dormant replica must first be loaded. If
- * the request were dropped, the stream would have no leader until the next election timeout. To Raft, a kept call is
- * only a slow message.
+ * their logs at about the same time, and beside older nodes its first voter asks for votes at once. A dormant replica
+ * must first be loaded. If the request were dropped, the stream might have no leader until the next election timeout.
+ * To Raft, a kept call is only a slow message.
  * @module
  */
 import { setNewest } from "../base/bounded-map.ts";

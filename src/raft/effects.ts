@@ -16,6 +16,7 @@ export const raftEvents = [
   "rejected a pre-vote: the log is behind",
   "rejected a pre-vote: the term is old",
   "granted a vote",
+  "voted unasked",
   "rejected a vote: given to another candidate",
   "rejected a vote: the log is behind",
   "rejected a vote: below the floor",

@@ -143,15 +143,8 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
 export function onStepUp(g: Group, call: Extract<RaftCall, { kind: "stepUp" }>, context: StepContext): void {
   if (call.to !== g.self || call.term !== g.term) return;
   if ((g.role.kind !== "follower" && g.role.kind !== "prospective") || !mayCampaign(g)) return;
-  // The first voter of a new group tells itself to step up. If it is far from the others, it would only delay them.
-  if (call.from === g.self && isFarFromOthers(g, context)) return;
   emitEvent(g, context, "stepped up");
   startElection(g, context);
-}
-
-function isFarFromOthers({ log }: Group, { upstreams }: StepContext): boolean {
-  const known = log.voters.flatMap((voter) => upstreams.slackMs(nodeOf(voter)) ?? []);
-  return known.length > 0 && !known.includes(0);
 }
 
 /**
@@ -183,7 +176,8 @@ function yieldTo(g: Group, first: ReplicaId, context: StepContext): void {
   }
 }
 
-function countVotes(g: Group, context: StepContext): boolean {
+/** Makes a candidate the leader if a majority has voted for it. Returns whether it has won. */
+export function countVotes(g: Group, context: StepContext): boolean {
   const { role } = g;
   // rule majority-of-voters: count only voters, because `granted` may contain observers
   const isWon = role.kind === "candidate" && isMajority(g.log.voters, (voter) => role.granted.has(voter));
@@ -191,7 +185,7 @@ function countVotes(g: Group, context: StepContext): boolean {
   return isWon;
 }
 
-function requestVotes(g: Group, pre: boolean, context: StepContext): void {
+export function requestVotes(g: Group, pre: boolean, context: StepContext): void {
   const { group, term, self, log } = g;
   for (const to of log.voters) {
     if (to !== self) sendCall(g, context, { kind: "vote", group, term, from: self, to, pre, last: log.last });

@@ -6,6 +6,7 @@
 
 import { nearRoundTripMaxMs } from "../model/round-trip.ts";
 import { sessionEnded } from "./fetches.ts";
+import { countFirstVote, isFirstFetch } from "./first-election.ts";
 import type { WindowName } from "./group.ts";
 import type { Hello } from "./inputs.ts";
 import { checkQuorum } from "./quorum.ts";
@@ -14,13 +15,15 @@ import { RoundTrips } from "./round-trips.ts";
 import { resumeSending } from "./send-batches.ts";
 import { stepFollowerMessage } from "./step.ts";
 import type { Followers, NodeContext } from "./step-context.ts";
-import { diskOf, type FollowerMessage, type LeaderMessage, type NodeId } from "./types.ts";
+import { diskOf, type Fetch, type FollowerMessage, type LeaderMessage, type NodeId } from "./types.ts";
 
 /** A session that a follower opened to this node. */
 interface FollowerSession {
   readonly hello: Hello;
   /** Groups with a pending fetch (the follower's open request for batches). Updated in message order. */
   readonly groups: Set<number>;
+  /** Fetches of new groups that wait for this node to win term 1, oldest first. To Raft, they are slow messages. */
+  readonly held: Map<number, { readonly fetch: Fetch; readonly untilMs: number }>;
   /** When the last message arrived. */
   contactAtMs: number;
   /** Number of the latest heartbeat that the follower has acknowledged. */
@@ -38,6 +41,8 @@ interface FollowerSession {
 
 const windowNames: readonly WindowName[] = ["main", "reserve"];
 const roundTripsKept = 3;
+/** Limit on the held fetches of a session. Further ones get `notYet`. */
+const heldFetchesMax = 4096;
 
 export class FollowerSessions implements Followers {
   readonly #node: NodeContext;
@@ -46,6 +51,8 @@ export class FollowerSessions implements Followers {
   #unflushed: FollowerSession[] = [];
   /** Sessions whose flow-control window has space for waiting groups. */
   readonly #resumable = new Set<FollowerSession>();
+  /** Groups whose held fetches are handled at the end of the step. */
+  readonly #released: number[] = [];
   /** No session times out before this time. */
   #nextMs = Number.POSITIVE_INFINITY;
   /** Number of the latest heartbeat since the start of this process. */
@@ -105,6 +112,21 @@ export class FollowerSessions implements Followers {
     this.#resumable.clear();
   }
 
+  /** A group has opened, or its election is over. */
+  release(group: number): void {
+    this.#released.push(group);
+  }
+
+  /** Handles the held fetches of the released groups as if they arrived now. */
+  stepReleased(): void {
+    for (let group = this.#released.pop(); group !== undefined; group = this.#released.pop()) {
+      for (const session of this.#sessions.values()) {
+        const held = session.held.get(group);
+        if (held) this.#stepGroup(session, held.fetch);
+      }
+    }
+  }
+
   isAlive(node: NodeId): boolean {
     return this.#sessions.get(node)?.isSilent === false;
   }
@@ -155,7 +177,19 @@ export class FollowerSessions implements Followers {
     // rule new-session-has-no-fetches: the follower may have voted for a new leader since its old session, so an
     // inherited fetch could confirm a stale read
     const groups = new Set<number>();
-    const session = { hello, groups, contactAtMs, lastAcked: 0, isSilent: false, windows, ...measured, queue: [] };
+    // rule held-fetch-ends-with-session: an `unfetch` may have been lost with the old session
+    const held: FollowerSession["held"] = new Map();
+    const session = {
+      hello,
+      groups,
+      held,
+      contactAtMs,
+      lastAcked: 0,
+      isSilent: false,
+      windows,
+      ...measured,
+      queue: [],
+    };
     this.#sessions.set(hello.from, session);
   }
 
@@ -185,13 +219,18 @@ export class FollowerSessions implements Followers {
     const { nowMs, settings } = this.#node;
     if (nowMs < this.#nextMs) return;
     for (const session of this.#sessions.values()) {
+      this.#expireHeld(session);
       if (session.groups.size > 0 && !session.isSilent && nowMs >= session.contactAtMs + settings.electionMaxMs) {
         session.isSilent = true;
         this.#quorumChanged(session, session.contactAtMs);
       }
     }
     this.#nextMs = Number.POSITIVE_INFINITY;
-    for (const session of this.#sessions.values()) this.#updateNextMs(session);
+    for (const session of this.#sessions.values()) {
+      this.#updateNextMs(session);
+      const [oldest] = session.held.values();
+      if (oldest) this.#nextMs = Math.min(this.#nextMs, oldest.untilMs);
+    }
   }
 
   /** Sends a heartbeat to all followers if one is due or was requested. */
@@ -254,6 +293,12 @@ export class FollowerSessions implements Followers {
     const isForeign = message.kind === "fetch" && diskOf(message.replica) !== `${hello.from}/${hello.disk}`;
     if (isForeign) return;
     const { group } = message;
+    // rule later-message-drops-held-fetch: its sender may follow a newer leader by now, and would confirm a stale read
+    session.held.delete(group);
+    if (message.kind === "fetch" && message.term === 1) {
+      this.#node.inGroup(group, (found) => countFirstVote(found, message, this.#node));
+      if (this.#hold(session, message)) return;
+    }
     const isOpen = this.#node.inGroup(group, (found) => stepFollowerMessage(found, message, hello.from, this.#node));
     if (isOpen || message.kind !== "fetch") return;
     if (this.#node.isDormant(group)) {
@@ -263,6 +308,27 @@ export class FollowerSessions implements Followers {
     }
     // rule tell-of-deletion: send `gone` if the group was deleted or is placed elsewhere, `notYet` if it may open later
     this.#queue(session, { kind: this.#node.isGone(group) ? "gone" : "notYet", group });
+  }
+
+  /** Puts off a fetch that has come before this node could win term 1. Returns whether it did. */
+  #hold(session: FollowerSession, fetch: Fetch): boolean {
+    const { group } = fetch;
+    // rule early-fetch-is-held: a rejection would cost the new stream a retry, or a second election
+    if (!isFirstFetch(fetch) || !this.#node.maySoonLead(group)) return false;
+    const untilMs = this.#node.nowMs + this.#node.settings.electionMinMs;
+    if (session.held.size < heldFetchesMax) session.held.set(group, { fetch, untilMs });
+    else this.#queue(session, { kind: "notYet", group });
+    this.#nextMs = Math.min(this.#nextMs, untilMs);
+    return true;
+  }
+
+  #expireHeld(session: FollowerSession): void {
+    for (const [group, { untilMs }] of session.held) {
+      if (this.#node.nowMs < untilMs) return;
+      session.held.delete(group);
+      // rule held-fetch-is-answered: a replica may wait for the response of a live node without a time limit
+      this.#queue(session, { kind: "notYet", group });
+    }
   }
 
   #heartbeatAcked(session: FollowerSession, n: number): void {

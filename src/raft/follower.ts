@@ -37,7 +37,7 @@ import {
 type Of<K extends LeaderMessage["kind"]> = Extract<LeaderMessage, { kind: K }>;
 
 /** Starts to follow another replica. */
-export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void {
+export function fetchFrom(g: Group, from: ReplicaId, context: StepContext, { carriesVote = false } = {}): void {
   const { role } = g;
   const node = nodeOf(from);
   if ((role.kind !== "follower" && role.kind !== "prospective") || node === nodeOf(g.self)) return;
@@ -52,6 +52,7 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void
     requiresLeader: false,
     isAccepted: false,
     isLeaving: false,
+    carriesVote,
     matched: 0,
     reportedCommit: 0,
     initialCommit: 0,
@@ -205,6 +206,8 @@ export function onFollowing(g: Group, upstream: Upstream, message: Of<"following
   // rule follow-newest-fetch: a response to an earlier fetch doesn't prove that this log matches now
   if (upstream.id !== message.id) return;
   upstream.isAccepted = true;
+  // rule first-vote-is-spent: otherwise a first voter that was restored from before the creation would win term 1 again
+  upstream.carriesVote = false;
   if (upstream.requiresLeader) g.leaderHint = upstream.replica;
   upstream.leads = message.leads ?? false;
   upstream.ownLogIsValid = false;
@@ -420,6 +423,7 @@ function sendFetch(
     credit,
     committedOnly,
     leaving: isLeaving,
+    voted: upstream.carriesVote,
   });
   // If the fetch isn't accepted in time, the replica looks for another leader.
   if (role.kind === "follower")

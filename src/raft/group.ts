@@ -19,6 +19,8 @@ export interface Upstream {
    * fetch is accepted.
    */
   isLeaving: boolean;
+  /** Fetches carry this replica's vote of term 1, until one is accepted. */
+  carriesVote: boolean;
   /** Number of the latest fetch, or 0 while the session is being opened. */
   id: number;
   /** The other replica accepted the latest fetch. */
@@ -150,10 +152,21 @@ export type Role =
       countsUntilMs: number;
       retryAtMs: number;
     }
-  | { readonly kind: "candidate"; readonly granted: Set<ReplicaId>; retryAtMs: number }
+  | { readonly kind: "candidate"; readonly granted: Set<ReplicaId>; retryAtMs: number; readonly first?: FirstElection }
   | LeaderRole
   /** An invariant was violated, or two valid logs conflict. The replica leaves replication, and keeps its data. */
   | { readonly kind: "stopped"; readonly why: string };
+
+/** The candidacy of a new group's first voter. */
+export interface FirstElection {
+  readonly sinceMs: number;
+  /** Until this time the other replicas are expected to fetch by themselves, and get no calls. */
+  readonly quietUntilMs: number;
+  askAtMs: number;
+}
+
+/** How the votes of term 1 reach a new group's first voter: in fetches, or on request while a node may be older. */
+export type FirstVotes = "unasked" | "asked";
 
 export interface LeaderRole {
   readonly kind: "leader";
@@ -223,6 +236,8 @@ export interface OpenedGroup {
   readonly mayBeDormant?: boolean;
   /** A request already waits for a leader. */
   readonly isLeaderNeeded?: boolean;
+  /** Set if the log has just been created, in term 1, for a new stream. */
+  readonly firstVotes?: FirstVotes | undefined;
 }
 
 /** The numbers with which a replica begins to count its fetches and the generations of its log. */

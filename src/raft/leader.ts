@@ -32,7 +32,7 @@ export function becomeLeader(g: Group, context: StepContext): void {
     sentEnd: 0,
     appendedAtMs: Number.NEGATIVE_INFINITY,
     reads: [],
-    announceAtMs: 0,
+    announceAtMs: (g.role.kind === "candidate" ? g.role.first?.quietUntilMs : undefined) ?? 0,
     announceGapMs: context.settings.heartbeatMs,
     quorumLostAtMs: undefined,
     diskBehindSinceMs: undefined,
@@ -45,7 +45,7 @@ export function becomeLeader(g: Group, context: StepContext): void {
   g.activeAtMs = context.nowMs;
   if (confirmed) confirmCommit(g, role);
   emitEvent(g, context, confirmed ? "became leader without a batch" : "became leader");
-  announce(g, role, context);
+  if (context.nowMs >= role.announceAtMs) announce(g, role, context);
   checkQuorum(g, role, context);
   // rule begin-term-with-a-batch: otherwise batches of earlier terms would stay uncommitted until the next append
   if (!confirmed) proposeLeaderChange(g, role, context);

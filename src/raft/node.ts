@@ -7,6 +7,7 @@ import { Deadlines } from "../base/deadlines.ts";
 import { isIdle, isOnDemand, maySleep, needsLeader } from "./dormancy.ts";
 import { EarlyCalls } from "./early-calls.ts";
 import type { Effect, RaftEvent } from "./effects.ts";
+import { beginFirstElection, isFirstCandidate } from "./first-election.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
 import { type FirstNumbers, type Group, isCampaigning, type OpenedGroup, openGroup } from "./group.ts";
 import type { Input } from "./inputs.ts";
@@ -26,6 +27,8 @@ export interface RaftNodeOptions {
   readonly random: () => number;
   /** Whether a group that isn't open has a dormant replica on this node. Default: none has. */
   readonly isDormant?: (group: number) => boolean;
+  /** Whether a group's log is being created or loaded. Default: none is. */
+  readonly isOpening?: (group: number) => boolean;
 }
 
 /** The replication core of one node. */
@@ -39,6 +42,7 @@ export class RaftNode implements NodeContext {
   readonly upstreams = new UpstreamSessions(this);
   readonly followers = new FollowerSessions(this);
   readonly readers = new Set<number>();
+  readonly #isOpening: (group: number) => boolean;
   readonly #groups = new Map<number, Group>();
   readonly #deadlines = new Deadlines();
   readonly #campaigning = new Set<number>();
@@ -53,8 +57,9 @@ export class RaftNode implements NodeContext {
   /** Above all numbers that replicas used before they fell asleep. */
   #firstNumbers: FirstNumbers = { fetchId: 0, generation: 0 };
 
-  constructor({ settings, random, isDormant = () => false }: RaftNodeOptions) {
+  constructor({ settings, random, isDormant = () => false, isOpening = () => false }: RaftNodeOptions) {
     this.isDormant = isDormant;
+    this.#isOpening = isOpening;
     this.settings = settings;
     this.random = random;
   }
@@ -153,6 +158,12 @@ export class RaftNode implements NodeContext {
     return group < this.#knownBelow;
   }
 
+  maySoonLead(group: number): boolean {
+    const found = this.#groups.get(group);
+    if (found) return isFirstCandidate(found);
+    return this.#isOpening(group) || !(this.isDormant(group) || this.isGone(group));
+  }
+
   // Inputs
 
   #handle(input: Input): void {
@@ -209,7 +220,7 @@ export class RaftNode implements NodeContext {
       case "called":
         for (const call of input.calls) {
           const isOpen = this.inGroup(call.group, (found) => stepCall(found, call, this));
-          // rule early-vote-is-kept: otherwise a new stream would wait for an election timeout
+          // rule early-vote-is-kept: otherwise the candidate would have to ask again, or wait for an election timeout
           if (!isOpen) this.#earlyCalls.keep(call, this.nowMs, this.hasDormancy);
         }
         return;
@@ -224,19 +235,22 @@ export class RaftNode implements NodeContext {
     else this.readers.delete(group.group);
     if (group.pendingFetches.size > 0) this.#mayLag.add(group.group);
     if (isCampaigning(group)) this.#campaigning.add(group.group);
-    else this.#campaigning.delete(group.group);
+    else if (this.#campaigning.delete(group.group)) this.followers.release(group.group);
   }
 
   #open(opened: OpenedGroup): void {
     const group = openGroup(opened, this.nowMs + electionTimeout(this), this.#firstNumbers);
     group.activeAtMs = this.nowMs;
     // A replica that wakes for a request campaigns at once, and one that has uncommitted batches after a timeout.
-    if (isOnDemand(group, this) && group.role.kind === "follower") {
+    if (isOnDemand(group, this) && group.role.kind === "follower" && !opened.firstVotes) {
       if (opened.isLeaderNeeded || !needsLeader(group, this)) group.role.campaignAtMs = Number.POSITIVE_INFINITY;
     }
     this.#groups.set(opened.group, group);
     // A sole voter knows the commit index at once.
     if (group.commitIsCurrent) this.effect({ kind: "commit", group: opened.group, index: group.log.commit });
+    // rule first-election-only-at-creation: a replica that has led term 1 may have lost batches that it had sent
+    if (opened.firstVotes) beginFirstElection(group, opened.firstVotes, this);
+    this.followers.release(opened.group);
     const early = this.#earlyCalls.take(opened.group, this.nowMs - this.settings.electionMinMs);
     if (early) stepCall(group, early, this);
     if (opened.isLeaderNeeded) stepInput(group, { kind: "leaderNeeded" }, this);
@@ -276,6 +290,7 @@ export class RaftNode implements NodeContext {
   }
 
   #flush(): void {
+    this.followers.stepReleased();
     this.followers.resumeGroups();
     this.followers.sendHeartbeats();
     this.upstreams.flush();

@@ -48,6 +48,8 @@ export interface NodeContext extends StepContext {
   isGone(group: number): boolean;
   /** Whether a group that isn't open has a dormant replica on this node. */
   isDormant(group: number): boolean;
+  /** Whether this node may be about to win a group's first election: it is the candidate, or may soon open the group. */
+  maySoonLead(group: number): boolean;
 }
 
 /** The sessions to the nodes that this node follows, as a group uses them. */

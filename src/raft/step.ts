@@ -16,6 +16,7 @@ import {
   tryCampaign,
 } from "./election.ts";
 import { onAck, onFetch, onUnfetch } from "./fetches.ts";
+import { askFirstVotes } from "./first-election.ts";
 import {
   appendedAfterLeading,
   awaitsFarNode,
@@ -224,6 +225,7 @@ export function stepTime(g: Group, context: StepContext): void {
     case "prospective":
     case "candidate":
       if (role.kind === "prospective" && nowMs >= role.countsUntilMs) role.countsUntilMs = Number.POSITIVE_INFINITY;
+      if (role.kind === "candidate" && role.first) askFirstVotes(g, role.first, context);
       if (nowMs < role.retryAtMs) return;
       if (!needsLeader(g, context)) park(g, context);
       else if (mayCampaign(g)) tryCampaign(g, context);
@@ -247,7 +249,7 @@ export function deadlineOf(g: Group, electionMaxMs: number): number {
     case "prospective":
       return Math.min(role.countsUntilMs, role.retryAtMs, refetchAtMs);
     case "candidate":
-      return role.retryAtMs;
+      return Math.min(role.retryAtMs, role.first?.askAtMs ?? Number.POSITIVE_INFINITY);
     case "leader":
       return leaderDeadline(role, electionMaxMs);
     case "stopped":

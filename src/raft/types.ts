@@ -96,12 +96,16 @@ export type FollowerMessage =
        * replica a voter while the fetch is pending.
        */
       readonly leaving: boolean;
+      /** The sender has voted for the group's first voter in term 1, and hasn't followed it yet (`first-election.ts`). */
+      readonly voted?: boolean;
     })
   | (Header & { readonly kind: "ack"; readonly durable: number; readonly credit: number })
   | (Header & { readonly kind: "unfetch" })
   | (Header & { readonly kind: "badBatch"; readonly index: number })
   /** Acknowledges heartbeat `n`. */
   | { readonly kind: "heartbeatResponse"; readonly n: number };
+
+export type Fetch = Extract<FollowerMessage, { kind: "fetch" }>;
 
 /** The sender's commit index. */
 interface Committed {

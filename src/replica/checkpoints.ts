@@ -1,7 +1,8 @@
 /** Helpers for reading checkpoints and creating a stream's first checkpoint. */
 
+import { sameBytes } from "../base/bytes.ts";
 import { RecentValues } from "../base/recent-values.ts";
-import type { SegmentLimits } from "../log/state/types.ts";
+import type { SegmentLimits, Vote } from "../log/state/types.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { StoredCreation } from "../wire/catalogue.ts";
@@ -49,6 +50,12 @@ export function firstVotersOf(creation: StoredCreation): readonly StoredReplica[
   const voters = knownVoters.get(key) ?? decodeCheckpoint(createdStateBytes(creation)).voters;
   if (!isVerbatim && key !== "") knownVoters.set(key, voters);
   return voters;
+}
+
+/** The term and vote with which a disk creates the log of a new stream (`raft/first-election.ts`). */
+export function firstVote(voters: readonly StoredReplica[], disk: Uint8Array): Vote {
+  const [votedFor] = voters;
+  return votedFor && voters.some(({ diskId }) => sameBytes(diskId, disk)) ? { term: 1, votedFor } : { term: 1 };
 }
 
 /** Thousands of streams have the same first voters. */

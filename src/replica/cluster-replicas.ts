@@ -7,16 +7,16 @@
  */
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import type { DataFolder, GroupLog, NewGroup } from "../log/state/types.ts";
+import type { DataFolder, GroupLog, NewGroup, Vote } from "../log/state/types.ts";
 import { isSystemName, metaGroup } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
 import { createdStateBytes, decodeCheckpoint, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";
-import { creationOf, firstVotersOf } from "./checkpoints.ts";
+import { creationOf, firstVote, firstVotersOf } from "./checkpoints.ts";
 import { replicaOf } from "./core-batch.ts";
 import type { NextLeader } from "./next-leader.ts";
-import type { RaftDriver } from "./raft-driver.ts";
+import type { OpenOptions, RaftDriver } from "./raft-driver.ts";
 import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
 import { isCorruption } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
@@ -36,8 +36,8 @@ export interface ClusterReplicasOptions {
   readonly endLog: (group: number, replica: Replica | undefined) => Promise<number>;
   /** Default: this node. */
   readonly nextLeader?: NextLeader;
-  /** Whether all nodes keep a vote request that arrives before they have created its group. */
-  readonly keepEarlyVotes?: () => boolean;
+  /** Whether all nodes count and send votes in fetches. Default: no. */
+  readonly mayVoteUnasked?: () => boolean;
   /** Called when a corrupt log has been replaced by an empty one. */
   readonly rebuilt: (group: number) => void;
   /** Called when the other voters couldn't repair a corrupt log. */
@@ -45,9 +45,6 @@ export interface ClusterReplicasOptions {
   /** Called when the local log of a stream that moved to other nodes has been removed. */
   readonly left: (stream: StoredStream) => void;
 }
-
-/** Delay between the creation of a group and the campaign of its first voter, if other nodes may drop early votes. */
-const firstElectionMs = 25;
 
 /** More elections than the lost replicas can have held without the surviving one. */
 const recoveryTermGap = 1_000_000;
@@ -179,34 +176,24 @@ export class ClusterReplicas implements Replicas {
   }
 
   create(log: NewLog, machine: GroupMachine): { replica: Replica; made: Promise<void> } {
-    const { folder, driver } = this.#options;
-    const { log: created, made } = folder.create(newGroup(log));
-    // The new log has nothing to catch up on (it is complete) only if the stream itself is new. A stream that was moved
-    // here, or created while this node was down, may have records on other nodes.
+    const { folder, driver, isObserver, mayVoteUnasked } = this.#options;
+    // A stream that was created while this node was down, or was moved here, may have records on other nodes.
+    // rule only-new-stream-votes: a node that was restored from an older copy may have voted, or led, in term 1 before
     const isNew = this.#caughtUpAt !== undefined && log.group >= this.#caughtUpAt;
-    const isComplete = isNew && created.generation === 0 && this.#isFirstVoter(log.creation);
+    const isComplete = isNew && this.#isFirstVoter(log.creation);
+    const votes = isNew && mayVoteUnasked?.() ? "unasked" : "asked";
+    const firstVotes = isComplete || (isObserver && votes === "unasked") ? votes : undefined;
     const state = decodeCheckpoint(createdStateBytes(log.creation));
+    const { log: created, made } = folder.create(newGroup(log, firstVotes && firstVote(state.voters, folder.diskId)));
     const { group, replica } = this.#add(created, machine, log.creation, { created: state, isComplete });
     // Only a new stream is about to be written.
-    const opened = this.#start(group, made, { staysDormant: group.isDormant && !isComplete });
-    opened.then(
-      () => this.#campaignIfFirst(group),
-      () => {
-        if (this.#replicas.get(log.group) !== replica) return;
-        this.#replicas.delete(log.group);
-        driver.closeGroup(log.group);
-      },
-    );
+    const opened = this.#start(group, { made, firstVotes, staysDormant: group.isDormant && !firstVotes });
+    opened.catch(() => {
+      if (this.#replicas.get(log.group) !== replica) return;
+      this.#replicas.delete(log.group);
+      driver.closeGroup(log.group);
+    });
     return { replica, made: opened };
-  }
-
-  /** A new group has no leader: its first voter campaigns as soon as the others can hear it. */
-  #campaignIfFirst({ group, self, state }: ReplicaGroup): void {
-    const { driver, keepEarlyVotes } = this.#options;
-    if (state?.term !== 0 || state.log.voters[0] !== self || state.log.voters.length === 1) return;
-    driver.options.clock.after(keepEarlyVotes?.() ? 0 : firstElectionMs, () =>
-      driver.called(driver.options.node, [{ kind: "stepUp", group, term: 0, from: self, to: self }]),
-    );
   }
 
   close(group: number): Promise<number> {
@@ -340,12 +327,12 @@ export class ClusterReplicas implements Replicas {
   }
 
   /** Opens the group once its log is durable. */
-  async #start(replica: ReplicaGroup, made?: Promise<void>, { staysDormant = false } = {}): Promise<void> {
+  async #start(replica: ReplicaGroup, options?: OpenOptions): Promise<void> {
     const { group } = replica;
     const { driver } = this.#options;
     this.#opening.add(group);
     try {
-      await driver.open(replica, { made, staysDormant });
+      await driver.open(replica, options);
     } finally {
       this.#opening.delete(group);
       this.#reportKnown();
@@ -394,9 +381,8 @@ function groupOf(stream: StoredStream): NewGroup {
   return newGroup({ ...stream, group: stream.id, appendTimeMicros: stream.createdMicros });
 }
 
-export function newGroup({ group, creation, appendTimeMicros }: NewLog): NewGroup {
+export function newGroup({ group, creation, appendTimeMicros }: NewLog, vote?: Vote): NewGroup {
   const checkpointState = createdStateBytes(creation);
-  const { voters } = decodeCheckpoint(checkpointState);
   const { startOffset } = creation;
-  return { group, checkpointState, startOffset, appendTimeMicros, note: encodeVoters(voters) };
+  return { group, checkpointState, startOffset, appendTimeMicros, note: encodeVoters(firstVotersOf(creation)), vote };
 }

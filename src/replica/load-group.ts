@@ -3,10 +3,12 @@
  * @module
  */
 
-import { present } from "../base/assert.ts";
+import { assert, present } from "../base/assert.ts";
+import { none } from "../base/lists.ts";
+import { digestBytes } from "../log/format/format.ts";
 import type { GroupLog } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
-import type { OpenedGroup } from "../raft/group.ts";
+import type { FirstVotes, OpenedGroup } from "../raft/group.ts";
 import type { TermStart, VoterSet } from "../raft/log-view.ts";
 import type { ReplicaId } from "../raft/types.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
@@ -58,6 +60,29 @@ export async function loadGroup(log: GroupLog, self: ReplicaId, commit: number):
   };
   return { opened, trims };
 }
+
+/** The state of a log that has just been created. Reads nothing. */
+export function createdGroup(
+  log: GroupLog,
+  { self, voters }: { readonly self: ReplicaId; readonly voters: readonly ReplicaId[] },
+  firstVotes: FirstVotes | undefined,
+): LoadedGroup {
+  const { group, durableEnd, vote, floor } = log;
+  assert(durableEnd.index === 1, "a new log has only batch 0");
+  const voterSets = [{ index: 0, voters }];
+  const opened = {
+    group,
+    self,
+    hardState: { term: vote.term, votedFor: vote.votedFor ? votedFor(vote.votedFor, voterSets) : null },
+    floor,
+    firstVotes,
+    log: { base: firstBase, terms: firstTerms, end: 1, digests: [durableEnd.digest.slice()], commit: 1, voterSets },
+  };
+  return { opened, trims: none };
+}
+
+const firstBase = { index: 0, before: { term: 0, digest: new Uint8Array(digestBytes) } };
+const firstTerms = [{ term: 0, index: 0 }];
 
 /** The latest set of voters, from a log's `note`. Reads no batch. */
 export function storedVoters(note: Uint8Array, self: ReplicaId): readonly ReplicaId[] {

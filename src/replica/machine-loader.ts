@@ -82,6 +82,12 @@ export class MachineLoader {
     this.#restore(state, 0);
     this.#next = this.#log.appliedEnd;
     this.#isLoaded = true;
+    this.beginProducers();
+  }
+
+  /** Like `loadProducers`, for a log that has never had records. */
+  beginProducers(): void {
+    if (this.hasProducers) return;
     this.#machine.restoreProducers([]);
     this.hasProducers = true;
   }

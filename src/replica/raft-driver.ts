@@ -15,11 +15,12 @@ import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import { wakes } from "../raft/early-calls.ts";
 import type { Effect } from "../raft/effects.ts";
+import type { FirstVotes } from "../raft/group.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
 import { RaftNode } from "../raft/node.ts";
 import type { BatchInfo, FollowerMessage, LeaderMessage, NodeId, RaftCall, ReplicaId } from "../raft/types.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
-import { loadGroup, storedVoters } from "./load-group.ts";
+import { createdGroup, loadGroup, storedVoters } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { StoredRange } from "./peer-net.ts";
 import { type GroupDriver, ReplicaGroup } from "./replica-group.ts";
@@ -30,9 +31,10 @@ type GroupEffect = Exclude<
   { kind: "openSession" | "closeSession" | "endSession" | "toLeader" | "toFollower" | "call" | "wake" | "event" }
 >;
 
-interface OpenOptions {
+export interface OpenOptions {
   readonly made?: Promise<void> | undefined;
   readonly staysDormant?: boolean;
+  readonly firstVotes?: FirstVotes | undefined;
 }
 
 /** Maximum number of groups that are loaded concurrently. */
@@ -66,7 +68,8 @@ export class RaftDriver implements GroupDriver {
     this.options = options;
     this.startedMicros = options.clock.nowMicros();
     const isDormant = (group: number) => this.#groups.get(group)?.isDormant === true;
-    this.core = new RaftNode({ settings: options.settings, random: options.random, isDormant });
+    const isOpening = (group: number) => this.#groups.get(group)?.isOpening === true;
+    this.core = new RaftNode({ settings: options.settings, random: options.random, isDormant, isOpening });
   }
 
   /** From now on idle replicas sleep, and new ones begin dormant. */
@@ -93,14 +96,16 @@ export class RaftDriver implements GroupDriver {
    * Loads a group into the core, retrying while the process is out of file handles.
    * @param options.made Resolves when the log has been created. Otherwise everything in the log must be durable.
    * @param options.staysDormant Loads the group only if something wakes it during the creation.
+   * @param options.firstVotes Set if the log is being created with `firstVote`.
    */
-  async open(replica: ReplicaGroup, { made, staysDormant = false }: OpenOptions = {}): Promise<void> {
+  async open(replica: ReplicaGroup, { made, staysDormant = false, firstVotes }: OpenOptions = {}): Promise<void> {
     replica.isOpening = true;
     replica.isWanted = !staysDormant;
     try {
       if (made) await made;
       if (!replica.isWanted) return;
-      while (!(await this.#load(replica))) await this.sleep(openRetryMs);
+      if (!made) while (!(await this.#load(replica))) await this.sleep(openRetryMs);
+      else if (replica.isOpen) replica.opened(createdGroup(replica.log, replica, firstVotes));
     } finally {
       replica.isOpening = false;
     }

@@ -19,6 +19,7 @@ import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded } from "../model/errors.ts";
 import type { Effect } from "../raft/effects.ts";
+import { expectedLeader } from "../raft/first-election.ts";
 import type { Group } from "../raft/group.ts";
 import type { GroupInput, Input } from "../raft/inputs.ts";
 import { takesAppends } from "../raft/leader.ts";
@@ -230,8 +231,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (takesAppends(state)) return { kind: "here" };
     const { leaderHint } = state;
     if (leaderHint === null && !state.log.voters.includes(self)) return { kind: "observing" };
-    if (leaderHint === null || leaderHint === self) return { kind: "unknown" };
-    return { kind: "elsewhere", node: nodeOf(leaderHint) };
+    const node = leaderHint === null || leaderHint === self ? expectedLeader(state) : nodeOf(leaderHint);
+    return node === undefined ? { kind: "unknown" } : { kind: "elsewhere", node };
   }
 
   get leadingTerm(): number | undefined {
@@ -458,6 +459,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const { log } = present(this.state, "only a leader writes checkpoints");
     const termStarts = log.termStarts.filter((start) => start.index < at.index);
     const state = present(this.#replica, "a log with checkpoints has a state machine").snapshot(at);
+    // rule checkpoint-lists-new-term: the core doesn't know yet of a leader change in the same journal frame
+    termStarts.push(...state.termStarts.filter((start) => start.index >= log.end));
     return encodeCheckpoint({ ...state, voters: this.#votersAt(at.index).map(replicaOf), termStarts });
   }
 

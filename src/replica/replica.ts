@@ -71,6 +71,8 @@ export class Replica implements ReplicaMachine {
   readonly #machine: GroupMachine;
   readonly #shared: SharedLimits;
   readonly #loader: MachineLoader;
+  /** The log was created by this process, so the state machine began with its batch 0. */
+  readonly #isCreated: boolean;
   #isComplete: boolean;
   #loading: Promise<void> | undefined;
   /** The log can't be read to its end, and no other node can repair it: the state covers only the readable part. */
@@ -93,6 +95,7 @@ export class Replica implements ReplicaMachine {
     this.#shared = shared;
     this.#isComplete = isComplete;
     this.#loader = new MachineLoader(consensus.log, machine, shared.loading);
+    this.#isCreated = created !== undefined;
     if (created) this.#loader.begin(created);
     consensus.attach(this);
   }
@@ -135,6 +138,11 @@ export class Replica implements ReplicaMachine {
   /** Whether the group has a leader only while one is needed. */
   get isOnDemand(): boolean {
     return this.#consensus.isOnDemand === true;
+  }
+
+  /** Whether the log was created by this process, and no leader has written to it. */
+  get isNew(): boolean {
+    return this.#isCreated && this.#log.durableEnd.term === 0;
   }
 
   get isDormant(): boolean {
@@ -463,9 +471,12 @@ export class Replica implements ReplicaMachine {
   async #begin(term: number): Promise<void> {
     if (this.#loadedTerm !== term) {
       const isLoaded = this.#consensus.isTermDurable && this.isLoaded && this.#loader.hasProducers;
-      // A new stream is already loaded. Skip the `await` then, so that its first batch shares a journal frame with its
-      // creation.
-      if (!isLoaded) await this.#loadFor(term);
+      // A new stream has nothing to load. Without an `await`, its first batch shares a journal frame with the batch that
+      // begins the term, and on a standalone node with its creation.
+      // rule only-first-term-loads-nothing: a later leader would not know the producers of earlier terms
+      const isFirstTerm = term === 1 && this.#isCreated;
+      if (isFirstTerm && this.isLoaded) this.#loader.beginProducers();
+      else if (!isLoaded) await this.#loadFor(term);
       this.#loadedTerm = term;
       this.#limitSegments();
     }

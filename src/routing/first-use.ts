@@ -176,5 +176,10 @@ const noPeers: GatePeers = {
   archives: () => undefined,
   onLeader: (_use, record) => record(),
   untilListed: pass,
-  transient: { creation_wishes: supported, event_digests: supported, short_lived_streams: supported },
+  transient: {
+    creation_wishes: supported,
+    event_digests: supported,
+    short_lived_streams: supported,
+    unasked_votes: supported,
+  },
 };

@@ -143,7 +143,9 @@ export class LeaderRoute {
     switch (this.#requester.routing ?? "pass_on") {
       case "forwarded":
         // The sender would otherwise try the next node, which would campaign too.
-        if (this.#group.replica?.isOnDemand) await this.#untilAwake(Math.min(this.#leaderWaitMs, askOthersAfterMs));
+        if (this.#group.replica?.isOnDemand || this.#group.replica?.isNew) {
+          await this.#untilAwake(Math.min(this.#leaderWaitMs, askOthersAfterMs));
+        }
         return await this.#hereOnly(work);
       case "refuse":
         // Only a voting replica learns of a new leader. If this node has none, it redirects the client at once to a

@@ -54,10 +54,11 @@ const namedFeatures = [
  * Features that leave nothing in the data folder that an older node can't read. They are used only while all nodes
  * support them.
  * - `event_digests`: the ids of Server-Sent Events have digests.
- * - `short_lived_streams`: `_meta` is trimmed, and a new stream elects its leader without a delay.
+ * - `short_lived_streams`: `_meta` is trimmed.
+ * - `unasked_votes`: the voters of a new stream send their votes in their first fetches.
  * - `creation_wishes`: the leader of `_meta` follows the `CreationWishes` of a forwarded creation.
  */
-const transientFeatures = ["creation_wishes", "event_digests", "short_lived_streams"] as const;
+const transientFeatures = ["creation_wishes", "event_digests", "short_lived_streams", "unasked_votes"] as const;
 
 /** The level of this version. A release with new features adds one. */
 export const currentLevel = "level_1";
@@ -87,6 +88,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "creation_wishes",
       "event_digests",
       "short_lived_streams",
+      "unasked_votes",
     ],
   ],
 ]);

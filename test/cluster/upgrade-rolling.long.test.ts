@@ -32,6 +32,7 @@ test("a cluster is upgraded, downgraded and upgraded again, and no append fails"
     for (const at of [0, 1, 2]) {
       await restart(cluster.node(at), program);
       await progress();
+      await createThroughEach(cluster.urls);
       await afterEach(at);
     }
   };
@@ -72,6 +73,7 @@ test(`a cluster of ${thirdReleasedCommit} is upgraded under load, and a node can
   const change = async (node: ClusterNode, program: readonly string[]) => {
     await restart(node, program);
     await progress();
+    await createThroughEach(cluster.urls);
   };
   await progress();
   for (const node of cluster.nodes) await change(node, cliCommand);
@@ -107,6 +109,25 @@ test("a downgrade is not possible after cluster recover: released nodes accept t
   for (const at of [0, 1, 2]) await restart(cluster.node(at), released);
   await untilPrints(cluster.node(0), ["cluster", "members"], /^n2 .* alive +0\.1\.0 /m);
 });
+
+let createdCount = 0;
+
+/** Creates three streams through each node, so that old and new nodes lead and follow, and appends to each. */
+async function createThroughEach(urls: readonly string[]): Promise<void> {
+  for (const url of urls) {
+    const { client, close } = connectTo(url);
+    try {
+      for (let count = 0; count < 3; count++) {
+        const stream = `new/${createdCount++}`;
+        const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
+        const { nextOffset } = await appendBatch(client, { stream, payload: payloadOf("first"), producer });
+        assert.equal(nextOffset, 1n);
+      }
+    } finally {
+      close();
+    }
+  }
+}
 
 /** Stops the writers. Each node must have each acknowledged record once. */
 async function assertAllStored(writers: readonly SteadyWriter[], urls: readonly string[]): Promise<void> {

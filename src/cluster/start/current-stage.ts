@@ -50,6 +50,7 @@ interface Serving extends Routing {
 /** Each getter returns undefined until the node has reached that stage. */
 export class CurrentStage {
   #stage: Identified | Joining | Replicating | Routing | Serving | undefined;
+  #mayVoteUnasked = false;
 
   reach(stage: Identified | Joining | Replicating | Routing | Serving): void {
     this.#stage = stage;
@@ -78,6 +79,13 @@ export class CurrentStage {
   /** False until all nodes have confirmed that they support the feature. */
   isOnAllNodes(feature: TransientFeature): boolean {
     return this.serving?.proposals.features.nodes.transient[feature].isOnAllNodes() === true;
+  }
+
+  /** Keeps the last verdict while the nodes are asked again. An outdated one only delays a new stream's election. */
+  mayVoteUnasked(): boolean {
+    const verdict = this.serving?.proposals.features.nodes.transient.unasked_votes.isOnAllNodes();
+    this.#mayVoteUnasked = verdict ?? this.#mayVoteUnasked;
+    return this.#mayVoteUnasked;
   }
 
   /**

@@ -123,7 +123,7 @@ function replicasOf(
     endLog: (group, replica) =>
       current.routing?.routed.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
     nextLeader: (voters, placement) => current.routing?.sweep.nextLeader(voters, placement),
-    keepEarlyVotes: () => current.isOnAllNodes("short_lived_streams"),
+    mayVoteUnasked: () => current.mayVoteUnasked(),
     rebuilt: (group) => {
       watch.renewed += 1;
       logger.warn(

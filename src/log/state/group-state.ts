@@ -61,11 +61,15 @@ export function nothingFlushed({ index, offset }: Base): SegmentPosition {
 }
 
 /** The state of a group before its batch 0. */
-export function newGroupState(startOffset: number, note: Uint8Array): Omit<GroupState, "end"> {
+export function newGroupState(
+  startOffset: number,
+  note: Uint8Array,
+  vote: Vote = { term: 0 },
+): Omit<GroupState, "end"> {
   const base = { index: 0, offset: startOffset };
   const flushed = nothingFlushed(base);
   return {
-    vote: { term: 0 },
+    vote,
     generation: 0,
     floor: noFloor,
     base,

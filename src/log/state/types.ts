@@ -349,6 +349,8 @@ export interface NewGroup {
   readonly appendTimeMicros: number;
   /** The group's voters: opaque to the log, at most `noteMaxBytes`. */
   readonly note: Uint8Array;
+  /** `create` saves it in the same journal frame as batch 0. Default: term 0. */
+  readonly vote?: Vote | undefined;
 }
 
 /** Summary of a recovery, for the node's log output. */

@@ -58,7 +58,7 @@ export class PositionAssigner {
   /** Whether a frame (one journal write) has space for the batch, and any vote or note (voter list) saved with it. */
   fits(pending: PendingAppend, frame: FrameBuilder): boolean {
     if (!pending.journaled) return frame.fits(pending.bytes);
-    const vote = pending.batch.begins ? [voteBody.bytes] : [];
+    const vote = pending.batch.begins || this.#hasFirstVote(pending) ? [voteBody.bytes] : [];
     const note = this.#noteOf(pending);
     return frame.fits(...vote, pending.bytes, ...(note ? [noteBytes(note)] : []));
   }
@@ -79,6 +79,15 @@ export class PositionAssigner {
     this.#assign(pending, { header, payload: whole.subarray(batchHeader.bytes), whole });
     const note = this.#noteOf(pending);
     if (note) writeNote(frame.bytes, frame.add(RecordKind.note, group, logNumber, noteBytes(note)), note);
+    // rule first-vote-with-creation: after a restart, the replica could otherwise vote again in term 1
+    if (this.#hasFirstVote(pending)) {
+      writeVote(frame.bytes, frame.add(RecordKind.vote, group, logNumber, voteBody.bytes), this.#state.vote);
+    }
+  }
+
+  /** Whether this is batch 0 of a group that is created with a vote. */
+  #hasFirstVote({ made }: PendingAppend): boolean {
+    return made !== undefined && this.#state.vote.term > 0;
   }
 
   /**

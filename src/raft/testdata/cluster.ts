@@ -29,6 +29,7 @@ const quietEvents: ReadonlySet<RaftEvent> = new Set<RaftEvent>([
   "lost its leader",
   "granted a pre-vote",
   "granted a vote",
+  "voted unasked",
   "diverged",
   "truncated its log",
   "must restart at a checkpoint",

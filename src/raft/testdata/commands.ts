@@ -4,6 +4,8 @@
  * - `cluster voters=(1,2,3) [others=(4)] [leader=1] [groups=2] [fast=(2)] [slow=(3)] [catchUp=9]`: a new cluster. Fast
  *   nodes get the shortest possible random timeouts, slow ones the longest.
  * - `group 2`: the following commands concern this group.
+ * - `create 2 [asked|old]`: in a cluster with `groups=0`, the node creates the log of a new stream. `asked`: another
+ *   node may be older. `old`: this node is. `forget 2`: its disk is restored from before the creation.
  * - `elect 2`: lets time pass until 2 leads. Vote requests of other nodes are lost meanwhile. `stand 2`: 2 campaigns at
  *   once.
  * - `run 1500ms`: lets time pass, and delivers messages. `tick 1500ms`: lets time pass without messages. `settle`:
@@ -41,7 +43,7 @@
  * @module
  */
 import { BatchKind } from "../../model/batch.ts";
-import { lanSettings, type NodeId } from "../types.ts";
+import { lanSettings, type NodeId, replicaId } from "../types.ts";
 import { batchAfter, describeBatch, nothing, replicaOf, shortName } from "./batches.ts";
 import { Cluster } from "./cluster.ts";
 import { describeMessage, describeState } from "./describe.ts";
@@ -76,6 +78,12 @@ export class Session {
         return;
       case "group":
         this.#group = Number(first);
+        return;
+      case "create":
+        this.#create(this.#machine(first), second);
+        return;
+      case "forget":
+        this.#machine(first).folder.forget(group);
         return;
       case "elect":
         this.#elect(first);
@@ -298,6 +306,16 @@ export class Session {
     if (leader === undefined) return;
     this.#elect(leader, groups);
     this.#cluster.takeLines();
+  }
+
+  #create(machine: Machine, how: string): void {
+    const { node, folder } = machine;
+    const group = this.#group;
+    const voters = this.#voters.map(replicaOf);
+    const votedFor = voters.includes(replicaId(node, folder.disk, 0)) ? (voters[0] ?? null) : null;
+    folder.make(group, this.#firstBatch(), how === "old" ? undefined : { term: 1, votedFor });
+    this.#cluster.invariants.restarted(group, machine.replica(group), folder.kept(group));
+    machine.openCreated(group, how === "old" ? undefined : how === "asked" ? "asked" : "unasked");
   }
 
   /** The first voters of the cluster. */

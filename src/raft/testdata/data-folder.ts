@@ -4,7 +4,7 @@
  */
 import { present } from "../../base/assert.ts";
 import type { Effect } from "../effects.ts";
-import type { OpenedGroup } from "../group.ts";
+import type { HardState, OpenedGroup } from "../group.ts";
 import { type Batch, type ReplicaId, replicaId } from "../types.ts";
 import { forged, openedLog } from "./batches.ts";
 
@@ -47,8 +47,13 @@ export class DataFolder {
   }
 
   /** Creates a group with its first batch. */
-  make(group: number, first: Batch): void {
-    this.#groups.set(group, { generation: 0, saved: initialState, log: [first], commit: 1 });
+  make(group: number, first: Batch, vote?: HardState): void {
+    this.#groups.set(group, { generation: 0, saved: { ...initialState, ...vote }, log: [first], commit: 1 });
+  }
+
+  /** Restores a copy of the disk from before the group's creation. */
+  forget(group: number): void {
+    this.#groups.delete(group);
   }
 
   /** Loses a group's log, but not its term. */

@@ -14,7 +14,7 @@ export function describeMessage(message: FollowerMessage | LeaderMessage | RaftC
     case "fetch": {
       const only = message.committedOnly ? " committed only" : message.leaving ? " leaving" : "";
       const { term, next, before, durable } = message;
-      return `fetch term=${term} next=${next} before=${before.term} durable=${durable}${only}`;
+      return `fetch term=${term} next=${next} before=${before.term} durable=${durable}${only}${message.voted ? " voted" : ""}`;
     }
     case "ack":
       return `ack term=${message.term} durable=${message.durable}`;

@@ -5,7 +5,7 @@
 import { present } from "../../base/assert.ts";
 import { BatchKind } from "../../model/batch.ts";
 import type { Effect } from "../effects.ts";
-import { upstreamOf } from "../group.ts";
+import { type FirstVotes, upstreamOf } from "../group.ts";
 import type { GroupInput, Input } from "../inputs.ts";
 import { takesAppends } from "../leader.ts";
 import { RaftNode } from "../node.ts";
@@ -64,6 +64,12 @@ export class Machine {
       this.#written.set(group, this.folder.log(group));
       this.step({ kind: "open", opened: this.folder.opened(group, this.node) });
     }
+  }
+
+  /** Opens a log that was just created. */
+  openCreated(group: number, firstVotes: FirstVotes | undefined): void {
+    this.#written.set(group, this.folder.log(group));
+    this.step({ kind: "open", opened: { ...this.folder.opened(group, this.node), firstVotes } });
   }
 
   /** Ends the process. */

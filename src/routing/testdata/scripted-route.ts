@@ -211,6 +211,7 @@ export class ScriptedGroup {
       },
       leadingTerm: undefined,
       isArchiving: false,
+      isNew: false,
       durableOffset: 0,
       requestLeader: () => {
         this.leaderRequests += 1;

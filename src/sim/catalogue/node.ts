@@ -10,6 +10,7 @@ import type { Clock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
 import { systemHash as hash } from "../../host/hash.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
+import type { LogOptions } from "../../log/state/settings.ts";
 import type { DataFolder } from "../../log/state/types.ts";
 import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
 import { TailraceError } from "../../model/errors.ts";
@@ -49,6 +50,7 @@ export interface CatalogueWorld {
   readonly trace: (line: string) => void;
   readonly retentionIntervalMs: number;
   readonly raft?: Partial<RaftSettings> | undefined;
+  readonly log?: LogOptions | undefined;
   /** Undefined if the nodes have no archive. */
   readonly archive: (ArchiveSettings & { readonly store: SimStore }) | undefined;
   /** Fails the run. */
@@ -172,7 +174,7 @@ export class CatalogueNode {
     };
     const random = this.#random.fork();
     // A log stores its commit index when it is flushed, so flush often.
-    const settings = { ...logOptions, unflushedMaxBytes: random.pick([100, 300, 500]) };
+    const settings = { ...logOptions, unflushedMaxBytes: random.pick([100, 300, 500]), ...this.#world.log };
     const folder = await openDataFolder({ path: folderPath, disk, clock: logClock, hash, settings, random });
     const { firstBatch, checkpoint } = await found(replicaId(this.id, hexOf(folder.diskId), 0));
     if (folder.log(metaGroup) === undefined) {
@@ -233,7 +235,7 @@ export class CatalogueNode {
         return [...voters, ...voters].slice(first, first + replicationFactor).map(({ id }) => id);
       },
       endLog: (group) => Promise.race([this.#endLog(group), timeout(clock, group)]),
-      keepEarlyVotes: () => true,
+      mayVoteUnasked: () => true,
       rebuilt: () => {},
       repairFailed: () => {},
       left: () => {},

@@ -17,9 +17,9 @@ import { type ArchiveSettings, CatalogueNode, type CatalogueWorld } from "./node
 /** The numbers of the episodes to run. The seed and the number determine an episode. */
 export type Episodes = readonly number[];
 
-export interface Scenario extends Pick<CatalogueWorld, "retentionIntervalMs" | "raft"> {
+export interface Scenario extends Pick<CatalogueWorld, "retentionIntervalMs" | "raft" | "log"> {
   readonly archive?: ArchiveSettings;
-  network(random: SimRandom): Pick<NetworkPlan, "lost" | "doubled" | "late">;
+  network(random: SimRandom): Pick<NetworkPlan, "lost" | "doubled" | "late"> & Partial<NetworkPlan>;
   founder(nodeCount: number, random: SimRandom): CatalogueWorld["found"];
   play(world: CatalogueWorld): Promise<void>;
 }
@@ -56,6 +56,7 @@ export async function runWorld(
     found: scenario.founder(nodeCount, random),
     retentionIntervalMs: scenario.retentionIntervalMs,
     raft: scenario.raft,
+    log: scenario.log,
     archive: scenario.archive && { ...scenario.archive, store: new SimStore({ timeline, tally }, random.fork()) },
     trace: timedTrace ?? (() => {}),
   };

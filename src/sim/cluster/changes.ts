@@ -27,13 +27,12 @@ export class Changes {
     this.#nodes = nodes;
   }
 
-  /** Creates a group, if all its voters are up. */
+  /** Creates a group, if it can be placed. */
   create(): void {
-    const { groups, plan } = this.#world;
+    const { groups } = this.#world;
     if (groups.size >= groupsMax) return;
-    const present = this.#nodes.slice(0, plan.voters);
-    if (!present.every(({ process }) => process)) return;
-    const voters = present.flatMap(({ id, process }) => (process ? [replicaId(id, process.diskId, 0)] : []));
+    const voters = this.#place();
+    if (voters.length === 0) return;
     this.#lastGroup += 1;
     const record: GroupRecord = {
       group: this.#lastGroup,
@@ -44,6 +43,17 @@ export class Changes {
     };
     groups.set(record.group, record);
     for (const node of this.#nodes) node.learn(record);
+  }
+
+  #place(): ReplicaId[] {
+    const { plan, seed } = this.#world;
+    const replicas = this.#nodes.flatMap(({ id, diskId }) => (diskId ? [replicaId(id, diskId, 0)] : []));
+    if (!plan.placesAtRandom) {
+      return this.#nodes.slice(0, plan.voters).every(({ process }) => process) ? replicas.slice(0, plan.voters) : [];
+    }
+    const random = SimRandom.of(seed, 16, this.#lastGroup);
+    const first = random.between(0, replicas.length);
+    return [...replicas.slice(first), ...replicas.slice(0, first)].slice(0, random.pick([1, 2, 3, 3, 3, 5, 5]));
   }
 
   /** Deletes a group. Its log is first closed to appends, however long that takes. Then all nodes remove the log. */

@@ -53,6 +53,7 @@ export function planOf(seed: number, { nodes: requested, profile }: PlanOptions 
     strayAsks: random.pick([0, 0.1]),
     syncFails: random.chance(0.1) ? 0.002 : 0,
     retention: retentionOf(SimRandom.of(seed, 11)),
+    votesUnasked: SimRandom.of(seed, 15).pick([1, 1, 0.5]),
   };
   const steering = profile === undefined ? undefined : profiles[profile];
   const steered = { ...drawn, ...steering?.steer(random, { ...drawn, faults: [] }) };

@@ -326,6 +326,10 @@ export class Invariants {
     promises.durable(g.self, message.durable, watched?.digests[message.durable - 1]);
     if (message.kind === "ack" || !watched) return;
     must(message.replica === g.self, `invariant 14: ${g.self} fetches as ${message.replica}`);
+    if (message.voted) {
+      must(message.term === 1 && message.next === 1, `invariant 3: ${g.self} votes unasked with more than batch 0`);
+      promises.vote(g.self, g.group, 1, g.log.voters[0] ?? "");
+    }
     const nowMs = this.#timeline.nowMs;
     if (nowMs > watched.fetches.sinceMs + 1000) watched.fetches = { sinceMs: nowMs, count: 0 };
     watched.fetches.count += 1;
@@ -354,6 +358,11 @@ export class Invariants {
     const { leaders, chain } = this.#factsOf(g.group);
     const other = leaders.get(term) ?? g.self;
     must(other === g.self, `invariant 1: ${g.self} and ${other} lead term ${term} of group ${g.group}`);
+    // Votes of term 1 may arrive unasked after a restart. Only a sole voter wins before its term is durable.
+    must(
+      term > 1 || !leaders.has(term) || g.log.voters.length === 1,
+      `invariant 1: ${g.self} wins term ${term} of group ${g.group} twice`,
+    );
     leaders.set(term, g.self);
     // A paused candidate may win an old term while later leaders commit. It needs only the batches that were committed
     // in earlier terms.

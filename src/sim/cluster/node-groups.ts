@@ -6,17 +6,25 @@
 import type { GroupLog, NewGroup } from "../../log/state/types.ts";
 import { NoSpaceError } from "../../model/disk-errors.ts";
 import { hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "../../placement/moved-away.ts";
+import type { FirstVotes } from "../../raft/group.ts";
 import { type NodeId, nodeOf, replicaId } from "../../raft/types.ts";
+import { firstVote } from "../../replica/checkpoints.ts";
 import { hexOf, replicaOf } from "../../replica/core-batch.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
 import { emptyState } from "../../replica/types.ts";
-import { encodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
+import { type CheckpointState, decodeCheckpoint, encodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
 import type { Process } from "./process.ts";
 import { SimStream, settingsOf } from "./stream.ts";
 import { count, type GroupRecord, type World } from "./world.ts";
 
 /** Pause before retrying an operation that failed because the disk was full, in milliseconds. */
 const spaceRetryMs = 100;
+
+/** A log that was just created for a new group. */
+interface Created {
+  readonly firstVotes: FirstVotes;
+  readonly state: CheckpointState;
+}
 
 /** The groups on one disk. */
 export class NodeGroups {
@@ -36,19 +44,25 @@ export class NodeGroups {
     return new Set(this.#made);
   }
 
-  /** Opens a group. Creates its log if it is missing, and rebuilds the log if it is corrupt. */
-  async open(process: Process, record: GroupRecord): Promise<void> {
+  /**
+   * Opens a group. Creates its log if it is missing, and rebuilds the log if it is corrupt.
+   * @param firstVotes Set if the group is new.
+   */
+  async open(process: Process, record: GroupRecord, firstVotes?: FirstVotes): Promise<void> {
     const { group } = record;
     const { folder, driver } = process;
     if (record.isDeleted || driver.group(group)) return;
     const made = this.#newGroup(record);
+    let created: Created | undefined;
     if (!folder.log(group)) {
       if (this.#made.has(group)) throw new Error(`${this.#node} has lost group ${group}`);
-      await this.#retryWhileFull(process, () => folder.create(made).made);
+      created = firstVotes && { firstVotes, state: decodeCheckpoint(made.checkpointState) };
+      const vote = created && firstVote(created.state.voters, folder.diskId);
+      await this.#retryWhileFull(process, () => folder.create({ ...made, vote }).made);
       this.#made.add(group);
     }
     try {
-      await this.#openLog(process, group);
+      await this.#openLog(process, group, created);
     } catch (error) {
       if (!isCorruption(error)) throw error;
       await this.#rebuild(process, made);
@@ -118,7 +132,7 @@ export class NodeGroups {
     this.#world.corrupted.delete(made.group);
   }
 
-  async #openLog(process: Process, group: number): Promise<void> {
+  async #openLog(process: Process, group: number, created?: Created): Promise<void> {
     const { folder, driver } = process;
     const log = folder.log(group);
     if (!log || !process.isAlive) return;
@@ -128,9 +142,10 @@ export class NodeGroups {
     const self = replicaId(this.#node, process.diskId, log.generation);
     this.#world.invariants.added(this.#node, { group, self }, digests, log.commit.index);
     const replica = driver.add(log, self, { mayBeDormant: true });
-    if (!replica.isDormant) await driver.open(replica);
+    if (created) await driver.open(replica, { made: Promise.resolve(), firstVotes: created.firstVotes });
+    else if (!replica.isDormant) await driver.open(replica);
     if (driver.group(group) !== replica || driver.isStopped) return;
-    process.streams.set(group, new SimStream(this.#world, replica, process));
+    process.streams.set(group, new SimStream(this.#world, replica, process, created?.state));
     this.#keepCommitted(process, log);
   }
 

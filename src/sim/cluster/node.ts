@@ -7,7 +7,7 @@ import type { Disk } from "../../host/disk.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import { LeaderHints } from "../../placement/leader-hints.ts";
-import type { Group } from "../../raft/group.ts";
+import type { FirstVotes, Group } from "../../raft/group.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
@@ -52,6 +52,8 @@ export interface NodeImage {
 
 export class SimNode {
   readonly id: NodeId;
+  /** Undefined until a process has started on the current disk. */
+  diskId: string | undefined;
   readonly #world: World;
   readonly #random: SimRandom;
   #disk: SimDisk;
@@ -184,6 +186,7 @@ export class SimNode {
   wipe(): void {
     this.#world.trace?.(`--- the disk of ${this.id} is lost`);
     this.#kill();
+    this.diskId = undefined;
     this.#disk = this.#newDisk();
     this.#groups = new NodeGroups(this.#world, this.id);
   }
@@ -225,8 +228,18 @@ export class SimNode {
     const isLate = this.#random.chance(0.2);
     const afterMs = isLate ? this.#random.between(soonMs, learnLateMs) : this.#random.skewed(1, soonMs);
     this.#after(process, afterMs, () =>
-      record.isDeleted ? this.#groups.forget(process, record) : this.#groups.open(process, record),
+      record.isDeleted
+        ? this.#groups.forget(process, record)
+        : this.#groups.open(process, record, this.#firstVotes(record)),
     );
+  }
+
+  #firstVotes({ group }: GroupRecord): FirstVotes | undefined {
+    const { seed, plan } = this.#world;
+    if (plan.votesUnasked === undefined) return undefined;
+    const random = SimRandom.of(seed, 17, group, Number(this.id.slice(1)));
+    if (random.chance(plan.votesUnasked)) return "unasked";
+    return random.chance(0.5) ? "asked" : undefined;
   }
 
   /** Runs work after a delay. Work on groups is serialized: each task waits until the previous task has finished. */
@@ -327,8 +340,11 @@ export class SimNode {
     for (const record of forgotten) await this.#groups.forget(process, record);
     if (!isAlive()) return process;
     this.#process = process;
+    this.diskId = diskId;
     network.peers.set(this.id, process);
-    for (const record of groups.values()) if (record.isDeleted && !forgotten.includes(record)) this.learn(record);
+    for (const record of groups.values()) {
+      if (record.isDeleted ? !forgotten.includes(record) : !process.known.has(record.group)) this.learn(record);
+    }
     if (plan.dormancy) process.sweep = sweepOf(this.#world, process, plan.dormancy);
     this.#hint(process, new LeaderHints(this.id));
     return process;

@@ -76,6 +76,13 @@ export interface ClusterPlan {
   readonly syncFails: number;
   /** Retention of the streams. If undefined, only clients trim the streams. */
   readonly retention?: RetentionPlan | undefined;
+  /**
+   * Probability that a running node votes unasked for a new group. Otherwise it waits to be asked, or creates its log in
+   * term 0, as older nodes do. If undefined, all logs are created in term 0.
+   */
+  readonly votesUnasked?: number | undefined;
+  /** Each new group gets a random list of voters, which may be down. Default: the first `voters` nodes. */
+  readonly placesAtRandom?: boolean;
   /** If undefined, no replica is ever dormant. */
   readonly dormancy?: DormancyPlan | undefined;
   readonly faults: readonly Fault[];

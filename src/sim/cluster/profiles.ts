@@ -15,6 +15,7 @@ export const profileNames = [
   "slow",
   "copies",
   "streams",
+  "creations",
   "calm",
   "long",
 ] as const;
@@ -135,6 +136,43 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
       segmentBytes: random.pick([1200, 2000]),
       thinkMaxMs: 20,
       retention: { bytes: random.pick([0, 1000]), ageS: 1, intervalMs: random.between(20, 200) },
+    }),
+  },
+  // Short runs in which faults hit the first elections and first records of new streams. Timeouts are short, so that
+  // later elections overtake the first ones.
+  creations: {
+    weights: {
+      create: 16,
+      kill: 3,
+      "power cut": 4,
+      "cut a link": 3,
+      "cut one way": 1,
+      "break sessions": 3,
+      pause: 2,
+      "slow disk": 1,
+      "full disk": 1,
+      wipe: 1,
+      delete: 1,
+    },
+    faultGapMs: 30,
+    steer: (random, { network, raft }) => ({
+      groups: 1,
+      clients: 1,
+      placesAtRandom: true,
+      busyMs: random.between(300, 700),
+      learnLateMs: random.pick([5, 30, 450]),
+      thinkMaxMs: 40,
+      network: { ...network, delayMaxMs: random.pick([2, 10]) },
+      raft: {
+        ...raft,
+        heartbeatMs: 50,
+        electionMinMs: 250,
+        electionMaxMs: 400,
+        earlyElectionMinMs: 10,
+        earlyElectionMaxMs: 50,
+        rankMs: 30,
+      },
+      retention: undefined,
     }),
   },
   // No faults: leaders must not change, and slow or wasteful behavior becomes visible.

@@ -1,6 +1,7 @@
 /**
  * Checks that each node accepts at most one session (a follower's message stream to a leader) from each other node
  * (invariant 16). A session's messages must have no effect if it was replaced, or was already outdated when it opened.
+ * A fetch that was held must not be accepted once it is withdrawn, or its session has ended.
  * @module
  */
 
@@ -13,6 +14,8 @@ import { must } from "../must.ts";
 export class SessionWatch {
   readonly #node: NodeId;
   readonly #counted = new Map<NodeId, Hello>();
+  /** The number of the latest fetch that has not been withdrawn, by session and group. */
+  readonly #fetches = new WeakMap<Hello, Map<number, number>>();
 
   constructor(node: NodeId) {
     this.#node = node;
@@ -20,6 +23,7 @@ export class SessionWatch {
 
   /** Checks a step. */
   stepped(input: Input, effects: readonly Effect[]): void {
+    this.#checkFetches(input, effects);
     switch (input.kind) {
       case "accepted": {
         const { hello } = input;
@@ -43,6 +47,27 @@ export class SessionWatch {
         return;
       }
       default:
+    }
+  }
+
+  #checkFetches(input: Input, effects: readonly Effect[]): void {
+    if (input.kind === "fromFollower") {
+      const fetches = this.#fetches.get(input.hello) ?? new Map<number, number>();
+      this.#fetches.set(input.hello, fetches);
+      for (const message of input.messages) {
+        if (message.kind === "fetch") fetches.set(message.group, message.id);
+        if (message.kind === "unfetch") fetches.delete(message.group);
+      }
+    }
+    // The response to a withdrawn fetch may have waited for a save, or be from the step that withdrew it.
+    if (input.kind === "group") return;
+    for (const effect of effects) {
+      if (effect.kind !== "toFollower" || (input.kind === "fromFollower" && input.hello === effect.hello)) continue;
+      for (const message of effect.messages) {
+        const isWithdrawn =
+          message.kind === "following" && this.#fetches.get(effect.hello)?.get(message.group) !== message.id;
+        must(!isWithdrawn, `invariant 8: ${this.#node} accepts a fetch that ${effect.hello.from} has withdrawn`);
+      }
     }
   }
 }

@@ -19,6 +19,7 @@ import { builtInSettings } from "../../stream/settings.ts";
 import { type StreamContext, StreamLog } from "../../stream/stream-log.ts";
 import type { AppendResult as StreamResult } from "../../stream/types.ts";
 import { Usage } from "../../stream/usage.ts";
+import type { CheckpointState } from "../../wire/checkpoint.ts";
 import { withoutCatalogue } from "../without-catalogue.ts";
 import { payloadOf, valueIn } from "./payload.ts";
 import { count, type World } from "./world.ts";
@@ -68,7 +69,7 @@ export class SimStream implements RetainedStream {
   /** Whether retention is dropping records right now. */
   isRetaining = false;
 
-  constructor(world: World, group: ReplicaGroup, { shared, retention }: ProcessServices) {
+  constructor(world: World, group: ReplicaGroup, { shared, retention }: ProcessServices, created?: CheckpointState) {
     this.#world = world;
     this.#group = group;
     const state = { ...emptyState, name: "s", settings: settingsOf(world) };
@@ -79,7 +80,7 @@ export class SimStream implements RetainedStream {
       state,
       contextOfOne(() => retention?.segmentStarted(this)),
     );
-    this.#replica = new Replica({ consensus: group, machine: log, shared });
+    this.#replica = new Replica({ consensus: group, machine: log, shared, ...(created && { created }) });
     log.attach(this.#replica);
     this.#stream = new LocalStream(log);
     group.log.onCommit(() => this.#wake());

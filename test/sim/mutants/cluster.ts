@@ -302,6 +302,104 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.slow.test.ts > not-yet",
     },
 
+    // New groups.
+    {
+      broken: "a checkpoint lacks a term that begins in the same frame",
+      rule: "checkpoint-lists-new-term",
+      instead: "",
+      fails: "test/sim/first-record.quick.test.ts > a checkpoint in the frame",
+    },
+    {
+      broken: "a new log's vote isn't saved",
+      rule: "first-vote-with-creation",
+      instead: "",
+      fails: "test/sim/first-record.quick.test.ts > a node saves its vote",
+      runs: { seeds: 100, profile: "creations", says: /invariant 5: / },
+    },
+    {
+      broken: "a node votes unasked for a stream that isn't new",
+      rule: "only-new-stream-votes",
+      instead: "const isNew = true;",
+      fails: "test/sim/first-record.quick.test.ts > a node saves its vote",
+    },
+    {
+      broken: "a later leader of a new log loads no producers",
+      rule: "only-first-term-loads-nothing",
+      instead: "const isFirstTerm = this.#isCreated;",
+      fails: "test/sim/first-record.quick.test.ts > the second leader",
+    },
+    {
+      broken: "a first voter stands in term 1 again after a restart",
+      rule: "first-election-only-at-creation",
+      instead:
+        'if (group.term === 1 && group.log.end === 1) beginFirstElection(group, opened.firstVotes ?? "unasked", this);',
+      fails: "src/raft/scripts.slow.test.ts > new-first-voter-restarts",
+      runs: { seeds: 100, profile: "creations", says: /invariant [125]: / },
+    },
+    {
+      broken: "any replica on the first voter's node stands in term 1",
+      rule: "first-voter-by-full-name",
+      instead:
+        'if (nodeOf(first) === nodeOf(g.self)) standFirst(g, votes, context);\nelse if (votes === "unasked") followFirst(g, first, context);',
+      fails: "src/raft/scripts.slow.test.ts > new-first-voter-wiped",
+    },
+    {
+      broken: "a follower keeps sending its vote of term 1",
+      rule: "first-vote-is-spent",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > new-first-voter-restored",
+      runs: { seeds: 100, profile: "creations", says: /invariant 3: / },
+    },
+    {
+      broken: "a fetch without the flag counts as a vote",
+      rule: "only-flags-are-votes",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > new-only-flags-count",
+    },
+    {
+      broken: "a held fetch outlives its unfetch",
+      rule: "later-message-drops-held-fetch",
+      instead: 'if (message.kind === "fetch") session.held.delete(group);',
+      fails: "src/raft/scripts.slow.test.ts > new-fetch-withdrawn",
+      runs: { seeds: 100, profile: "creations", says: /invariant 8: / },
+    },
+    {
+      broken: "a held fetch outlives its session",
+      rule: "held-fetch-ends-with-session",
+      instead: "const held = known?.held ?? new Map();",
+      fails: "src/raft/scripts.slow.test.ts > new-fetch-session-ends",
+    },
+    {
+      broken: "an early fetch is rejected",
+      rule: "early-fetch-is-held",
+      instead: "return false;",
+      fails: "src/raft/scripts.slow.test.ts > new-fetch-held",
+    },
+    {
+      broken: "a held fetch expires without a response",
+      rule: "held-fetch-is-answered",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > new-fetch-expires",
+    },
+    {
+      broken: "a first voter waits for the fetches of older nodes",
+      rule: "ask-older-voters",
+      instead: "const quietMs = quietHeartbeats * settings.heartbeatMs;",
+      fails: "src/raft/scripts.slow.test.ts > new-beside-older",
+    },
+    {
+      broken: "a first voter never asks for votes",
+      rule: "ask-for-missing-votes",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > new-voter-restarts",
+    },
+    {
+      broken: "a vote request for a group that isn't open yet is dropped",
+      rule: "early-vote-is-kept",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > new-beside-older",
+    },
+
     // Followers.
     {
       broken: "a follower keeps batches of a term that the leader lacks",

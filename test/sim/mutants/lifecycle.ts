@@ -57,12 +57,6 @@ export const lifecycle: Mutants = {
       fails: `${directed} > a node that restarts with an outdated catalogue`,
     },
     {
-      broken: "a vote request for a group that isn't open yet is dropped",
-      rule: "early-vote-is-kept",
-      instead: "",
-      fails: `${directed} > a new stream has a leader`,
-    },
-    {
       broken: "a made-up batch 0 counts as corruption",
       rule: "placeholder-is-no-conflict",
       instead: "return false;",

@@ -67,6 +67,8 @@ function steered(seed: number, options: Steering): ClusterPlan {
     ...usual,
     ...{ voters: usual.nodes, groups: 1, clients: 2, progressMs: 8000, thinkMaxMs: 20, learnLateMs: 1, syncFails: 0 },
     retention: undefined,
+    // Any node may be the first leader.
+    votesUnasked: undefined,
     ...{
       network: { delayMinMs: 0.1, delayMaxMs: random.pick([2, 10]), lost: 0, doubled: 0, late: 0 },
       clockRates: [1, 1],
@@ -98,6 +100,10 @@ const runs = {
     why: "leaders die and links fail constantly, so terms rise fast and logs diverge",
     plan: (seed) =>
       steered(seed, { faults: ["kill", "power cut", "cut off", "cut a link", "cut one way", "transfer"] }),
+  },
+  creations: {
+    why: "faults hit the first elections of new groups",
+    plan: (seed) => planOf(seed, { profile: "creations" }),
   },
   "four voters": {
     why: "a majority of four is three, which reveals miscounts that three voters would hide",

@@ -1,18 +1,5 @@
 /**
- * `npm run bench -- [PART...] [--folder FOLDER]`: runs the named benchmarks, or all that `onRequest` doesn't list.
- * Their files go to a new folder in FOLDER, which is removed afterwards. `--cluster` and `--peers` are aliases for
- * `cluster` and `peers`.
- * - `peers` runs the groups `small`, `three-nodes`, `bulk` and `web`, or only those that are named too. They accept
- *   `--install` and `--json FILE`.
- * - These groups, `client`, `released`, `secured` and `tracing` accept `--rounds N` and `--seconds N`.
- * - `web` accepts `--loads append,readers,streams,memory` and `--servers rest,durable-streams,electric,ursula`.
- * - `released` accepts `--commit COMMIT` and `--loads appends,reads,cluster,start`.
- * - `lifecycle` accepts `--seconds N`, `--cycles N`, `--streams N` and `--idle N`. `--idle` accepts
- *   `--servers standalone,three-nodes`, and `--data FOLDER`, which keeps the filled data folders for later runs.
- * - `push` accepts `--seconds N`, `--loads requests,batches,latency,delayed` and `--servers standalone,three-nodes`.
- * - `secured` accepts `--loads decisions,tls,quota,listing,tokens`, `--users N` and `--tokens N`.
- * - `archive` accepts `--megabytes N`.
- * - `soak` accepts `--minutes N` and `--runtime bun|node|deno`.
+ * `npm run bench`: runs the benchmarks. bench/README.md describes them.
  * @module
  */
 import "../test/support/aws-environment.ts";
@@ -34,30 +21,30 @@ import { benchSoak } from "./soak.ts";
 import { benchStart } from "./start.ts";
 import { benchTracing } from "./tracing.ts";
 
-const { values, positionals } = parseArgs({
-  options: {
-    folder: { type: "string", default: os.tmpdir() },
-    cluster: { type: "boolean", default: false },
-    peers: { type: "boolean", default: false },
-    install: { type: "boolean", default: false },
-    json: { type: "string" },
-    rounds: { type: "string", default: "5" },
-    seconds: { type: "string" },
-    cycles: { type: "string" },
-    streams: { type: "string" },
-    idle: { type: "string" },
-    data: { type: "string" },
-    loads: { type: "string" },
-    servers: { type: "string" },
-    commit: { type: "string" },
-    megabytes: { type: "string", default: "1000" },
-    users: { type: "string", default: "100000" },
-    tokens: { type: "string", default: "1000000" },
-    minutes: { type: "string", default: "10" },
-    runtime: { type: "string", default: "bun" },
-  },
-  allowPositionals: true,
-});
+const usage = `Usage: npm run bench -- [PART...] [--folder FOLDER]
+
+Runs the named benchmarks, or else log, freeing, start, tracing, raft and gossip. Their files go to a new folder in
+FOLDER, which is removed afterwards. --cluster and --peers are aliases for the parts cluster and peers.
+
+- peers runs the groups answers, small, three-nodes, bulk and web, or only those that are named too. They accept
+  --install and --json FILE.
+- These groups, client, released, secured and tracing accept --rounds N and --seconds N.
+- answers accepts --loads three-100,three-40,lives,capacity,overload,one-500,five-40,far,counts,
+  --servers durable-streams,client,electric,ursula and --commit COMMIT.
+- web accepts --loads append,readers,streams,memory and --servers rest,durable-streams,electric,ursula.
+- released accepts --commit COMMIT and --loads appends,reads,cluster,start.
+- lifecycle accepts --seconds N, --cycles N, --streams N and --idle N. --idle accepts
+  --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
+- push accepts --seconds N, --loads requests,batches,latency,delayed and --servers standalone,three-nodes.
+- secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
+- archive accepts --megabytes N.
+- soak accepts --minutes N and --runtime bun|node|deno.`;
+
+const { values, positionals } = readArguments();
+if (values.help) {
+  console.log(usage);
+  process.exit(0);
+}
 
 const rounds = { rounds: positive("rounds", values.rounds), seconds: positive("seconds", values.seconds ?? "2") };
 const loads = values.loads?.split(",");
@@ -67,6 +54,7 @@ const peersOptions = {
   servers: values.servers?.split(","),
   install: values.install,
   json: values.json,
+  commit: values.commit,
 };
 const lifecycleOptions = {
   seconds: positive("seconds", values.seconds ?? "10"),
@@ -115,12 +103,49 @@ const onRequest = ["archive", "client", "cluster", "lifecycle", "push", "release
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);
-  if (!part) throw new Error(`There is no benchmark "${name}". Choose from: peers, ${[...parts.keys()].join(", ")}`);
+  if (!part) exitWithHint(`There is no benchmark "${name}". Choose from: peers, ${[...parts.keys()].join(", ")}`);
   await part(values.folder);
+}
+
+function readArguments() {
+  try {
+    return parseArgs({
+      options: {
+        help: { type: "boolean", short: "h", default: false },
+        folder: { type: "string", default: os.tmpdir() },
+        cluster: { type: "boolean", default: false },
+        peers: { type: "boolean", default: false },
+        install: { type: "boolean", default: false },
+        json: { type: "string" },
+        rounds: { type: "string", default: "5" },
+        seconds: { type: "string" },
+        cycles: { type: "string" },
+        streams: { type: "string" },
+        idle: { type: "string" },
+        data: { type: "string" },
+        loads: { type: "string" },
+        servers: { type: "string" },
+        commit: { type: "string" },
+        megabytes: { type: "string", default: "1000" },
+        users: { type: "string", default: "100000" },
+        tokens: { type: "string", default: "1000000" },
+        minutes: { type: "string", default: "10" },
+        runtime: { type: "string", default: "bun" },
+      },
+      allowPositionals: true,
+    });
+  } catch (error) {
+    return exitWithHint(error instanceof Error ? error.message : String(error));
+  }
+}
+
+function exitWithHint(problem: string): never {
+  console.error(`${problem}\nSee: npm run bench -- --help`);
+  process.exit(2);
 }
 
 function positive(name: string, text: string): number {
   const number = Number(text);
-  if (!(number > 0)) throw new Error(`--${name} must be a positive number, not "${text}"`);
+  if (!(number > 0)) exitWithHint(`--${name} must be a positive number, not "${text}"`);
   return number;
 }

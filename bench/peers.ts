@@ -8,6 +8,7 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import packageFile from "../package.json" with { type: "json" };
+import { type AnswersOptions, compareAnswers } from "./answers.ts";
 import { compareCommandLine } from "./peers/command-line.ts";
 import { etcd } from "./peers/etcd.ts";
 import { jetStream } from "./peers/jetstream.ts";
@@ -25,10 +26,10 @@ import { redis } from "./peers/redis.ts";
 import { jsonOf, type Measurement, type Report, type Reports, tablesOf } from "./peers/report.ts";
 import { compareLarge, compareSmall } from "./peers/standalone.ts";
 import { compareThreeNodes } from "./peers/three-nodes.ts";
-import { compareWeb, type WebOptions } from "./peers/web.ts";
+import { compareWeb } from "./peers/web.ts";
 import { electric, ursula } from "./peers/web-servers.ts";
 
-export interface PeersOptions extends WebOptions {
+export interface PeersOptions extends AnswersOptions {
   /** Installs peers that are missing. */
   readonly install: boolean;
   /** File for the figures. It keeps those of groups that don't run. */
@@ -37,11 +38,16 @@ export interface PeersOptions extends WebOptions {
 
 interface Group {
   readonly programs: Readonly<Partial<Record<ProgramKey, Program>>>;
-  readonly parts: readonly ((folder: string, programs: FoundPrograms, options: WebOptions) => Promise<Measurement[]>)[];
+  readonly parts: readonly ((
+    folder: string,
+    programs: FoundPrograms,
+    options: PeersOptions,
+  ) => Promise<Measurement[]>)[];
 }
 
 /** The groups of work. Each can be run and recorded by itself. */
 export const peerGroups: Readonly<Record<string, Group>> = {
+  answers: { programs: { electric, ursula }, parts: [compareAnswers] },
   small: { programs: { etcd, redis, jetStream }, parts: [compareSmall] },
   "three-nodes": { programs: { etcd }, parts: [compareThreeNodes] },
   bulk: { programs: { redis, jetStream }, parts: [compareLarge, compareCommandLine] },
@@ -61,7 +67,7 @@ export async function benchPeers(parent: string, name: string, group: Group, opt
       measurements.push(...(await part(own, programs, options)));
       fs.rmSync(own, { recursive: true });
     }
-    const choices = (["loads", "servers"] as const)
+    const choices = (["loads", "servers", "commit"] as const)
       .map((flag) => (options[flag] ? ` --${flag} ${options[flag]}` : ""))
       .join("");
     const report: Report = {

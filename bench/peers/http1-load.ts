@@ -5,12 +5,27 @@
  */
 import * as net from "node:net";
 
-/** The bytes of a request. Its body is text/plain. */
-export function requestBytes(method: "GET" | "POST", url: URL, body?: string): Buffer {
+/** The bytes of a request. Its body is text/plain. Each of `moreHeaders` ends with CRLF. */
+export function requestBytes(method: "GET" | "POST" | "PUT", url: URL, body?: string, moreHeaders = ""): Buffer {
   const headers =
     body === undefined ? "accept: text/event-stream" : `content-type: text/plain\r\ncontent-length: ${body.length}`;
-  const head = `${method} ${url.pathname}${url.search} HTTP/1.1\r\nhost: ${url.host}\r\n${headers}\r\n\r\n`;
+  const head = `${method} ${url.pathname}${url.search} HTTP/1.1\r\nhost: ${url.host}\r\n${moreHeaders}${headers}\r\n\r\n`;
   return Buffer.from(head + (body ?? ""), "latin1");
+}
+
+/** A response whose status is not 2xx. Its connection stays usable. */
+export class StatusError extends Error {
+  get status(): number {
+    return Number(this.message.split(" ", 2)[1]);
+  }
+
+  get isBusy(): boolean {
+    return this.status === 429 || this.status === 503;
+  }
+
+  header(name: string): string | undefined {
+    return new RegExp(`\n${name}: *(.*)`, "i").exec(this.message)?.[1];
+  }
 }
 
 interface Pending {
@@ -28,8 +43,9 @@ export class RequestConnection {
   constructor(url: URL) {
     this.#socket = connect(url, {
       onBody: () => {},
-      onEnd: () => {
-        this.#pending.shift()?.resolve();
+      onEnd: (error) => {
+        if (error) this.#pending.shift()?.reject(error);
+        else this.#pending.shift()?.resolve();
         const [next] = this.#pending;
         if (next) this.#socket.write(next.request);
       },
@@ -38,6 +54,10 @@ export class RequestConnection {
         for (const { reject } of this.#pending.splice(0)) reject(error);
       },
     });
+  }
+
+  get isOpen(): boolean {
+    return this.#failure === undefined;
   }
 
   /** Resolves at the end of the response. Rejects unless its status is 2xx. */
@@ -68,7 +88,7 @@ export function followEvents(
         text = text.slice(end + 2);
       }
     },
-    onEnd: () => onFailure(new Error(`${url} ended its events`)),
+    onEnd: (error) => onFailure(error ?? new Error(`${url} ended its events`)),
     onFailure,
   });
   socket.write(requestBytes("GET", url));
@@ -77,7 +97,7 @@ export function followEvents(
 
 interface ResponseHandler {
   onBody(part: string): void;
-  onEnd(): void;
+  onEnd(error: StatusError | undefined): void;
   onFailure(error: Error): void;
 }
 
@@ -111,12 +131,13 @@ class ResponseReader {
   #text = "";
   /** How the current body ends: after this many bytes, or with an empty chunk. Undefined between responses. */
   #body: number | "chunked" | undefined;
+  /** The text of the current response, if its status is not 2xx. */
+  #failed: string | undefined;
 
   constructor(handler: ResponseHandler) {
     this.#handler = handler;
   }
 
-  /** @throws {Error} if a status is not 2xx. */
   read(text: string): void {
     this.#text += text;
     while (this.#step());
@@ -128,15 +149,15 @@ class ResponseReader {
     if (this.#body === "chunked") return this.#readChunk();
     const part = this.#take(this.#body);
     this.#body -= part.length;
-    this.#handler.onBody(part);
+    this.#onBody(part);
     return this.#body === 0 && this.#end();
   }
 
   #readHead(): boolean {
     const end = this.#text.indexOf("\r\n\r\n");
     if (end < 0) return false;
-    if (!this.#text.startsWith("HTTP/1.1 2")) throw new Error(this.#text);
     const head = this.#take(end + 4);
+    this.#failed = head.startsWith("HTTP/1.1 2") ? undefined : head;
     if (head.startsWith("HTTP/1.1 204")) return this.#end();
     const length = /\ncontent-length: *(\d+)/i.exec(head)?.[1];
     if (length !== undefined) this.#body = Number(length);
@@ -151,8 +172,13 @@ class ResponseReader {
     if (Number.isNaN(size)) throw new Error(`a chunk has no size: ${this.#text}`);
     const chunk = this.#take(start + size + 2);
     if (size === 0) return this.#end();
-    this.#handler.onBody(chunk.slice(start, -2));
+    this.#onBody(chunk.slice(start, -2));
     return true;
+  }
+
+  #onBody(part: string): void {
+    if (this.#failed === undefined) this.#handler.onBody(part);
+    else this.#failed += part;
   }
 
   #take(length: number): string {
@@ -163,7 +189,7 @@ class ResponseReader {
 
   #end(): true {
     this.#body = undefined;
-    this.#handler.onEnd();
+    this.#handler.onEnd(this.#failed === undefined ? undefined : new StatusError(this.#failed));
     return true;
   }
 }

@@ -7,11 +7,13 @@
 export interface Measurement {
   readonly work: string;
   readonly unit: Unit;
+  /** Whether tables show the lowest and the highest round beside the median. */
+  readonly showsSpread?: boolean;
   /** tailrace comes first. */
   readonly sides: readonly Side[];
 }
 
-export type Unit = "/s" | "MB/s" | "ms" | "µs" | "MB" | "kB";
+export type Unit = "/s" | "MB/s" | "ms" | "µs" | "MB" | "kB" | "%" | "";
 
 export interface Side {
   readonly name: string;
@@ -53,15 +55,16 @@ export function compared(measurements: readonly Measurement[]): string {
 }
 
 /** Returns one table row for each system that tailrace is compared with. */
-function comparisonsOf({ work, unit, sides }: Measurement): string[][] {
+function comparisonsOf(measurement: Measurement): string[][] {
+  const { work, sides } = measurement;
   const [ours, ...others] = sides;
-  if (others.length === 0) return [[work, formatMedian(ours, unit), "", "", ""]];
+  if (others.length === 0) return [[work, formatSide(ours, measurement), "", "", ""]];
   return others.map((other) => [
     work,
-    formatMedian(ours, unit),
+    formatSide(ours, measurement),
     other.name,
-    formatMedian(other, unit),
-    ratioOf(ours, other).toFixed(2),
+    formatSide(other, measurement),
+    Number.isFinite(ratioOf(ours, other)) ? ratioOf(ours, other).toFixed(2) : "",
   ]);
 }
 
@@ -79,9 +82,8 @@ export function jsonOf(reports: Reports): string {
 }
 
 function withMedians(report: Report): Report {
-  const measurements = report.measurements.map(({ work, unit, sides }) => ({
-    work,
-    unit,
+  const measurements = report.measurements.map(({ sides, ...measurement }) => ({
+    ...measurement,
     sides: sides.map((side, i) => ({
       name: side.name,
       median: median(side.figures),
@@ -92,11 +94,20 @@ function withMedians(report: Report): Report {
   return { ...report, measurements };
 }
 
+export function formatSide(side: Side | undefined, { unit, showsSpread }: Measurement): string {
+  const figures = side?.figures ?? [];
+  const [low, high] = [Math.min(...figures), Math.max(...figures)].map(formatNumber);
+  return formatMedian(side, unit) + (showsSpread && low !== high ? ` (${low}–${high})` : "");
+}
+
 export function formatMedian(side: Side | undefined, unit: Unit): string {
-  const value = median(side?.figures ?? []);
-  const digits = value < 10 ? 2 : 0;
-  const figure = value.toLocaleString("en", { minimumFractionDigits: digits, maximumFractionDigits: digits });
-  return unit === "/s" ? `${figure}/s` : `${figure} ${unit}`;
+  const figure = formatNumber(median(side?.figures ?? []));
+  return unit === "/s" || unit === "" ? figure + unit : `${figure} ${unit}`;
+}
+
+function formatNumber(value: number): string {
+  const digits = value > 0 && value < 10 ? 2 : 0;
+  return value.toLocaleString("en", { minimumFractionDigits: digits, maximumFractionDigits: digits });
 }
 
 /** The median of the per-round ratios, so that a change of the machine's speed between rounds affects both sides. */

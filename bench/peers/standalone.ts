@@ -10,7 +10,7 @@ import type { FoundPrograms } from "./programs.ts";
 import { startRedis } from "./redis.ts";
 import type { Measurement } from "./report.ts";
 import { clientsOf, latency, memory, oneAtATime, rate, restart, throughput } from "./subjects.ts";
-import { type BulkSystem, type Call, largeBytes } from "./system.ts";
+import { type BulkSystem, type Call, largeBytes, type System } from "./system.ts";
 import { longReadBytes, startTailrace } from "./tailrace.ts";
 
 const streams = 1_000;
@@ -27,23 +27,27 @@ export async function compareSmall(folder: string, programs: FoundPrograms, roun
   const starts = await compare({ work: "start with an empty folder", unit: "ms" }, systems.map(restart), rounds);
   const memories = await compare({ work: "memory after that", unit: "MB" }, systems.map(memory), rounds);
 
-  const clients = await clientsOf(systems, (system) => system.smallAppends());
-  const ours = clients.slice(0, 1);
-  const puts = clients.slice(1, 1 + etcd.length);
-  const rest = await clientsOf([tailrace], () => tailrace.restAppends());
+  // A node closes idle connections, so each comparison opens its own.
+  const clients = (of: readonly System[]) => clientsOf(of, (system) => system.smallAppends());
   const names = Array.from({ length: streams }, (_, i) => `stream-${i}`);
-  const spread = await clientsOf([tailrace], () => tailrace.appendsTo(names));
   const measurements = [
-    await compare({ work: "append 100 B, gRPC, 64 in flight", unit: "/s" }, clients.map(rate), rounds),
-    await compare({ work: "append 100 B, REST, 64 in flight", unit: "/s" }, [...rest, ...puts].map(rate), rounds),
+    await compare({ work: "append 100 B, gRPC, 64 in flight", unit: "/s" }, (await clients(systems)).map(rate), rounds),
+    await compare(
+      { work: "append 100 B, REST, 64 in flight", unit: "/s" },
+      [{ name: tailrace.name, call: await tailrace.restAppends() }, ...(await clients(etcd))].map(rate),
+      rounds,
+    ),
     await compare(
       { work: "99th percentile at 1,000 appends a second", unit: "ms" },
-      [...ours, ...puts].map(latency),
+      (await clients([tailrace, ...etcd])).map(latency),
       rounds,
     ),
     await compare(
       { work: "append 100 B to 1,000 streams, gRPC, 64 in flight", unit: "/s" },
-      [...spread, ...ours.map(({ call }) => ({ name: "to one stream", call }))].map(rate),
+      [
+        { name: tailrace.name, call: await tailrace.appendsTo(names) },
+        { name: "to one stream", call: await tailrace.smallAppends() },
+      ].map(rate),
       rounds,
     ),
   ];
@@ -59,8 +63,8 @@ export async function compareLarge(folder: string, programs: FoundPrograms, roun
   const megabytes = Math.round((filled * largeBytes) / 1e6);
   for (const system of systems) await fill(await system.largeAppends(), filled);
   const readers = await clientsOf(systems, (system) => system.largeReads(filled));
-  const longReaders = await clientsOf([tailrace], () => tailrace.longReads(filled));
-  const tails = await clientsOf([tailrace], () => tailrace.tails(filled));
+  const longReaders = () => clientsOf([tailrace], () => tailrace.longReads(filled));
+  const tails = () => clientsOf([tailrace], () => tailrace.tails(filled));
   const reads = [
     await compare(
       { work: "read 100 KB, 16 in flight", unit: "MB/s" },
@@ -70,14 +74,17 @@ export async function compareLarge(folder: string, programs: FoundPrograms, roun
     await compare(
       { work: "read 1 MB, 16 in flight", unit: "MB/s" },
       [
-        ...longReaders.map((reader) => throughput(reader, longReadBytes)),
+        ...(await longReaders()).map((reader) => throughput(reader, longReadBytes)),
         { name: "loopback copy", run: copyOverLoopback },
       ],
       rounds,
     ),
     await compare(
       { work: "tail of stored batches of 100 KB", unit: "MB/s" },
-      [...tails.map((tail) => oneAtATime(tail, filled * largeBytes)), { name: "loopback copy", run: copyOverLoopback }],
+      [
+        ...(await tails()).map((tail) => oneAtATime(tail, filled * largeBytes)),
+        { name: "loopback copy", run: copyOverLoopback },
+      ],
       rounds,
     ),
   ];

@@ -4,6 +4,7 @@
  */
 import * as fs from "node:fs";
 import * as path from "node:path";
+import { present } from "../../src/base/assert.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { startCluster } from "../../test/support/cluster.ts";
 import { host, oneNode } from "../cluster/setups.ts";
@@ -20,11 +21,13 @@ export const electric: Program = {
   source: { kind: "cargo", package: "durable-streams", version: "0.1.5" },
 };
 
+const ursulaGroups = 32;
+
 export const ursula: Program = {
   name: "Ursula",
   command: "ursula",
   versionIn: /ursula (\S+)/,
-  settings: 'one node, `fsync = "always"`',
+  settings: `\`fsync = "always"\`; ${ursulaGroups} Raft groups on three nodes`,
   source: { kind: "cargo", package: "ursula", version: "0.11.5" },
 };
 
@@ -33,6 +36,11 @@ export interface WebServer {
   readonly process: ServerProcess;
   /** Creates a stream of text. */
   create(name: string): Promise<WebStream>;
+}
+
+export interface DurableServer extends WebServer {
+  /** A stream's URL is this, a slash and its name. */
+  readonly base: string;
 }
 
 export interface WebStream {
@@ -59,7 +67,7 @@ export async function startDurableStreams(folder: string): Promise<WebServer> {
   return durableStreamsAt(`${node.url}/v1/stream`, node);
 }
 
-export async function startElectric(program: FoundProgram, folder: string): Promise<WebServer> {
+export async function startElectric(program: FoundProgram, folder: string): Promise<DurableServer> {
   const [port] = await freePorts(host, 1);
   const process = new PeerProcess(program.path, {
     args: ["--host", host, "--port", `${port}`, "--data-dir", path.join(folder, "electric")],
@@ -70,29 +78,39 @@ export async function startElectric(program: FoundProgram, folder: string): Prom
   return server;
 }
 
-export async function startUrsula(program: FoundProgram, folder: string): Promise<WebServer> {
-  const [port, adminPort] = await freePorts(host, 2);
-  const config = path.join(folder, "ursula.toml");
-  const lines = [
-    ...["[server]", `listen = "${host}:${port}"`, `admin_listen = "${host}:${adminPort}"`, 'cluster_id = "bench"'],
-    ...["[raft]", "node_id = 1"],
-    ...["[raft.wal]", `path = ${JSON.stringify(path.join(folder, "ursula"))}`, 'fsync = "always"'],
-    ...["[[raft.peers]]", "node_id = 1", `url = "http://${host}:${port}"`],
-  ];
-  fs.writeFileSync(config, lines.join("\n"));
-  const process = new PeerProcess(program.path, {
-    args: ["server", "--config", config],
-    logFile: path.join(folder, "ursula.log"),
-  });
-  const bucket = `http://${host}:${port}/bench`;
-  const server = durableStreamsAt(bucket, process);
-  await process.waitUntilReady(() => send("PUT", new URL(bucket)));
-  await process.waitUntilReady(() => server.create("ready"));
-  return server;
+export async function startUrsula(program: FoundProgram, folder: string): Promise<DurableServer> {
+  return present((await startUrsulaNodes(program, folder, 1))[0], "a node was started");
 }
 
-function durableStreamsAt(base: string, process: ServerProcess): WebServer {
+export async function startUrsulaNodes(program: FoundProgram, folder: string, count: number): Promise<DurableServer[]> {
+  const ports = await freePorts(host, 2 * count);
+  const addresses = ports.slice(0, count).map((port) => `${host}:${port}`);
+  const nodes = addresses.map((address, at) => {
+    const data = path.join(folder, `ursula-${at}`);
+    const lines = [
+      ...["[server]", `listen = "${address}"`, `admin_listen = "${host}:${ports[count + at]}"`, 'cluster_id = "bench"'],
+      ...["[raft]", `node_id = ${at + 1}`, count > 1 ? `group_count = ${ursulaGroups}` : ""],
+      ...["[raft.wal]", `path = ${JSON.stringify(data)}`, 'fsync = "always"'],
+      ...addresses.flatMap((peer, i) => ["[[raft.peers]]", `node_id = ${i + 1}`, `url = "http://${peer}"`]),
+    ];
+    fs.writeFileSync(`${data}.toml`, lines.join("\n"));
+    const process = new PeerProcess(program.path, {
+      args: ["server", "--config", `${data}.toml`],
+      logFile: `${data}.log`,
+    });
+    return { ...durableStreamsAt(`http://${address}/bench`, process), process };
+  });
+  for (const [at, { base, create, process }] of nodes.entries()) {
+    await process.waitUntilReady(() => send("PUT", new URL(base)));
+    // The groups elect their leaders one by one, and a stream's name determines its group.
+    for (let i = 0; i < 2 * ursulaGroups; i++) await process.waitUntilReady(() => create(`ready-${at}-${i}`));
+  }
+  return nodes;
+}
+
+function durableStreamsAt(base: string, process: ServerProcess): DurableServer {
   return {
+    base,
     process,
     async create(name) {
       const appendUrl = new URL(`${base}/${name}`);

@@ -3,7 +3,7 @@
  * @module
  */
 import { formatMedian, type Measurement, median, type Reports } from "../../bench/peers/report.ts";
-import { headlinesOf } from "./figures.ts";
+import { headlinesOf, isLowerBetter } from "./figures.ts";
 
 const width = 720;
 const margin = 16;
@@ -13,7 +13,8 @@ const barMaxWidth = 470;
 
 export function chartOf(reports: Reports): string {
   let top = margin;
-  const groups = headlinesOf(reports).flatMap((measurement) => {
+  const rates = headlinesOf(reports).filter(({ unit }) => !isLowerBetter(unit));
+  const groups = rates.flatMap((measurement) => {
     const elements = groupOf(measurement, top);
     top += (measurement.sides.length + 1.5) * rowHeight;
     return elements;

@@ -2,12 +2,27 @@
  * The figures of the latest run of each benchmark, as tables.
  * @module
  */
-import { formatMedian, type Measurement, type Report, type Reports, ratioOf } from "../../bench/peers/report.ts";
+import {
+  formatMedian,
+  formatSide,
+  type Measurement,
+  type Report,
+  type Reports,
+  ratioOf,
+} from "../../bench/peers/report.ts";
 import { present } from "../../src/base/assert.ts";
 import { type Parts, table } from "./markdown.ts";
 
-/** The work of each group that the README and the chart show. For each, higher is better. */
+/** The work of each group that the README shows, in its order. */
 const headlineWork: Readonly<Record<string, readonly string[]>> = {
+  answers: [
+    "three nodes: most answers at once with a 99th percentile below 250 ms",
+    "three nodes, 100 answers: CPU for each record",
+    "three nodes, 100 answers: delay, median",
+    "three nodes, 100 answers: delay, 99th percentile",
+    "three nodes, 32 short lives: CPU for a stream's life",
+    "one node, 500 answers: delay, 99th percentile",
+  ].map((work) => `${work}, by Durable Streams`),
   small: ["append 100 B, gRPC, 64 in flight"],
   "three-nodes": ["append 100 B, three nodes, at the leader"],
   bulk: ["append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight", "read 100 KB, 16 in flight"],
@@ -15,10 +30,16 @@ const headlineWork: Readonly<Record<string, readonly string[]>> = {
 };
 
 export function headlinesOf(reports: Reports): Measurement[] {
-  return Object.entries(reports).flatMap(([group, { measurements }]) => {
+  return Object.entries(headlineWork).flatMap(([group, works]) => {
+    const measurements = reports[group]?.measurements;
+    if (!measurements) return [];
     const measured = (work: string) => measurements.find((each) => each.work === work);
-    return (headlineWork[group] ?? []).map((work) => present(measured(work), `the benchmark has measured "${work}"`));
+    return works.map((work) => present(measured(work), `the benchmark has measured "${work}"`));
   });
+}
+
+export function isLowerBetter(unit: Measurement["unit"]): boolean {
+  return unit === "ms" || unit === "µs";
 }
 
 export function figureParts(reports: Reports): Parts {
@@ -26,10 +47,11 @@ export function figureParts(reports: Reports): Parts {
 }
 
 /** A row for each load, and a column for each system. A load that ran by two protocols has a column for each. */
-function groupOf({ command, systems, measurements }: Report): string {
+function groupOf({ command, machine, systems, measurements }: Report): string {
   const rows = new Map<string, Map<string, string>>();
   const [ourColumns, otherColumns] = [new Set<string>(), new Set<string>()];
-  for (const { work, unit, sides } of measurements) {
+  for (const measurement of measurements) {
+    const { work, sides } = measurement;
     const [load = work, protocol] = work.split(", by ");
     const cells = rows.get(load) ?? new Map<string, string>();
     rows.set(load, cells);
@@ -39,12 +61,14 @@ function groupOf({ command, systems, measurements }: Report): string {
       const other = isBaseline ? "baseline" : side.name;
       const column = at === 0 ? ours : other;
       (at === 0 ? ourColumns : otherColumns).add(column);
-      cells.set(column, `${formatMedian(side, unit)}${isBaseline ? ` (${side.name})` : ""}`);
+      if (cells.has(column)) continue;
+      cells.set(column, `${formatSide(side, measurement)}${isBaseline ? ` (${side.name})` : ""}`);
     }
   }
   const columns = [...ourColumns, ...otherColumns];
   const lines = [...rows].map(([load, cells]) => [load, ...columns.map((column) => cells.get(column) ?? "")]);
-  return `    ${command}\n\n${table(["load", ...columns], lines)}`;
+  const hardware = `Machine: ${machine["processor"]}, ${machine["memory, GB"]} GB, ${machine["runtime"]}.`;
+  return `    ${command}\n\n${hardware}\n\n${table(["load", ...columns], lines)}`;
 }
 
 /** A column for each group, with the versions and the machine of its run. Then the settings of each system. */
@@ -67,7 +91,7 @@ export function runsOf(reports: Reports): string {
 
 export function headlineParts(reports: Reports): Parts {
   const rows = headlinesOf(reports).map(({ work, unit, sides: [ours, ...others] }) => [
-    work,
+    isLowerBetter(unit) ? `${work} (lower is better)` : work,
     formatMedian(ours, unit),
     others.map((other) => `${ratioOf(ours, other).toPrecision(2)} × ${other.name}`).join(", "),
   ]);

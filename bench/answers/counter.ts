@@ -3,14 +3,12 @@
  * for any commit. A connection to the socket `DATA.counts` gets the totals as JSON.
  * @module
  */
-import * as fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import * as net from "node:net";
-import { Duplex } from "node:stream";
 import timers from "node:timers";
 import { GCProfiler, getHeapStatistics, promiseHooks } from "node:v8";
 
-const counts = { "peer messages": 0, timers: 0, promises: 0 };
+const counts = { "peer messages": 0, "socket writes": 0, timers: 0, promises: 0 };
 
 promiseHooks.onInit(() => counts.promises++);
 
@@ -19,12 +17,30 @@ for (const owner of [globalThis, timers]) {
 }
 syncBuiltinESMExports();
 
-// The load uses HTTP/1.1, so all HTTP/2 streams are between nodes.
-for (const name of ["write", "end"]) {
-  observe(Duplex.prototype, name, (stream, chunk) => {
-    if ("rstCode" in stream && chunk instanceof Uint8Array && chunk.length > 0) counts["peer messages"]++;
-  });
-}
+for (const name of ["_write", "_writev"]) observe(net.Socket.prototype, name, () => counts["socket writes"]++);
+
+const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const frameHeaderBytes = 9;
+const dataFrame = 0;
+/** The incomplete frame of each HTTP/2 connection. The load uses HTTP/1.1, so all of them are between nodes. */
+const incomplete = new WeakMap<object, Buffer>();
+
+observe(net.Socket.prototype, "write", (socket, chunk) => {
+  if (!(chunk instanceof Uint8Array)) return;
+  const earlier = incomplete.get(socket);
+  // A client begins with the preface, and a server with the length of its settings. HTTP/1.1 begins with neither.
+  const hasPreface = !earlier && chunk[0] === preface.charCodeAt(0);
+  if (!earlier && !hasPreface && chunk[0] !== 0) return;
+  const bytes = Buffer.concat(earlier ? [earlier, chunk] : [chunk]);
+  let at = hasPreface ? preface.length : 0;
+  while (at + frameHeaderBytes <= bytes.length) {
+    const length = bytes.readUIntBE(at, 3);
+    if (at + frameHeaderBytes + length > bytes.length) break;
+    if (bytes[at + 3] === dataFrame && length > 0) counts["peer messages"]++;
+    at += frameHeaderBytes + length;
+  }
+  incomplete.set(socket, bytes.subarray(at));
+});
 
 const collections = new GCProfiler();
 collections.start();
@@ -42,7 +58,6 @@ function totals(): Record<string, number> {
   collections.start();
   return {
     ...counts,
-    "main thread's writes": Number(/syscw: (\d+)/.exec(fs.readFileSync("/proc/thread-self/io", "utf8"))?.[1]),
     "allocated kB": (freedBytes + getHeapStatistics().used_heap_size) / 1e3,
   };
 }

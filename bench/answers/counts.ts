@@ -1,6 +1,6 @@
 /**
  * Counts the steps that one record and one stream's life cause, summed over all nodes. The loads are light, so that
- * few records share a step, whatever the machine's speed.
+ * few records share a step.
  * @module
  */
 import { execFileSync } from "node:child_process";

@@ -21,6 +21,7 @@ export const electric: Program = {
   source: { kind: "cargo", package: "durable-streams", version: "0.1.5" },
 };
 
+/** A cluster must set this. It is the default of one node with two cores. */
 const ursulaGroups = 32;
 
 export const ursula: Program = {

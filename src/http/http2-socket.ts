@@ -7,6 +7,7 @@ import type * as net from "node:net";
 import { recycle } from "../base/buffer-pool.ts";
 import { plainBytes } from "../base/bytes.ts";
 import type { Http2Connection } from "./http2/connection.ts";
+import { atTurnEnd } from "./turn-end.ts";
 
 type Connection = Pick<
   Http2Connection,
@@ -112,7 +113,7 @@ export class Http2Socket {
     if (++this.#unwritten >= this.#options.coalescedMax && !this.#isBusy) this.#flush();
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    setImmediate(() => {
+    atTurnEnd(() => {
       this.#isFlushDue = false;
       this.#flush();
     });

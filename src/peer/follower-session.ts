@@ -4,25 +4,22 @@
  * @module
  */
 
-import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { create, toBinary } from "@bufbuild/protobuf";
 import { isRefused } from "../base/http2-errors.ts";
 import type { Hash } from "../host/hash.ts";
-import type { ReplicationTraces } from "../model/trace.ts";
+import { atTurnEnd } from "../http/turn-end.ts";
+import type { BatchTrace, ReplicationTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
 import type { FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
 import { unverifiedBatch } from "../replica/core-batch.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import {
-  LeaderMessageSchema,
-  SessionRequestSchema,
-  SessionResponseSchema,
-  type LeaderMessage as WireLeaderMessage,
-} from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { endsFetch, followerMessage, helloMessage, readLeaderMessage } from "./messages.ts";
+import { SessionRequestSchema } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { type BatchOf, endsFetch, helloMessage } from "./messages.ts";
 import { smallMax } from "./outbox.ts";
 import { isProtocolError } from "./peer-call.ts";
 import type { PeerClient, PeerStream, StreamReader } from "./peer-client.ts";
 import { Pieces } from "./pieces.ts";
+import { type BatchReader, decodeLeaderMessage, decodeResponse, encodeRequest } from "./session-codec.ts";
 import { sessionPath } from "./session-stream.ts";
 
 export interface FollowerSessionOptions {
@@ -38,7 +35,7 @@ export interface FollowerSessionOptions {
 /** While a large message is arriving, the Raft core is told so at this interval. */
 const receivingIntervalMs = 50;
 
-export class FollowerSession implements StreamReader {
+export class FollowerSession implements StreamReader, BatchReader {
   readonly #options: FollowerSessionOptions;
   readonly #pieces = new Pieces();
   readonly #call: PeerStream;
@@ -46,7 +43,7 @@ export class FollowerSession implements StreamReader {
   #isEnded = false;
   #unsent: FollowerMessage[] = [];
   /** The receipt to send, or 0. */
-  #receipt = 0n;
+  #receipt = 0;
   #isFlushDue = false;
   /** When the first bytes of an incomplete response arrived. */
   #partSinceMs: number | undefined;
@@ -55,7 +52,8 @@ export class FollowerSession implements StreamReader {
   constructor(client: PeerClient, options: FollowerSessionOptions) {
     this.#options = options;
     this.#call = client.stream(sessionPath, this);
-    this.#write({ hello: helloMessage(options.clusterId, options.hello) });
+    const hello = helloMessage(options.clusterId, options.hello);
+    this.#call.write(toBinary(SessionRequestSchema, create(SessionRequestSchema, { hello })));
   }
 
   get number(): number {
@@ -67,7 +65,8 @@ export class FollowerSession implements StreamReader {
     if (this.#isEnded) return;
     for (const message of messages) {
       if (endsFetch(message)) this.#pieces.drop(message.group);
-      this.#unsent.push(message);
+      const isUnread = message.kind === "ack" && this.#options.driver.group(message.group)?.checkUnread();
+      this.#unsent.push(isUnread ? { ...message, isUnread } : message);
     }
     if (this.#unsent.length > smallMax) this.end();
     this.#flushSoon();
@@ -83,24 +82,21 @@ export class FollowerSession implements StreamReader {
   }
 
   onMessage(response: Uint8Array): void {
-    const { messages, piece, receipt } = fromBinary(SessionResponseSchema, response);
-    const { to, driver, hash, traces } = this.#options;
+    const { messages, piece, receipt } = decodeResponse(response, this);
+    const { to, driver } = this.#options;
     this.#partSinceMs = undefined;
-    if (receipt > 0n) {
+    if (receipt > 0) {
       this.#receipt = receipt;
       this.#flushSoon();
     }
     const joined = piece && this.#pieces.add(piece, driver.options.clock.monotonicMs());
     if (joined) {
       this.#receiving(joined.sinceMs);
-      if (joined.filled === joined.bytes.length) messages.push(fromBinary(LeaderMessageSchema, joined.bytes));
+      if (joined.filled === joined.bytes.length) messages.push(decodeLeaderMessage(joined.bytes, this));
     }
-    const batchOf = (bytes: Uint8Array, group: number) => unverifiedBatch(bytes, group, hash);
     if (!this.#isOpen) driver.sessionOpened(to, this.number);
     this.#isOpen = true;
-    const read = messages.map((message) => readLeaderMessage(message, batchOf));
-    if (traces) for (const [at, message] of read.entries()) this.#continueTraces(traces, message, messages[at]);
-    driver.fromLeader(to, this.number, read);
+    driver.fromLeader(to, this.number, messages);
   }
 
   onPart(): void {
@@ -116,13 +112,11 @@ export class FollowerSession implements StreamReader {
     driver.submit({ kind: "receiving", node: to, number: this.number, forMs: nowMs - sinceMs });
   }
 
-  #continueTraces(traces: ReplicationTraces, message: LeaderMessage, sent: WireLeaderMessage | undefined): void {
-    if (message.kind !== "batches" || sent?.kind.case !== "batches") return;
-    for (const { index, traceparent } of sent.kind.value.traces) {
-      const batch = message.batches.find((batch) => batch.index === Number(index));
-      if (batch)
-        traces.received(this.#options.to, message.group, { index: batch.index, traceparent }, batch.bytes.length);
-    }
+  readonly batchOf: BatchOf = (bytes, group) => unverifiedBatch(bytes, group, this.#options.hash);
+
+  traced({ group, batches }: Extract<LeaderMessage, { kind: "batches" }>, trace: BatchTrace): void {
+    const batch = batches.find(({ index }) => index === trace.index);
+    if (batch) this.#options.traces?.received(this.#options.to, group, trace, batch.bytes.length);
   }
 
   onEnd(error: unknown): void {
@@ -133,20 +127,16 @@ export class FollowerSession implements StreamReader {
     driver.sessionClosed(to, this.number, isRefused(error));
   }
 
-  /** Sends all that is queued as one request, after the current step. A full window makes the queue grow. */
+  /** Sends all that is queued as one request, at the end of this turn. A full window makes the queue grow. */
   #flushSoon(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    queueMicrotask(() => {
+    atTurnEnd(() => {
       this.#isFlushDue = false;
-      if (!this.#call.isWritable || (this.#unsent.length === 0 && this.#receipt === 0n)) return;
-      this.#write({ messages: this.#unsent.map(followerMessage), receipt: this.#receipt });
+      if (!this.#call.isWritable || (this.#unsent.length === 0 && this.#receipt === 0)) return;
+      this.#call.write(encodeRequest(this.#unsent, this.#receipt));
       this.#unsent = [];
-      this.#receipt = 0n;
+      this.#receipt = 0;
     });
-  }
-
-  #write(request: MessageInitShape<typeof SessionRequestSchema>): void {
-    this.#call.write(toBinary(SessionRequestSchema, create(SessionRequestSchema, request)));
   }
 }

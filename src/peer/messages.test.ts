@@ -57,7 +57,7 @@ const followerMessages: readonly FollowerMessage[] = [
     leaving: true,
     voted: false,
   },
-  { kind: "ack", ...about, durable: 7, credit: 1 << 20 },
+  { kind: "ack", ...about, durable: 7, credit: 1 << 20, isUnread: true },
   { kind: "unfetch", ...about },
   { kind: "badBatch", ...about, index: 8 },
   { kind: "heartbeatResponse", n: 77 },

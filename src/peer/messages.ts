@@ -5,7 +5,7 @@
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { invalidField } from "../model/errors.ts";
-import type { FollowerTraces } from "../model/trace.ts";
+import type { BatchTrace } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
 import type { Batch, FollowerMessage, LeaderMessage, PreviousBatch, RaftCall } from "../raft/types.ts";
 import {
@@ -62,7 +62,11 @@ export function followerMessage(message: FollowerMessage): MessageInitShape<type
       return { group, term, kind: { case: "fetch", value } };
     }
     case "ack": {
-      const value = { durable: fromPosition(message.durable), credit: fromPosition(message.credit) };
+      const value = {
+        durable: fromPosition(message.durable),
+        credit: fromPosition(message.credit),
+        unread: message.isUnread === true,
+      };
       return { group, term, kind: { case: "ack", value } };
     }
     case "unfetch":
@@ -85,13 +89,14 @@ export function readFollowerMessage(message: WireFollowerMessage): FollowerMessa
       return { kind: "fetch", group, term, ...place, ...held, committedOnly, leaving, voted };
     }
     case "ack": {
-      const { durable, credit } = message.kind.value;
+      const { durable, credit, unread } = message.kind.value;
       return {
         kind: "ack",
         group,
         term,
         durable: toPosition(durable, "durable"),
         credit: toPosition(credit, "credit"),
+        isUnread: unread,
       };
     }
     case "unfetch":
@@ -107,7 +112,7 @@ export function readFollowerMessage(message: WireFollowerMessage): FollowerMessa
 
 export function leaderMessage(
   message: LeaderMessage,
-  follower?: FollowerTraces,
+  traced?: readonly BatchTrace[],
 ): MessageInitShape<typeof LeaderMessageSchema> {
   if (message.kind === "heartbeat") {
     const value = { n: fromPosition(message.n), echoed: fromPosition(message.lastAcked) };
@@ -130,9 +135,7 @@ export function leaderMessage(
       };
     case "batches": {
       const batches = message.batches.map(({ bytes }) => bytes);
-      const traces = follower
-        ?.sending(message.group, message.batches)
-        ?.map(({ index, traceparent }) => ({ index: fromPosition(index), traceparent }));
+      const traces = traced?.map(({ index, traceparent }) => ({ index: fromPosition(index), traceparent }));
       const value = { commit: fromPosition(message.commit), batches, ...(traces && { traces }) };
       return { group, term, id: fromPosition(message.id), kind: { case: "batches", value } };
     }
@@ -158,14 +161,11 @@ export function leaderMessage(
   }
 }
 
-/**
- * @param batchOf Parses a batch. Returns undefined if it is malformed.
- * @throws {TailraceError} `invalid_field`.
- */
-export function readLeaderMessage(
-  message: WireLeaderMessage,
-  batchOf: (bytes: Uint8Array, group: number) => Batch | undefined,
-): LeaderMessage {
+/** Parses a batch. Returns undefined if it is malformed. */
+export type BatchOf = (bytes: Uint8Array, group: number) => Batch | undefined;
+
+/** @throws {TailraceError} `invalid_field`. */
+export function readLeaderMessage(message: WireLeaderMessage, batchOf: BatchOf): LeaderMessage {
   const group = toPosition(message.group, "group");
   const term = toPosition(message.term, "term");
   const id = toPosition(message.id, "id");
@@ -178,21 +178,8 @@ export function readLeaderMessage(
       return { kind: "following", group, term, id, ...committed, ...leader };
     }
     case "batches": {
-      const batches = kind.value.batches.map((bytes) => batchOf(bytes, group));
-      const firstBad = batches.indexOf(undefined);
-      const whole = batches.filter(
-        (batch, at): batch is Batch => batch !== undefined && (firstBad < 0 || at < firstBad),
-      );
-      const bad = firstBad < 0 ? {} : { bad: (whole.at(-1)?.index ?? -2) + 1 };
-      return {
-        kind: "batches",
-        group,
-        term,
-        id,
-        commit: toPosition(kind.value.commit, "commit"),
-        batches: whole,
-        ...bad,
-      };
+      const commit = toPosition(kind.value.commit, "commit");
+      return readBatches({ group, term, id, commit }, kind.value.batches, batchOf);
     }
     case "commit":
       return { kind: "commit", group, term, commit: toPosition(kind.value, "commit"), ...readLag(message) };
@@ -221,6 +208,22 @@ export function readLeaderMessage(
     case undefined:
       throw unknownKind();
   }
+}
+
+/** Parses batches up to the first malformed one. */
+export function readBatches(
+  { group, term, id, commit }: Record<"group" | "term" | "id" | "commit", number>,
+  stored: readonly Uint8Array[],
+  batchOf: BatchOf,
+): LeaderMessage {
+  const batches: Batch[] = [];
+  const message = { kind: "batches", group, term, id, commit, batches } as const;
+  for (const bytes of stored) {
+    const batch = batchOf(bytes, group);
+    if (!batch) return { ...message, bad: (batches.at(-1)?.index ?? -2) + 1 };
+    batches.push(batch);
+  }
+  return message;
 }
 
 export function callMessage(call: RaftCall): MessageInitShape<typeof CallSchema> {

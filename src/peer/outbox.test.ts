@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { fromBinary, toBinary } from "@bufbuild/protobuf";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { fromBinary } from "@bufbuild/protobuf";
 import { BatchKind } from "../model/batch.ts";
 import type { LeaderMessage } from "../raft/types.ts";
 import { LeaderMessageSchema, SessionResponseSchema } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { Outbox, queuedMaxBytes } from "./outbox.ts";
+import { busyGroups, heldMaxMs, Outbox, queuedMaxBytes } from "./outbox.ts";
 import { Pieces } from "./pieces.ts";
 
 const heartbeat = (n: number): LeaderMessage => ({ kind: "heartbeat", n, lastAcked: 0 });
@@ -25,24 +26,29 @@ class Session {
   readonly responses: string[][] = [];
   /** The responses that no receipt has been returned for. */
   readonly underWay: { readonly bytes: number; readonly receipt: number }[] = [];
-  readonly ended: Promise<void>;
+  readonly timers: { readonly delayMs: number; readonly wake: () => void }[] = [];
+  readonly #pieces = new Pieces();
 
   constructor(takesPieces: boolean) {
-    const overflowed = () => {
+    const end = () => {
       this.overflows += 1;
-      this.outbox.end();
     };
-    this.outbox = new Outbox({ takesPieces, clock: { monotonicMs: () => this.nowMs }, overflowed });
-    this.ended = this.#read();
+    const after = (delayMs: number, wake: () => void) => {
+      this.timers.push({ delayMs, wake });
+      return { cancel() {} };
+    };
+    this.outbox = new Outbox({
+      takesPieces,
+      clock: { monotonicMs: () => this.nowMs, after },
+      writer: { write: (response) => void this.#read(response), end },
+      mayWait: ({ kind }) => kind !== "heartbeat",
+    });
   }
 
   /** Adds messages, and waits until the outbox has sent what it may. */
   async add(...messages: LeaderMessage[]): Promise<void> {
     this.outbox.add(messages);
-    for (let count = -1; count < this.responses.length; ) {
-      count = this.responses.length;
-      for (let turn = 0; turn < 10; turn++) await Promise.resolve();
-    }
+    await nextTurn();
   }
 
   /** Returns receipts until everything has been sent. */
@@ -54,18 +60,15 @@ class Session {
     }
   }
 
-  async #read(): Promise<void> {
-    const pieces = new Pieces();
-    for await (const response of this.outbox) {
-      const { messages, piece, receipt } = response;
-      this.underWay.push({ bytes: toBinary(SessionResponseSchema, response).length, receipt: Number(receipt) });
-      const joined = piece && pieces.add(piece, this.nowMs);
-      if (joined && joined.filled === joined.bytes.length) messages.push(fromBinary(LeaderMessageSchema, joined.bytes));
-      for (const { kind, group } of messages) {
-        if (kind.case === "batches") assert.ok(kind.value.batches[0]?.every((byte) => byte === Number(group)));
-      }
-      this.responses.push(messages.map(({ kind, group }) => `${kind.case} ${group}`));
+  #read(response: Uint8Array): void {
+    const { messages, piece, receipt } = fromBinary(SessionResponseSchema, response);
+    this.underWay.push({ bytes: response.length, receipt: Number(receipt) });
+    const joined = piece && this.#pieces.add(piece, this.nowMs);
+    if (joined && joined.filled === joined.bytes.length) messages.push(fromBinary(LeaderMessageSchema, joined.bytes));
+    for (const { kind, group } of messages) {
+      if (kind.case === "batches") assert.ok(kind.value.batches[0]?.every((byte) => byte === Number(group)));
     }
+    this.responses.push(messages.map(({ kind, group }) => `${kind.case} ${group}`));
   }
 }
 
@@ -74,6 +77,36 @@ describe("an outbox", () => {
     const session = new Session(false);
     await session.add(batches(1, 40_000), heartbeat(1), commit(3), batches(2, 10_000), commit(4));
     assert.deepEqual(session.responses, [["beat 0", "commit 3", "commit 4"], ["batches 1"], ["batches 2"]]);
+  });
+
+  test("sends the messages of a turn in one response", async () => {
+    const session = new Session(true);
+    session.outbox.add([batches(1, 100)]);
+    await Promise.resolve();
+    await session.add(commit(2));
+    assert.deepEqual(session.responses, [["commit 2", "batches 1"]]);
+  });
+
+  test("holds messages back only while it is busy, and only until an urgent one, a size or a time", async () => {
+    const session = new Session(false);
+    const sentAfter = async (...messages: LeaderMessage[]) => {
+      await session.add(...messages);
+      return session.responses.splice(0);
+    };
+    for (let i = 0; i < 3 * busyGroups; i++)
+      assert.equal((await sentAfter(batches(1 + (i % (busyGroups - 1)), 100))).length, 1);
+    assert.deepEqual(await sentAfter(batches(20, 100), commit(1)), []);
+    assert.deepEqual(await sentAfter(heartbeat(1)), [["commit 1", "beat 0", "batches 20"]]);
+    assert.deepEqual(await sentAfter(batches(1, 20_000)), [["batches 1"]]);
+    assert.deepEqual(await sentAfter(commit(2)), []);
+    assert.deepEqual(
+      session.timers.map(({ delayMs }) => delayMs),
+      [heldMaxMs],
+    );
+    session.timers[0]?.wake();
+    assert.deepEqual(await sentAfter(), [["commit 2"]]);
+    session.nowMs += 1000;
+    assert.deepEqual(await sentAfter(commit(3)), [["commit 3"]]);
   });
 
   test("combines large messages with others as far as they fit", async () => {
@@ -114,7 +147,6 @@ describe("an outbox", () => {
     for (let i = 0; i < 31; i++) await session.add(large);
     assert.equal(session.overflows, 0);
     await session.add(large);
-    await session.ended;
     await session.add(large, heartbeat(1));
     assert.deepEqual([session.overflows, session.responses.flat()], [1, []]);
   });

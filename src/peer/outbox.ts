@@ -3,21 +3,20 @@
  * - Small messages keep their order, and overtake the messages that carry batches.
  * - Groups take turns in sending batches. A message that would occupy the link for long is sent in pieces.
  * - Messages wait here, not in the socket, until the send window has space (`send-window.ts`).
+ * - The messages of a turn of the event loop are sent together. In a busy session, those that nobody waits for travel
+ *   with the next urgent one. That saves both nodes a write and a wake-up, and the follower a sync.
  * @module
  */
-import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import type { Clock } from "../host/clock.ts";
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import type { Clock, Timer } from "../host/clock.ts";
+import { atTurnEnd } from "../http/turn-end.ts";
 import type { FollowerTraces } from "../model/trace.ts";
 import type { LeaderMessage } from "../raft/types.ts";
-import {
-  LeaderMessageSchema,
-  type PieceSchema,
-  type SessionResponse,
-  SessionResponseSchema,
-} from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import type { PieceSchema } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition } from "../wire/position.ts";
-import { leaderMessage } from "./messages.ts";
 import { SendWindow } from "./send-window.ts";
+import { encodeLeaderMessage, encodeResponse } from "./session-codec.ts";
+import type { SessionWriter } from "./session-stream.ts";
 
 /** Limit for queued small messages. They are sent first, so the limit is reached only if the peer reads nothing. */
 export const smallMax = 100_000;
@@ -27,14 +26,21 @@ export const queuedMaxBytes = 96 << 20;
 const combinedMaxBytes = 16 * 1024;
 /** The approximate size of a message without its batches. */
 const smallBytes = 24;
+/** The longest time for which a message is held back. */
+export const heldMaxMs = 25;
+/** A session is busy for `busyMs` after it has carried batches of this many groups within that time. */
+export const busyGroups = 8;
+const busyMs = 250;
 
 export interface OutboxOptions {
   /** Whether the follower sends receipts and joins pieces. If not, messages are sent whole, as fast as it reads. */
   readonly takesPieces: boolean;
-  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly clock: Pick<Clock, "monotonicMs" | "after">;
   readonly traces?: FollowerTraces | undefined;
-  /** Called when a limit is exceeded, which means that the peer has stopped reading. */
-  readonly overflowed: () => void;
+  /** It is ended when a limit is exceeded, which means that the peer has stopped reading. */
+  readonly writer: SessionWriter;
+  /** See `urgency.ts`. */
+  readonly mayWait: (message: LeaderMessage) => boolean;
 }
 
 /** A message with batches. */
@@ -46,14 +52,22 @@ interface Large {
   offset: number;
 }
 
-export class Outbox implements AsyncIterable<SessionResponse> {
+export class Outbox {
   readonly #options: OutboxOptions;
   readonly #window: SendWindow | undefined;
   #small: LeaderMessage[] = [];
   /** By group, in the order of the groups' turns. */
   readonly #large = new Map<number, Large[]>();
   #bytes = 0;
-  #wake: () => void = () => {};
+  /** The groups that have sent batches since `#countedSinceMs`. */
+  readonly #counted = new Set<number>();
+  #countedSinceMs = 0;
+  #busyUntilMs = 0;
+  /** Unless this is `idle`, all queued messages are sent as soon as possible. */
+  #state: "idle" | "due" | "writing" | "window full" = "idle";
+  #hasWaited = false;
+  /** Sends the messages that are held back. It is never canceled: under load, that would take a timer for each message. */
+  #timer: Timer | undefined;
   #isOver = false;
 
   constructor(options: OutboxOptions) {
@@ -63,6 +77,8 @@ export class Outbox implements AsyncIterable<SessionResponse> {
 
   add(messages: readonly LeaderMessage[]): void {
     if (this.#isOver) return;
+    const { clock, mayWait } = this.#options;
+    const nowMs = clock.monotonicMs();
     for (const message of messages) {
       if (message.kind !== "batches") {
         this.#small.push(message);
@@ -73,14 +89,17 @@ export class Outbox implements AsyncIterable<SessionResponse> {
       queue.push({ message, bytes, encoded: undefined, offset: 0 });
       this.#large.set(message.group, queue);
       this.#bytes += bytes;
+      this.#count(message.group, nowMs);
     }
-    if (this.#small.length > smallMax || this.#bytes > queuedMaxBytes) this.#options.overflowed();
-    this.#wake();
+    if (this.#small.length > smallMax || this.#bytes > queuedMaxBytes) this.end();
+    if (this.#state !== "idle") return;
+    if (nowMs < this.#busyUntilMs && this.#bytes < combinedMaxBytes && messages.every(mayWait)) this.#sendLater();
+    else this.#sendSoon();
   }
 
   receipt(position: number): void {
     this.#window?.receipt(position, this.#options.clock.monotonicMs());
-    this.#wake();
+    if (this.#state === "window full") this.#sendSoon();
   }
 
   /** Drops the batches of a group, because the follower has ended the fetch that asked for them. */
@@ -89,37 +108,57 @@ export class Outbox implements AsyncIterable<SessionResponse> {
     this.#large.delete(group);
   }
 
-  /** Drops all queued and future messages. The queue is freed at once, because the consumer may never iterate again. */
+  /** Ends the session, and drops all queued and future messages. */
   end(): void {
     this.#isOver = true;
     this.#small = [];
     this.#large.clear();
-    this.#wake();
+    this.#options.writer.end();
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<SessionResponse> {
-    let hasWaited = false;
-    while (!this.#isOver) {
-      const isOpen = this.#window?.isOpen ?? true;
-      if (isOpen && this.#small.length + this.#large.size > 0) {
-        if (hasWaited) this.#small = withoutOutdated(this.#small);
-        hasWaited = false;
-        yield this.#take();
-        continue;
-      }
-      hasWaited = !isOpen;
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
-      this.#wake = () => {};
+  #count(group: number, nowMs: number): void {
+    if (nowMs > this.#countedSinceMs + busyMs || this.#counted.size === busyGroups) {
+      this.#counted.clear();
+      this.#countedSinceMs = nowMs;
     }
+    if (this.#counted.add(group).size === busyGroups) this.#busyUntilMs = nowMs + busyMs;
   }
+
+  #sendLater(): void {
+    this.#timer ??= this.#options.clock.after(heldMaxMs, () => {
+      this.#timer = undefined;
+      if (this.#state === "idle") this.#send();
+    });
+  }
+
+  #sendSoon(): void {
+    this.#state = "due";
+    atTurnEnd(this.#send);
+  }
+
+  readonly #send = (): void => {
+    this.#state = "writing";
+    while (this.#small.length + this.#large.size > 0) {
+      if (this.#window?.isOpen === false) {
+        this.#state = "window full";
+        this.#hasWaited = true;
+        return;
+      }
+      if (this.#hasWaited) this.#small = withoutOutdated(this.#small);
+      this.#hasWaited = false;
+      const writing = this.#options.writer.write(this.#take());
+      if (writing === undefined) continue;
+      void writing.then(this.#send);
+      return;
+    }
+    this.#state = "idle";
+  };
 
   /**
    * Takes all small messages, and as many large ones as fit within `combinedMaxBytes`. Below that size, the overhead of
    * sending a message separately outweighs the cost of its content.
    */
-  #take(): SessionResponse {
+  #take(): Uint8Array {
     const { clock, traces } = this.#options;
     const messages = this.#small;
     this.#small = [];
@@ -140,10 +179,7 @@ export class Outbox implements AsyncIterable<SessionResponse> {
         messages.push(next.message);
         largeBytes += next.bytes;
       } else {
-        next.encoded ??= toBinary(
-          LeaderMessageSchema,
-          create(LeaderMessageSchema, leaderMessage(next.message, traces)),
-        );
+        next.encoded ??= encodeLeaderMessage(next.message, traces);
         const part = next.encoded.subarray(next.offset, next.offset + pieceBytes);
         piece = { group: fromPosition(group), offset: next.offset, size: next.encoded.length, bytes: part };
         next.offset += part.length;
@@ -158,9 +194,8 @@ export class Outbox implements AsyncIterable<SessionResponse> {
       if (piece) break;
     }
     bytes += largeBytes;
-    const receipt = fromPosition(this.#window?.send(bytes, hasHeartbeat, clock.monotonicMs()) ?? 0);
-    const sent = messages.map((message) => leaderMessage(message, traces));
-    return create(SessionResponseSchema, { messages: sent, receipt, ...(piece && { piece }) });
+    const receipt = this.#window?.send(bytes, hasHeartbeat, clock.monotonicMs()) ?? 0;
+    return encodeResponse(messages, piece, receipt, traces);
   }
 }
 

@@ -55,6 +55,7 @@ export const messageMaxBytes = 17 << 20;
 /** The header `connect-timeout-ms` has at most 10 digits. A longer timeout is not sent. */
 const timeoutHeaderMaxMs = 9_999_999_999;
 const statusOk = 200;
+const noHeaders = new Headers();
 const endStream = createEndStreamSerialization(undefined);
 
 type Header = readonly [name: string, value: string];
@@ -135,7 +136,7 @@ export class PeerClient {
     unary: async (method, signal, timeoutMs, _header, input) => {
       const request = toBinary(method.input, create(method.input, input));
       const message = fromBinary(method.output, await this.unary(pathOf(method), request, { signal, timeoutMs }));
-      return { stream: false, service: method.parent, method, message, header: new Headers(), trailer: new Headers() };
+      return { stream: false, service: method.parent, method, message, header: noHeaders, trailer: noHeaders };
     },
     stream: () => Promise.reject(new AssertionError("streaming calls between nodes use PeerClient.stream")),
   };

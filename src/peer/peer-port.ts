@@ -35,6 +35,7 @@ import { messageMaxBytes } from "./peer-client.ts";
 import type { PeerSessions } from "./peer-service.ts";
 import { serveSession, sessionPath } from "./session-stream.ts";
 import { sizesService } from "./stream-sizes.ts";
+import { type ServePeer, unaryRoute } from "./unary-call.ts";
 import { endsService } from "./watch-ends.ts";
 
 export interface PeerPortOptions {
@@ -158,10 +159,11 @@ function createListener(
   options: PeerPortOptions,
   checked: (exchange: Exchange, isAccepted: boolean) => void,
 ): (exchange: Exchange) => void {
-  const own = new Map(handlers(options).map((handler) => [handler.requestPath, serveByConnect(handler)]));
-  own.set(sessionPath, (exchange, { body, signal, call }) => {
-    return serveSession(exchange, body, (requests) => openSessions(options).serve(requests, signal, call));
-  });
+  const own = new Map(replicationRoutes(options));
+  for (const handler of handlers(options)) {
+    if (own.has(handler.requestPath)) continue;
+    own.set(handler.requestPath, (exchange, call) => void serveByConnect(handler, exchange, call, options.logger));
+  }
   const { serveForwarded, tls, isBlocked = () => false } = options;
   return (exchange) => {
     const why = tls && whyNoPeer(exchange, tls.isRequired, isBlocked);
@@ -179,7 +181,7 @@ function createListener(
     // Only nodes forward client requests to this port. A request without `forwardedHeader` was meant for the API port.
     const isForClient = isLikeNode && clientRpcs.some((prefix) => path.startsWith(prefix));
     const isForwarded = isForClient && exchange.header(forwardedHeader) !== undefined;
-    if (handler !== undefined) void serve(exchange, handler, options);
+    if (handler !== undefined) handler(exchange, callOf(exchange, options));
     else if (isForwarded && serveForwarded !== undefined) serveForwarded(exchange);
     else rejectClient(exchange, path, options);
   };
@@ -218,7 +220,6 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     grpc: false,
     grpcWeb: false,
   });
-  const ready = () => openSessions(options).service;
   const member = () => opened(members(), "This node has not opened its data folder yet");
   router.service(PeerService, {
     ...memberService(member),
@@ -230,10 +231,6 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     ...endsService(ends, options.clock),
     ...sizesService((clusterId) => ends(clusterId)?.streams.quotas),
     ...logEndsService(logEnds),
-    call: (request, context) => ready().call(request, context),
-    range: (request, context) => ready().range(request, context),
-    confirm: (request, context) => ready().confirm(request, context),
-    close: (request, context) => ready().close(request, context),
   });
   router.service(
     GossipService,
@@ -242,8 +239,16 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
   return router.handlers;
 }
 
-function openSessions({ sessions }: PeerPortOptions): PeerSessions {
-  return opened(sessions(), "This node belongs to no cluster yet");
+function replicationRoutes({ sessions }: PeerPortOptions): [string, ServePeer][] {
+  const ready = () => opened(sessions(), "This node belongs to no cluster yet");
+  const { method } = PeerService;
+  return [
+    [sessionPath, (exchange, call) => serveSession(exchange, (first, writer) => ready().accept(first, writer, call))],
+    unaryRoute(method.call, (request, call) => ready().service.call(request, call)),
+    unaryRoute(method.range, (request) => ready().service.range(request)),
+    unaryRoute(method.confirm, (request) => ready().service.confirm(request)),
+    unaryRoute(method.close, (request) => ready().service.close(request)),
+  ];
 }
 
 /** Returns a component that is created during startup. @throws {ConnectError} if it doesn't exist yet. */
@@ -252,19 +257,10 @@ function opened<T>(component: T | undefined, message: string): T {
   return component;
 }
 
-interface PeerRequest {
-  readonly body: AsyncIterable<Uint8Array> & AsyncIterator<Uint8Array>;
-  /** Aborted when the peer disconnects. */
-  readonly signal: AbortSignal;
-  readonly call: PeerCall;
-}
-
-type Serve = (exchange: Exchange, request: PeerRequest) => Promise<void>;
-
-async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions): Promise<void> {
-  const { throttledLog, logger } = options;
+function callOf(exchange: Exchange, options: PeerPortOptions): PeerCall {
+  const { throttledLog } = options;
   const remote = remoteOf(exchange);
-  const call: PeerCall = {
+  return {
     isRead: false,
     node: exchange.certificate && nodeIdOf(exchange.certificate),
     onProtocolError: (why) =>
@@ -274,6 +270,14 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
       options.denied?.(exchange, failure);
     },
   };
+}
+
+async function serveByConnect(
+  handler: UniversalHandler,
+  exchange: Exchange,
+  call: PeerCall,
+  logger: Logger,
+): Promise<void> {
   const abort = new AbortController();
   const gone = new ConnectError("the peer has disconnected", Code.Canceled);
   const onEnd = (listener: (reason: Error) => void) => {
@@ -285,7 +289,20 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
   onEnd((reason) => abort.abort(reason));
   const body = new RequestBody(exchange, { onEnd }, { framing: "prefixed", explain: (reason) => reason });
   try {
-    await answer(exchange, { body, signal: abort.signal, call });
+    const response = await handler({
+      httpVersion: exchange.httpVersion,
+      method: exchange.method,
+      url: `http://localhost${exchange.url}`,
+      header: requestHeadersOf(exchange),
+      body,
+      signal: abort.signal,
+      contextValues: createContextValues().set(peerCallKey, call),
+    });
+    // A disconnect can truncate a valid message, so it is not reported as a protocol error.
+    const isMalformed = !call.isRead && response.status >= 400 && !exchange.isClosed;
+    if (isMalformed) call.onProtocolError(`the message of ${handler.method.name} is malformed`);
+    const { status, header = [], body: answer = [], trailer } = response;
+    await exchange.stream(status, Object.fromEntries(header), answer, trailer);
   } catch (error) {
     // A peer may disconnect during a call, which is not an error.
     logger.debug({ err: error }, "A peer's call was interrupted");
@@ -294,25 +311,6 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
     void body.return();
     exchange.handlerEnded();
   }
-}
-
-function serveByConnect(handler: UniversalHandler): Serve {
-  return async (exchange, { body, signal, call }) => {
-    const response = await handler({
-      httpVersion: exchange.httpVersion,
-      method: exchange.method,
-      url: `http://localhost${exchange.url}`,
-      header: requestHeadersOf(exchange),
-      body,
-      signal,
-      contextValues: createContextValues().set(peerCallKey, call),
-    });
-    // A disconnect can truncate a valid message, so it is not reported as a protocol error.
-    const isMalformed = !call.isRead && response.status >= 400 && !exchange.isClosed;
-    if (isMalformed) call.onProtocolError(`the message of ${handler.method.name} is malformed`);
-    const { status, header = [], body: answer = [], trailer } = response;
-    await exchange.stream(status, Object.fromEntries(header), answer, trailer);
-  };
 }
 
 function remoteOf({ remoteAddress }: Exchange): string {

@@ -4,24 +4,21 @@
  * @module
  */
 
-import { create } from "@bufbuild/protobuf";
-import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
-import type { FollowerTraces, ReplicationTraces } from "../model/trace.ts";
+import { Code, ConnectError } from "@connectrpc/connect";
+import type { ReplicationTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
 import type { LeaderMessage, NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import {
-  type PeerService,
-  type SessionRequest,
-  type SessionResponse,
-  SessionResponseSchema,
-} from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import type { CallRequest, CloseRequest, ConfirmRequest, RangeRequest } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { nodeOfReplica } from "./message-checks.ts";
-import { endsFetch, readCall, readFollowerMessage, readHello } from "./messages.ts";
+import { endsFetch, readCall, readHello } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
-import { asLeader, checkSender, isProtocolError, leaderOnlyError, type PeerCall, peerCallKey } from "./peer-call.ts";
+import { asLeader, checkSender, isProtocolError, leaderOnlyError, type PeerCall } from "./peer-call.ts";
+import { decodeRequest } from "./session-codec.ts";
+import type { SessionHandler, SessionWriter } from "./session-stream.ts";
+import { mayWait } from "./urgency.ts";
 
 export interface PeerServiceOptions {
   readonly clusterId: string;
@@ -37,17 +34,11 @@ export interface PeerServiceOptions {
 
 const rangeMaxBytes = 8 << 20;
 
-interface Session {
-  readonly hello: Hello;
-  readonly outbox: Outbox;
-  readonly traces: FollowerTraces | undefined;
-}
-
 /** Sessions that other nodes opened. */
 export class PeerSessions {
   readonly #options: PeerServiceOptions;
   readonly #driver: () => RaftDriver;
-  readonly #sessions = new Set<Session>();
+  readonly #outboxes = new Map<Hello, Outbox>();
 
   constructor(options: PeerServiceOptions, driver: () => RaftDriver) {
     this.#options = options;
@@ -55,114 +46,89 @@ export class PeerSessions {
   }
 
   /** The RPCs on the peer port. */
-  get service(): Pick<ServiceImpl<typeof PeerService>, "call" | "range" | "confirm" | "close"> {
-    return {
-      call: ({ clusterId, nodeId, calls }, context) => {
-        this.#checkCluster(clusterId, nodeId);
-        const sender = context.values.get(peerCallKey);
-        checkSender(sender, nodeId);
-        const read = calls.map(readCall);
-        for (const { from } of read) {
-          checkSender(sender, nodeOfReplica(from));
-          this.#checkReplica(from);
-        }
-        this.#driver().called(nodeId, read);
-        return {};
-      },
-      range: async ({ clusterId, group, from, maxBytes }) => {
-        this.#checkCluster(clusterId, "");
-        const most = Math.min(toPosition(maxBytes, "max_bytes"), rangeMaxBytes);
-        const range = await this.#driver().range(toPosition(group, "group"), toPosition(from, "from"), most);
-        return { batches: range.batches, baseIndex: fromPosition(range.baseIndex) };
-      },
-      confirm: async ({ clusterId, group }) => {
-        this.#checkCluster(clusterId, "");
-        const replica = this.#driver().group(toPosition(group, "group"));
-        if (!replica) throw leaderOnlyError("this node does not have the stream", { reason: Reason.NOT_READY });
-        // The read index: all appends that were acknowledged before this call are below it.
-        return { index: fromPosition(await asLeader(() => replica.linearize())) };
-      },
-      close: async ({ clusterId, group }) => {
-        this.#checkCluster(clusterId, "");
-        return { endOffset: fromPosition(await asLeader(() => this.#options.endLog(toPosition(group, "group")))) };
-      },
-    };
-  }
+  readonly service = {
+    call: ({ clusterId, nodeId, calls }: CallRequest, sender: PeerCall) => {
+      this.#checkCluster(clusterId, nodeId);
+      checkSender(sender, nodeId);
+      const read = calls.map(readCall);
+      for (const { from } of read) {
+        checkSender(sender, nodeOfReplica(from));
+        this.#checkReplica(from);
+      }
+      this.#driver().called(nodeId, read);
+      return {};
+    },
+    range: async ({ clusterId, group, from, maxBytes }: RangeRequest) => {
+      this.#checkCluster(clusterId, "");
+      const most = Math.min(toPosition(maxBytes, "max_bytes"), rangeMaxBytes);
+      const range = await this.#driver().range(toPosition(group, "group"), toPosition(from, "from"), most);
+      return { batches: range.batches, baseIndex: fromPosition(range.baseIndex) };
+    },
+    confirm: async ({ clusterId, group }: ConfirmRequest) => {
+      this.#checkCluster(clusterId, "");
+      const replica = this.#driver().group(toPosition(group, "group"));
+      if (!replica) throw leaderOnlyError("this node does not have the stream", { reason: Reason.NOT_READY });
+      // The read index: all appends that were acknowledged before this call are below it.
+      return { index: fromPosition(await asLeader(() => replica.linearize())) };
+    },
+    close: async ({ clusterId, group }: CloseRequest) => {
+      this.#checkCluster(clusterId, "");
+      return { endOffset: fromPosition(await asLeader(() => this.#options.endLog(toPosition(group, "group")))) };
+    },
+  };
 
   /** Sends messages in a session, if it is still open. */
   send(hello: Hello, messages: readonly LeaderMessage[]): void {
-    this.#find(hello)?.outbox.add(messages);
+    this.#outboxes.get(hello)?.add(messages);
   }
 
   end(hello: Hello): void {
-    this.#find(hello)?.outbox.end();
+    this.#outboxes.get(hello)?.end();
   }
 
   close(): void {
-    for (const { outbox } of this.#sessions) outbox.end();
+    for (const outbox of this.#outboxes.values()) outbox.end();
   }
 
-  /** Serves a session that another node opened. @param signal Aborted when its connection is lost. */
-  async *serve(
-    incoming: AsyncIterator<SessionRequest>,
-    signal: AbortSignal,
-    call: PeerCall,
-  ): AsyncGenerator<SessionResponse> {
-    const first = await incoming.next();
-    const handshake = first.done ? undefined : first.value.hello;
+  /** Accepts a session that another node opened. */
+  accept(first: Uint8Array, writer: SessionWriter, call: PeerCall): ReturnType<SessionHandler> {
+    const handshake = decodeRequest(first).hello;
     if (!handshake) throw new ConnectError("A session must start with a handshake", Code.InvalidArgument);
     this.#checkCluster(handshake.clusterId, handshake.nodeId);
     const hello = readHello(handshake);
     checkSender(call, hello.from);
     this.#checkReplica(`${hello.from}/${hello.disk}/0`);
     const driver = this.#driver();
-    // If the other node stops reading, the loop below may block as long as the connection lasts. So `end` notifies the
-    // Raft core directly, without waiting for the loop to exit.
-    const end = () => {
-      session.outbox.end();
-      this.#sessions.delete(session);
-      traces?.sessionEnded();
-      driver.ended(hello);
-    };
     const traces = this.#options.traces?.follower(hello.from);
-    const { takesPieces } = handshake;
-    const outbox = new Outbox({ takesPieces, clock: driver.options.clock, traces, overflowed: end });
-    const session: Session = { hello, outbox, traces };
-    this.#sessions.add(session);
-    signal.addEventListener("abort", end, { once: true });
+    const outbox = new Outbox({
+      takesPieces: handshake.takesPieces,
+      clock: driver.options.clock,
+      traces,
+      writer,
+      mayWait: (message) => mayWait(driver.core, hello.from, message),
+    });
+    this.#outboxes.set(hello, outbox);
+    // An empty response tells the follower that the session is open.
+    void writer.write(new Uint8Array(0));
     driver.accepted(hello);
-    void this.#read(session, incoming, driver).finally(end);
-    try {
-      yield create(SessionResponseSchema, {});
-      yield* outbox;
-    } finally {
-      end();
-    }
-  }
-
-  #find(hello: Hello): Session | undefined {
-    for (const session of this.#sessions) if (session.hello === hello) return session;
-    return undefined;
-  }
-
-  /** Reads the follower's messages, independently of sending. */
-  async #read(
-    { hello, outbox, traces }: Session,
-    incoming: AsyncIterator<SessionRequest>,
-    driver: RaftDriver,
-  ): Promise<void> {
-    try {
-      for (let next = await incoming.next(); !next.done; next = await incoming.next()) {
-        const messages = next.value.messages.map(readFollowerMessage);
-        if (next.value.receipt > 0n) outbox.receipt(toPosition(next.value.receipt, "receipt"));
-        for (const message of messages) if (endsFetch(message)) outbox.drop(message.group);
-        if (traces)
-          for (const message of messages) if ("durable" in message) traces.acknowledged(message.group, message.durable);
+    return {
+      onMessage(request) {
+        const { messages, receipt } = decodeRequest(request);
+        if (receipt > 0) outbox.receipt(receipt);
+        for (const message of messages) {
+          if (endsFetch(message)) outbox.drop(message.group);
+          if (traces && "durable" in message) traces.acknowledged(message.group, message.durable);
+        }
         driver.fromFollower(hello, messages);
-      }
-    } catch (error) {
-      if (isProtocolError(error)) this.#options.onProtocolError(hello.from, error);
-    }
+      },
+      onEnd: (error) => {
+        if (isProtocolError(error)) this.#options.onProtocolError(hello.from, error);
+        outbox.end();
+        this.#outboxes.delete(hello);
+        traces?.sessionEnded();
+        driver.ended(hello);
+      },
+    };
   }
 
   #checkReplica(replica: ReplicaId): void {

@@ -6,7 +6,6 @@ import { systemClock } from "../host/clock.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { Http2Client } from "../http/http2-client.ts";
 import { Port } from "../http/port.ts";
-import { RequestBody } from "../protocol/request-body.ts";
 import { SessionRequestSchema, SessionResponseSchema } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { PeerClient } from "./peer-client.ts";
 import { type SessionHandler, serveSession, sessionPath } from "./session-stream.ts";
@@ -14,11 +13,7 @@ import { type SessionHandler, serveSession, sessionPath } from "./session-stream
 describe("a session between two nodes", () => {
   let handler: SessionHandler;
   let answer: (exchange: Exchange) => void;
-  const serveIt = (exchange: Exchange) => {
-    const options = { framing: "prefixed" as const, explain: (reason: unknown) => reason };
-    const body = new RequestBody(exchange, { onEnd: () => () => {} }, options);
-    void serveSession(exchange, body, handler).finally(() => exchange.handlerEnded());
-  };
+  const serveIt = (exchange: Exchange) => serveSession(exchange, handler);
   const port = new Port({
     clock: systemClock,
     answerStallMaxMs: 600_000,
@@ -59,12 +54,14 @@ describe("a session between two nodes", () => {
     return { heard, error };
   }
 
-  const echo: SessionHandler = async function* (requests) {
-    for (let next = await requests.next(); !next.done; next = await requests.next()) {
-      const groups = next.value.messages.map(({ group }) => ({ group }));
+  const echo: SessionHandler = (first, writer) => {
+    const onMessage = (request: Uint8Array) => {
+      const groups = fromBinary(SessionRequestSchema, request).messages.map(({ group }) => ({ group }));
       if (groups.some(({ group }) => group === 0n)) throw new ConnectError("no such group", Code.FailedPrecondition);
-      yield create(SessionResponseSchema, { messages: groups });
-    }
+      void writer.write(toBinary(SessionResponseSchema, create(SessionResponseSchema, { messages: groups })));
+    };
+    onMessage(first);
+    return { onMessage, onEnd() {} };
   };
 
   test("delivers all messages in order, even beyond one window", async () => {

@@ -5,48 +5,66 @@
  * @module
  */
 
-import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
 import type { Exchange } from "../http/exchange.ts";
-import { EnvelopedMessages } from "../protocol/enveloped-messages.ts";
+import { Envelopes } from "../protocol/envelopes.ts";
 import { endStreamFrame, enveloped } from "../protocol/framing.ts";
-import {
-  PeerService,
-  type SessionRequest,
-  SessionRequestSchema,
-  type SessionResponse,
-  SessionResponseSchema,
-} from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { messageMaxBytes } from "./peer-client.ts";
+import { messageTruncated } from "../protocol/message-body.ts";
+import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { messageMaxBytes, type StreamReader } from "./peer-client.ts";
 
-/** Turns the requests of a session into its responses. */
-export type SessionHandler = (requests: AsyncIterator<SessionRequest>) => AsyncIterable<SessionResponse>;
+/** The responses of a session. */
+export interface SessionWriter {
+  /** If this returns a promise, the next write must wait for it. */
+  write(response: Uint8Array): Promise<void> | undefined;
+  end(): void;
+}
+
+/** Accepts a session by its first request, and returns the reader of the later ones. @throws to reject the session. */
+export type SessionHandler = (first: Uint8Array, writer: SessionWriter) => Pick<StreamReader, "onMessage" | "onEnd">;
 
 export const sessionPath = `/${PeerService.typeName}/${PeerService.method.session.name}`;
 
 const headers = Object.freeze({ "content-type": "application/connect+proto" });
 
-export async function serveSession(
-  exchange: Exchange,
-  body: AsyncIterator<Uint8Array>,
-  handler: SessionHandler,
-): Promise<void> {
+export function serveSession(exchange: Exchange, accept: SessionHandler): void {
+  const envelopes = new Envelopes(messageMaxBytes);
+  let reader: ReturnType<SessionHandler> | undefined;
+  let writing: Promise<void> | undefined;
+  let isOver = false;
+  const end = async (error?: unknown) => {
+    if (isOver) return;
+    isOver = true;
+    // Deferred, because the caller may be in the middle of a state change.
+    queueMicrotask(() => reader?.onEnd(error));
+    // A large response is written in parts. If the follower has stopped reading, this lasts as long as the connection.
+    await writing;
+    exchange.end(endStreamFrame(error === undefined ? undefined : ConnectError.from(error)));
+    exchange.handlerEnded();
+  };
+  const writer: SessionWriter = {
+    write(response) {
+      if (!isOver) writing = exchange.write(enveloped(response));
+      return writing;
+    },
+    end: () => void end(),
+  };
   exchange.mayPause = true;
   exchange.startStream(200, headers);
-  let failure: ConnectError | undefined;
-  try {
-    for await (const response of handler(requestsIn(body))) {
-      const drained = exchange.write(enveloped(toBinary(SessionResponseSchema, response)));
-      if (drained !== undefined) await drained;
-      if (exchange.isClosed) return;
-    }
-  } catch (reason) {
-    failure = ConnectError.from(reason);
-  }
-  exchange.end(endStreamFrame(failure));
-}
-
-async function* requestsIn(body: AsyncIterator<Uint8Array>): AsyncGenerator<SessionRequest> {
-  for await (const message of new EnvelopedMessages(body, messageMaxBytes))
-    yield fromBinary(SessionRequestSchema, message);
+  exchange.whenClosed(writer.end);
+  exchange.read({
+    data(chunk) {
+      if (isOver) return;
+      envelopes.add(chunk);
+      try {
+        for (let request = envelopes.take(); request && !isOver; request = envelopes.take()) {
+          if (reader) reader.onMessage(request);
+          else reader = accept(request, writer);
+        }
+      } catch (error) {
+        void end(error);
+      }
+    },
+    end: () => void end(envelopes.isWithin ? messageTruncated() : undefined),
+  });
 }

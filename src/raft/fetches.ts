@@ -111,6 +111,7 @@ export function onAck(g: Group, ack: Of<"ack">, node: NodeId, context: StepConte
   if (ack.durable > pending.durable) g.activeAtMs = context.nowMs;
   pending.durable = Math.min(ack.durable, pending.next);
   pending.credit = ack.credit;
+  pending.isUnread = ack.isUnread === true;
   const { role } = g;
   if (role.kind === "leader") {
     updateProgress(g, role, pending.replica, Math.min(ack.durable, pending.next), context);
@@ -168,6 +169,7 @@ function acceptFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: StepCo
     reservedIn: "main",
     readBelow: next,
     hasBacklog: false,
+    isUnread: false,
     sentCommit: log.commit,
     lagsSinceMs: undefined,
   };

@@ -102,6 +102,7 @@ export class FollowerSessions implements Followers {
 
   /** Resumes the groups that were waiting for flow-control windows, as long as those windows have space. */
   resumeGroups(): void {
+    if (this.#resumable.size === 0) return;
     for (const { windows, hello } of this.#resumable) {
       for (const window of windowNames) {
         for (let group = windows[window].next(); group !== undefined; group = windows[window].next()) {

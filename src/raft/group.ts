@@ -100,6 +100,8 @@ export interface PendingFetch {
   readBelow: number;
   /** That read found more than fits into one message. */
   hasBacklog: boolean;
+  /** As in the latest `ack`. Only the network uses this, to decide which messages are urgent. */
+  isUnread: boolean;
   /** The commit index that was last sent. */
   sentCommit: number;
   /** The start of this replica's lag, as last sent. Undefined if it was reported as up to date. */
@@ -387,13 +389,22 @@ export function hasCommittedInTerm({ log }: Group, { leaderChange }: LeaderRole)
 
 /** Whether `counted` returns true for more than half of the voters. */
 export function isMajority(voters: readonly ReplicaId[], counted: (voter: ReplicaId) => boolean): boolean {
-  return 2 * voters.filter(counted).length > voters.length;
+  let count = 0;
+  for (const voter of voters) if (counted(voter)) count += 1;
+  return 2 * count > voters.length;
 }
 
 /** Returns the highest value that a majority of the voters has reached. */
 export function majorityValue(voters: readonly ReplicaId[], reached: (voter: ReplicaId) => number): number {
-  const values = voters.map(reached).sort((a, b) => b - a);
-  return values[Math.floor(values.length / 2)] ?? 0;
+  const values = voters.map(reached);
+  let highest: number | undefined;
+  // For a few voters, this is several times as fast as sorting.
+  for (const value of values) {
+    let count = 0;
+    for (const other of values) if (other >= value) count += 1;
+    if (2 * count > values.length) highest = Math.max(value, highest ?? value);
+  }
+  return highest ?? 0;
 }
 
 /** Returns the leader's view of a replica. Creates it if necessary. */

@@ -129,9 +129,10 @@ export class LogView {
   }
 
   append(batch: BatchInfo): void {
-    assert(batch.index === this.end, `batch ${batch.index} is appended at ${this.end}`);
+    // The messages are built only on failure, because this runs for every batch.
+    if (batch.index !== this.end) assert(false, `batch ${batch.index} is appended at ${this.end}`);
     const { term } = this.#lastTerm;
-    assert(batch.term >= term, `batch ${batch.index} has term ${batch.term}, after term ${term}`);
+    if (batch.term < term) assert(false, `batch ${batch.index} has term ${batch.term}, after term ${term}`);
     if (batch.term > term) this.#terms.push({ term: batch.term, index: batch.index });
     if (batch.voters) this.#sets.push({ index: batch.index, voters: batch.voters });
     this.#digests.push(batch.digest);
@@ -151,10 +152,8 @@ export class LogView {
   /** Sets the commit index. All batches below it must be durable on this node. */
   commitTo(index: number): void {
     // rule committed-is-synced: otherwise a crash could erase batches that this replica has reported as committed
-    assert(
-      index >= this.commit && index <= this.durable,
-      `the commit index moves from ${this.commit} to ${index}, and the durable end is ${this.durable}`,
-    );
+    if (!(index >= this.commit && index <= this.durable))
+      assert(false, `the commit index moves from ${this.commit} to ${index}, and the durable end is ${this.durable}`);
     this.commit = index;
     while (this.#sets.length > 1 && present(this.#sets[1], "a second set").index < index) this.#sets.shift();
     const obsolete = index - 1 - this.#digestsFrom;

@@ -99,7 +99,13 @@ export type FollowerMessage =
       /** The sender has voted for the group's first voter in term 1, and hasn't followed it yet (`first-election.ts`). */
       readonly voted?: boolean;
     })
-  | (Header & { readonly kind: "ack"; readonly durable: number; readonly credit: number })
+  | (Header & {
+      readonly kind: "ack";
+      readonly durable: number;
+      readonly credit: number;
+      /** Set by the sending node: nobody reads its replica. */
+      readonly isUnread?: boolean;
+    })
   | (Header & { readonly kind: "unfetch" })
   | (Header & { readonly kind: "badBatch"; readonly index: number })
   /** Acknowledges heartbeat `n`. */

@@ -5,7 +5,7 @@
 
 import { getU64, joinBytes, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
-import { readBatch } from "../log/format/batch-reader.ts";
+import { batchBytes, readBatch } from "../log/format/batch-reader.ts";
 import type { VerifiedBatch } from "../log/format/stored-batch.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { type Batch, type ReplicaId, replicaId } from "../raft/types.ts";
@@ -16,6 +16,15 @@ import { decodeStoredCheckpoint } from "./checkpoints.ts";
 /** A batch from another node that was verified to continue the local log. */
 export interface ReceivedBatch extends Batch {
   readonly verified: VerifiedBatch;
+}
+
+/** A batch from another node whose checksums are valid. */
+interface ParsedBatch extends Batch {
+  readonly parsed: StoredBatch;
+}
+
+export function isParsed(batch: Batch): batch is ParsedBatch {
+  return "parsed" in batch;
 }
 
 export function isReceived(batch: Batch): batch is ReceivedBatch {
@@ -53,13 +62,15 @@ function wholeOf({ header, payload }: StoredBatch): Uint8Array {
  * Parses a batch that another node sent. The batch is verified later, before it is written.
  * @returns Undefined if it is not a batch, or its content can't be decoded.
  */
-export function unverifiedBatch(bytes: Uint8Array, group: number, hash: Hash): Batch | undefined {
+export function unverifiedBatch(bytes: Uint8Array, group: number, hash: Hash): ParsedBatch | undefined {
   const batch = readBatch(bytes, group, hash);
-  if (!batch) return undefined;
+  if (!batch || batchBytes(batch) !== bytes.length) return undefined;
+  const { index, term, digest, kind } = batch;
+  if (kind === BatchKind.records) return { index, term, digest, kind, bytes, parsed: batch };
   try {
     // Check now that a trim can be decoded. It is decoded again in the middle of a step, where nothing may fail.
     if (batch.kind === BatchKind.trim) controlKinds.trim.decode(batch.payload);
-    return withBytes(batch, bytes);
+    return { ...withBytes(batch, bytes), parsed: batch };
   } catch {
     return undefined;
   }

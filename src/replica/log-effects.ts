@@ -3,9 +3,10 @@
  * @module
  */
 import { isBug } from "../base/assert.ts";
+import { plainBytes } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { checkpointPrefix, digestFollows, readBatch } from "../log/format/batch-reader.ts";
-import { BatchRejectedError, verifyStored } from "../log/format/stored-batch.ts";
+import { BatchRejectedError, verifyRead } from "../log/format/stored-batch.ts";
 import type { GroupLog } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
@@ -17,7 +18,7 @@ import type { GroupInput } from "../raft/inputs.ts";
 import type { Batch, LeaderMessage } from "../raft/types.ts";
 import { encodeVoters } from "../wire/checkpoint.ts";
 import { ControlProposal } from "./control-proposal.ts";
-import { coreBatch, isReceived, type ReceivedBatch, receivedBatch, replicaOf } from "./core-batch.ts";
+import { coreBatch, isParsed, isReceived, type ReceivedBatch, receivedBatch, replicaOf } from "./core-batch.ts";
 import { repairFromOthers } from "./log-repair.ts";
 import { isCorruption, NotLeaderError } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
@@ -74,12 +75,12 @@ export function receive({ log, state }: ReplicaGroup, message: Batches, hash: Ha
   const { group } = message;
   const batches: ReceivedBatch[] = [];
   let after = log.end;
-  for (const { bytes } of message.batches) {
-    const run = verifyStored(bytes, { after, group, hash });
-    const [verified] = run.batches;
-    if (!verified || run.rejected) return { ...message, batches, bad: after.index };
-    batches.push(receivedBatch(verified, bytes));
-    after = run.end;
+  for (const batch of message.batches) {
+    const parsed = isParsed(batch) ? batch.parsed : readBatch(plainBytes(batch.bytes), group, hash);
+    const verified = parsed && verifyRead(parsed, after, hash);
+    if (!verified) return { ...message, batches, bad: after.index };
+    batches.push(receivedBatch(verified, batch.bytes));
+    after = verified.end;
   }
   return { ...message, batches };
 }
@@ -150,11 +151,11 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
     // as the batches before it. Also, a batch with a note must fit into a journal frame, and a checkpoint might be too
     // large for one.
     const changes = batch.kind === BatchKind.voters ? batch.voters : undefined;
-    const note = changes ? { note: encodeVoters(changes.map(replicaOf)) } : {};
     const trace = driver.options.traces?.take(group, batch.index);
     // Elections and trims are control batches, and the catalogue has the deletions. Without them a full disk stays full.
     const freesSpace = batch.verified.batch.recordCount === 0 || group === metaGroup;
-    log.appendStored(batch.verified, { ...note, trace, freesSpace }).catch((error: unknown) => {
+    const options = changes ? { note: encodeVoters(changes.map(replicaOf)), trace, freesSpace } : { trace, freesSpace };
+    log.appendStored(batch.verified, options).catch((error: unknown) => {
       batchRejected(replica, error, { kind: "writeRejected", generation });
       if (error instanceof NoSpaceError) replica.stuck();
     });

@@ -84,6 +84,8 @@ export interface GroupDriver {
 
 /** Enough for a wake that waits behind hundreds of others, or has to repeat its election. */
 const justWokenMs = 5_000;
+/** A new stream gets its first reader within this time, and a reader that polls comes back. */
+const readerReturnsMs = 250;
 /** A replica with uncommitted batches seeks a leader for ever, and would hold up retention and the archive. */
 const findLeaderMaxMs = 30_000;
 /** After it has left because of a full disk, a leader of an archived stream doesn't do so again for this time. */
@@ -139,6 +141,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** A bit for each of `voters` whose log has ended where this dormant one does. */
   #sameEnds = 0;
   #wokeAtMs = 0;
+  #readAtMs = 0;
   #mayHaveLostBatches = false;
   /** When this replica last transferred leadership because its disk was full. */
   #leftFullAtMs: number | undefined;
@@ -185,6 +188,13 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Whether the replica has woken so recently that its group may still be electing, or its followers still waking. */
   get hasJustWoken(): boolean {
     return this.isOnDemand && this.driver.options.clock.monotonicMs() < this.#wokeAtMs + justWokenMs;
+  }
+
+  /** Whether no reader, and no other replica, has lately depended on this one. */
+  checkUnread(): boolean {
+    const nowMs = this.driver.options.clock.monotonicMs();
+    if (this.#replica?.wasRead?.() || this.state?.pendingFetches.size) this.#readAtMs = nowMs;
+    return nowMs > Math.max(this.#readAtMs, this.#wokeAtMs) + readerReturnsMs;
   }
 
   /** Whether the stream is known to be closed. */

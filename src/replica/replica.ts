@@ -85,6 +85,8 @@ export class Replica implements ReplicaMachine {
   #waiting: readonly WaitingAppend[] = none;
   /** The settings from which the current segment limits were derived. */
   #settings: VersionedSettings | undefined;
+  #wasRead = false;
+  #commitListenerCount = 0;
   #wakers: Listeners | undefined;
   #leadershipListeners: Listeners | undefined;
 
@@ -306,6 +308,7 @@ export class Replica implements ReplicaMachine {
 
   /** Reads whole batches in order. The requested range must be committed. */
   async read(request: LogReadRequest): Promise<StoredBatch[]> {
+    this.#wasRead = true;
     try {
       return await this.#log.read(request);
     } catch (error) {
@@ -357,10 +360,23 @@ export class Replica implements ReplicaMachine {
 
   /** Calls `listener` whenever `commit` advances, until the returned function is called. */
   onCommit(listener: () => void): () => void {
-    return this.#log.onCommit(listener);
+    this.#wasRead = true;
+    this.#commitListenerCount += 1;
+    let stop: (() => void) | undefined = this.#log.onCommit(listener);
+    return () => {
+      if (stop) this.#commitListenerCount -= 1;
+      stop?.();
+      stop = undefined;
+    };
   }
 
   // Callbacks from `Consensus`.
+
+  wasRead(): boolean {
+    const wasRead = this.#wasRead;
+    this.#wasRead = this.#commitListenerCount > 0;
+    return wasRead;
+  }
 
   get isArchiving(): boolean {
     return hasLocalRetention(this.#machine.settings);

@@ -139,6 +139,8 @@ export interface ReplicaMachine {
   snapshot(at: LogPosition): CheckpointState;
   /** This replica gained or lost leadership, or its group has ended. */
   roleChanged(): void;
+  /** Whether anybody has read batches or waited for a commit since the last call. */
+  wasRead?(): boolean;
 }
 
 /** Why a log is still corrupt after the other voters were asked for its batches. */

@@ -6,6 +6,7 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { varintBytes, writeVarint } from "../base/varint.ts";
 import type { AppendOptions, AppendResult } from "../stream/types.ts";
+import { decodeAppendResponse } from "../wire/append-response.ts";
 import { toCloseReason, unlessDone } from "../wire/close-reason.ts";
 import { AppendRequestSchema, type AppendResponse, AppendResponseSchema } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
@@ -74,7 +75,7 @@ export function conditions({ producer, fence, expectedOffset, writerSequence, cl
 
 /** @param response A serialized AppendResponse. */
 export function readAppendResponse(response: Uint8Array): AppendResult {
-  return appendAnswer(fromBinary(AppendResponseSchema, response));
+  return decodeAppendResponse(response) ?? appendAnswer(fromBinary(AppendResponseSchema, response));
 }
 
 export function appendAnswer(answer: AppendResponse): AppendResult {

@@ -86,6 +86,12 @@ export function verifyStored(
   return { batches, end, bytes: at, rejected: undefined };
 }
 
+/** Like `verifyStored`, for one batch whose checksums `readBatch` has verified. Undefined if it is rejected. */
+export function verifyRead(batch: StoredBatch, after: LogPosition, hash: Hash): VerifiedBatch | undefined {
+  const why = whyNotAfter(after, batch, hash) ?? whyNotFromLeader(after, batch);
+  return why === undefined ? new VerifiedBatch(batch, after) : undefined;
+}
+
 /** End of a log whose last batch is this one. */
 export function positionAfter(batch: BatchHeader): LogPosition {
   return {

@@ -62,6 +62,9 @@ export class LogReader {
     const durableBelow = () => Math.min(request.belowIndex, this.#log.durable.index);
     let belowIndex = durableBelow();
     let wanted = wantedFrom(request.from);
+    // A leader reads each new batch for its followers.
+    if (request.unsynced && wanted.key === "index" && wanted.value >= this.#log.durable.index)
+      return this.#readUnsynced(wanted, { belowIndex: request.belowIndex, maxBytes: request.maxBytes, isFirst: true });
     let bytes = 0;
     while (bytes < request.maxBytes) {
       const maxBytes = request.maxBytes - bytes;

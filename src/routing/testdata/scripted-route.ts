@@ -212,6 +212,7 @@ export class ScriptedGroup {
       leadingTerm: undefined,
       isArchiving: false,
       isNew: false,
+      wasRead: () => false,
       durableOffset: 0,
       requestLeader: () => {
         this.leaderRequests += 1;

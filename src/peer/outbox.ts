@@ -57,10 +57,10 @@ export class Outbox {
   readonly #window: SendWindow | undefined;
   #small: LeaderMessage[] = [];
   /** By group, in the order of the groups' turns. */
-  readonly #large = new Map<number, Large[]>();
+  #large = new Map<number, Large[]>();
   #bytes = 0;
   /** The groups that have sent batches since `#countedSinceMs`. */
-  readonly #counted = new Set<number>();
+  #counted: number[] = [];
   #countedSinceMs = 0;
   #busyUntilMs = 0;
   /** Unless this is `idle`, all queued messages are sent as soon as possible. */
@@ -117,11 +117,11 @@ export class Outbox {
   }
 
   #count(group: number, nowMs: number): void {
-    if (nowMs > this.#countedSinceMs + busyMs || this.#counted.size === busyGroups) {
-      this.#counted.clear();
+    if (nowMs > this.#countedSinceMs + busyMs || this.#counted.length === busyGroups) {
+      this.#counted = [];
       this.#countedSinceMs = nowMs;
     }
-    if (this.#counted.add(group).size === busyGroups) this.#busyUntilMs = nowMs + busyMs;
+    if (!this.#counted.includes(group) && this.#counted.push(group) === busyGroups) this.#busyUntilMs = nowMs + busyMs;
   }
 
   #sendLater(): void {
@@ -193,6 +193,8 @@ export class Outbox {
       if (queue.length > 0) this.#large.set(group, queue);
       if (piece) break;
     }
+    // On Bun, a long-lived map would keep all that has passed through it until the next full collection.
+    if (largeBytes > 0 && this.#large.size === 0) this.#large = new Map();
     bytes += largeBytes;
     const receipt = this.#window?.send(bytes, hasHeartbeat, clock.monotonicMs()) ?? 0;
     return encodeResponse(messages, piece, receipt, traces);

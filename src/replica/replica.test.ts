@@ -57,6 +57,25 @@ function replicaWith(consensus: ReplicaGroup, machine: GroupMachine): Replica {
 const producer = { id: new Uint8Array(16).fill(1), epoch: 0 };
 
 describe("Replica", () => {
+  test("counts as unread only a while after its opening, its last read and its last listener", async () => {
+    const node = await ReplicaNode.make(() => ({}));
+    const replica = replicaWith(node.replica, new RecordingMachine());
+    let nowMs = 0;
+    node.clock.monotonicMs = () => nowMs;
+    const unreadAfter = (...pausesMs: number[]) =>
+      pausesMs.map((ms) => {
+        nowMs += ms;
+        return node.replica.checkUnread();
+      });
+    assert.deepEqual(unreadAfter(100, 1000), [false, true]);
+    await replica.read({ from: { index: 0 }, belowIndex: 1, maxBytes: 1 });
+    assert.deepEqual(unreadAfter(0, 100, 1000), [false, false, true]);
+    const stop = replica.onCommit(() => {});
+    assert.deepEqual(unreadAfter(1000, 1000, 1000), [false, false, false]);
+    stop();
+    assert.deepEqual(unreadAfter(0, 1000), [false, true]);
+  });
+
   test("a read and a concurrent first append load the state only once", async () => {
     const [reader, recall] = [gate(), gate()];
     let isOpen = false;

@@ -11,7 +11,8 @@ export type Events = (listener: () => void) => () => void;
 
 export class Waits {
   readonly #clock: Clock;
-  readonly #onEnd = new Set<() => void>();
+  /** In no order. Each append adds an entry, and on Bun a `Set` would keep them all until the next full collection. */
+  readonly #onEnd: { readonly listener: () => void; at: number }[] = [];
   readonly #ended = new AbortController();
 
   constructor(clock: Clock) {
@@ -51,16 +52,21 @@ export class Waits {
 
   /** Calls `listener` when the node stops. Returns a function that unsubscribes. */
   onEnd(listener: () => void): () => void {
-    // Wrapped, so that the same function can subscribe twice.
-    const entry = () => listener();
-    if (this.isEnded) queueMicrotask(entry);
-    this.#onEnd.add(entry);
-    return () => this.#onEnd.delete(entry);
+    const entries = this.#onEnd;
+    const entry = { listener, at: entries.length };
+    if (this.isEnded) queueMicrotask(listener);
+    entries.push(entry);
+    return () => {
+      const last = entries[entry.at] === entry ? entries.pop() : undefined;
+      if (last === undefined || last === entry) return;
+      last.at = entry.at;
+      entries[entry.at] = last;
+    };
   }
 
   /** Ends all current waits. Later waits end at once. */
   end(): void {
     this.#ended.abort();
-    for (const listener of [...this.#onEnd]) listener();
+    for (const { listener } of [...this.#onEnd]) listener();
   }
 }

@@ -57,6 +57,13 @@ describe("three replicas on sockets and disks", () => {
     assert.ok((leader.folder.log(group)?.commit.index ?? 0) >= 102);
   });
 
+  test("followers tell the leader that nobody reads them", { timeout }, async () => {
+    await until(() => leaderOf() !== undefined);
+    const leader = present(leaderOf(), "one leads");
+    const fetches = () => [...(leader.driver.core.group(group)?.pendingFetches.values() ?? [])];
+    while (fetches().filter(({ isUnread }) => isUnread).length < 2) await append(leader, "unread");
+  });
+
   test("when the leader dies another leads, and nothing acknowledged is missing", { timeout }, async () => {
     await until(() => leaderOf() !== undefined);
     const first = leaderOf();

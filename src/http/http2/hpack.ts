@@ -208,7 +208,7 @@ export function encodeFields(fields: HeaderFields): HeaderBlock {
     if (index === undefined) putLiteral(bytes, 0, 0x0f, known?.index ?? 0, name, value);
     else bytes.push(0x80 | index);
   }
-  return Uint8Array.from(bytes);
+  return new Uint8Array(bytes);
 }
 
 /**
@@ -247,7 +247,7 @@ export class RequestEncoder {
     if (this.#isUpdateDue) bytes.push(0x20);
     this.#isUpdateDue = false;
     for (const [name, value] of fields) this.#put(bytes, name, value);
-    return Uint8Array.from(bytes);
+    return new Uint8Array(bytes);
   }
 
   #put(into: number[], name: string, value: string): void {

@@ -15,6 +15,7 @@ const delayMaxMs = 250;
 const deliveredMinShare = 0.9;
 const coarse = { from: 100, factor: 1.5 };
 const fineFactor = 1.12;
+const countMin = 20;
 
 export async function measureCapacity(running: Running, { rounds, seconds }: Rounds): Promise<Figure[]> {
   const from = await search(running, coarse, seconds);
@@ -35,7 +36,11 @@ async function search(running: Running, { from, factor }: typeof coarse, seconds
     const carries = async (count: number) => {
       const { delaysMs, rejections } = await answers.sample(1_000 * seconds);
       const isDelivered = delaysMs.length >= deliveredMinShare * count * recordsPerS * seconds;
-      return isDelivered && rejections.length === 0 && percentiles(delaysMs).p99Ms < delayMaxMs;
+      const { p99Ms } = percentiles(delaysMs);
+      console.error(
+        `  ${count} answers: ${delaysMs.length} records, p99 ${p99Ms.toFixed(0)} ms, ${rejections.length} rejected`,
+      );
+      return isDelivered && rejections.length === 0 && p99Ms < delayMaxMs;
     };
     for (let count = from; (await carries(count)) || (await carries(count)); ) {
       passed = count;
@@ -43,7 +48,8 @@ async function search(running: Running, { from, factor }: typeof coarse, seconds
       await answers.growTo(count, 500 * seconds);
     }
   }).catch(tolerateBusy);
-  if (passed > 0 || from === 1) return passed;
+  if (passed > 0) return passed;
+  if (from < countMin) throw new Error(`The nodes cannot carry even ${from} answers. Run this on an idle machine`);
   return await search(running, { from: Math.floor(from / coarse.factor), factor }, seconds);
 }
 

@@ -35,13 +35,13 @@ class Session {
     };
     const after = (delayMs: number, wake: () => void) => {
       this.timers.push({ delayMs, wake });
-      return { cancel() {} };
+      return { cancel: () => void this.timers.pop() };
     };
     this.outbox = new Outbox({
       takesPieces,
       clock: { monotonicMs: () => this.nowMs, after },
       writer: { write: (response) => void this.#read(response), end },
-      mayWait: ({ kind }) => kind !== "heartbeat",
+      mayWait: (message) => message.kind !== "heartbeat" && message.group !== 99,
     });
   }
 
@@ -98,13 +98,14 @@ describe("an outbox", () => {
     assert.deepEqual(await sentAfter(batches(20, 100), commit(1)), []);
     assert.deepEqual(await sentAfter(heartbeat(1)), [["commit 1", "beat 0", "batches 20"]]);
     assert.deepEqual(await sentAfter(batches(1, 20_000)), [["batches 1"]]);
+    assert.deepEqual(await sentAfter(batches(2, 100), commit(99)), [["commit 99"]]);
     assert.deepEqual(await sentAfter(commit(2)), []);
     assert.deepEqual(
       session.timers.map(({ delayMs }) => delayMs),
       [heldMaxMs],
     );
     session.timers[0]?.wake();
-    assert.deepEqual(await sentAfter(), [["commit 2"]]);
+    assert.deepEqual(await sentAfter(), [["commit 2", "batches 2"]]);
     session.nowMs += 1000;
     assert.deepEqual(await sentAfter(commit(3)), [["commit 3"]]);
   });

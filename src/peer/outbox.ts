@@ -63,10 +63,12 @@ export class Outbox {
   #counted: number[] = [];
   #countedSinceMs = 0;
   #busyUntilMs = 0;
-  /** Unless this is `idle`, all queued messages are sent as soon as possible. */
+  /** Unless this is `idle`, the queued messages are sent as soon as possible. */
   #state: "idle" | "due" | "writing" | "window full" = "idle";
   #hasWaited = false;
-  /** Sends the messages that are held back. It is never canceled: under load, that would take a timer for each message. */
+  /** All queued batches may wait. Even an urgent `commit` leaves without them, because they would cost a sync. */
+  #holdsBatches = false;
+  /** Sends the messages that are held back. */
   #timer: Timer | undefined;
   #isOver = false;
 
@@ -79,6 +81,7 @@ export class Outbox {
     if (this.#isOver) return;
     const { clock, mayWait } = this.#options;
     const nowMs = clock.monotonicMs();
+    if (this.#large.size === 0) this.#holdsBatches = true;
     for (const message of messages) {
       if (message.kind !== "batches") {
         this.#small.push(message);
@@ -92,9 +95,13 @@ export class Outbox {
       this.#count(message.group, nowMs);
     }
     if (this.#small.length > smallMax || this.#bytes > queuedMaxBytes) this.end();
-    if (this.#state !== "idle") return;
-    if (nowMs < this.#busyUntilMs && this.#bytes < combinedMaxBytes && messages.every(mayWait)) this.#sendLater();
-    else this.#sendSoon();
+    const mayHold = nowMs < this.#busyUntilMs && this.#bytes < combinedMaxBytes;
+    for (const message of messages) {
+      if (mayHold && mayWait(message)) continue;
+      if (!mayHold || message.kind !== "commit") this.#holdsBatches = false;
+      if (this.#state === "idle") this.#sendSoon();
+    }
+    if (this.#state === "idle") this.#sendLater();
   }
 
   receipt(position: number): void {
@@ -127,6 +134,7 @@ export class Outbox {
   #sendLater(): void {
     this.#timer ??= this.#options.clock.after(heldMaxMs, () => {
       this.#timer = undefined;
+      this.#holdsBatches = false;
       if (this.#state === "idle") this.#send();
     });
   }
@@ -138,7 +146,7 @@ export class Outbox {
 
   readonly #send = (): void => {
     this.#state = "writing";
-    while (this.#small.length + this.#large.size > 0) {
+    while (this.#small.length > 0 || (this.#large.size > 0 && !this.#holdsBatches)) {
       if (this.#window?.isOpen === false) {
         this.#state = "window full";
         this.#hasWaited = true;
@@ -152,6 +160,11 @@ export class Outbox {
       return;
     }
     this.#state = "idle";
+    if (this.#large.size > 0) this.#sendLater();
+    else {
+      this.#timer?.cancel();
+      this.#timer = undefined;
+    }
   };
 
   /**
@@ -170,7 +183,7 @@ export class Outbox {
     // A group that has had its turn moves to the end of the map, where this loop finds it again.
     for (const [group, queue] of this.#large) {
       const [next] = queue;
-      if (!next) break;
+      if (!next || this.#holdsBatches) break;
       const isWhole = next.encoded === undefined && next.bytes <= pieceBytes;
       if (largeBytes > 0 && !(isWhole && largeBytes + next.bytes <= Math.min(combinedMaxBytes, pieceBytes))) break;
       // Small messages don't wait for the arrival of a large one.

@@ -5,7 +5,6 @@
  * @module
  */
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import { varintBytes } from "../base/varint.ts";
 import type { BatchTrace, FollowerTraces } from "../model/trace.ts";
 import type { FollowerMessage, LeaderMessage } from "../raft/types.ts";
 import {
@@ -19,7 +18,7 @@ import {
   type LeaderMessage as WireLeaderMessage,
 } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { toPosition } from "../wire/position.ts";
-import { writeField } from "../wire/write-fields.ts";
+import { FieldWriter } from "../wire/write-fields.ts";
 import {
   type BatchOf,
   followerMessage,
@@ -62,7 +61,7 @@ const tags = {
 } as const;
 
 export function encodeRequest(messages: readonly FollowerMessage[], receipt: number): Uint8Array {
-  const out = new Writer();
+  const out = new FieldWriter();
   for (const message of messages) {
     const begun = out.begin(tags.request.messages);
     writeFollowerMessage(out, message);
@@ -72,7 +71,7 @@ export function encodeRequest(messages: readonly FollowerMessage[], receipt: num
   return out.finish();
 }
 
-function writeFollowerMessage(out: Writer, message: FollowerMessage): void {
+function writeFollowerMessage(out: FieldWriter, message: FollowerMessage): void {
   if (message.kind === "ack") {
     out.unlessZero(tags.group, message.group);
     out.unlessZero(tags.term, message.term);
@@ -119,7 +118,7 @@ export function encodeResponse(
   receipt: number,
   traces?: FollowerTraces,
 ): Uint8Array {
-  const out = new Writer();
+  const out = new FieldWriter();
   for (const message of messages) {
     const begun = out.begin(tags.response.messages);
     writeLeaderMessage(out, message, traces);
@@ -132,12 +131,12 @@ export function encodeResponse(
 
 /** Serializes a message that will be sent in pieces. */
 export function encodeLeaderMessage(message: LeaderMessage, traces?: FollowerTraces): Uint8Array {
-  const out = new Writer();
+  const out = new FieldWriter();
   writeLeaderMessage(out, message, traces);
   return out.finish();
 }
 
-function writeLeaderMessage(out: Writer, message: LeaderMessage, traces: FollowerTraces | undefined): void {
+function writeLeaderMessage(out: FieldWriter, message: LeaderMessage, traces: FollowerTraces | undefined): void {
   const traced = message.kind === "batches" ? traces?.sending(message.group, message.batches) : undefined;
   if (message.kind === "batches" && !traced) {
     out.unlessZero(tags.group, message.group);
@@ -210,56 +209,6 @@ function readWithTraces(sent: WireLeaderMessage, reader: BatchReader): LeaderMes
   for (const { index, traceparent } of sent.kind.value.traces)
     reader.traced?.(message, { index: Number(index), traceparent });
   return message;
-}
-
-/** Collects fields with one-byte tags, and copies them once their total size is known. */
-class Writer {
-  /** Pairs of a tag and its varint. The tag 0 is followed by an index into `#raw`. */
-  readonly #fields: number[] = [];
-  readonly #raw: Uint8Array[] = [];
-  #bytes = 0;
-
-  number(tag: number, value: number): void {
-    this.#fields.push(tag, value);
-    this.#bytes += 1 + varintBytes(value);
-  }
-
-  unlessZero(tag: number, value: number): void {
-    if (value !== 0) this.number(tag, value);
-  }
-
-  bytes(tag: number, bytes: Uint8Array): void {
-    this.number(tag, bytes.length);
-    this.raw(bytes);
-  }
-
-  raw(bytes: Uint8Array): void {
-    this.#fields.push(0, this.#raw.push(bytes) - 1);
-    this.#bytes += bytes.length;
-  }
-
-  /** Begins a nested message. Pass the result to `end`. */
-  begin(tag: number): number {
-    return this.#fields.push(tag, this.#bytes) - 1;
-  }
-
-  end(begun: number): void {
-    const length = this.#bytes - (this.#fields[begun] ?? 0);
-    this.#fields[begun] = length;
-    this.#bytes += 1 + varintBytes(length);
-  }
-
-  finish(): Uint8Array {
-    const bytes = new Uint8Array(this.#bytes);
-    for (let i = 0, at = 0; i < this.#fields.length; i += 2) {
-      const tag = this.#fields[i] ?? 0;
-      const value = this.#fields[i + 1] ?? 0;
-      const raw = tag === 0 ? this.#raw[value] : undefined;
-      if (raw) bytes.set(raw, at);
-      at = raw ? at + raw.length : writeField(tag, value, bytes, at);
-    }
-    return bytes;
-  }
 }
 
 /** Reads the fields of a message in an expected order. It stays in front of a field that is unexpected or malformed. */

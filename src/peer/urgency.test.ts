@@ -34,7 +34,7 @@ class Cluster {
     nodes.map((node) => [node, new RaftNode({ settings: lanSettings, random: () => (node === "a" ? 0 : 0.9) })]),
   );
   readonly #outboxes = new Map(nodes.map((node) => [node, this.#outboxTo(node)]));
-  readonly #timers = new Map<number, (() => void)[]>();
+  readonly #timers = new Map<number, Set<() => void>>();
   readonly #appendedAtMs = new Map<string, number>();
   /** The followers that have something to write in this turn. */
   readonly #writers = new Set<string>();
@@ -102,8 +102,9 @@ class Cluster {
   }
 
   readonly #after = (ms: number, wake: () => void) => {
-    this.#timers.set(this.nowMs + ms, [...(this.#timers.get(this.nowMs + ms) ?? []), wake]);
-    return { cancel() {} };
+    const due = this.#timers.get(this.nowMs + ms) ?? new Set();
+    this.#timers.set(this.nowMs + ms, due.add(wake));
+    return { cancel: () => void due.delete(wake) };
   };
 
   #outboxTo(node: string): Outbox {

@@ -220,11 +220,14 @@ function read(replica: ReplicaGroup, effect: EffectOf<"read">): void {
 /** Followers that keep up need the same batches in the same step, so they share one read. */
 function sharedRead(replica: ReplicaGroup, effect: EffectOf<"read">): Promise<readonly Batch[]> {
   const { generation, from, below, maxBytes } = effect;
-  const key = `${generation} ${from} ${below} ${maxBytes}`;
-  if (replica.latestRead?.key === key) return replica.latestRead.batches;
+  const { latestRead } = replica;
+  const other = latestRead?.effect;
+  const isSame =
+    other?.generation === generation && other.from === from && other.below === below && other.maxBytes === maxBytes;
+  if (latestRead && isSame) return latestRead.batches;
   const request = { from: { index: from }, belowIndex: below, maxBytes, unsynced: true };
   const batches = replica.log.read(request).then((stored) => stored.map(coreBatch));
-  replica.latestRead = { key, batches };
+  replica.latestRead = { effect, batches };
   queueMicrotask(() => {
     replica.latestRead = undefined;
   });

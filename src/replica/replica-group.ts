@@ -105,7 +105,9 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Batches that arrived during those truncations and replacements, in order. */
   held: readonly HeldBatches[] = none;
   /** The read for a follower that began in the current microtask, if any. */
-  latestRead: { readonly key: string; readonly batches: Promise<readonly Batch[]> } | undefined;
+  latestRead:
+    | { readonly effect: Extract<Effect, { kind: "read" }>; readonly batches: Promise<readonly Batch[]> }
+    | undefined;
   /** The log is being created, or the driver is loading the group into the core. */
   isOpening = false;
   /** Whether the group is loaded once its log has been created. */
@@ -410,20 +412,30 @@ export class ReplicaGroup implements StateMachine, Consensus {
    * @throws {TailraceError} `limit`: too many batches are uncommitted.
    * @throws {Error} See `GroupLog.append`.
    */
-  async append(proposal: Proposal): Promise<AppendedBatch> {
-    const { state } = this;
-    if (!state || !takesAppends(state) || this.hasEnded) throw this.notLeader();
-    this.requestLeader();
-    const appended = await this.#appendLocally(proposal);
-    if (this.#ended !== undefined) throw new OutcomeUnknownError(this.#ended);
+  append(proposal: Proposal): Promise<AppendedBatch> {
     return new Promise((resolve, reject) => {
-      // Keep the list in index order. A new append does not always go last: appends that another leader truncated may
-      // still be waiting, with higher indexes.
-      const before = this.#waiting.findLastIndex((other) => other.appended.index <= appended.index);
-      this.#waiting.splice(before + 1, 0, { appended, resolve, reject });
-      this.#lowestTerm = Math.min(this.#lowestTerm, appended.term);
-      this.answerCommitted();
+      const { state } = this;
+      if (!state || !takesAppends(state) || this.hasEnded) throw this.notLeader();
+      this.requestLeader();
+      this.log.append(proposal).then(
+        (appended) => this.#awaitCommit({ appended, resolve, reject }),
+        (error: unknown) => reject(this.#appendFailed(proposal, error)),
+      );
     });
+  }
+
+  #awaitCommit(waiting: WaitingAppend): void {
+    const { appended } = waiting;
+    if (this.#ended !== undefined) {
+      waiting.reject(new OutcomeUnknownError(this.#ended));
+      return;
+    }
+    // Keep the list in index order. A new append does not always go last: appends that another leader truncated may
+    // still be waiting, with higher indexes.
+    const before = this.#waiting.findLastIndex((other) => other.appended.index <= appended.index);
+    this.#waiting.splice(before + 1, 0, waiting);
+    this.#lowestTerm = Math.min(this.#lowestTerm, appended.term);
+    this.answerCommitted();
   }
 
   /**
@@ -477,10 +489,12 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Reports a locally proposed batch to the core in a later microtask. */
   #appended({ kind, index, term, digest }: BatchHeader, payload: Uint8Array): void {
     if (kind === BatchKind.voters) this.#appendedVoters = { index, voters: decodeVoters(payload).map(nameOf) };
-    const isCheckpoint = kind === BatchKind.checkpoint;
-    const voters = isCheckpoint || kind === BatchKind.voters ? { voters: this.#votersAt(index + 1) } : {};
-    const before = isCheckpoint ? { before: beforeOf(payload) } : {};
-    this.driver.appended(this.group, { index, term, digest, kind, ...voters, ...before });
+    const batch = { index, term, digest, kind };
+    if (kind !== BatchKind.checkpoint && kind !== BatchKind.voters) this.driver.appended(this.group, batch);
+    else {
+      const before = kind === BatchKind.checkpoint ? { before: beforeOf(payload) } : {};
+      this.driver.appended(this.group, { ...batch, voters: this.#votersAt(index + 1), ...before });
+    }
   }
 
   /** The set of voters that is in force once all batches below `index` are applied. */
@@ -684,23 +698,19 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.notifyRole();
   }
 
-  /** Appends a batch, and waits until it is durable on this replica. */
-  async #appendLocally(proposal: Proposal): Promise<AppendedBatch> {
-    try {
-      return await this.log.append(proposal);
-    } catch (error) {
-      // Start a repair if the log is corrupt: such a log rejects appends, so this replica can't lead.
-      this.logFailed(error);
-      // If the disk is full, transfer leadership, unless the append has a producer. Such an append may be a duplicate,
-      // so the caller first checks it once more on this node, and then transfers leadership itself.
-      if (error instanceof NoSpaceError && proposal.producer === undefined) this.transferAway();
-      if (!(error instanceof RolledBackError)) throw error;
-      // If the batch was sent to followers before the disk rejected it, they may keep it, so the outcome is unknown.
-      const { index, term } = error.batch;
-      const { state } = this;
-      const isUnsent = state?.role.kind === "leader" && state.term === term && state.role.sentEnd <= index;
-      throw isUnsent ? error : new OutcomeUnknownError(String(error));
-    }
+  /** The local log has rejected a batch. Returns the error for the caller. */
+  #appendFailed(proposal: Proposal, error: unknown): unknown {
+    // Start a repair if the log is corrupt: such a log rejects appends, so this replica can't lead.
+    this.logFailed(error);
+    // If the disk is full, transfer leadership, unless the append has a producer. Such an append may be a duplicate,
+    // so the caller first checks it once more on this node, and then transfers leadership itself.
+    if (error instanceof NoSpaceError && proposal.producer === undefined) this.transferAway();
+    if (!(error instanceof RolledBackError)) return error;
+    // If the batch was sent to followers before the disk rejected it, they may keep it, so the outcome is unknown.
+    const { index, term } = error.batch;
+    const { state } = this;
+    const isUnsent = state?.role.kind === "leader" && state.term === term && state.role.sentEnd <= index;
+    return isUnsent ? error : new OutcomeUnknownError(String(error));
   }
 
   transferAway(): void {

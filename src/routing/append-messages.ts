@@ -11,6 +11,7 @@ import { toCloseReason, unlessDone } from "../wire/close-reason.ts";
 import { AppendRequestSchema, type AppendResponse, AppendResponseSchema } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { toMicros } from "../wire/timestamp.ts";
+import { FieldWriter } from "../wire/write-fields.ts";
 import type { LeaderRequest } from "./served-stream.ts";
 
 export const appendPath = "/tailrace.v1.LogService/Append";
@@ -47,10 +48,17 @@ export function appendAtLeader<T>(
  * @param payload A serialized `Records` message.
  */
 export function appendMessage(stream: string, payload: Uint8Array, options: AppendOptions): Uint8Array {
-  const request = create(AppendRequestSchema, { stream, batch: payload, ...conditions(options) });
-  return toBinary(AppendRequestSchema, request);
+  const out = new FieldWriter();
+  out.bytes(streamTag, encoder.encode(stream));
+  if (payload.length > 0) out.bytes(batchTag, payload);
+  const rest = conditions(options);
+  if (Object.keys(rest).length > 0) out.raw(toBinary(AppendRequestSchema, create(AppendRequestSchema, rest)));
+  return out.finish();
 }
 
+const encoder = new TextEncoder();
+const streamTag = (AppendRequestSchema.field.stream.number << 3) | 2;
+const batchTag = (AppendRequestSchema.field.batch.number << 3) | 2;
 const streamIdTag = AppendRequestSchema.field.streamId.number << 3;
 
 /** Adds the id of the resolved stream, so that a retry can't reach a later stream of the same name. */

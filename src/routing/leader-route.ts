@@ -139,21 +139,20 @@ export class LeaderRoute {
   }
 
   /** Runs the work at the leader. @throws {TailraceError} */
-  async lead<T>(work: LeaderWork<T>): Promise<T> {
+  lead<T>(work: LeaderWork<T>): Promise<T> {
     switch (this.#requester.routing ?? "pass_on") {
       case "forwarded":
         // The sender would otherwise try the next node, which would campaign too.
-        if (this.#group.replica?.isOnDemand || this.#group.replica?.isNew) {
-          await this.#untilAwake(Math.min(this.#leaderWaitMs, askOthersAfterMs));
-        }
-        return await this.#hereOnly(work);
+        return this.#hereOnly(
+          work,
+          this.#group.replica?.isOnDemand || this.#group.replica?.isNew ? askOthersAfterMs : 0,
+        );
       case "refuse":
         // Only a voting replica learns of a new leader. If this node has none, it redirects the client at once to a
         // node that has a replica.
-        await this.#untilAwake(this.#leaderWaitMs);
-        return await this.#hereOnly(work);
+        return this.#hereOnly(work, Number.POSITIVE_INFINITY);
       case "pass_on":
-        return await this.#anywhere(work);
+        return this.#anywhere(work);
     }
   }
 
@@ -227,7 +226,8 @@ export class LeaderRoute {
     }
   }
 
-  async #hereOnly<T>(work: LeaderWork<T>): Promise<T> {
+  async #hereOnly<T>(work: LeaderWork<T>, waitMaxMs: number): Promise<T> {
+    if (waitMaxMs > 0 && !this.isHere) await this.#untilAwake(Math.min(this.#leaderWaitMs, waitMaxMs));
     if (!this.isHere) throw this.#notLeader(work.label, undefined);
     try {
       this.#requester.authorize?.();

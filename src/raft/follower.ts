@@ -206,8 +206,6 @@ export function onFollowing(g: Group, upstream: Upstream, message: Of<"following
   // rule follow-newest-fetch: a response to an earlier fetch doesn't prove that this log matches now
   if (upstream.id !== message.id) return;
   upstream.isAccepted = true;
-  // rule first-vote-is-spent: otherwise a first voter that was restored from before the creation would win term 1 again
-  upstream.carriesVote = false;
   if (upstream.requiresLeader) g.leaderHint = upstream.replica;
   upstream.leads = message.leads ?? false;
   upstream.ownLogIsValid = false;

@@ -19,7 +19,7 @@ export interface Upstream {
    * fetch is accepted.
    */
   isLeaving: boolean;
-  /** Fetches carry this replica's vote of term 1, until one is accepted. */
+  /** Fetches carry this replica's vote of term 1, until the upstream has responded as the leader. */
   carriesVote: boolean;
   /** Number of the latest fetch, or 0 while the session is being opened. */
   id: number;

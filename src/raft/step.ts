@@ -162,6 +162,8 @@ export function stepLeaderMessage(
   if (message.term > g.term) adoptTerm(g, message.term, context);
   const upstream = upstreamOf(g);
   if (!upstream || message.term !== g.term) return;
+  // rule first-vote-is-spent: otherwise a first voter that was restored from before the creation would win term 1 again
+  upstream.carriesVote = false;
   switch (message.kind) {
     case "following":
       onFollowing(g, upstream, message, context);

@@ -6,7 +6,7 @@
  */
 
 import type { Effect } from "../../raft/effects.ts";
-import type { Group } from "../../raft/group.ts";
+import { type Group, type HardState, isMajority } from "../../raft/group.ts";
 import type { GroupInput, Input } from "../../raft/inputs.ts";
 import {
   type BatchInfo,
@@ -125,7 +125,7 @@ export class Invariants {
   }
 
   /** A replica that wakes is checked like one that starts. In addition, it must have forgotten nothing. */
-  #opened(node: NodeId, g: Group): void {
+  #opened(node: NodeId, g: Group, stored: HardState): void {
     const key = keyOf(node, g);
     const slept = this.#watched.get(key);
     const { digests, kept } = this.#unopened.get(key) ?? { digests: slept?.digests ?? [], kept: slept?.commit ?? 0 };
@@ -143,7 +143,8 @@ export class Invariants {
     const watched = {
       group: g.group,
       term: g.term,
-      savedTerm: g.term,
+      // A sole voter may raise its term in the step that opens it.
+      savedTerm: Math.max(stored.term, g.log.last.term),
       commit,
       base: base.index,
       durable,
@@ -181,8 +182,10 @@ export class Invariants {
   stepped(node: NodeId, input: Input, effects: readonly Effect[], groupOf: GroupOf): void {
     this.#sessions.get(node)?.stepped(input, effects);
     const touched = new Set<number>();
-    const opened = input.kind === "open" ? groupOf(input.opened.group) : undefined;
-    if (opened) this.#opened(node, opened);
+    if (input.kind === "open") {
+      const opened = groupOf(input.opened.group);
+      if (opened) this.#opened(node, opened, input.opened.hardState);
+    }
     if (input.kind === "group") {
       touched.add(input.group);
       this.#input(node, groupOf(input.group), input.input);
@@ -355,7 +358,7 @@ export class Invariants {
 
   /** @param term The term that the replica won. It may have adopted a later term in the same step. */
   #leads(g: Group, term: number, { digests }: Watched): void {
-    const { leaders, chain } = this.#factsOf(g.group);
+    const { leaders, chain, promises } = this.#factsOf(g.group);
     const other = leaders.get(term) ?? g.self;
     must(other === g.self, `invariant 1: ${g.self} and ${other} lead term ${term} of group ${g.group}`);
     // Votes of term 1 may arrive unasked after a restart. Only a sole voter wins before its term is durable.
@@ -364,6 +367,10 @@ export class Invariants {
       `invariant 1: ${g.self} wins term ${term} of group ${g.group} twice`,
     );
     leaders.set(term, g.self);
+    const hasVoted = (voter: ReplicaId) => voter === g.self || promises.voteOf(voter, 1) === g.self;
+    // A restored node's votes are no longer on record.
+    const isElected = term > 1 || this.restored.size > 0 || isMajority(g.log.voters, hasVoted);
+    must(isElected, `invariant 1: ${g.self} leads term 1 of group ${g.group} without a majority of votes`);
     // A paused candidate may win an old term while later leaders commit. It needs only the batches that were committed
     // in earlier terms.
     const committedEnd = chain.committedEndBefore(term);

@@ -36,6 +36,11 @@ export class PromiseWatch {
     must(given === to, `invariant 5: ${replica} gave its vote in term ${term} of group ${group} to ${given} and ${to}`);
   }
 
+  /** The candidate to which the replica has sent its vote of a term. */
+  voteOf(replica: ReplicaId, term: number): ReplicaId | undefined {
+    return this.#promises.get(replica)?.votes.get(term);
+  }
+
   /** The replica reported all batches below `end` as durable. */
   durable(replica: ReplicaId, end: number, digest: string | undefined): void {
     this.#of(replica).durable = { end, digest };

@@ -361,7 +361,7 @@ export const cluster: Mutants = {
       rule: "later-message-drops-held-fetch",
       instead: 'if (message.kind === "fetch") session.held.delete(group);',
       fails: "src/raft/scripts.slow.test.ts > new-fetch-withdrawn",
-      runs: { seeds: 100, profile: "creations", says: /invariant 8: / },
+      runs: { seeds: 400, profile: "creations", says: /invariant 8: / },
     },
     {
       broken: "a held fetch outlives its session",

@@ -73,6 +73,8 @@ const repairMaxWaitMs = 1_000;
 const repairPollMs = 50;
 /** How long a read waits for the election in a group that was dormant, before it tries other nodes. */
 const wakeMaxWaitMs = 2_000;
+/** Until a stream is this old, reads wait for its local copy before they try other nodes. */
+const newCopyMaxWaitMs = 2_000;
 
 export class ClusterStream implements ServedStream {
   readonly #context: RouteContext;
@@ -389,6 +391,7 @@ export class ClusterStream implements ServedStream {
   /** Tries the sources that `nextSource` chooses. `here` reads the local log, and `there` asks other nodes. */
   async #serve<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const local = this.#local.log.replica;
+    if (local?.isIncomplete) await this.#awaitNewCopy(local);
     if (local?.isOnDemand && local.isIncomplete) await this.#wakeForRead(local);
     // Only the catalogue's replica can be incomplete here. It must catch up with the leader before it is read.
     if (this.#replica?.isIncomplete) await this.confirm();
@@ -465,17 +468,24 @@ export class ClusterStream implements ServedStream {
     replica.seekLeader();
     // Only a voter can get a leader by itself, and a client's own request asks the leader next.
     if (this.#copyState().needsLeader || replica.leadership.kind === "observing") return;
+    await this.#untilComplete(replica, wakeMaxWaitMs);
+  }
+
+  /** The copy of a new stream needs one round trip to its leader. A read at other nodes would take three. */
+  async #awaitNewCopy(replica: Replica): Promise<void> {
+    if (this.#requester.routing === "forwarded" || this.#local.log.isCatalogue) return;
+    const ageMs = Math.abs(this.#context.clock.nowMicros() - this.createdMicros) / 1000;
+    await this.#untilComplete(replica, newCopyMaxWaitMs - ageMs);
+  }
+
+  #untilComplete(replica: Replica, maxMs: number): Promise<boolean> {
     const changes: Events = (listener) => {
       const stops = [replica.onLeadership(listener), replica.onCommit(listener)];
       return () => {
         for (const stop of stops) stop();
       };
     };
-    await this.#context.waits.until(
-      () => !replica.isIncomplete,
-      changes,
-      withinDeadline(this.#requester, wakeMaxWaitMs),
-    );
+    return this.#context.waits.until(() => !replica.isIncomplete, changes, withinDeadline(this.#requester, maxMs));
   }
 
   /** Serves a request from the corrupt local copy. */

@@ -106,13 +106,18 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   async find(name: string, streamId?: number, requester: Requester = itself): Promise<ClusterStream> {
-    try {
-      return this.get(name, streamId, requester);
-    } catch (error) {
-      if (!isNotFound(error)) throw error;
-      await this.caughtUp(requester, name);
-      return this.get(name, streamId, requester);
-    }
+    if (!this.#local.has(name, streamId)) await this.#lookUp(name, streamId, requester);
+    return this.get(name, streamId, requester);
+  }
+
+  /** Catches up with the catalogue, unless the stream arrives first: a new one is on its way already. */
+  #lookUp(name: string, streamId: number | undefined, requester: Requester): Promise<void> {
+    checkStreamName(name, "stream");
+    let stop = () => {};
+    return new Promise<void>((resolve, reject) => {
+      stop = this.#local.onChange(() => this.#local.has(name, streamId) && resolve(), [name]);
+      this.caughtUp(requester, name).then(resolve, reject);
+    }).finally(() => stop());
   }
 
   /** @param what The beginning of the error message if the catalogue has no leader. */

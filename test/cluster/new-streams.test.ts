@@ -9,6 +9,7 @@ import { Forward } from "../../src/peer/forward.ts";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { watchCalls } from "../support/method-calls.ts";
+import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
 import { freePorts } from "./support/free-ports.ts";
 
@@ -93,3 +94,22 @@ for (const [number, [how, write]] of Object.entries(writers).entries()) {
     assert.deepEqual([...new Set(calls)], ["CreateStream"]);
   });
 }
+
+test("readers that wait at an observer get a new stream from its own copy, without a call", { timeout }, async () => {
+  const [url, stream] = [urlOf("observer"), "awaited"];
+  await using client = connect(url, { picker: "configured" });
+  calls.length = 0;
+  const record = client.stream(stream, { codec: text }).read({ follow: true, ifMissing: "wait" }).next();
+  const tail = client.services.log.tail({ streams: [{ stream, waitForStream: true }] })[Symbol.asyncIterator]();
+  const nextFrame = async () => (await tail.next()).value.frame;
+  assert.equal((await nextFrame()).value.streamId, 0n);
+  await until(async () => (await Metrics.of(url)).get("tailrace_tails") === 2 && calls.length >= 3);
+  calls.length = 0;
+  await send("POST", `${urlOf("a")}/v1/streams/${stream}/records`);
+  assert.equal((await record).value?.value, "x");
+  await until(async () => (await nextFrame()).case === "batch");
+  assert.deepEqual(
+    calls.filter((method) => method !== "CreateStream"),
+    [],
+  );
+});

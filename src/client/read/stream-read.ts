@@ -16,7 +16,7 @@ import {
   type RequestError,
   toRequestError,
 } from "../common/errors.ts";
-import { backoffMs, firstContactMaxMs, pause } from "../common/retry.ts";
+import { backoffMs, firstContactMaxMs, pause, Watchdog } from "../common/retry.ts";
 import type { PendingWork, SharedAbort } from "../common/sharing.ts";
 import type { Tokens } from "../transport/tokens.ts";
 import { Committer, Cursor } from "./cursor.ts";
@@ -90,6 +90,10 @@ interface ReadStart {
 
 /** Limit on the pause between two checks for a missing stream. */
 const missingCheckMaxMs = 1_000;
+/** Limits on one call that waits for a stream. A page that becomes hidden soon frees its connection. */
+const nodeWaitMaxMs = 600_000;
+const pageWaitMaxMs = 5_000;
+let isPageWaiting = false;
 
 /** @throws {RequestError} */
 export async function* readRecords<Out>(
@@ -156,16 +160,17 @@ export async function* readRecords<Out>(
 
 /**
  * Resolves when the stream exists, with whether it was missing.
- * @param leftMs Counts only the pauses after a node has reported the stream missing: an outage delays its writer too.
+ * @param leftMs Counts only the time in which a node reports the stream missing: an outage delays its writer too.
  * @param awaitsStart Whether to keep waiting if the client has never reached a node.
  * @throws {RequestError}
  */
 export async function waitForStream(
-  { client, name }: ReadContext<unknown>,
+  context: ReadContext<unknown>,
   signal: AbortSignal,
   leftMs = Number.POSITIVE_INFINITY,
   awaitsStart = true,
 ): Promise<boolean> {
+  const { client, name } = context;
   const beginMs = Date.now();
   let wasMissing = false;
   for (let tries = 0; ; tries++) {
@@ -179,10 +184,54 @@ export async function waitForStream(
       const canWait = isMissing ? leftMs > 0 : mayBeStarting(failure) || failure.isThrottled;
       if (!canWait || (tries === 0 && isTokenFailure(failure))) throw failure;
       wasMissing ||= isMissing;
+      if (isMissing) {
+        const waitedMs = await waitAtNode(context, signal, leftMs);
+        if (waitedMs === "created") return true;
+        leftMs -= waitedMs;
+        if (waitedMs >= missingCheckMaxMs) continue;
+      }
       const delayMs = isMissing ? Math.min(backoffMs(tries), missingCheckMaxMs, leftMs) : backoffMs(tries);
       if (isMissing) leftMs -= delayMs;
       await pause(Math.max(delayMs, failure.retryAfterMs), signal);
     }
+  }
+}
+
+/**
+ * Waits for the stream's creation with a tail of no records. Otherwise resolves with how long the stream was surely
+ * missing: the caller's next read reports any failure.
+ */
+async function waitAtNode(
+  { client, name: stream, tails }: ReadContext<unknown>,
+  signal: AbortSignal,
+  leftMs: number,
+): Promise<"created" | number> {
+  // All tabs of a browser share six connections to the node.
+  if (tails && (isPageWaiting || isPaused({ whenHidden: "pause" }))) return 0;
+  isPageWaiting = true;
+  const beginMs = Date.now();
+  let waitedMs = 0;
+  const watchdog = new Watchdog(signal);
+  const maxMs = Math.min(leftMs, tails ? pageWaitMaxMs : nodeWaitMaxMs);
+  const timer = setTimeout(() => {
+    if (waitedMs > 0) waitedMs = maxMs;
+    watchdog.end();
+  }, maxMs);
+  try {
+    const streams = [{ stream, start: { at: atOffset(0) }, endOffset: 0n, waitForStream: true }];
+    let isCreated = false;
+    for await (const { frame } of client.log.tail({ streams }, { signal: watchdog.signal })) {
+      watchdog.reset();
+      isCreated ||= frame.case === "heartbeat" && frame.value.streamId > 0;
+      waitedMs = Math.max(Date.now() - beginMs, 1);
+    }
+    return isCreated ? "created" : waitedMs;
+  } catch {
+    return waitedMs;
+  } finally {
+    isPageWaiting = false;
+    clearTimeout(timer);
+    watchdog.end();
   }
 }
 

@@ -246,6 +246,7 @@ function tailedStream(request: TailStart, field: string): TailedStream {
     start,
     endOffset: endOf(request.endOffset, start, `${field}.end_offset`),
     previousDigest: previousDigestOf(request.previousDigest, start.at === "offset", `${field}.previous_digest`),
+    ...(request.waitForStream && request.streamId === undefined && { ifMissing: "wait" }),
   };
 }
 

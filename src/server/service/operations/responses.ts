@@ -4,7 +4,6 @@
  */
 
 import { create, toBinary } from "@bufbuild/protobuf";
-import { AssertionError, present } from "../../../base/assert.ts";
 import type { AppendResult, BatchSlice } from "../../../stream/types.ts";
 import { encodeAppendResponse } from "../../../wire/append-response.ts";
 import { type BatchForm, toBatchMessage } from "../../../wire/batch-message.ts";
@@ -105,13 +104,16 @@ function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
     }
     case "unavailable": {
-      const streamId = fromPosition(present(frame.streamId, "the Tail RPC waits only for a stream with an id"));
+      const streamId = fromPosition(frame.streamId ?? 0);
       const nextOffset = fromPosition(frame.nextOffset);
       const value = { streamId, nextOffset, highWatermark: nextOffset, caughtUp: false, stale: true };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
     }
     case "absent":
-      throw new AssertionError("the Tail RPC never waits for a stream to be created");
+      return create(TailResponseSchema, {
+        stream: frame.stream,
+        frame: { case: "heartbeat", value: { stale: frame.stale } },
+      });
     case "gap": {
       const value = { startOffset: fromPosition(frame.startOffset), nextOffset: fromPosition(frame.nextOffset) };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "gap", value } });

@@ -78,12 +78,14 @@ async function join(peers: Listening, folder: DataFolder, { policy, openCalls }:
   return startReplication(joined);
 }
 
-/** A garbage collection is requested after this many new streams. Creating them leaves a few megabytes of garbage. */
+/** A garbage collection is requested after this many more streams. Creating them leaves a few megabytes of garbage. */
 const streamsPerCollection = 250;
 
 function keepHeapDense(streams: LocalStreams): void {
   const created = collectAfterEach(streamsPerCollection);
-  streams.onChange((events) => {
-    for (const { kind } of events) if (kind === "created") created();
+  // Streams that replace expired ones fill their gaps.
+  let countMax = streams.count;
+  streams.onChange(() => {
+    for (; countMax < streams.count; countMax++) created();
   });
 }

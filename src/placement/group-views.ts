@@ -68,6 +68,16 @@ export class GroupViews {
     };
   }
 
+  /** Whether this node leads, just the other voters follow and have caught up, and nothing is new since the last view. */
+  isSteady({ group, role, term, log, pendingFetches }: Group): boolean {
+    const led = this.#led.get(group);
+    if (role.kind !== "leader" || led?.term !== term || led.commit !== log.end) return false;
+    const { voters } = log;
+    for (const replica of pendingFetches.keys())
+      if (!led.steadySinceMs.has(replica) || !voters.includes(replica)) return false;
+    return pendingFetches.size === voters.length - 1;
+  }
+
   /** The preferred leader of a group when this node began to lead it. */
   firstPreferred(group: number): NodeId | undefined {
     return this.#led.get(group)?.preferred;

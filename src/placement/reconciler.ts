@@ -134,7 +134,8 @@ export class Reconciler {
     }
     for (const g of [...driver.core.groups()]) {
       const stored = streams.catalogue.stream(g.group);
-      if (!stored || this.#recoverIfChosen(g, stored) || this.#discardIfLost(g, stored)) continue;
+      if (!stored || this.#isInPlace(g, stored) || this.#recoverIfChosen(g, stored) || this.#discardIfLost(g, stored))
+        continue;
       this.#reconcile(g, { placement: nodesOf(stored, driver), deleting: stored.isDeleting, alive });
       if (!stored.isDeleting) this.#removeIfMoved(g, stored);
     }
@@ -144,6 +145,16 @@ export class Reconciler {
     this.#hints.keep(isAwake);
     for (const group of this.#away.keys()) if (!isHere(group)) this.#away.delete(group);
     streams.reconcile().catch((error: unknown) => this.#failed("creating and removing logs", error));
+  }
+
+  /** A cheap check that nearly all groups pass: the voters and the leader are those of the placement. */
+  #isInPlace(g: Group, { nodes, soleVoter }: StoredStream): boolean {
+    const { voters } = g.log;
+    if (soleVoter !== undefined || voters.length !== nodes.length || !voters.includes(g.self)) return false;
+    if (this.#away.has(g.group) || this.#waiting.has(g.group) || isLeaving(g)) return false;
+    if (!nodes.every((node) => voters.some((voter) => voter[node.length] === "/" && voter.startsWith(node))))
+      return false;
+    return g.role.kind === "follower" || (nodes[0] === this.#options.driver.options.node && this.#views.isSteady(g));
   }
 
   /** Warns once if this node has no seeds. The first node of a cluster needs none until others have joined. */

@@ -44,6 +44,21 @@ export function creationOf(state: GroupState, startOffset: number, voters: reado
   return { name: state.name, startOffset, checkpoint };
 }
 
+/** The state in batch 0 of a stream. */
+export function createdStateOf(creation: StoredCreation): CheckpointState {
+  const { name, voters, state, isVerbatim } = splitCreation(creation);
+  if (isVerbatim) return decodeCheckpoint(createdStateBytes(creation));
+  const key = voters + state;
+  const known = knownStates.get(key);
+  if (known !== undefined) return { ...known, name };
+  const decoded = decodeCheckpoint(createdStateBytes(creation));
+  knownStates.set(key, decoded);
+  return decoded;
+}
+
+/** Most new streams differ only in their names. */
+const knownStates = new RecentValues<CheckpointState>(256);
+
 /** The initial voters of a stream. A standalone node is identified by its disk id only. */
 export function firstVotersOf(creation: StoredCreation): readonly StoredReplica[] {
   const { voters: key, isVerbatim } = splitCreation(creation);

@@ -12,8 +12,8 @@ import { isSystemName, metaGroup } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
-import { createdStateBytes, decodeCheckpoint, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";
-import { creationOf, firstVote, firstVotersOf } from "./checkpoints.ts";
+import { createdStateBytes, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";
+import { createdStateOf, creationOf, firstVote, firstVotersOf } from "./checkpoints.ts";
 import { replicaOf } from "./core-batch.ts";
 import type { NextLeader } from "./next-leader.ts";
 import type { OpenOptions, RaftDriver } from "./raft-driver.ts";
@@ -183,7 +183,7 @@ export class ClusterReplicas implements Replicas {
     const isComplete = isNew && this.#isFirstVoter(log.creation);
     const votes = isNew && mayVoteUnasked?.() ? "unasked" : "asked";
     const firstVotes = isComplete || (isObserver && votes === "unasked") ? votes : undefined;
-    const state = decodeCheckpoint(createdStateBytes(log.creation));
+    const state = createdStateOf(log.creation);
     const { log: created, made } = folder.create(newGroup(log, firstVotes && firstVote(state.voters, folder.diskId)));
     const { group, replica } = this.#add(created, machine, log.creation, { created: state, isComplete });
     // Only a new stream is about to be written.

@@ -15,13 +15,12 @@ import type { Limits } from "../model/limits.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import {
   createdStateBytes,
-  decodeCheckpoint,
   decodeVoters,
   encodeCheckpoint,
   encodeVoters,
   type StoredReplica,
 } from "../wire/checkpoint.ts";
-import { creationOf } from "./checkpoints.ts";
+import { createdStateOf, creationOf } from "./checkpoints.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { Replica, type SharedLimits, sharedLimits } from "./replica.ts";
 import { NotLeaderError } from "./replica-errors.ts";
@@ -68,7 +67,7 @@ export class StandaloneReplicas implements Replicas {
 
   create({ group, creation, appendTimeMicros }: NewLog, machine: GroupMachine) {
     const checkpointState = createdStateBytes(creation);
-    const created = decodeCheckpoint(checkpointState);
+    const created = createdStateOf(creation);
     const { startOffset } = creation;
     const note = encodeVoters(created.voters);
     const { log, made } = this.#folder.create({ group, checkpointState, startOffset, appendTimeMicros, note });

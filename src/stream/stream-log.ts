@@ -15,12 +15,13 @@ import { isOver } from "../model/lifetime.ts";
 import type { Limits } from "../model/limits.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import { createdStateOf } from "../replica/checkpoints.ts";
 import type { Replica } from "../replica/replica.ts";
 import { OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { emptyState, type GroupMachine, type GroupState, type LogPosition, type Proposal } from "../replica/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { type CheckpointState, createdStateBytes, decodeCheckpoint, type StoredProducer } from "../wire/checkpoint.ts";
+import { type CheckpointState, type StoredProducer } from "../wire/checkpoint.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { UseFeature } from "../wire/features.ts";
 import type { AgreedClock } from "./agreed-clock.ts";
@@ -458,6 +459,6 @@ function lastRecoveryOf({ soleVoter }: StoredStream): number {
 
 /** The state that a stream was created with. */
 function createdState({ creation }: StoredStream): StreamFacts {
-  const { settings } = decodeCheckpoint(createdStateBytes(creation));
+  const { settings } = createdStateOf(creation);
   return { ...emptyState, settings, logStart: creation.startOffset };
 }

@@ -13,6 +13,7 @@ import {
 } from "../../src/client/index.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
+import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
 
 let node: TestNode;
@@ -174,18 +175,13 @@ test("an undecodable record fails alone, even in a batch", { timeout }, async ()
 test("a worker waits for its stream, and says each time that it has caught up", { timeout }, async () => {
   const stop = new AbortController();
   const events: string[] = [];
-  let calls = 0;
-  const client = changing((_, request) => {
-    calls += 1;
-    return request;
-  });
-  const working = client.stream("later", { codec: text }).work(group, ({ value }) => events.push(value), {
+  const working = tailrace.stream("later", { codec: text }).work(group, ({ value }) => events.push(value), {
     ifMissing: "wait",
     from: "latest",
     signal: stop.signal,
     onCaughtUp: () => events.push("idle"),
   });
-  await until(() => calls > 1);
+  await until(async () => (await Metrics.of(node.url)).get("tailrace_tails") > 0);
   for (const [at, value] of ["a", "b"].entries()) {
     await tailrace.stream("later", { codec: text }).append(value);
     await until(() => events.length >= 2 * (at + 1));

@@ -1,10 +1,11 @@
 /**
  * Decodes and encodes the hot path of Append, AppendStream, Read and Tail. They work on serialized messages: records are never
- * decoded or encoded.
+ * decoded or encoded. The calls that each short-lived stream makes take this path too.
  * @module
  */
 
-import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
+import { type DescMessage, fromBinary, isMessage, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { assert } from "../../../base/assert.ts";
 import { recycle } from "../../../base/buffer-pool.ts";
 import { errorMessageOf } from "../../../base/thrown.ts";
 import type { HeldBody } from "../../../protocol/body-memory.ts";
@@ -20,11 +21,13 @@ import {
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { malformedRequest, splitRecords } from "../../../wire/split-records.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
+import type { RpcOperation } from "../../service/operation.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import { appendResponseBytes, readResponseParts, tailResponseParts } from "../../service/operations/responses.ts";
+import { streamService } from "../../service/operations/streams.ts";
 import type { TailFrame } from "../../service/operations/tail.ts";
-import type { FrontContext, HttpCall } from "../context.ts";
+import { decodingTurn, type FrontContext, type HttpCall } from "../context.ts";
 import { sharedChunks, writeChunks } from "../frame-writing.ts";
 
 /** Serves a call on serialized messages. */
@@ -37,7 +40,8 @@ export type HotHandler =
       serve(requests: AsyncIterable<Uint8Array>, call: HttpCall): AsyncIterable<Serialized>;
     };
 
-export function hotHandlers({ pipeline, limits }: FrontContext): ReadonlyMap<Endpoint, HotHandler> {
+export function hotHandlers(api: FrontContext): ReadonlyMap<Endpoint, HotHandler> {
+  const { pipeline, limits } = api;
   const append: HotHandler = {
     kind: "unary",
     serve: (request, call) => pipeline.run(logService.append, decodeAppend(request), call),
@@ -81,7 +85,24 @@ export function hotHandlers({ pipeline, limits }: FrontContext): ReadonlyMap<End
     [logService.appendStream, appendStream],
     [logService.read, read],
     [logService.tail, tail],
+    [streamService.createStream, onMessages(api, streamService.createStream)],
+    [streamService.keepAlive, onMessages(api, streamService.keepAlive)],
+    [streamService.closeStream, onMessages(api, streamService.closeStream)],
   ]);
+}
+
+/** Serves a unary operation that takes and returns the messages of its RPC. */
+function onMessages(api: FrontContext, operation: RpcOperation): HotHandler {
+  const { input, output } = operation.method;
+  return {
+    kind: "unary",
+    async serve(request, call) {
+      await decodingTurn(api, call, request)?.then(() => call.authorize());
+      const response = await api.pipeline.run(operation, parse(input, request, call.body) as never, call);
+      assert(isMessage(response, output), "the operation returns its response message");
+      return toBinary(output, response);
+    },
+  };
 }
 
 /** Tag of the field `stream` in an AppendRequest. */

@@ -1,5 +1,5 @@
 /**
- * Serves the four busiest RPCs without the connect-es handlers, for gRPC and Connect with uncompressed protobuf bodies.
+ * Serves the busiest RPCs without the connect-es handlers, for gRPC and Connect with uncompressed protobuf bodies.
  * This module handles deadlines, limits and cancellation like those handlers do, at a fifth of the cost. The connect-es
  * handlers serve everything else.
  * @module

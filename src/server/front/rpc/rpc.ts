@@ -16,6 +16,7 @@ import { Fate } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import type { RpcOperation } from "../../service/operation.ts";
 import { clientOperations, peerOperations } from "../../service/operations/all.ts";
+import { logService } from "../../service/operations/log-service.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
@@ -88,7 +89,8 @@ export function createRpcFront(api: FrontContext): RpcFront {
         serve(call) {
           // A header that differs per call defeats header compression. The hot path of Append and Read therefore omits
           // the request id, unless the id also appears in a span or log line.
-          if (hotIn === undefined || rpc?.operation.isStream || api.reports.isReported(call)) addIdHeaders(api, call);
+          const carriesRecords = rpc?.operation === logService.append || rpc?.operation === logService.read;
+          if (hotIn === undefined || !carriesRecords || api.reports.isReported(call)) addIdHeaders(api, call);
           if (rpc === undefined) return rejectUnknown(call, protocol, path);
           try {
             api.pipeline.authorizeEarly(rpc.operation, call);

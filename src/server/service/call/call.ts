@@ -8,8 +8,8 @@ import { CallEndedError } from "../../../model/errors.ts";
 import type { Span, TracedRequest } from "../../../model/trace.ts";
 import type { HeldBody } from "../../../protocol/body-memory.ts";
 import type { ErrorContext } from "../../../protocol/errors.ts";
-import { forwardedForHeader } from "../../../protocol/forwarded-headers.ts";
-import type { Requester, Routing } from "../../../stream/types.ts";
+import { forwardedForHeader, unlessForksHeader, writerAtHeader } from "../../../protocol/forwarded-headers.ts";
+import type { CreationWishes, Requester, Routing } from "../../../stream/types.ts";
 import type { Channel } from "./channel.ts";
 import { networkOf } from "./client-address.ts";
 
@@ -134,6 +134,13 @@ export class Call<C extends Channel = Channel> implements Requester {
     const { channel } = this;
     const forwardedFor = channel.isForwarded ? channel.header(forwardedForHeader) : undefined;
     return forwardedFor ?? networkOf(channel.clientAddress);
+  }
+
+  /** The wishes of a creation that another node has forwarded. */
+  get forwardedWishes(): CreationWishes {
+    const { channel } = this;
+    if (!channel.isForwarded) return {};
+    return { writerAt: channel.header(writerAtHeader), unlessForks: channel.header(unlessForksHeader) !== undefined };
   }
 
   get subject(): string | undefined {

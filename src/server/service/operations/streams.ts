@@ -9,7 +9,6 @@ import { checkedPrefix } from "../../../catalogue/prefix-defaults.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
-import { unlessForksHeader, writerAtHeader } from "../../../protocol/forwarded-headers.ts";
 import { describe, describeWithStaleness, streamMessage } from "../../../routing/describe.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { fillSettings } from "../../../stream/settings.ts";
@@ -303,13 +302,11 @@ export const streamService = operationsOf(StreamService, {
 
 async function createStream(api: ApiContext, request: CreateStreamRequest, call: Call): Promise<CreateStreamResponse> {
   const settings = givenSettings(request.settings);
-  const { channel } = call;
-  const wishes = channel.isForwarded
-    ? { writerAt: channel.header(writerAtHeader), unlessForks: channel.header(unlessForksHeader) !== undefined }
-    : {};
-  const { stream, created } = await call.race(openStreams(api).create(request.name, settings, call, wishes));
+  const { stream, created } = await call.race(
+    openStreams(api).create(request.name, settings, call, call.forwardedWishes),
+  );
   // The forwarding node describes the stream itself, if its client needs that.
-  if (channel.isForwarded)
+  if (call.routing === "forwarded")
     return create(CreateStreamResponseSchema, { stream: { id: fromPosition(stream.id) }, created });
   const mayView = api.permissions.allows(call, "view", request.name);
   const described = mayView ? await call.race(describe(stream)) : givenStream(request, fromPosition(stream.id));

@@ -16,6 +16,7 @@ describe("clusters of simulated nodes", () => {
       { from: 1, seeds: 12, profile: "slow" },
       { from: 1, seeds: 16, profile: "copies" },
       { from: 1, seeds: 8, profile: "streams" },
+      { from: 1, seeds: 30, profile: "creations" },
       { from: 1, seeds: 4, profile: "calm" },
     ],
     mustCover: [...mustHappen, seldom.leader, "a part of a message arrived over a slow link"],

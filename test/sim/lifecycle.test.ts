@@ -122,7 +122,7 @@ test("an open stream is not deleted while its leader is out of reach, and still 
 
 test("a node that restarts with an outdated catalogue doesn't create a deleted stream again", async () => {
   let outdated = 0;
-  for (let seed = 1; seed <= 3; seed++) {
+  for (let seed = 1; outdated === 0 && seed <= 20; seed++) {
     await Directed.run(seed, async (cluster) => {
       const { id, name, holder } = await cluster.streamElsewhere();
       // A node stores the commit index of a log when it flushes that log.

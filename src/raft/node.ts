@@ -31,6 +31,9 @@ export interface RaftNodeOptions {
   readonly isOpening?: (group: number) => boolean;
 }
 
+/** After a stall of this node, timers wait for this many heartbeat intervals. */
+const stallGraceHeartbeats = 3;
+
 /** The replication core of one node. */
 export class RaftNode implements NodeContext {
   readonly settings: RaftSettings;
@@ -54,6 +57,9 @@ export class RaftNode implements NodeContext {
   /** If a group has a lower number and isn't open, it was deleted or is placed on other nodes. */
   #knownBelow = 0;
   #wakeAtMs = Number.POSITIVE_INFINITY;
+  #steppedAtMs = 0;
+  /** When the timers run again after a stall. Undefined while they run. */
+  #resumeAtMs: number | undefined;
   /** Above all numbers that replicas used before they fell asleep. */
   #firstNumbers: FirstNumbers = { fetchId: 0, generation: 0 };
 
@@ -94,6 +100,7 @@ export class RaftNode implements NodeContext {
 
   /** Applies one input. The driver executes the returned effects in order. */
   step(input: Input, nowMs: number): Effect[] {
+    this.#noticeStall(nowMs);
     this.nowMs = Math.max(nowMs, this.nowMs);
     this.#handle(input);
     this.#passTime();
@@ -280,7 +287,21 @@ export class RaftNode implements NodeContext {
 
   // Timers, and the end of a step
 
+  /**
+   * A late timer shows that this node didn't run, so the silence of its peers and its disk means nothing yet. The grace
+   * isn't extended: a node that stalls all the time must still notice failures.
+   */
+  #noticeStall(nowMs: number): void {
+    const { heartbeatMs, electionMinMs } = this.settings;
+    const hasStalled = nowMs > this.#steppedAtMs + electionMinMs / 2 && nowMs > this.#wakeAtMs + heartbeatMs / 2;
+    this.#steppedAtMs = nowMs;
+    // rule own-stall-is-no-timeout: otherwise timeouts would depose leaders whose messages are waiting to be read
+    if (hasStalled) this.#resumeAtMs ??= nowMs + stallGraceHeartbeats * heartbeatMs;
+  }
+
   #passTime(): void {
+    if (this.#resumeAtMs !== undefined && this.nowMs < this.#resumeAtMs) return;
+    this.#resumeAtMs = undefined;
     this.upstreams.passTime();
     this.followers.passTime();
     // The groups' timers run after those of the sessions, because a lost upstream can make a campaign due at once.
@@ -296,7 +317,7 @@ export class RaftNode implements NodeContext {
     this.upstreams.flush();
     this.followers.flush();
     if (this.#calls.size > 0) this.#flushCalls();
-    const atMs = Math.min(this.#deadlines.nextMs, this.upstreams.nextMs, this.followers.nextMs);
+    const atMs = this.#resumeAtMs ?? Math.min(this.#deadlines.nextMs, this.upstreams.nextMs, this.followers.nextMs);
     if (atMs === this.#wakeAtMs) return;
     this.#wakeAtMs = atMs;
     this.effect({ kind: "wake", atMs });

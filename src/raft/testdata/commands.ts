@@ -9,7 +9,7 @@
  * - `elect 2`: lets time pass until 2 leads. Vote requests of other nodes are lost meanwhile. `stand 2`: 2 campaigns at
  *   once.
  * - `run 1500ms`: lets time pass, and delivers messages. `tick 1500ms`: lets time pass without messages. `settle`:
- *   delivers all messages in flight.
+ *   delivers all messages in flight. `stall 2000ms`: no node runs for that time, and then the timers fire first.
  * Requests:
  * - `append 1 "a" "b" [kib=700]`, `checkpoint 1`, `trim 1 to 4`, `read 1`, `change 1 voters=(1,2) [force]`,
  *   `transfer 1 [-> 2]`.
@@ -96,6 +96,10 @@ export class Session {
         return;
       case "run":
         cluster.pass(milliseconds(first), true);
+        return;
+      case "stall":
+        cluster.nowMs += milliseconds(first);
+        cluster.pass(0, false);
         return;
       case "tick":
         cluster.pass(milliseconds(first), false);

@@ -260,6 +260,13 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.slow.test.ts > check-quorum",
     },
     {
+      broken: "a node takes its own stall for the silence of its peers",
+      rule: "own-stall-is-no-timeout",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > own-stall",
+      runs: { seeds: 5, profile: "stalled machine", says: /a stall caused an election/ },
+    },
+    {
       broken: "a leader with a full disk does not step down",
       rule: "full-disk-ends-leadership",
       instead: "",

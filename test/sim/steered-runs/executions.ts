@@ -263,6 +263,19 @@ export async function cutOffLeader(stage: Stage): Promise<void> {
   await readBoth(director, [a, next]);
 }
 
+/** All nodes stall for longer than an election timeout, as on an overloaded machine. */
+export async function stalledMachine(stage: Stage): Promise<void> {
+  const director = new Director(stage);
+  const [a] = await three(director);
+  await director.committed(a, 3);
+  const term = director.core(a)?.term;
+  for (const { clock } of stage.nodes) clock?.pause();
+  await director.sleep(600);
+  for (const { clock } of stage.nodes) clock?.resume();
+  await director.sleep(600);
+  if (director.core(a)?.term !== term) throw new Error("a stall caused an election");
+}
+
 /** The leader is cut off, does not know it yet, and would reject a conditional append with a stale next offset. */
 export async function rejectedByOldLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);

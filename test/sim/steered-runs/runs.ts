@@ -21,6 +21,7 @@ import {
   removedVoter,
   restartedLeader,
   staleLeader,
+  stalledMachine,
   startingVoter,
   twoCandidates,
   twoChanges,
@@ -170,6 +171,7 @@ const runs = {
     direct: brokenSessions,
   },
   "cut-off leader": { why: "for a while there are two leaders, in different terms", plan: quiet, direct: cutOffLeader },
+  "stalled machine": { why: "all nodes stall together, and the leader must stay", plan: quiet, direct: stalledMachine },
   "leader with a full disk": {
     why: "why/17-heartbeats-of-a-node",
     plan: (seed) => quiet(seed, { groups: 2, busyMs: 1500 }),

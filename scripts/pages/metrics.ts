@@ -40,7 +40,7 @@ export function metricParts(): Parts {
     "process metrics": tableOf((registry) => {
       registerProcessMetrics(registry, unused);
       registerReadinessMetric(registry, unused);
-      registerRuntimeMetrics(registry, systemClock, unused)();
+      registerRuntimeMetrics(registry, unused, unused);
     }),
     "consumer metrics": tableOf((registry) => registerConsumerMetrics(registry, unused)),
     "push metrics": tableOf((registry) => registerPushMetrics(registry, unused)),

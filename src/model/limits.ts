@@ -39,6 +39,8 @@ export interface Limits {
   readonly streamsMax: number;
   /** Streams that one client creates per second; 0: no limit. */
   readonly streamCreationsMaxPerS: number;
+  /** Standing delay of an event loop above which new streams are rejected; 0: no limit. */
+  readonly overloadDelayMs: number;
   /** Connections from one client's address; 0: no limit. */
   readonly clientConnectionsMax: number;
   /** Open calls of one client; 0: no limit. */
@@ -78,6 +80,7 @@ export const defaultLimits: Limits = {
   requestMaxBytes: (8 << 20) + (64 << 10),
   streamsMax: 10_000,
   streamCreationsMaxPerS: 100,
+  overloadDelayMs: 10,
   clientConnectionsMax: 5_000,
   clientCallsMax: 20_000,
   clientTailsMax: 10_000,
@@ -113,6 +116,7 @@ export function streamsMaxHint(streamsMax: number): string {
 /** Limits that can be disabled by setting them to 0. */
 export const optionalLimits: readonly (keyof Limits)[] = [
   "streamCreationsMaxPerS",
+  "overloadDelayMs",
   "clientConnectionsMax",
   "clientCallsMax",
   "clientTailsMax",

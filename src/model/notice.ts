@@ -1,5 +1,5 @@
 /**
- * An issue with security, push or the archive that the node's operator should fix. Unprotected ports are reported
+ * An issue with security, load, push or the archive that the node's operator should fix. Unprotected ports are reported
  * separately: see `exposure.ts`.
  */
 export interface Notice {

@@ -47,6 +47,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     acceptsCalls: ports.api.acceptsCalls,
     archive: archive?.live,
     time: context.time,
+    admission: context.admission,
     cluster: replicating && catalogueCluster(replicating),
     createOnAppend,
     nearLimit: (usedBytes, maxBytes) => warnOfUsage(logger, usedBytes, maxBytes),

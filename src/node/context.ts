@@ -8,8 +8,11 @@ import type { Logger } from "pino";
 import { Registry } from "prom-client";
 import { Fault } from "../base/fault.ts";
 import { systemClock } from "../host/clock.ts";
+import { LoopDelay } from "../host/loop-delay.ts";
+import { randomFraction } from "../host/random.ts";
 import type { ServedArchive } from "../server/service/archive/served-archive.ts";
 import { registerDefaultMetrics, registerProcessMetrics } from "../server/service/metrics/process-metrics.ts";
+import { Admission } from "../stream/admission.ts";
 import { AgreedClock } from "../stream/agreed-clock.ts";
 import type { NodeTracer } from "../trace/tracer.ts";
 import type { NodeOptions } from "./options.ts";
@@ -35,6 +38,8 @@ export interface NodeContext extends CheckedSettings {
   readonly archive: ServedArchive | undefined;
   readonly fault: Fault;
   readonly time: AgreedClock;
+  readonly loopDelay: LoopDelay;
+  readonly admission: Admission;
 }
 
 /** @throws {StartError} The options are invalid or conflict with each other. */
@@ -65,7 +70,22 @@ export async function createContext(
       fault,
       time,
     });
-  return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, push, archive, time, fault };
+  const load = watchLoad(given, settings);
+  return { ...given, ...settings, ...load, dataFolder, createOnAppend, registry, tracer, push, archive, time, fault };
+}
+
+function watchLoad({ logger, disposal }: Pick<NodeContext, "logger" | "disposal">, { limits }: CheckedSettings) {
+  const loopDelay = new LoopDelay(systemClock);
+  disposal.defer("background", () => loopDelay.stop());
+  const admission = new Admission({
+    delayMaxMs: limits.overloadDelayMs,
+    delayMs: () => loopDelay.standingMs,
+    clock: systemClock,
+    random: randomFraction,
+    warn: (text) => logger.warn(text),
+  });
+  disposal.defer("background", () => admission.stop());
+  return { loopDelay, admission };
 }
 
 async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Promise<NodeTracer | undefined> {

@@ -120,7 +120,12 @@ async function openApiPort(
   };
   const health = () => {
     const { report } = security;
-    const notices = [...(report.notices ?? []), ...archiveNotices(context), ...consumers.push.notices()];
+    const notices = [
+      ...(report.notices ?? []),
+      ...archiveNotices(context),
+      ...consumers.push.notices(),
+      ...context.admission.notices(),
+    ];
     return { ...status.health, ...report, ...shared, notices };
   };
   return { ...guard, api, consumers, address, security, health };
@@ -185,6 +190,8 @@ async function openPeerPort(
   return await listenForPeers({
     cluster: options.cluster,
     time: context.time,
+    admission: context.admission,
+    loopDelay: context.loopDelay,
     dataFolder,
     version,
     api: { scheme: tls ? "https" : "http", host: address.host, port: address.port },

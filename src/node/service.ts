@@ -46,11 +46,11 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
 
   const scrubber = startScrubber(context, folder, streams);
   registerLogMetrics(registry, { folder, streams, limits, syncSeconds, scrubber });
-  registerLifecycleMetrics(registry, { streams, time: context.time });
+  registerLifecycleMetrics(registry, { streams, time: context.time, admission: context.admission });
   if (context.archive !== undefined) registerArchiveMetrics(registry, context.archive);
   else registerMissingArchive(registry, streams);
   registerConsumerMetrics(registry, { ...consumers, local: streams, served, clock: systemClock, logger });
-  disposal.defer("background", registerRuntimeMetrics(registry, systemClock, memoryLimitBytes));
+  registerRuntimeMetrics(registry, context.loopDelay, memoryLimitBytes);
   warnOfFileSystem(context.dataFolder, logger);
   logStart(folder, streams, logger);
   startWatches(context, folder, streams);

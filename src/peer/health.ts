@@ -14,6 +14,7 @@ export interface NodeHealth {
   readonly health: ServerHealth;
   /** The node's own clock. */
   readonly nowMicros?: number;
+  readonly loopDelayMs?: number;
 }
 
 /** Long enough for a distant node. */
@@ -29,7 +30,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
     health: () => {
       const current = own();
       if (!current) throw new ConnectError("This node has not opened its data folder yet", Code.Unavailable);
-      const { node: nodeId, health, nowMicros = 0 } = current;
+      const { node: nodeId, health, nowMicros = 0, loopDelayMs = 0 } = current;
       return {
         nodeId,
         kind: health.kind,
@@ -41,6 +42,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         peerSerialNumber: health.peerSerialNumber ?? "",
         takesClientCertificates: health.takesClientCertificates ?? false,
         nowUs: BigInt(Math.max(nowMicros, 0)),
+        loopDelayMs,
         pushKeys: [...(health.pushKeys ?? [])],
         archiveLocation: health.archiveLocation ?? "",
       };
@@ -84,6 +86,12 @@ export async function askPushKeys(transport: Transport, node: string): Promise<r
 export async function askClock(transport: Transport, node: string): Promise<number | undefined> {
   const response = await requestHealth(transport, node, featuresTimeoutMs);
   return response && Number(response.nowUs);
+}
+
+/** Reads the standing delay of a node's event loop. Undefined if it doesn't respond. */
+export async function askLoopDelay(transport: Transport, node: string): Promise<number | undefined> {
+  const delayMs = (await requestHealth(transport, node, featuresTimeoutMs))?.loopDelayMs;
+  return Number.isFinite(delayMs) ? delayMs : undefined;
 }
 
 /** Undefined if the node doesn't respond, or if another node has its address now. */

@@ -79,7 +79,11 @@ export class Creations {
     }
     this.#context.usage.check(0, "create", name);
     this.#context.quotas.checkCreation(name, (prefix) => this.#othersUnder(prefix, name));
-    if (requester !== undefined) this.#rate.take(requester.subject ?? requester.address, name);
+    if (requester !== undefined) {
+      const client = requester.subject ?? requester.address;
+      this.#rate.take(client, name);
+      this.#context.admission?.admit(client, name, () => this.#openEnd(name));
+    }
     return this.begin(name, settings, origin);
   }
 
@@ -88,6 +92,14 @@ export class Creations {
     const creation = { settings, stream };
     this.#running.set(name, creation);
     return creation;
+  }
+
+  /** See `OpenEnd`. */
+  #openEnd(name: string): number | undefined {
+    if (this.#running.has(name)) return 0;
+    const log = this.#streams.named(name)?.log;
+    if (log === undefined || log.isClosed) return undefined;
+    return log.replica?.durableOffset ?? (this.#context.logs.holds(log.stored) ? 0 : undefined);
   }
 
   /** The other creations under a prefix that may still be committed, including those of an earlier leader. */

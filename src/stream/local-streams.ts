@@ -20,6 +20,7 @@ import { isExpectedError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { type UseFeature, writerTimeouts } from "../wire/features.ts";
+import type { Admission } from "./admission.ts";
 import { AgreedClock } from "./agreed-clock.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
 import { ChangeListeners } from "./change-listeners.ts";
@@ -79,6 +80,8 @@ export interface StreamsOptions extends FirstStart {
   readonly useFeature: UseFeature;
   /** Writer timeouts run only while this is true. Default: always. */
   readonly acceptsCalls?: (() => boolean) | undefined;
+  /** Default: no stream is rejected for overload. */
+  readonly admission?: Admission;
   /** Default: `clock`, as on a standalone node. */
   readonly time?: Pick<AgreedClock, "now">;
   /** Undefined on a standalone node. */
@@ -171,6 +174,7 @@ export class LocalStreams implements Streams<LocalStream> {
       archive,
       // The catalogue alone is not enough: this node's copy may lag behind its copy of a stream.
       mayBeArchived: () => archive !== undefined || meta.catalogue.facts.archiveId !== undefined,
+      admission: options.admission,
       closedCount: 0,
       isStopped: false,
     };

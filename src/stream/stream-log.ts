@@ -24,6 +24,7 @@ import type { StoredStream } from "../wire/catalogue.ts";
 import { type CheckpointState, type StoredProducer } from "../wire/checkpoint.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { UseFeature } from "../wire/features.ts";
+import type { Admission } from "./admission.ts";
 import type { AgreedClock } from "./agreed-clock.ts";
 import { AppendTimes } from "./append-times.ts";
 import { type ArchiveReads, isBaseLogStart } from "./archived-log.ts";
@@ -65,6 +66,7 @@ export interface StreamContext {
   readonly mayBeArchived: () => boolean;
   /** Streams that this node has closed as their leader. */
   closedCount: number;
+  readonly admission?: Admission | undefined;
   /** The node is stopping, and rejects requests. */
   isStopped: boolean;
 }

@@ -28,7 +28,7 @@ process.once("exit", () => {
 });
 
 export interface ServerProcessOptions {
-  /** Its complete environment, besides `awsIsolation`. Default: the test's own, without the rate limit on stream creation. */
+  /** Its complete environment, besides `awsIsolation`. Default: the test's own, without the limits on stream creation. */
   readonly env?: NodeJS.ProcessEnv;
   /** The signal that the process gets if it still runs when the tests end. Default: SIGKILL. */
   readonly lastSignal?: "SIGKILL" | "SIGTERM";
@@ -53,7 +53,7 @@ export class ServerProcess {
   #ending: number | string | undefined;
 
   constructor(command: readonly string[], options: ServerProcessOptions = {}) {
-    const { env = testEnvironment(), lastSignal = "SIGKILL", logFile } = options;
+    const { env = testEnvironment(command), lastSignal = "SIGKILL", logFile } = options;
     const [program = "", ...args] = command;
     const log = logFile === undefined ? "pipe" : fs.openSync(logFile, "a");
     const child = spawn(program, args, { stdio: ["ignore", log, log], env: { ...awsIsolation, ...env } });
@@ -153,9 +153,16 @@ function endOf(logFile: string): string {
   return bytes.toString("utf8", 0, length);
 }
 
-function testEnvironment(): NodeJS.ProcessEnv {
+function testEnvironment(command: readonly string[]): NodeJS.ProcessEnv {
+  // Tests overload a slow machine. Benchmarks keep the default, and older programs would warn of the variable.
+  const admitsAll = process.env["NODE_ENV"] === "test" && cliCommand.every((word) => command.includes(word));
   // Tests create more streams in a second than a client should.
-  return { ...process.env, UV_THREADPOOL_SIZE: "16", TAILRACE_STREAM_CREATIONS_MAX_PER_S: "none" };
+  return {
+    ...process.env,
+    UV_THREADPOOL_SIZE: "16",
+    TAILRACE_STREAM_CREATIONS_MAX_PER_S: "none",
+    ...(admitsAll && { TAILRACE_OVERLOAD_DELAY_MS: "none" }),
+  };
 }
 
 /** A running node. */

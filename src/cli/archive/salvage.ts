@@ -3,10 +3,12 @@
  * length of that stream tells a second run where to continue.
  * @module
  */
+
 import type { StrandedRun } from "../../archive/stranded.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { counted } from "../../base/units.ts";
 import { toRequestError } from "../../client/common/errors.ts";
+import { whenAdmitted } from "../../client/common/retry.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import type { CommandClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
@@ -82,7 +84,7 @@ async function salvageRun(client: CommandClient, run: StrandedRun, options: Salv
 /** Creates the stream unless it exists. No default may make it delete its records. */
 async function recordsIn({ streams }: CommandClient, name: string, { contentType }: StrandedRun): Promise<number> {
   const settings = { contentType, retentionAgeS: 0n, retentionBytes: 0n, idleTtlS: 0n };
-  await streams.createStream({ name, settings }).catch((error: unknown) => {
+  await whenAdmitted(() => streams.createStream({ name, settings })).catch((error: unknown) => {
     if (toRequestError(error).reason !== "STREAM_EXISTS") throw error;
   });
   return Number((await streams.getStream({ name })).stream?.highWatermark ?? 0n);

@@ -358,6 +358,10 @@ const entries = {
     requestMaxBytes: { help: "maximum size of a request body, before and after decompression" },
     streamsMax: { help: "maximum number of streams" },
     streamCreationsMaxPerS: { help: "maximum streams that one client creates per second" },
+    overloadDelayMs: {
+      help: "lasting event loop delay above which new streams are rejected",
+      docs: "lasting event loop delay above which [new streams are rejected](client-limits.md#overload)",
+    },
     clientConnectionsMax: { help: "maximum connections from one client address" },
     clientCallsMax: { help: "maximum open calls of one client, tails included" },
     clientTailsMax: { help: "maximum open tails of one client" },

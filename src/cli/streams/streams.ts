@@ -8,6 +8,7 @@ import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
 import { counted, formatBytes, formatCount, hex } from "../../base/units.ts";
 import { createChecked, ignoresLocalRetention } from "../../client/append/create.ts";
+import { whenAdmitted } from "../../client/common/retry.ts";
 import { fenceStream as fence } from "../../client/index.ts";
 import { inOrder, orderOf } from "../../client/list.ts";
 import { systemClock } from "../../host/clock.ts";
@@ -67,7 +68,9 @@ export async function listStreams(options: ListOptions): Promise<void> {
 
 export async function createStream(name: string, options: ClientOptions & SettingsOptions): Promise<void> {
   const settings = settingsMessage(settingsOfFlags(options));
-  const { stream, created } = await withCluster(options.server, (client) => createChecked(client, name, settings));
+  const { stream, created } = await withCluster(options.server, (client) =>
+    whenAdmitted(() => createChecked(client, name, settings)),
+  );
   const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id})`;
   await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
 }
@@ -83,7 +86,7 @@ export async function forkStream(
   const settings = settingsMessage(settingsOfFlags(options));
   const request = { name, source, settings, endOffset: options.at === undefined ? undefined : BigInt(options.at) };
   const { stream, created, endOffset } = await withCluster(options.server, ({ streams }) =>
-    streams.forkStream(request),
+    whenAdmitted(() => streams.forkStream(request)),
   );
   const facts = { isNew: created, endOffset: toPosition(endOffset, "end_offset"), ...(stream && jsonOf(stream)) };
   const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id}): fork of ${source} at offset ${endOffset}`;

@@ -156,9 +156,10 @@ async function addTurn(
     const turns = await readValues(chat);
     if (turns.some(({ answerId }) => answerId === turn.answerId)) return false;
     if (JSON.stringify(turns).length > chatMaxBytes) throw new ChatError("quota", { message: tooLong });
+    // Under overload a creation may wait for longer than the answer's writer timeout, so the chat comes first.
+    if (turns.length === 0) await chat.create();
     // The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
     await answer.create();
-    if (turns.length === 0) await chat.create();
     const title = turns[0]?.title || turn.title;
     // After retention has trimmed the chat, it has fewer turns than offsets.
     expectedOffset ??= turns.length;

@@ -4,7 +4,7 @@
  */
 import type { TailraceClient } from "../common/client.ts";
 import { isDeletion, type RequestError, toRequestError } from "../common/errors.ts";
-import { backoffMs, pause, responseMaxMs } from "../common/retry.ts";
+import { backoffMs, pause, responseMaxMs, whenAdmitted } from "../common/retry.ts";
 import { isWorkerd } from "../common/sharing.ts";
 import type { NewStreamSettings } from "./append.ts";
 
@@ -57,7 +57,9 @@ export async function keepAlive(
       const timeoutS = streamId ? writerTimeoutS : Number(settings?.writerTimeoutS ?? writerTimeoutS);
       if (!streamId && timeoutS && kept.mayCreate) {
         // The first append reports why the stream can't be created.
-        await streams.createStream({ name, settings }, { signal, timeoutMs }).catch(() => {});
+        await whenAdmitted(() => streams.createStream({ name, settings }, { signal, timeoutMs }), signal).catch(
+          () => {},
+        );
         kept.mayCreate = false;
         continue;
       }

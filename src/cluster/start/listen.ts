@@ -92,7 +92,7 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
 
 function servicesOf(
   current: CurrentStage,
-  { health }: ClusterNodeOptions,
+  { health, loopDelay }: ClusterNodeOptions,
 ): Pick<
   PeerPortOptions,
   "health" | "members" | "sessions" | "copies" | "systemStreams" | "proposals" | "ends" | "logEnds"
@@ -103,6 +103,7 @@ function servicesOf(
         node: current.identified.node,
         health: health(),
         nowMicros: systemClock.nowMicros(),
+        loopDelayMs: loopDelay.standingMs,
       },
     members: () => current.joining?.membership,
     sessions: () => current.replicating?.sessions,

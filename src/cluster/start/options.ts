@@ -8,6 +8,7 @@ import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { Caller } from "../../access/caller.ts";
 import type { Fault } from "../../base/fault.ts";
+import type { LoopDelay } from "../../host/loop-delay.ts";
 import type { TlsFiles } from "../../host/tls-files.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { ClusterOptions } from "../../model/cluster-options.ts";
@@ -16,6 +17,7 @@ import type { ReplicationTraces } from "../../model/trace.ts";
 import type { PeerPortOptions } from "../../peer/peer-port.ts";
 import type { ArchiveView } from "../../routing/archive-view.ts";
 import type { ServerHealth } from "../../routing/cluster-view.ts";
+import type { Admission } from "../../stream/admission.ts";
 import type { AgreedClock } from "../../stream/agreed-clock.ts";
 
 export interface ClusterNodeOptions {
@@ -43,6 +45,8 @@ export interface ClusterNodeOptions {
   readonly limits: Limits;
   /** Learns the voters' clocks from the cluster. */
   readonly time: AgreedClock;
+  readonly loopDelay: LoopDelay;
+  readonly admission: Admission;
   readonly createOnAppend: boolean;
   /** Undefined if this node has no archive. */
   readonly archive?: ArchiveView | undefined;

@@ -7,7 +7,7 @@ import { errorMessageOf } from "../../base/thrown.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { randomFraction } from "../../host/random.ts";
-import { askClock } from "../../peer/health.ts";
+import { askClock, askLoopDelay } from "../../peer/health.ts";
 import { PeerNetwork } from "../../peer/peer-network.ts";
 import type { PeerSessions } from "../../peer/peer-service.ts";
 import { loadsOf } from "../../placement/place.ts";
@@ -84,9 +84,14 @@ export function startReplication(joined: Joined): Replicating {
   const isFull = () => driver.options.folder.noSpace !== undefined;
   const lagLog = new LagLog({ groups: () => driver.core.groups(), describe, isFull, clock: systemClock, logger });
   disposal.defer("streams", () => lagLog.stop());
+  const voters = () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf);
+  options.admission.follow({
+    ids: () => voters().filter((voter) => voter !== node),
+    askDelayMs: (peer) => joined.others.ask(peer, (transport) => askLoopDelay(transport, peer)),
+  });
   options.time.follow({
     self: node,
-    voters: () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf),
+    voters,
     ask: (peer) => joined.others.ask(peer, (transport) => askClock(transport, peer)),
   });
   disposal.defer("streams", () => options.time.stop());

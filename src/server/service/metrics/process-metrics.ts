@@ -1,6 +1,5 @@
 import { collectDefaultMetrics, type Registry } from "prom-client";
-import { every } from "../../../base/every.ts";
-import type { Clock } from "../../../host/clock.ts";
+import { delaySampleMs, type LoopDelay } from "../../../host/loop-delay.ts";
 import { Distribution, scrapedMetrics, secondsBuckets } from "../../../metrics/scraped-metrics.ts";
 
 /** The metrics that prom-client has for every process. */
@@ -81,15 +80,11 @@ export function registerProcessMetrics(registry: Registry, lostLogLines: () => n
   scrapedMetrics(registry).counter("tailrace_lost_log_lines_total", help, lostLogLines);
 }
 
-/** Interval of the timer whose delay is measured. A shorter stall may fall between two samples. */
-const delaySampleMs = 50;
-
 /**
  * Registers the memory limit and the event loop delay. prom-client's own lag metric won't do: each runtime measures it
  * differently, and it resets at each scrape, so two scrapers steal each other's samples.
- * @returns A function that stops sampling.
  */
-export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryLimitBytes: () => number): () => void {
+export function registerRuntimeMetrics(registry: Registry, loop: LoopDelay, memoryLimitBytes: () => number): void {
   const { gauge, histogram } = scrapedMetrics(registry);
   const delays = new Distribution(secondsBuckets);
   histogram(
@@ -99,11 +94,5 @@ export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryL
   );
   const limitHelp = "Memory that the process may use: the limit of its control group, or the machine's memory";
   gauge("tailrace_memory_limit_bytes", limitHelp, memoryLimitBytes);
-  let sampledAtMs = clock.monotonicMs();
-  const timer = every(clock, delaySampleMs, () => {
-    const nowMs = clock.monotonicMs();
-    delays.add(Math.max(nowMs - sampledAtMs - delaySampleMs, 0) / 1000);
-    sampledAtMs = nowMs;
-  });
-  return () => timer.cancel();
+  loop.sampled = (delayMs) => delays.add(delayMs / 1000);
 }

@@ -220,6 +220,7 @@ export class Http2Client {
 
   /** Sends as many waiting requests as the connections can carry. */
   #sendWaiting(): void {
+    if (this.#waiting.size === 0) return;
     for (const call of this.#waiting) {
       const socket = this.#availableSocket();
       if (socket === undefined) {

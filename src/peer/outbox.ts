@@ -39,7 +39,7 @@ export interface OutboxOptions {
   readonly traces?: FollowerTraces | undefined;
   /** It is ended when a limit is exceeded, which means that the peer has stopped reading. */
   readonly writer: SessionWriter;
-  /** See `urgency.ts`. */
+  /** See `replica/urgency.ts`. */
   readonly mayWait: (message: LeaderMessage) => boolean;
 }
 

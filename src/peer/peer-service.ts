@@ -9,6 +9,7 @@ import type { ReplicationTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
 import type { LeaderMessage, NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
+import { mayWait } from "../replica/urgency.ts";
 import type { CallRequest, CloseRequest, ConfirmRequest, RangeRequest } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
@@ -18,7 +19,6 @@ import { Outbox } from "./outbox.ts";
 import { asLeader, checkSender, isProtocolError, leaderOnlyError, type PeerCall } from "./peer-call.ts";
 import { decodeRequest } from "./session-codec.ts";
 import type { SessionHandler, SessionWriter } from "./session-stream.ts";
-import { mayWait } from "./urgency.ts";
 
 export interface PeerServiceOptions {
   readonly clusterId: string;

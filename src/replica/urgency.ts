@@ -1,5 +1,5 @@
 /**
- * Tells the messages of a leader that somebody waits for from those that a busy session may hold back (`outbox.ts`).
+ * Decides which messages of a leader a busy session may hold back (`peer/outbox.ts`).
  * To Raft, a message that is held back is only a slow one. So a wrong decision costs time, never safety.
  * @module
  */

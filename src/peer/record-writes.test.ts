@@ -8,9 +8,9 @@ import type { Effect } from "../raft/effects.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
 import { RaftNode } from "../raft/node.ts";
 import { type Batch, lanSettings } from "../raft/types.ts";
+import { mayWait } from "../replica/urgency.ts";
 import { heldMaxMs, Outbox } from "./outbox.ts";
 import { decodeResponse } from "./session-codec.ts";
-import { mayWait } from "./urgency.ts";
 
 const nodes = ["a", "b", "c"];
 const digest = new Uint8Array(32);

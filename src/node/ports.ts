@@ -207,6 +207,7 @@ async function openPeerPort(
     createOnAppend,
     archive: context.archive,
     health,
+    isStopping: () => status.isStopping,
     progress(text, isOnCopy = false) {
       permissions.isOnCopy = isOnCopy;
       if (isOnCopy) status.fail(text);

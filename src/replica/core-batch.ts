@@ -4,6 +4,7 @@
  */
 
 import { getU64, joinBytes, viewOf } from "../base/bytes.ts";
+import { RecentValues } from "../base/recent-values.ts";
 import type { Hash } from "../host/hash.ts";
 import { batchBytes, readBatch } from "../log/format/batch-reader.ts";
 import type { VerifiedBatch } from "../log/format/stored-batch.ts";
@@ -92,9 +93,15 @@ export function nameOf({ nodeId = "", diskId, generation }: StoredReplica): Repl
 }
 
 export function replicaOf(name: ReplicaId): StoredReplica {
+  const known = parsedReplicas.get(name);
+  if (known !== undefined) return known;
   const [generation = "", disk = "", ...node] = name.split("/").reverse();
-  return { nodeId: node.reverse().join("/"), diskId: bytesOf(disk), generation: Number(generation) };
+  const replica = { nodeId: node.reverse().join("/"), diskId: bytesOf(disk), generation: Number(generation) };
+  parsedReplicas.set(name, replica);
+  return replica;
 }
+
+const parsedReplicas = new RecentValues<StoredReplica>(1024);
 
 /** Encodes bytes as lowercase hexadecimal. */
 export function hexOf(bytes: Uint8Array): string {

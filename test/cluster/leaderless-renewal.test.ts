@@ -20,6 +20,7 @@ test("a stream without a majority is kept while its reader retries", { timeout: 
   const [asked, holder] = [cluster.node("a"), cluster.node("c")];
   await using client = connect(asked.url);
   const { streams, log } = client.services;
+  await using atHolder = connect(holder.url);
   const done = new AbortController();
   const retry = async (path: string) => {
     for (const { signal } = done; !signal.aborted; await sleep(retryMs)) {
@@ -29,11 +30,11 @@ test("a stream without a majority is kept while its reader retries", { timeout: 
     }
   };
   const names: string[] = [];
-  // Tails keep all streams until enough are on the holder. If those of the other nodes expired, they would get all new ones.
+  // Tails keep all streams until enough are on the holder.
   const tails: Response[] = [];
   for (let count = 0; names.length < reads.length; count++) {
     const name = `s${count}`;
-    await streams.createStream({ name, settings: { replicationFactor: 1n, idleTtlS: 5n } });
+    await atHolder.services.streams.createStream({ name, settings: { replicationFactor: 1n, idleTtlS: 5n } });
     tails.push(await fetch(`${asked.url}/v1/stream/${name}?offset=-1&live=sse`));
     await log.append({ stream: name, records: [{}] });
     if (await votesIn(holder, name)) names.push(name);

@@ -271,6 +271,7 @@ export class ClusterTransport implements Transport {
       try {
         const response = await send(node, message);
         if (call?.kind === "append") known.appendedAtMs = Date.now();
+        if (isDirect) this.#setLeader(call?.stream ?? "", node.url);
         return response;
       } catch (error) {
         const failure = toRequestError(error, signal);

@@ -31,7 +31,7 @@ export type Picker = (call: PickedCall, nodes: readonly ReachableNode[]) => Reac
 const latencySlackMs = 5;
 
 /**
- * Sends appends to the leader and reads to a follower. Prefers followers in the client's region, and among those the
+ * Sends appends to the leader and reads to the client's region. There it prefers followers, and among those the
  * fastest. From two random candidates, it picks the one with fewer open calls.
  * @param region The client's region. Default: the region of the fastest node.
  */
@@ -39,8 +39,8 @@ export function nearest(region?: string): Picker {
   return ({ kind, leader }, nodes) => {
     if (kind === "append") return leader;
     const here = region ?? fastest(nodes)[0]?.region;
-    const followers = preferred(nodes, (node) => node !== leader);
-    const near = fastest(preferred(followers, (node) => node.region === here));
+    const local = preferred(nodes, (node) => node.region === here);
+    const near = fastest(preferred(local, (node) => node !== leader));
     const first = Math.floor(Math.random() * near.length);
     const second = (first + 1 + Math.floor(Math.random() * (near.length - 1))) % near.length;
     const [one, other] = [near[first], near[second]];

@@ -52,6 +52,8 @@ export interface ClusterNodeOptions {
   readonly archive?: ArchiveView | undefined;
   /** This node's current health. */
   readonly health: () => ServerHealth;
+  /** Whether the stop was announced. Unlike `health`, it visits no logs. */
+  readonly isStopping: () => boolean;
   /**
    * Reports what the node is waiting for during startup.
    * @param isOnCopy True if the node stays out of the cluster because its data folder is a copy of another node's.

@@ -16,7 +16,6 @@ import { Contacts } from "../../routing/contacts.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
-import { canLead } from "../peer-health.ts";
 import { ReadinessCheck } from "../readiness.ts";
 import { recordFoundingLevel } from "./founding-level.ts";
 import type { Replicating } from "./replicate.ts";
@@ -83,7 +82,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     clock: systemClock,
     limits,
     createOnAppend,
-    canLead: () => canLead(options.health()),
+    canLead: () => !options.isStopping() && driver.options.folder.noSpace === undefined,
     allKnowWishes: () => current.isOnAllNodes("creation_wishes"),
     whyNoChanges: () => (isSoleVoter(replicating) ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
     leaderlessMs: () => readiness?.leaderlessMs ?? 0,

@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
+import * as net from "node:net";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
 import * as tls from "node:tls";
@@ -12,6 +13,7 @@ import { connect } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { watchCalls } from "../support/method-calls.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { runtimeCommand } from "../support/runtime.ts";
 import { compileForNode, hasDeno, programsOf, removeCompiled } from "../support/runtimes.ts";
@@ -39,6 +41,19 @@ test("readers that pause don't hold up other calls, and get all records afterwar
     for (let i = 0; i < records; i++) assert.equal((await reader.next()).value?.offset, 2 + i);
     await reader.return();
   }
+});
+
+test("small appends to many streams in one turn share a socket write", async () => {
+  await using tailrace = connect(node.url, { http: http2() });
+  const streams = Array.from({ length: 20 }, (_, at) => tailrace.stream(`together/${at}`));
+  const appendToAll = (text: string) => Promise.all(streams.map((stream) => stream.append(Buffer.from(text))));
+  await appendToAll("first");
+  let writes = 0;
+  const stop = watchCalls(net.Socket.prototype, "_write", ([bytes]) => {
+    if (bytes instanceof Uint8Array && Buffer.from(bytes).includes("second")) writes++;
+  });
+  await appendToAll("second").finally(stop);
+  assert.equal(writes, 1);
 });
 
 test("a call that reaches no node had no effect, and its error says why", async () => {

@@ -31,6 +31,8 @@ export function postOver(
   return new Promise<PostResponse>((resolve, reject) => {
     let request: ClientRequest | undefined;
     let response: ReadableStreamDefaultController<Uint8Array> | undefined;
+    /** A unary response is collected without a `ReadableStream`, and returned when it is complete. */
+    let unary: { readonly status: number; readonly headers: Headers; readonly parts: Uint8Array[] } | undefined;
     let unreadBytes = 0;
     let hasEnded = false;
     let onWritable = () => {};
@@ -68,6 +70,7 @@ export function postOver(
       signal.throwIfAborted();
       signal.addEventListener("abort", abort);
       const isWhole = body instanceof Uint8Array;
+      const isUnary = headers.get("content-type") === "application/proto";
       const opened = client.request(
         "POST",
         new URL(url).pathname,
@@ -76,6 +79,10 @@ export function postOver(
           onResponse(status, fields) {
             try {
               const headers = new Headers(fields.map(({ name, value }): [string, string] => [name, value]));
+              if (isUnary) {
+                unary = { status, headers, parts: [] };
+                return;
+              }
               const body = new ReadableStream(source, { highWaterMark: 0 });
               resolve({ status, headers, body, bytes: () => wholeBody(body) });
             } catch (error) {
@@ -83,12 +90,19 @@ export function postOver(
             }
           },
           onData(bytes) {
-            unreadBytes += bytes.length;
-            response?.enqueue(bytes);
+            if (unary === undefined) {
+              unreadBytes += bytes.length;
+              response?.enqueue(bytes);
+            } else {
+              unary.parts.push(bytes);
+              request?.consumed(bytes.length);
+            }
           },
           onEnd() {
             end();
-            response?.close();
+            if (unary === undefined) return response?.close();
+            const { status, headers, parts } = unary;
+            resolve({ status, headers, body: null, bytes: async () => pooled(parts) });
           },
           onWritable: () => onWritable(),
           onFailure: fail,
@@ -96,6 +110,8 @@ export function postOver(
         isWhole ? body : undefined,
       );
       request = opened;
+      // The small appends of one turn share a socket write.
+      if (isWhole && body.length < flushedMinBytes && url.endsWith("/Append")) return;
       // Flush now: a reader requests its next records, then processes the current ones without yielding to the event
       // loop. Without a flush, the request would not be sent until the reader yields.
       if (isWhole) return opened.flush();
@@ -113,9 +129,13 @@ export function postOver(
   });
 }
 
-/** Reads the whole body into a pooled buffer, which the caller may return to the pool. */
 async function wholeBody(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
   for await (const part of body) parts.push(part);
+  return pooled(parts);
+}
+
+/** Joins a body in a pooled buffer, which the caller may return to the pool. */
+function pooled(parts: readonly Uint8Array[]): Uint8Array {
   return joinBytes(parts, borrowBytes(parts.reduce((sum, { length }) => sum + length, 0)).buffer);
 }

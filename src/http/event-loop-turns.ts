@@ -8,6 +8,8 @@ export const turnMaxBytes = 256 << 10;
  * clients connect: Node accepts only one connection per turn.
  */
 export const freeTurns = 8;
+/** A turn that has encoded no more than this needs no free turns. They would keep a quiet node spinning. */
+const lightMaxBytes = turnMaxBytes / 16;
 /** On a busy node, turns are long, and fewer of them are free. Otherwise the other work would starve the encoding. */
 const freeMaxMs = 20;
 /** The fixed cost of a batch, added to its size. */
@@ -68,7 +70,8 @@ class TurnQueue {
     const pass = () => {
       const nowMs = this.#clock.monotonicMs();
       endMs ??= nowMs + freeMaxMs;
-      if (leftTurns-- > 0 && nowMs < endMs) setImmediate(pass);
+      const isLight = turnMaxBytes - this.#leftBytes <= lightMaxBytes;
+      if (!isLight && leftTurns-- > 0 && nowMs < endMs) setImmediate(pass);
       else this.#nextTurn();
     };
     setImmediate(pass);

@@ -15,6 +15,7 @@ import {
   type ResponseHeaders,
   resetCodes,
 } from "./exchange.ts";
+import { HeldRequest } from "./held-request.ts";
 import { chunkOf, framedMaxBytes } from "./http1-chunks.ts";
 
 export type Incoming = http.IncomingMessage | http2.Http2ServerRequest;
@@ -112,14 +113,14 @@ export class NodeExchange extends Exchange {
     if (this.#heldBytes > 0) this.taken(this.#heldBytes);
     if (!isFirst) return;
     this.#resumeSocket();
-    if (this.#socket !== undefined && this.isReceived && !this.#incoming.destroyed && !reader.isPaced) {
+    const incoming = this.#incoming;
+    if (this.#socket !== undefined && this.isReceived && !incoming.destroyed && !reader.isPaced) {
       // A short body has arrived with its head. The stream's events would deliver it several ticks later.
-      while (this.#incoming.readableLength > 0) this.#reader.data(plainOrCopied(this.#incoming.read()));
-      // The stream ends only if it is read to its end, even if it is empty.
-      this.#incoming.read();
+      for (const chunk of takeBody(incoming)) this.#reader.data(plainOrCopied(chunk));
       this.#reader.end();
       return;
     }
+    if (incoming instanceof HeldRequest) incoming.release();
     this.#incoming.on("data", (chunk: Uint8Array) => {
       if (this.#reader?.isPaced) {
         this.#heldBytes += chunk.length;
@@ -223,6 +224,15 @@ export class NodeExchange extends Exchange {
     if (isHttp2Response(outgoing)) outgoing.stream?.close(resetCodes[why]);
     else this.#incoming.socket.destroy();
   }
+}
+
+/** @param incoming A request that is complete. */
+function takeBody(incoming: Incoming): readonly Uint8Array[] {
+  const held = incoming instanceof HeldRequest && incoming.takeWhole();
+  if (held) return held;
+  const chunks: Uint8Array[] = [];
+  for (let chunk = incoming.read(); chunk !== null; chunk = incoming.read()) chunks.push(chunk);
+  return chunks;
 }
 
 function ignore(): void {}

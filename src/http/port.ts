@@ -17,6 +17,7 @@ import { stalledAfterMs } from "../model/client-share.ts";
 import { type Authorities, authoritiesOf } from "./authorities.ts";
 import { ConnectionBuffers } from "./connection-buffers.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
+import { HeldRequest } from "./held-request.ts";
 import { canBeUnread, unreadWithoutUpgrade } from "./http1-upgrade.ts";
 import { headersTooLarge } from "./http2/errors.ts";
 import { Http2ServerSocket } from "./http2-server-socket.ts";
@@ -483,6 +484,7 @@ export class Port {
   #createHttp1(): http.Server {
     const { headersMaxBytes } = this.#settings;
     const options = {
+      IncomingMessage: "Bun" in globalThis ? HeldRequest : http.IncomingMessage,
       shouldUpgradeCallback: canBeUnread,
       maxHeaderSize: headersMaxBytes,
       // Some load balancers send no Host header in their health checks.

@@ -14,7 +14,7 @@ import {
 import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 import { writeUint32 } from "../base/big-endian.ts";
 import { joinBytes } from "../base/bytes.ts";
-import type { Exchange } from "../http/exchange.ts";
+import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { isWebText, textTypeOf } from "./grpc-web-text.ts";
 import { prefixBytes } from "./message-body.ts";
 import type { RpcProtocol } from "./protocols.ts";
@@ -36,6 +36,10 @@ const streamHeaders = {
   grpc: Object.freeze({ ...grpcHeaders, ...unbuffered }),
   connect: Object.freeze({ "content-type": "application/connect+proto", ...unbuffered }),
 };
+/** For the receipts of appends over Connect, by their length. HTTP/2 encodes frozen headers only once. */
+const shortHeaders = Array.from({ length: 96 }, (_, length) =>
+  Object.freeze({ "content-type": "application/proto", "content-length": String(length) }),
+);
 
 const endStream = createEndStreamSerialization(undefined);
 
@@ -46,9 +50,13 @@ export function sendMessage(exchange: Exchange, protocol: HotProtocol, message: 
     if (isWhole(message) && message.length <= copyMaxBytes) exchange.end(enveloped(message), grpcOk);
     else void exchange.finish(envelopedParts(message), grpcOk);
   } else if (isWhole(message)) {
-    exchange.writeHead(200, { "content-type": "application/proto", "content-length": String(message.length) });
+    exchange.writeHead(200, unaryHeadersOf(message.length));
     exchange.end(message);
   } else void exchange.send(200, { "content-type": "application/proto" }, message);
+}
+
+function unaryHeadersOf(length: number): ResponseHeaders {
+  return shortHeaders[length] ?? { "content-type": "application/proto", "content-length": String(length) };
 }
 
 /** Sends the responses of a streaming call. If they fail, the response stays open for `sendError`. */

@@ -17,6 +17,7 @@ import { assert, present } from "../base/assert.ts";
 import type { ProducerPosition } from "../model/batch.ts";
 import { isThrowawayId } from "../model/throwaway-id.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
+import { byteString } from "../wire/field-reader.ts";
 import type { UndoList } from "./undo-list.ts";
 
 /** A batch of a producer, with its receipt. Times are microseconds. */
@@ -317,7 +318,5 @@ function lastOf({ batches }: ProducerState): ProducedBatch {
 /** The id as a string, because a `Map` compares strings by value but arrays by identity. */
 function keyOf(id: Uint8Array): string {
   assert(id.length === 16, "a producer's id has 16 bytes");
-  let key = "";
-  for (const byte of id) key += String.fromCharCode(byte);
-  return key;
+  return byteString(id);
 }

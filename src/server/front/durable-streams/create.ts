@@ -19,6 +19,7 @@ import { logService } from "../../service/operations/log-service.ts";
 import { authorizeOptions } from "../../service/operations/stream-for-append.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
+import { WebResponse } from "../web-response.ts";
 import { forkPointIn, forkStream } from "./fork.ts";
 import { closeIn, producerIdOf, settingsIn } from "./headers.ts";
 import { payloadOf } from "./messages.ts";
@@ -34,7 +35,7 @@ export async function createStream(
   api: FrontContext,
   call: HttpCall,
   name: string,
-): Promise<Response> {
+): Promise<WebResponse> {
   const settings = settingsIn(web);
   const forkPoint = forkPointIn(web);
   const close = closeIn(web);
@@ -65,7 +66,7 @@ export async function createStream(
     ...(shownType && { "content-type": shownType }),
     ...(created && { location: web.location }),
   };
-  return new Response(null, { status: created ? 201 : 200, headers });
+  return new WebResponse(created ? 201 : 200, headers);
 }
 
 function checkedPayload({ limits }: FrontContext, body: Uint8Array, contentType: string): Uint8Array {

@@ -47,11 +47,13 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
   const fields = RecordFields.of(paths, dueTimeIn(query, api.agreedMicros));
   const options = { ...conditionsIn(query), field: "body" };
   const isRefusedElsewhere = routingOf(query) === Routing.REFUSE;
-  const target = { stream, ...idOf(query), isRefusedElsewhere, options, settings: creationSettingsIn(query) };
+  const { streamId } = idOf(query);
+  const settings = creationSettingsIn(query);
   // A request with a producer is always stored as one batch. Each batch takes one sequence number, so a second batch
   // would take the number of the client's next request, which would then be dropped as a duplicate. A
   // second batch would also repeat the writer sequence.
   if (split !== undefined && options.producer === undefined && options.writerSequence === undefined) {
+    const target = { stream, streamId, isRefusedElsewhere, options, settings };
     const upload = await appendStreamed(web, api, call, target, { split, fields }, paceOf(web, api, query));
     const { receipt, recordCount, batchCount } = upload;
     if (receipt === undefined) throw invalidField("body", "it holds no record", "Send at least one record");
@@ -63,7 +65,8 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
   // An empty body is an empty record, unless it closes the stream.
   const isRecord = split === undefined && !(options.close && body.length === 0);
   const payload = isRecord ? oneRecord(body, fields) : wholePayload(body, { split: split ?? "lines", fields });
-  const receipt = await api.pipeline.run(logService.append, { ...target, payload }, call);
+  const command = { stream, streamId, payload, message: undefined, isRefusedElsewhere, options, settings };
+  const receipt = await api.pipeline.run(logService.append, command, call);
   return receiptResponse(receiptJson(receipt), fields && { ...fields.missing });
 }
 

@@ -36,7 +36,10 @@ function route(name: string, operation: Omit<Endpoint, "name">, serve: Route["se
   return { endpoint: { ...operation, name: `rest/${name}` }, serve };
 }
 
-const append = route("append", logService.append, appendBody);
+/** A name may contain slashes, so Hono can't tell the routes of a stream apart. */
+const streamsPattern = `${restPrefix}*`;
+
+const append = route("append", { ...logService.append, pattern: streamsPattern }, appendBody);
 const read = route("read", logService.read, readRecords);
 const follow = { endpoint: { ...logService.tail, name: "rest/follow" }, follow: followOne };
 /** A session concerns only the caller's own credential. */
@@ -45,13 +48,14 @@ const session = { needs: { of: "admission" } } as const;
 const anySession = { needs: { of: "address" } } as const;
 
 const streamPath = `${restPrefix}{name}`;
+const partPaths = { stream: streamPath, records: `${streamPath}/records`, settings: `${streamPath}/settings` };
 /** In the order of an Allow header. */
 const methods = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 
 /** All routes, by path and method. */
 export const routes: Record<string, Record<string, Route | EventsRoute>> = {
   // `curl -T` sends PUT.
-  [`${streamPath}/records`]: { GET: read, POST: append, PUT: append },
+  [partPaths.records]: { GET: read, POST: append, PUT: append },
   "/v1/events": { GET: { ...follow, follow: followSeveral } },
   "/v1/session": {
     POST: route("begin_session", session, beginSession),
@@ -64,9 +68,6 @@ for (const declared of messageRoutes) {
   const serve: Route["serve"] = (web, api, call) => serveMessage(web, api, call, declared);
   routes[path] = { ...routes[path], [method]: route(name, declared, serve) };
 }
-
-/** A name may contain slashes, so Hono can't tell the routes of a stream apart. */
-const streamsPattern = `${restPrefix}*`;
 
 /** The paths for Hono. */
 export const restPaths = [
@@ -83,8 +84,7 @@ const protocol: WebProtocol = {
 /** @param pattern One of `restPaths`. */
 export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<Response> | undefined {
   const part = pattern === streamsPattern ? partOf(web) : undefined;
-  const path =
-    part === undefined ? pattern.replace(":name", "{name}") : streamPath + (part === "stream" ? "" : `/${part}`);
+  const path = part === undefined ? pattern.replace(":name", "{name}") : partPaths[part];
   const byMethod = routes[path] ?? {};
   const found = Object.hasOwn(byMethod, web.method) ? byMethod[web.method] : undefined;
   if (found === undefined) {
@@ -98,7 +98,7 @@ export function serveRest(api: FrontContext, web: WebRequest, pattern: string): 
     );
   }
   const chosen = found === read && wantsEvents(web) ? follow : found;
-  const endpoint = { ...chosen.endpoint, pattern };
+  const endpoint = chosen.endpoint.pattern === pattern ? chosen.endpoint : { ...chosen.endpoint, pattern };
   if ("follow" in chosen) return serveDirect(api, web, endpoint, (call) => chosen.follow(web, api, call), protocol);
   return serveWeb(api, web, endpoint, (call) => chosen.serve(web, api, call), protocol);
 }

@@ -118,7 +118,15 @@ export function decodeAppend(request: Uint8Array): AppendCommand {
   const { records, rest } = splitRecords(request);
   const stream = rest[0] === streamTag && rest[1] === rest.length - 2 ? shortAscii(rest.subarray(2)) : undefined;
   if (stream === undefined) return appendCommand(parse(AppendRequestSchema, rest), records, request);
-  return { stream, payload: records, message: request, isRefusedElsewhere: false, options: unconditional };
+  return {
+    stream,
+    streamId: undefined,
+    payload: records,
+    message: request,
+    isRefusedElsewhere: false,
+    options: unconditional,
+    settings: undefined,
+  };
 }
 
 /** The text in `bytes`. Undefined if it isn't ASCII, or is too long for a one-byte protobuf length. */

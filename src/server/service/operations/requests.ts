@@ -143,9 +143,8 @@ export function appendCommand(
   const payload = isBatch ? batch : records;
   const options = { ...conditionsOf(request), field: isBatch ? "batch" : "records" };
   const isRefusedElsewhere = request.routing === Routing.REFUSE;
-  const settings = request.settings && { settings: givenSettings(request.settings) };
-  const command = { stream, payload, message, isRefusedElsewhere, options, ...settings };
-  return request.streamId === undefined ? command : { ...command, streamId: requestedStreamId(request) };
+  const settings = request.settings && givenSettings(request.settings);
+  return { stream, streamId: requestedStreamId(request), payload, message, isRefusedElsewhere, options, settings };
 }
 
 const unconditional: AppendOptions = {};

@@ -35,6 +35,14 @@ test("small batches share a turn", async () => {
   assert.ok(after.length > freeTurns && after.length < 10 * freeTurns, `${after.length} turns for 1000 batches`);
 });
 
+test("a light turn needs no free turns", async () => {
+  const turns = new EventLoopTurns(new ManualClock());
+  void turns.take(8 << 10);
+  await nextTurn();
+  // Each batch costs at least 1 KiB, so these fit only into a new budget.
+  for (let at = 0; at < turnMaxBytes >> 10; at++) assert.equal(turns.take(0), undefined);
+});
+
 test("a client doesn't wait for the whole queue of another one", async () => {
   const turns = new EventLoopTurns(new ManualClock());
   let order = "";

@@ -441,6 +441,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   /** Forgets a closed stream. Its unread data no longer counts toward the connection's window. */
   protected remove(stream: Stream<Events>): boolean {
     if (!this.streams.delete(stream.id)) return false;
+    // In Bun, a long-lived map keeps its deleted entries until a full collection. They must not keep whole calls.
+    stream.events = undefined;
     if (stream.unclaimedBytes > 0) this.#extendWindow(stream.unclaimedBytes);
     return true;
   }

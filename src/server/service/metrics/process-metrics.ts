@@ -1,5 +1,5 @@
 import { collectDefaultMetrics, type Registry } from "prom-client";
-import { delaySampleMs, type LoopDelay } from "../../../host/loop-delay.ts";
+import type { LoopDelay } from "../../../host/loop-delay.ts";
 import { Distribution, scrapedMetrics, secondsBuckets } from "../../../metrics/scraped-metrics.ts";
 
 /** The metrics that prom-client has for every process. */
@@ -87,11 +87,7 @@ export function registerProcessMetrics(registry: Registry, lostLogLines: () => n
 export function registerRuntimeMetrics(registry: Registry, loop: LoopDelay, memoryLimitBytes: () => number): void {
   const { gauge, histogram } = scrapedMetrics(registry);
   const delays = new Distribution(secondsBuckets);
-  histogram(
-    "tailrace_event_loop_delay_seconds",
-    `Event loop delay, measured by how late a ${delaySampleMs} ms timer fires`,
-    delays,
-  );
+  histogram("tailrace_event_loop_delay_seconds", "Event loop delay, measured by how late a 50 ms timer fires", delays);
   const limitHelp = "Memory that the process may use: the limit of its control group, or the machine's memory";
   gauge("tailrace_memory_limit_bytes", limitHelp, memoryLimitBytes);
   loop.sampled = (delayMs) => delays.add(delayMs / 1000);

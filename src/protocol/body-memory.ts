@@ -103,13 +103,14 @@ export class HeldBody {
     const budget = this.#budget;
     if (this.#users <= 0 || !budget.makeRoom(this, bytes)) throw budget.full();
     this.#sinceProgressBytes += bytes;
-    if (this.bytes === 0 || this.#sinceProgressBytes >= progressBytes) {
+    const mayGiveWay = this.bytes + bytes > smallMaxBytes || !this.call.channel.isReceived;
+    if ((mayGiveWay && this.bytes === 0) || this.#sinceProgressBytes >= progressBytes) {
       if (this.#sinceProgressBytes >= progressBytes) budget.allocated?.(this.#sinceProgressBytes);
       this.progressMs = budget.clock.monotonicMs();
       this.#sinceProgressBytes = 0;
     }
     this.#add(bytes);
-    if (this.bytes > smallMaxBytes || !this.call.channel.isReceived) budget.bodies.add(this);
+    if (mayGiveWay) budget.bodies.add(this);
   }
 
   release(bytes: number): void {

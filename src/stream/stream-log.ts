@@ -21,7 +21,7 @@ import { OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { emptyState, type GroupMachine, type GroupState, type LogPosition, type Proposal } from "../replica/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { type CheckpointState, type StoredProducer } from "../wire/checkpoint.ts";
+import type { CheckpointState, StoredProducer } from "../wire/checkpoint.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { UseFeature } from "../wire/features.ts";
 import type { Admission } from "./admission.ts";

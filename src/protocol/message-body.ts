@@ -171,9 +171,9 @@ export class PlainBody implements MessageBody {
   }
 
   add(chunk: Uint8Array): void {
-    addChunk(this.#chunks, chunk);
     this.#bytes += chunk.length;
     if (this.#bytes > this.#maxBytes) throw tooLarge(this.#maxBytes);
+    addChunk(this.#chunks, chunk);
   }
 
   finish(): Uint8Array {

@@ -243,8 +243,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (takesAppends(state)) return { kind: "here" };
     const { leaderHint } = state;
     if (leaderHint === null && !state.log.voters.includes(self)) return { kind: "observing" };
-    const node = leaderHint === null || leaderHint === self ? expectedLeader(state) : nodeOf(leaderHint);
-    return node === undefined ? { kind: "unknown" } : { kind: "elsewhere", node };
+    if (leaderHint === null || leaderHint === self) return { kind: "unknown", expected: expectedLeader(state) };
+    return { kind: "elsewhere", node: nodeOf(leaderHint) };
   }
 
   get leadingTerm(): number | undefined {

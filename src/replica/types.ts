@@ -62,7 +62,8 @@ export interface GroupMachine {
 export type Leadership =
   | { readonly kind: "here" }
   | { readonly kind: "elsewhere"; readonly node: string }
-  | { readonly kind: "unknown" }
+  /** `expected` will probably win the first election of a new group, but may be down. */
+  | { readonly kind: "unknown"; readonly expected?: string | undefined }
   /** The leader is unknown, and waiting won't help: an observer may fetch from any voter, and isn't told the leader. */
   | { readonly kind: "observing" };
 

@@ -52,6 +52,16 @@ const redirectTo = (to: string | undefined) =>
   fail(notLeader(label, to === undefined ? undefined : { nodeId: to, url: "" }));
 
 describe("a request for a leader", () => {
+  test("goes to the expected leader of a new stream only if it can be repeated", async () => {
+    for (const repeats of [true, false]) {
+      const { group, answers, lead } = setUp(repeats ? ["other", "first"] : ["first", "other"]);
+      answers.of("first", say("first")).of("other", say("other"));
+      const response = lead({ repeats });
+      group.expect("first");
+      assert.equal(await response, repeats ? "first" : "other");
+    }
+  });
+
   test("waits for the next leader if the leader's log is corrupt, unless that is the only replica", async () => {
     const corrupt = fail(new TailraceError("damaged", { what: "Cannot append", why: "bit rot", todo: "Repair it" }));
     const replicated = setUp(["a", "b", "c"]);

@@ -244,7 +244,7 @@ export class LeaderRoute {
     let corruption: TailraceError | undefined;
     let hinted: string | undefined;
     for (let attempt = 0; ; attempt++) {
-      const node = hinted ?? this.#known() ?? (await this.#find(endMs, attempt));
+      const node = hinted ?? this.#known() ?? (await this.#find(endMs, attempt, work.repeats));
       hinted = undefined;
       if (node === undefined) break;
       try {
@@ -273,17 +273,21 @@ export class LeaderRoute {
   }
 
   /** The node to ask next; undefined if no node is found in time. */
-  async #find(endMs: number, attempt: number): Promise<string | undefined> {
+  async #find(endMs: number, attempt: number, repeats: boolean): Promise<string | undefined> {
     const { clock, isAlive, waits } = this.#context;
     const { replica } = this.#group;
     replica?.requestLeader();
     const leftMs = () => Math.max(endMs - clock.monotonicMs(), 0);
-    const found = this.#known() ?? this.#remembered;
+    // The expected leader may be frozen. Work that can't be repeated would then end with an unknown outcome.
+    const likely = () => this.#known() ?? (repeats ? this.#expected : undefined);
+    const found = likely() ?? this.#remembered;
     if (found !== undefined) return found;
-    if (this.#hasVotingReplica) await this.#untilKnown(Math.min(leftMs(), askOthersAfterMs));
-    const known = this.#known();
+    if (this.#hasVotingReplica) {
+      await waits.until(() => likely() !== undefined, this.onLeadership, Math.min(leftMs(), askOthersAfterMs));
+    }
+    const known = likely();
     if (known !== undefined || waits.isEnded) return known;
-    const others = otherHolders(this.#context, this.#group.id);
+    const others = otherHolders(this.#context, this.#group.id).filter((node) => node !== this.#expected);
     const alive = others.filter(isAlive);
     const candidates = alive.length > 0 ? alive : others;
     const next = candidates[attempt % Math.max(candidates.length, 1)];
@@ -401,6 +405,11 @@ export class LeaderRoute {
 
   get #leadership(): Leadership {
     return this.#group.replica?.leadership ?? { kind: "unknown" };
+  }
+
+  get #expected(): string | undefined {
+    const leadership = this.#leadership;
+    return leadership.kind === "unknown" ? leadership.expected : undefined;
   }
 
   /** Whether this node has a voting replica, which learns of each new leader. */

@@ -285,6 +285,11 @@ export class ScriptedGroup {
     this.#changed(node === undefined ? { kind: "unknown" } : { kind: "elsewhere", node });
   }
 
+  /** The replica has sent its first vote to a node, which hasn't responded yet. */
+  expect(node: string): void {
+    this.#changed({ kind: "unknown", expected: node });
+  }
+
   /** Turns the replica into an observer, which doesn't learn of leaders. */
   observe(): void {
     this.#changed({ kind: "observing" });

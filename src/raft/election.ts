@@ -89,6 +89,7 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
   const rejection = request.pre ? preVoteRejection(g, request, context) : voteRejection(g, request);
   // rule vote-once: save the vote and never overwrite it, or this replica could vote twice in one term
   if (!rejection && !request.pre && g.votedFor === null) grantVote(g, request.from, context);
+  if (!rejection && !request.pre) awaitWinner(g, context);
   if (!rejection && request.pre) yieldTo(g, request.from, context);
   // rule shorter-log-is-a-need: otherwise only the replica that lacks batches would campaign, and none would win
   if (!isUpToDate(g, request.last)) needLeader(g, context);
@@ -154,6 +155,10 @@ export function onStepUp(g: Group, call: Extract<RaftCall, { kind: "stepUp" }>, 
 function grantVote(g: Group, to: ReplicaId, context: StepContext): void {
   g.votedFor = to;
   save(g, context);
+}
+
+/** Gives the candidate time to win, also if the vote was saved before its request. */
+function awaitWinner(g: Group, context: StepContext): void {
   if (g.role.kind === "follower" && g.role.upstream === undefined) {
     g.role.campaignAtMs = context.nowMs + electionTimeout(context);
   }

@@ -4,13 +4,14 @@
  * `follower-sessions.ts` holds the fetches that arrive before the first voter has won.
  * @module
  */
+import { unpark } from "./dormancy.ts";
 import { countVotes, requestVotes } from "./election.ts";
 import { fetchFrom } from "./follower.ts";
-import { type FirstElection, type FirstVotes, type Group, isUnanswered, upstreamOf } from "./group.ts";
+import { type FirstElection, type FirstVotes, type Group, upstreamOf } from "./group.ts";
 import { electionTimeout, emitEvent, type StepContext } from "./step-context.ts";
 import { type Fetch, type NodeId, nodeOf, type ReplicaId } from "./types.ts";
 
-/** The heartbeat intervals for which the first voter expects fetches before it sends calls: above a near round trip. */
+/** The heartbeat intervals for which a voter expects the first message of another: above a near round trip. */
 const quietHeartbeats = 3;
 
 /** Begins the election for a log that this process has just created, in term 1. */
@@ -20,6 +21,8 @@ export function beginFirstElection(g: Group, votes: FirstVotes, context: StepCon
   // rule first-voter-by-full-name: a new replica on the first voter's node could win term 1 again, with an empty log
   if (first === g.self) standFirst(g, votes, context);
   else if (votes === "unasked") followFirst(g, first, context);
+  // A campaign for a request would depose a first voter that is about to ask.
+  else unpark(g, context.nowMs + quietHeartbeats * context.settings.heartbeatMs);
 }
 
 function standFirst(g: Group, votes: FirstVotes, context: StepContext): void {
@@ -69,8 +72,8 @@ export function countFirstVote(g: Group, fetch: Fetch, context: StepContext): vo
   countVotes(g, context);
 }
 
-/** The node to which this replica has sent its vote, until that node responds. Requests may follow the vote at once. */
+/** The node to which this replica sends its vote, until that node responds. */
 export function expectedLeader(g: Group): NodeId | undefined {
   const upstream = upstreamOf(g);
-  return g.role.kind === "follower" && upstream?.carriesVote && isUnanswered(upstream) ? upstream.node : undefined;
+  return g.role.kind === "follower" && upstream?.carriesVote ? upstream.node : undefined;
 }

@@ -68,11 +68,15 @@ export class FollowerSessions implements Followers {
   }
 
   /**
-   * No timer is due before this time. It is only a lower bound: received messages postpone timers without updating this
+   * No timeout is due before this time. It is only a lower bound: received messages postpone timers without updating this
    * value.
    */
   get nextMs(): number {
-    return Math.min(this.#nextMs, this.#heartbeatAtMs);
+    return this.#nextMs;
+  }
+
+  get heartbeatAtMs(): number {
+    return this.#heartbeatAtMs;
   }
 
   addFetch(group: number, node: NodeId): void {

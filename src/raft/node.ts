@@ -31,7 +31,7 @@ export interface RaftNodeOptions {
   readonly isOpening?: (group: number) => boolean;
 }
 
-/** After a stall of this node, timers wait for this many heartbeat intervals. */
+/** After a stall of this node, timeouts wait for this many heartbeat intervals. */
 const stallGraceHeartbeats = 3;
 
 /** The replication core of one node. */
@@ -236,6 +236,10 @@ export class RaftNode implements NodeContext {
 
   /** Updates the node's bookkeeping for a group after that group has been stepped. */
   #stepped(group: Group): void {
+    // A campaign that this very step has asked for is no timeout, so it doesn't wait after a stall.
+    if (this.#resumeAtMs !== undefined && group.role.kind === "follower" && group.role.campaignAtMs === this.nowMs) {
+      stepTime(group, this);
+    }
     trackLeader(group, this);
     this.#deadlines.set(group.group, deadlineOf(group, this.settings.electionMaxMs));
     if (group.role.kind === "leader" && group.role.reads.length > 0) this.readers.add(group.group);
@@ -249,7 +253,7 @@ export class RaftNode implements NodeContext {
     const group = openGroup(opened, this.nowMs + electionTimeout(this), this.#firstNumbers);
     group.activeAtMs = this.nowMs;
     // A replica that wakes for a request campaigns at once, and one that has uncommitted batches after a timeout.
-    if (isOnDemand(group, this) && group.role.kind === "follower" && !opened.firstVotes) {
+    if (isOnDemand(group, this) && group.role.kind === "follower") {
       if (opened.isLeaderNeeded || !needsLeader(group, this)) group.role.campaignAtMs = Number.POSITIVE_INFINITY;
     }
     this.#groups.set(opened.group, group);
@@ -317,7 +321,9 @@ export class RaftNode implements NodeContext {
     this.upstreams.flush();
     this.followers.flush();
     if (this.#calls.size > 0) this.#flushCalls();
-    const atMs = this.#resumeAtMs ?? Math.min(this.#deadlines.nextMs, this.upstreams.nextMs, this.followers.nextMs);
+    const timeoutAtMs =
+      this.#resumeAtMs ?? Math.min(this.#deadlines.nextMs, this.upstreams.nextMs, this.followers.nextMs);
+    const atMs = Math.min(timeoutAtMs, this.followers.heartbeatAtMs);
     if (atMs === this.#wakeAtMs) return;
     this.#wakeAtMs = atMs;
     this.effect({ kind: "wake", atMs });

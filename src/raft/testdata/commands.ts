@@ -3,6 +3,7 @@
  * Clusters and time:
  * - `cluster voters=(1,2,3) [others=(4)] [leader=1] [groups=2] [fast=(2)] [slow=(3)] [catchUp=9]`: a new cluster. Fast
  *   nodes get the shortest possible random timeouts, slow ones the longest.
+ * - `dormancy`: streams that are created from now on have a leader only on demand. `need 2`: a request waits for one.
  * - `group 2`: the following commands concern this group.
  * - `create 2 [asked|old]`: in a cluster with `groups=0`, the node creates the log of a new stream. `asked`: another
  *   node may be older. `old`: this node is. `forget 2`: its disk is restored from before the creation.
@@ -81,6 +82,12 @@ export class Session {
         return;
       case "create":
         this.#create(this.#machine(first), second);
+        return;
+      case "dormancy":
+        for (const machine of cluster.machines.values()) machine.step({ kind: "allowDormancy" });
+        return;
+      case "need":
+        this.#machine(first).stepGroup(group, { kind: "leaderNeeded" });
         return;
       case "forget":
         this.#machine(first).folder.forget(group);

@@ -69,7 +69,7 @@ export class Machine {
   /** Opens a log that was just created. */
   openCreated(group: number, firstVotes: FirstVotes | undefined): void {
     this.#written.set(group, this.folder.log(group));
-    this.step({ kind: "open", opened: { ...this.folder.opened(group, this.node), firstVotes } });
+    this.step({ kind: "open", opened: { ...this.folder.opened(group, this.node), firstVotes, mayBeDormant: true } });
   }
 
   /** Ends the process. */

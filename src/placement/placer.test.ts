@@ -26,6 +26,13 @@ test("if many writers use one node, it leads half of their streams", () => {
   assert.deepEqual(loadsAfter(2_000, 0, ["b"]).leaders, [500, 1_000, 500]);
 });
 
+test("streams without a lifetime are shared within the writer's region, however slowly they come", () => {
+  const lasting = { factor: 0, isLasting: true };
+  assert.deepEqual(loadsAfter(200, 60_000, ["b"], lasting).leaders, [50, 100, 50]);
+  const regions = new Map(Object.entries({ a: "ams", b: "fra", c: "syd" }));
+  assert.deepEqual(loadsAfter(200, 60_000, ["b"], { ...lasting, regions }).leaders, [0, 200, 0]);
+});
+
 test("a writer's node holds only a few more replicas than the others", () => {
   for (const factor of [1, 3]) {
     const { replicas } = loadsAfter(500, 1_000, ["b"], { factor, voters: [...three, "d", "e"] });

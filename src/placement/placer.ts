@@ -13,6 +13,14 @@ const shareMax = 1.5;
 /** For its writers, a node may hold this many replicas more than the emptiest one. */
 export const extraReplicasMax = 16;
 
+/** A node takes streams without a lifetime until it leads this many, or `shareMax` times its region's mean. */
+const lastingLeadsMax = 64;
+
+interface NewStreamRequest extends PlaceRequest {
+  /** The stream has no lifetime, so its leader may have work with it for good. */
+  readonly isLasting?: boolean;
+}
+
 export class Placer {
   /**
    * New streams a minute for each leader, as an exponential average. The catalogue's totals would include closed
@@ -22,7 +30,7 @@ export class Placer {
   #ratesAtMs = 0;
 
   /** @param writerAt The node that the stream's writer calls, if that is known. */
-  place(request: PlaceRequest, writerAt: NodeId | undefined, nowMs: number): readonly NodeId[] {
+  place(request: NewStreamRequest, writerAt: NodeId | undefined, nowMs: number): readonly NodeId[] {
     const decay = Math.exp((this.#ratesAtMs - nowMs) / 60_000);
     for (const [node, rate] of this.#rates) this.#rates.set(node, rate * decay);
     this.#ratesAtMs = nowMs;
@@ -33,15 +41,18 @@ export class Placer {
   }
 
   /** The leader is the writer's node, or else another voter of its region, or else as in `even`. */
-  #near(writerAt: NodeId, request: PlaceRequest, even: readonly NodeId[]): readonly NodeId[] {
+  #near(writerAt: NodeId, request: NewStreamRequest, even: readonly NodeId[]): readonly NodeId[] {
     const { voters, regions, load } = request;
     const live = voters.filter((node) => isAlive(request, node));
     const meanRate = live.reduce((sum, node) => sum + this.#rateOf(node), 0) / live.length;
     const replicas = (node: NodeId) => load.get(node)?.replicas ?? 0;
     const replicasMax = Math.min(...live.map(replicas)) + extraReplicasMax;
-    const fitting = live.filter(
+    const local = live.filter((node) => regions?.get(node) === regions?.get(writerAt));
+    const leads = (node: NodeId) => load.get(node)?.leaders ?? 0;
+    const meanLeads = local.reduce((sum, node) => sum + leads(node), 0) / local.length;
+    const fitting = local.filter(
       (node) =>
-        regions?.get(node) === regions?.get(writerAt) &&
+        (!request.isLasting || leads(node) < Math.max(lastingLeadsMax, shareMax * meanLeads)) &&
         this.#rateOf(node) < Math.max(leadsMaxPerMinute, shareMax * meanRate) &&
         (even.includes(node) || replicas(node) < replicasMax),
     );

@@ -113,11 +113,12 @@ function replicasOf(
     folder,
     isObserver: cluster.role === "observer",
     shared: sharedLimits(limits),
-    place: ({ replicationFactor }, pending, writerAt) => {
+    place: ({ replicationFactor, idleTtlS, expiresAt, writerTimeoutS }, pending, writerAt) => {
       const members = membership.members();
       const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
       const request = {
         factor: replicationFactor,
+        isLasting: !(idleTtlS || expiresAt || writerTimeoutS),
         load: loadsOf(pending, current.routing?.streams.catalogue.placement.loads),
         voters: [...new Set((driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf))],
         regions: new Map(members.map(({ id, region }) => [id, region])),

@@ -173,7 +173,10 @@ export async function waitForStream(
   const { client, name } = context;
   const beginMs = Date.now();
   let wasMissing = false;
+  // The end of a wait at the node, after its last heartbeat. It was no outage if the next response is prompt.
+  let silentMs = 0;
   for (let tries = 0; ; tries++) {
+    const triedAtMs = Date.now();
     try {
       await readParts(client, { stream: name, ...startOf("latest"), signal }).next();
       return wasMissing;
@@ -181,6 +184,9 @@ export async function waitForStream(
       const failure = toRequestError(error, signal);
       const isMissing = failure.reason === "STREAM_NOT_FOUND";
       if (!awaitsStart && marksOf(failure).firstContact && Date.now() - beginMs >= firstContactMaxMs) throw failure;
+      const failedAtMs = Date.now();
+      if (isMissing && failedAtMs - triedAtMs < missingCheckMaxMs) leftMs -= silentMs;
+      silentMs = 0;
       const canWait = isMissing ? leftMs > 0 : mayBeStarting(failure) || failure.isThrottled;
       if (!canWait || (tries === 0 && isTokenFailure(failure))) throw failure;
       wasMissing ||= isMissing;
@@ -188,9 +194,12 @@ export async function waitForStream(
         const waitedMs = await waitAtNode(context, signal, leftMs);
         if (waitedMs === "created") return true;
         leftMs -= waitedMs;
-        if (waitedMs >= missingCheckMaxMs) continue;
+        silentMs = Date.now() - failedAtMs - waitedMs;
+        if (waitedMs + silentMs >= missingCheckMaxMs) continue;
       }
-      const delayMs = isMissing ? Math.min(backoffMs(tries), missingCheckMaxMs, leftMs) : backoffMs(tries);
+      const delayMs = isMissing
+        ? Math.max(Math.min(backoffMs(tries), missingCheckMaxMs, leftMs - silentMs), 0)
+        : backoffMs(tries);
       if (isMissing) leftMs -= delayMs;
       await pause(Math.max(delayMs, failure.retryAfterMs), signal);
     }
@@ -213,16 +222,14 @@ async function waitAtNode(
   let waitedMs = 0;
   const watchdog = new Watchdog(signal);
   const maxMs = Math.min(leftMs, tails ? pageWaitMaxMs : nodeWaitMaxMs);
-  const timer = setTimeout(() => {
-    if (waitedMs > 0) waitedMs = maxMs;
-    watchdog.end();
-  }, maxMs);
+  const timer = setTimeout(() => watchdog.end(), maxMs);
   try {
     const streams = [{ stream, start: { at: atOffset(0) }, endOffset: 0n, waitForStream: true }];
     let isCreated = false;
     for await (const { frame } of client.log.tail({ streams }, { signal: watchdog.signal })) {
       watchdog.reset();
       isCreated ||= frame.case === "heartbeat" && frame.value.streamId > 0;
+      if (frame.case === "heartbeat" && frame.value.stale) break;
       waitedMs = Math.max(Date.now() - beginMs, 1);
     }
     return isCreated ? "created" : waitedMs;

@@ -69,7 +69,8 @@ class Model {
   #begin(client: string, { lastsMs, thinksMs = 0 }: Arrivals): void {
     const beginMs = this.#clock.monotonicMs() + thinksMs * (0.5 + this.#random.fraction());
     const answer = { beginMs, leftMs: lastsMs * (0.5 + this.#random.fraction()), end: 1 };
-    this.admission.admit(client, "answer", () => (answer.leftMs > 0 ? answer.end : undefined));
+    this.admission.check(client, "answer");
+    this.admission.admit(client, () => (answer.leftMs > 0 ? answer.end : undefined));
     this.#answers.add(answer);
   }
 
@@ -127,10 +128,21 @@ test("overload is reported, and ends with the load", async () => {
 test("streams that overload slows down keep their slots", async () => {
   const clock = new ManualClock();
   const admission = new Admission({ delayMaxMs: 10, delayMs: () => 200, clock, random: () => 0, warn() {} });
-  const admit = () => admission.admit("backend", "answer", () => Math.floor(clock.monotonicMs() / 3_000));
+  const admit = () => admission.admit("backend", () => Math.floor(clock.monotonicMs() / 3_000));
   for (let count = 0; count < slotsMin; count++) admit();
   await clock.pass(11_500);
-  assert.throws(admit, /is overloaded/);
+  assert.throws(() => admission.check("backend", "answer"), /is overloaded/);
+});
+
+test("a short delay from other work causes no lasting rejections", async () => {
+  const model = new Model();
+  const load = [timesCapacity(0.25), { perS: 90, lastsMs: 1, thinksMs: Number.POSITIVE_INFINITY }];
+  await model.run(10, ...load);
+  model.otherDelayMs = 50;
+  await model.run(1, ...load);
+  model.otherDelayMs = 0;
+  assert.ok((await model.run(13, ...load)).rejected.length > 0);
+  assert.deepEqual((await model.run(10, ...load)).rejected, []);
 });
 
 test("greedy clients whose streams never end don't lock out a modest one", async () => {

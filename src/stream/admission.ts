@@ -31,6 +31,10 @@ const forgetAfterMs = 60_000;
 const trackedMax = 20_000;
 /** The limit is lifted after this long without a rejection. */
 const liftAfterMs = 10_000;
+/** After this many checks in a row with hardly any delay, the limit is far too low, and grows by `calmStep`. */
+const calmChecksMax = 12;
+const calmStep = 0.1;
+const calmMinHeadroom = 0.8;
 const retryMinMs = 1_000;
 const retryMaxMs = 10_000;
 /** Clients are asked to wait longer if their retries would exceed this rate, because rejections are work too. */
@@ -83,6 +87,7 @@ export class Admission {
   readonly #slots = new Map<string, number>();
   /** Undefined unless there is overload. */
   #limit: { slots: number; neededAtMs: number; hasAdmitted: boolean; hasRejected: boolean } | undefined;
+  #calmChecks = 0;
   #voters: OtherVoters | undefined;
   readonly #asked = new Set<string>();
   readonly #reports = new Map<string, { readonly delayMs: number; readonly atMs: number }>();
@@ -93,7 +98,7 @@ export class Admission {
 
   constructor(options: AdmissionOptions) {
     this.#options = options;
-    this.#timer = every(options.clock, checkIntervalMs, () => this.#check());
+    this.#timer = every(options.clock, checkIntervalMs, () => this.#adjust());
   }
 
   /** From now on, the delays of the other voters count too. */
@@ -102,19 +107,22 @@ export class Admission {
   }
 
   /**
-   * Gives a slot to a stream that is about to be created.
+   * Checks that a slot is free for a new stream.
    * @throws {TailraceError} `limit`, with a time to retry.
    */
-  admit(client: string, stream: string, openEnd: OpenEnd): void {
-    const { delayMaxMs, clock } = this.#options;
-    if (delayMaxMs === 0) return;
-    const nowMs = clock.monotonicMs();
+  check(client: string, stream: string): void {
     const limit = this.#limit;
     if (limit && this.#slotsSeenBy(client) >= limit.slots) {
       limit.hasRejected = true;
-      throw this.#reject(stream, nowMs);
+      throw this.#reject(stream, this.#options.clock.monotonicMs());
     }
-    if (limit) limit.hasAdmitted = true;
+  }
+
+  /** Gives a slot to a stream that has passed all checks. */
+  admit(client: string, openEnd: OpenEnd): void {
+    if (this.#options.delayMaxMs === 0) return;
+    const nowMs = this.#options.clock.monotonicMs();
+    if (this.#limit) this.#limit.hasAdmitted = true;
     this.#takeSlot(client);
     if (this.#tracked.size < trackedMax) this.#tracked.add({ client, openEnd, end: 0, growths: 0, grewAtMs: nowMs });
   }
@@ -159,7 +167,7 @@ export class Admission {
     return new TailraceError("limit", words, { stream, limit, retryAfterMs, fate: "nothing_written" });
   }
 
-  #check(): void {
+  #adjust(): void {
     const nowMs = this.#options.clock.monotonicMs();
     const delayMs = this.#highestDelayMs(nowMs);
     const live = this.#recount(nowMs, delaysPerAppendMax * Math.max(delayMs - this.#options.delayMaxMs, 0));
@@ -167,6 +175,7 @@ export class Admission {
     if (!limit && live < slotsMin) return;
     for (const node of this.#voters?.ids() ?? []) if (!this.#asked.has(node)) void this.#ask(node);
     const headroom = Math.max(1 - delayMs / this.#options.delayMaxMs, -1);
+    this.#calmChecks = headroom > calmMinHeadroom ? this.#calmChecks + 1 : 0;
     if (!limit) {
       // The streams that aren't live yet arrived while the delay was building up, so they are already too many.
       if (headroom < 0) this.#limit = { slots: live, neededAtMs: nowMs, hasAdmitted: false, hasRejected: false };
@@ -174,7 +183,8 @@ export class Admission {
     }
     // The limit moves only while it has an effect. Otherwise it would keep falling while long streams finish.
     if (headroom < 0 ? limit.hasAdmitted : limit.hasRejected) {
-      limit.slots = Math.max(limit.slots * (1 + stepMax * headroom), slotsMin);
+      const step = this.#calmChecks >= calmChecksMax ? calmStep : stepMax * headroom;
+      limit.slots = Math.max(limit.slots * (1 + step), slotsMin);
     }
     if (limit.hasRejected) limit.neededAtMs = nowMs;
     limit.hasAdmitted = false;

@@ -81,8 +81,9 @@ export class Creations {
     this.#context.quotas.checkCreation(name, (prefix) => this.#othersUnder(prefix, name));
     if (requester !== undefined) {
       const client = requester.subject ?? requester.address;
+      this.#context.admission?.check(client, name);
       this.#rate.take(client, name);
-      this.#context.admission?.admit(client, name, () => this.#openEnd(name));
+      this.#context.admission?.admit(client, () => this.#openEnd(name));
     }
     return this.begin(name, settings, origin);
   }

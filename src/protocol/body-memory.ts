@@ -193,7 +193,7 @@ class Budget {
   }
 
   leave(body: HeldBody): void {
-    this.bodies.delete(body);
+    if (this.bodies.size > 0) this.bodies.delete(body);
     if (--body.client.calls === 0) this.#clients.delete(body.client.name);
   }
 

@@ -52,7 +52,7 @@ export function flushContents(start: FlushStart, unflushedBytes: Uint8Array, dir
   for (const header of headers) {
     const found = readU64(header, at.indexAt);
     const expected = startIndex + index.length;
-    assert(found === expected, `batch ${found} of group ${group} is flushed instead of batch ${expected}`);
+    if (found !== expected) assert(false, `batch ${found} of group ${group} is flushed instead of batch ${expected}`);
     index.push({
       baseOffset: readU64(header, at.baseOffsetAt),
       index: found,

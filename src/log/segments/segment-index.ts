@@ -72,9 +72,9 @@ export class SegmentIndex {
   }
 
   /** Adds a batch. It gets an entry if it is 4 KiB or more after the last entry. Control batches are always listed. */
-  add({ isControl, ...entry }: IndexedBatch): void {
+  add(entry: IndexedBatch): void {
     // Skip duplicates: a scan that resumes at the last entry adds that entry's batch again.
-    if (isControl && (this.#controls.at(-1) ?? -1) < entry.index) this.#controls.push(entry.index);
+    if (entry.isControl && (this.#controls.at(-1) ?? -1) < entry.index) this.#controls.push(entry.index);
     const last = this.#count > 0 ? this.#read(this.#count - 1, "position") : -at.interval;
     if (entry.position - last < at.interval) return;
     if ((this.#count + 1) * at.entryBytes > this.#bytes.length) {

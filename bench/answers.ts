@@ -93,7 +93,7 @@ async function measureAlone(running: Running, own: readonly SharedLoad[], rounds
   try {
     const warmUp = { count: running.nodes.length === 1 ? 500 : 100, rampMs: 2_000 * rounds.seconds };
     // Each node compiles its own code, on the same cores.
-    await withAnswers(running, warmUp, (answers) => answers.sample(3_000 * running.nodes.length * rounds.seconds));
+    await withAnswers(running, warmUp, (answers) => answers.sample(8_000 * running.nodes.length * rounds.seconds));
     const figures: Figure[] = [];
     for (const load of own) figures.push(...(await load.measure(running, rounds)));
     await running.protocol.close();

@@ -29,9 +29,8 @@ RUN flock --version \
     && mkdir /data && chown 1000:1000 /data
 # Numeric ids, because Kubernetes can't verify runAsNonRoot for a name.
 USER 1000:1000
-# Without the first two (src/host/runtime-variables.ts), the executable would start twice to set them.
+# Reads and syncs share the runtime's thread pool. Its default of 4 threads is too small.
 ENV UV_THREADPOOL_SIZE=16 \
-    BUN_JSC_thresholdForFTLOptimizeAfterWarmUp=256000 \
     TAILRACE_DATA=/data \
     TAILRACE_LISTEN=[::]:8400
 VOLUME /data

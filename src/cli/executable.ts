@@ -2,17 +2,12 @@
  * Entry point of the executable (`npm run build:executable`).
  * @module
  */
-import { runtimeVariables } from "../host/runtime-variables.ts";
-
 const [, , ...args] = process.argv;
 
-const lacksVariable = Object.keys(runtimeVariables).some((name) => process.env[name] === undefined);
-if ((args[0] === "serve" || args[0] === "doctor") && lacksVariable) {
+// Enlarge the runtime's thread pool, which file reads and syncs share. The runtime fixes the pool's size at startup, so
+// re-execute with UV_THREADPOOL_SIZE set.
+if ((args[0] === "serve" || args[0] === "doctor") && process.env["UV_THREADPOOL_SIZE"] === undefined) {
   const { execve } = process as { execve?: (file: string, args: string[], env: NodeJS.ProcessEnv) => never };
-  try {
-    execve?.(process.execPath, [process.argv0, ...args], { ...runtimeVariables, ...process.env });
-  } catch {
-    // Emulators and sandboxes may forbid it. The node is only slower then, and its check `threads` says what to set.
-  }
+  execve?.(process.execPath, [process.argv0, ...args], { ...process.env, UV_THREADPOOL_SIZE: "16" });
 }
 await import("./main.ts");

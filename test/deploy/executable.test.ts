@@ -28,7 +28,6 @@ for (const { given, threads } of [
     const environment = fs.readFileSync(`/proc/${node.pid}/environ`, "utf8").split("\0");
     assert.equal(await node.end("SIGTERM"), 0);
     assert.ok(environment.includes(`UV_THREADPOOL_SIZE=${threads}`));
-    assert.ok(environment.includes("BUN_JSC_thresholdForFTLOptimizeAfterWarmUp=256000"));
     assert.match(node.output(), new RegExp(`"pid":${node.pid},.*with space`));
   });
 }

@@ -2,11 +2,9 @@
  * Processes of `tailrace` that serve until a test ends them.
  * @module
  */
-
 import { type ChildProcess, spawn } from "node:child_process";
 import * as fs from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { runtimeVariables } from "../../src/host/runtime-variables.ts";
 import { awsIsolation } from "./aws-environment.ts";
 import { getSecurely } from "./certificates.ts";
 import { runtimeCommand } from "./runtime.ts";
@@ -156,12 +154,10 @@ function endOf(logFile: string): string {
 }
 
 function testEnvironment(command: readonly string[]): NodeJS.ProcessEnv {
-  const isCurrent = cliCommand.every((word) => command.includes(word));
   // Tests overload a slow machine. Benchmarks keep the default, and older programs would warn of the variable.
-  const admitsAll = process.env["NODE_ENV"] === "test" && isCurrent;
+  const admitsAll = process.env["NODE_ENV"] === "test" && cliCommand.every((word) => command.includes(word));
   // Tests create more streams in a second than a client should.
   return {
-    ...(isCurrent && runtimeVariables),
     ...process.env,
     UV_THREADPOOL_SIZE: "16",
     TAILRACE_STREAM_CREATIONS_MAX_PER_S: "none",

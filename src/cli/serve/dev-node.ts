@@ -2,7 +2,6 @@
  * One node of `tailrace dev`: a process that runs `serve`, and is restarted when it exits unexpectedly.
  * @module
  */
-
 import { type ChildProcess, spawn } from "node:child_process";
 import * as fs from "node:fs";
 import * as http from "node:http";
@@ -11,7 +10,6 @@ import * as path from "node:path";
 import * as readline from "node:readline";
 import { fileURLToPath } from "node:url";
 import { pause } from "../../client/common/retry.ts";
-import { runtimeVariables } from "../../host/runtime-variables.ts";
 import { devProcessVariable } from "../common/stop-signal.ts";
 
 export interface DevNodeOptions {
@@ -79,7 +77,7 @@ function spawnNode({ serveArgs, log, pidFile }: DevNodeOptions): ChildProcess {
     stdio: ["ignore", "pipe", "pipe"],
     detached: true,
     // Syncs and reads share the runtime's thread pool, whose size must be set before the runtime starts.
-    env: { ...runtimeVariables, ...process.env, [devProcessVariable]: String(process.pid) },
+    env: { UV_THREADPOOL_SIZE: "16", ...process.env, [devProcessVariable]: String(process.pid) },
   });
   for (const output of [child.stdout, child.stderr]) readline.createInterface({ input: output }).on("line", log);
   if (child.pid !== undefined) fs.writeFileSync(pidFile, `${child.pid}\n`);

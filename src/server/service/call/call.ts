@@ -65,7 +65,8 @@ export class Call<C extends Channel = Channel> implements Requester {
   #caller: Caller | undefined;
   #clientName: string | undefined;
   #ended: Error | undefined;
-  #listeners: Set<(reason: Error) => void> | undefined;
+  /** Not a set: in Bun, a long call's set would keep its deleted listeners until a full collection. */
+  #listeners: ((reason: Error) => void)[] | undefined;
   #deadline: Timer | undefined;
   #leftMs: (() => number) | undefined;
 
@@ -192,7 +193,7 @@ export class Call<C extends Channel = Channel> implements Requester {
     this.#ended = reason;
     const listeners = this.#listeners;
     this.#listeners = undefined;
-    if (listeners !== undefined) for (const listener of listeners) listener(reason);
+    while (listeners?.length) listeners.shift()?.(reason);
   }
 
   /** Cancels the deadline and drops all listeners, once the response is being sent. */
@@ -207,9 +208,13 @@ export class Call<C extends Channel = Channel> implements Requester {
       listener(this.#ended);
       return () => {};
     }
-    this.#listeners ??= new Set();
-    const listeners = this.#listeners.add(listener);
-    return () => listeners.delete(listener);
+    this.#listeners ??= [];
+    const listeners = this.#listeners;
+    listeners.push(listener);
+    return () => {
+      const at = listeners.lastIndexOf(listener);
+      if (at >= 0) listeners.splice(at, 1);
+    };
   }
 
   /**

@@ -178,7 +178,7 @@ class Intake {
   /** False if there is none. In the loop of `run`, a variable would retain the last request while the call is idle. */
   async #takeNext(): Promise<boolean> {
     const request = await this.#requests.next();
-    for (let turn = 0; turn < rejectionTurns && !this.#isStopped; turn++) await undefined;
+    for (let turn = 0; turn < rejectionTurns && !this.#isStopped && !this.isAnswered; turn++) await undefined;
     if (request.done === true || this.#isStopped) return false;
     await this.#take(request.value());
     return true;

@@ -17,4 +17,5 @@ test("only a lasting delay of a warm process is a standing delay", async () => {
   assert.equal(await standingAfter({ samples: 1, lateMs: 60_000 }), 0, "a long pause");
   assert.equal(await standingAfter({ samples: 12, lateMs: 30 }), 30);
   assert.equal(await standingAfter({ samples: 12, lateMs: 1 }), 1);
+  assert.equal(await standingAfter({ samples: 3, lateMs: 400 }), 400, "a surge shows as soon as a mild delay");
 });

@@ -7,32 +7,36 @@ import type { Clock, Timer } from "./clock.ts";
 
 /** Interval of the timer. A shorter stall may fall between two samples. */
 export const delaySampleMs = 50;
-const samplesKept = 21;
+/** The samples cover this time. On a very slow loop they cover more, so that a pause or two remain a minority. */
+const windowMs = 1_050;
+const samplesMin = 5;
 /** A process that has just started is slow until its code is compiled and its logs have caught up. */
 const warmUpMs = 10_000;
 
 export class LoopDelay {
   /** Called with each sample. */
   sampled: (delayMs: number) => void = () => {};
-  readonly #samplesMs = new Float64Array(samplesKept);
+  readonly #samples: { readonly atMs: number; readonly delayMs: number }[] = [];
   readonly #timer: Timer;
 
   constructor(clock: Clock) {
-    let count = 0;
     let sampledAtMs = clock.monotonicMs();
     const warmAtMs = sampledAtMs + warmUpMs;
     this.#timer = every(clock, delaySampleMs, () => {
       const nowMs = clock.monotonicMs();
       const delayMs = Math.max(nowMs - sampledAtMs - delaySampleMs, 0);
       sampledAtMs = nowMs;
-      if (nowMs >= warmAtMs) this.#samplesMs[count++ % samplesKept] = delayMs;
+      const samples = this.#samples;
+      samples.push({ atMs: nowMs, delayMs: nowMs >= warmAtMs ? delayMs : 0 });
+      while (samples.length > samplesMin && (samples[0]?.atMs ?? nowMs) <= nowMs - windowMs) samples.shift();
       this.sampled(delayMs);
     });
   }
 
   /** The median of about the last second. A pause is one sample, however long it is, so it has no effect. */
   get standingMs(): number {
-    return this.#samplesMs.slice().sort()[samplesKept >> 1] ?? 0;
+    const sorted = Float64Array.from(this.#samples, ({ delayMs }) => delayMs).sort();
+    return sorted[(sorted.length - 1) >> 1] ?? 0;
   }
 
   stop(): void {

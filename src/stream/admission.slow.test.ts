@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { TailraceError } from "../model/errors.ts";
 import { SimRandom } from "../sim/random.ts";
-import { Admission, slotsMin } from "./admission.ts";
+import { Admission, slotsMin, waitingMax } from "./admission.ts";
 
 /** Answers that the thread can carry at a time. */
 const capacity = 400;
@@ -144,6 +144,16 @@ test("a short delay from other work causes no lasting rejections", async () => {
   assert.ok((await model.run(10, ...load)).rejected.length > 0);
   const { length } = (await model.run(10, ...load)).rejected;
   assert.ok(length < 55, `${length} of 1,100 were rejected`);
+});
+
+test("a backlog of creations is limited before any stream is live, but only with a standing delay", () => {
+  let delayMs = 0;
+  const options = { delayMaxMs: 10, delayMs: () => delayMs, clock: new ManualClock(), random: () => 0, warn() {} };
+  const admission = new Admission(options);
+  admission.check("backend", "answer", 10 * waitingMax);
+  delayMs = 200;
+  admission.check("backend", "answer", waitingMax - 1);
+  assert.throws(() => admission.check("backend", "answer", waitingMax), /is overloaded/);
 });
 
 test("greedy clients whose streams never end don't lock out a modest one", async () => {

@@ -15,6 +15,8 @@ import type { Notice } from "../model/notice.ts";
 
 /** With fewer live streams, the delay has another cause, and rejecting streams wouldn't help. */
 export const slotsMin = 64;
+/** With a standing delay, at most this many creations wait for their commit. In a surge, no stream gets to be live. */
+export const waitingMax = 128;
 const checkIntervalMs = 250;
 /** The largest change of the limit in one check. With more, streams that begin after seconds make it oscillate. */
 const stepMax = 0.01;
@@ -108,13 +110,18 @@ export class Admission {
 
   /**
    * Checks that a slot is free for a new stream.
+   * @param waiting The number of creations that are not committed yet.
    * @throws {TailraceError} `limit`, with a time to retry.
    */
-  check(client: string, stream: string): void {
+  check(client: string, stream: string, waiting = 0): void {
+    const { delayMaxMs, clock } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (waiting >= waitingMax && delayMaxMs > 0 && this.#highestDelayMs(nowMs) > delayMaxMs)
+      throw this.#reject(stream, nowMs);
     const limit = this.#limit;
     if (limit && this.#slotsSeenBy(client) >= limit.slots) {
       limit.hasRejected = true;
-      throw this.#reject(stream, this.#options.clock.monotonicMs());
+      throw this.#reject(stream, nowMs);
     }
   }
 
@@ -172,13 +179,14 @@ export class Admission {
     const delayMs = this.#highestDelayMs(nowMs);
     const live = this.#recount(nowMs, delaysPerAppendMax * Math.max(delayMs - this.#options.delayMaxMs, 0));
     const limit = this.#limit;
-    if (!limit && live < slotsMin) return;
+    if (!limit && [...this.#slots.values()].reduce((sum, held) => sum + held, 0) < slotsMin) return;
     for (const node of this.#voters?.ids() ?? []) if (!this.#asked.has(node)) void this.#ask(node);
     const headroom = Math.max(1 - delayMs / this.#options.delayMaxMs, -1);
     this.#calmChecks = headroom > calmMinHeadroom ? this.#calmChecks + 1 : 0;
     if (!limit) {
       // The streams that aren't live yet arrived while the delay was building up, so they are already too many.
-      if (headroom < 0) this.#limit = { slots: live, neededAtMs: nowMs, hasAdmitted: false, hasRejected: false };
+      if (headroom < 0 && live >= slotsMin)
+        this.#limit = { slots: live, neededAtMs: nowMs, hasAdmitted: false, hasRejected: false };
       return;
     }
     // The limit moves only while it has an effect. Otherwise it would keep falling while long streams finish.

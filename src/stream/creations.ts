@@ -81,7 +81,7 @@ export class Creations {
     this.#context.quotas.checkCreation(name, (prefix) => this.#othersUnder(prefix, name));
     if (requester !== undefined) {
       const client = requester.subject ?? requester.address;
-      this.#context.admission?.check(client, name);
+      this.#context.admission?.check(client, name, this.#running.size);
       this.#rate.take(client, name);
       this.#context.admission?.admit(client, () => this.#openEnd(name));
     }

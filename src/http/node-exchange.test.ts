@@ -32,8 +32,8 @@ interface Client {
   readonly socket: net.Socket;
   /** All that has arrived, with `<head>` in place of each head. */
   text(): string;
-  /** The exchanges of its requests, whose responses have been started. */
-  readonly exchanges: readonly Exchange[];
+  /** Waits until the response to its next request has been started. */
+  next(): Promise<Exchange>;
   readonly exchange: Exchange;
 }
 
@@ -72,10 +72,12 @@ for (const isSecure of [false, true]) {
         });
         socket.on("error", () => {});
         socket.write(requests);
-        await until(() => started.length === requests.split("\r\n\r\n").length - 1);
-        const exchanges = started.splice(0);
+        const next = async () => {
+          await until(() => started.length > 0);
+          return present(started.shift(), "a response was started");
+        };
         const text = () => received.replace(/HTTP\/1\.1 200 OK\r\n(.+\r\n)+\r\n/g, "<head>");
-        return { socket, text, exchanges, exchange: present(exchanges[0], "a request was sent") };
+        return { socket, text, next, exchange: await next() };
       };
       try {
         await body(connect, clock);
@@ -125,9 +127,9 @@ for (const isSecure of [false, true]) {
     test("waits for the response to an earlier pipelined request", keepsConnections, () =>
       withPort(async (connect) => {
         const client = await connect(get + get);
-        const second = present(client.exchanges[1], "two requests were sent");
-        second.write(bytesOf("b"));
         client.exchange.end(bytesOf("a"));
+        const second = await client.next();
+        await second.write(bytesOf("b"));
         const both = "<head>1\r\na\r\n0\r\n\r\n<head>1\r\nb\r\n";
         await receives(client, both);
         second.end(bytesOf("c"));

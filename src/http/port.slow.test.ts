@@ -299,7 +299,7 @@ test("a client that has half-closed still gets its responses, but a disconnect e
   });
 });
 
-test("an HTTP/1.1 client that disconnects ends all its calls, including pipelined ones", async () => {
+test("an HTTP/1.1 client that disconnects ends its call, and its pipelined requests never start", async () => {
   let begun = 0;
   let ended = 0;
   const listener = (exchange: Exchange) => {
@@ -309,9 +309,10 @@ test("an HTTP/1.1 client that disconnects ends all its calls, including pipeline
   await withClient(listener, async ({ url }) => {
     const socket = net.connect(Number(new URL(url).port), "127.0.0.1");
     socket.write("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\n\r\na".repeat(20));
-    await until(() => begun === 20);
+    await until(() => begun === 1);
     socket.destroy();
-    await until(() => ended === 20);
+    await until(() => ended === 1);
+    assert.equal(begun, 1);
   });
 });
 

@@ -23,6 +23,7 @@ import { headersTooLarge } from "./http2/errors.ts";
 import { Http2ServerSocket } from "./http2-server-socket.ts";
 import { openServers } from "./listen.ts";
 import { NodeExchange, type NodeExchangeOptions } from "./node-exchange.ts";
+import { type Http1Request, PipelinedRequests } from "./pipelined-requests.ts";
 import { parseProxyHeader } from "./proxy-header.ts";
 import { rejectHttp1, rejectPlain } from "./rejections.ts";
 import { trackConnection } from "./secured-connection.ts";
@@ -76,8 +77,10 @@ interface Connection {
   isExcess: boolean;
   /** The client's address from the PROXY header, if there was one. */
   proxiedAddress: string | undefined;
-  /** Calls that are open; HTTP/1.1 only. */
+  /** Calls that are open, of which only the first runs; HTTP/1.1 only. */
   calls: number;
+  /** The open calls behind the first. Undefined until the client pipelines. */
+  pipelined?: PipelinedRequests;
   /** The connection closes after the next response; HTTP/1.1 only. */
   isClosing: boolean;
   /** Runs when the open calls have ended; HTTP/1.1 only. */
@@ -134,8 +137,6 @@ const excessMaxMs = 5_000;
  */
 const closeMaxMs = 2_500;
 
-/** The memory of a pipelined HTTP/1.1 request, whose response the runtime queues. */
-const pipelinedBytes = 4 << 10;
 /** For the incomplete headers and the pipelined requests of all connections. */
 const waitingHeadsLimits = { maxBytes: 16 << 20, patienceMs: 0 };
 /** The runtime's parser doesn't report incomplete HTTP/1.1 headers, so the port polls for them. */
@@ -529,18 +530,24 @@ export class Port {
     const { socket } = incoming;
     const connection = this.#bySocket.get(socket);
     assert(connection?.shared !== undefined, "the server gets its sockets from the port");
-    connection.calls++;
-    this.#countPipelined(socket, connection);
-    if (connection.calls > 1) {
-      if (connection.calls > this.#settings.callsPerConnectionMax) socket.destroy();
-      if (socket.destroyed) {
-        stopParser(socket);
-        return;
-      }
+    if (connection.calls >= this.#settings.callsPerConnectionMax) socket.destroy();
+    if (!socket.writable) {
+      stopParser(socket);
+      return;
     }
+    const request = { incoming, outgoing, exchange: new NodeExchange(incoming, outgoing, connection.shared.options) };
+    if (++connection.calls === 1) this.#startCall(request, connection);
+    else {
+      connection.pipelined ??= new PipelinedRequests(socket);
+      connection.pipelined.push(request);
+    }
+    this.#waitingHeads.count(socket, connection.pipelined?.bytes ?? 0);
+  }
+
+  #startCall({ outgoing, exchange }: Http1Request, connection: Connection): void {
+    assert(connection.shared !== undefined, "the connection speaks HTTP/1.1");
     outgoing.on("close", connection.shared.callEnded);
-    const exchange = new NodeExchange(incoming, outgoing, connection.shared.options);
-    // The parser is still at the end of the head. A short body that it has received too is then ready for the listener.
+    // The parser may still be at the end of the head. A short body that came with it is then ready for the listener.
     queueMicrotask(() => {
       if (connection.isExcess) this.#serveExcess(exchange, connection);
       else this.#options.listener(exchange);
@@ -549,15 +556,21 @@ export class Port {
   }
 
   #callEnded(socket: net.Socket, connection: Connection): void {
-    if (--connection.calls > 0) this.#countPipelined(socket, connection);
+    if (--connection.calls > 0) this.#startPipelined(socket, connection);
     connection.bytesRead = socket.bytesRead;
     connection.idleSinceMs = this.#clock.monotonicMs();
     if (connection.isClosing) connection.close();
     else if (connection.calls === 0) connection.onIdle?.();
   }
 
-  #countPipelined(socket: net.Socket, { calls }: Connection): void {
-    this.#waitingHeads.count(socket, socket.destroyed ? 0 : (calls - 1) * pipelinedBytes);
+  /** Starts the next request, or drops all of them if they can't be answered. */
+  #startPipelined(socket: net.Socket, connection: Connection): void {
+    const { pipelined } = connection;
+    assert(pipelined !== undefined, "the other open calls are waiting");
+    const next = socket.writable && !closesAfterResponse ? pipelined.shift() : undefined;
+    if (next === undefined) connection.calls -= pipelined.clear();
+    else this.#startCall(next, connection);
+    this.#waitingHeads.count(socket, pipelined.bytes);
   }
 
   /**

@@ -3,7 +3,7 @@
  * @module
  */
 
-import { type Group, isCampaigning, type PendingFetch, upstreamOf } from "../raft/group.ts";
+import { type Group, isCampaigning, isUnanswered, type PendingFetch, upstreamOf } from "../raft/group.ts";
 import { durableEndOf } from "../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
@@ -42,6 +42,15 @@ export function likelyLeaderOf(g: Group): NodeId | undefined {
  */
 export function isLed(g: Group): boolean {
   return leaderOf(g) !== undefined || upstreamOf(g)?.isAccepted === true;
+}
+
+/** Whether the lack of a leader is worth a report. A busy cluster always has some streams in their first election. */
+export function lacksLeader(g: Group): boolean {
+  const { role, term, log } = g;
+  if (role.kind === "candidate") return role.first === undefined && !isLed(g);
+  const upstream = upstreamOf(g);
+  const isFetching = role.kind === "follower" && upstream !== undefined && isUnanswered(upstream);
+  return !isLed(g) && !(isFetching && term === 1 && log.end === 1);
 }
 
 /**

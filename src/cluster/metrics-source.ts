@@ -11,7 +11,7 @@ import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
-import { behind, followersOf, isLed, isResting } from "./group-status.ts";
+import { behind, followersOf, isResting, lacksLeader } from "./group-status.ts";
 import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "./metrics.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 
@@ -96,7 +96,7 @@ function metricsOf(driver: RaftDriver, group: number, name: string): GroupMetric
     name,
     term: g.term,
     role: roleOf(g),
-    hasLeader: isLed(g),
+    hasLeader: !lacksLeader(g),
     applyLag: Math.max(known - replica.log.commit.index, 0),
     followers: followersOf(g).map((follower) => ({
       node: follower.node,

@@ -113,3 +113,21 @@ test("readers that wait at an observer get a new stream from its own copy, witho
     [],
   );
 });
+
+test("streams in their first election are not reported as leaderless", { timeout }, async () => {
+  await using client = connect(urlOf("b"));
+  let isCreating = true;
+  const create = async (id: string) => {
+    for (let at = 0; at < 15; at++) await send("PUT", `${urlOf(id)}/v1/stream/young/${id}/${at}`);
+  };
+  const created = Promise.all(voters.map(create)).finally(() => {
+    isCreating = false;
+  });
+  const reported: string[] = [];
+  while (isCreating) {
+    const { cluster } = await client.services.cluster.getServers({});
+    reported.push(...(cluster?.leaderlessStreams.map(({ name }) => name) ?? assert.fail()));
+  }
+  await created;
+  assert.deepEqual(reported, []);
+});

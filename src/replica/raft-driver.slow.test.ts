@@ -229,6 +229,31 @@ describe("RaftDriver", () => {
     node.driver.stop();
   });
 
+  for (const [size, bytes] of [
+    ["small", 1],
+    ["large", 900_000],
+  ] as const) {
+    test(`a ${size} batch reaches the follower if applying it steps the core, as a policy does`, async () => {
+      const node = await ReplicaNode.make(() => ({}));
+      const { driver, replica, log, net } = node;
+      await node.wins();
+      replica.requestLeader();
+      await until(() => log.durableEnd.index === 2);
+      const hello: Hello = { from: "2", disk: "22".repeat(16), incarnation: 1, number: 1 };
+      const position = { next: 2, before: log.end, durable: 2, credit: 1 << 20, committedOnly: false, leaving: false };
+      driver.accepted(hello);
+      driver.fromFollower(hello, [{ kind: "fetch", group, term: 1, id: 1, replica: second, ...position }]);
+      const apply = replica.apply.bind(replica);
+      replica.apply = (...batch) => {
+        apply(...batch);
+        driver.submit({ kind: "known", below: 0 });
+      };
+      await log.append(records("a".repeat(bytes)));
+      await until(() => net.answered.some(({ kind }) => kind === "batches"));
+      driver.stop();
+    });
+  }
+
   test("a truncation that finds corruption completes after the repair", async () => {
     const path = temporaryFolder();
     const node = await ReplicaNode.make(() => ({}), { path });

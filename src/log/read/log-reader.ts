@@ -63,8 +63,13 @@ export class LogReader {
     let belowIndex = durableBelow();
     let wanted = wantedFrom(request.from);
     // A leader reads each new batch for its followers.
-    if (request.unsynced && wanted.key === "index" && wanted.value >= this.#log.durable.index)
-      return this.#readUnsynced(wanted, { belowIndex: request.belowIndex, maxBytes: request.maxBytes, isFirst: true });
+    if (request.unsynced && wanted.key === "index" && wanted.value >= this.#log.durable.index) {
+      const limit = { belowIndex: request.belowIndex, maxBytes: request.maxBytes, isFirst: true };
+      const unsynced = this.#readUnsynced(wanted, limit);
+      // The write queue lists a batch only after the state machine has applied it. A read that begins during `apply`
+      // finds the batch below, after the first `await`.
+      if (unsynced.length > 0) return unsynced;
+    }
     let bytes = 0;
     while (bytes < request.maxBytes) {
       const maxBytes = request.maxBytes - bytes;

@@ -239,7 +239,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   get leadership(): Leadership {
     const { state, self } = this;
-    if (!state) return { kind: this.isDormant && !this.voters.includes(self) ? "observing" : "unknown" };
+    if (!state) return { kind: this.voters.includes(self) ? "unknown" : "observing" };
     if (takesAppends(state)) return { kind: "here" };
     const { leaderHint } = state;
     if (leaderHint === null && !state.log.voters.includes(self)) return { kind: "observing" };

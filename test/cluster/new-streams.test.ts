@@ -6,6 +6,7 @@ import { pino } from "pino";
 import { connect, text } from "../../src/client/index.ts";
 import { createNode, type TailraceNode } from "../../src/node.ts";
 import { Forward } from "../../src/peer/forward.ts";
+import { Replica } from "../../src/replica/replica.ts";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { watchCalls } from "../support/method-calls.ts";
@@ -130,4 +131,15 @@ test("streams in their first election are not reported as leaderless", { timeout
   }
   await created;
   assert.deepEqual(reported, []);
+});
+
+test("an observer redirects a first append without waiting for a leader", { timeout }, async (t) => {
+  const waits: string[] = [];
+  t.after(watchCalls(Replica.prototype, "seekLeader", () => waits.push("waited")));
+  for (let at = 0; at < 10; at++) {
+    const url = `${urlOf("observer")}/v1/streams/redirected/${at}/records?routing=refuse`;
+    const response = await fetch(url, { method: "POST", body: "x", redirect: "manual" });
+    assert.match(await response.text(), /NOT_LEADER/);
+  }
+  assert.deepEqual(waits, []);
 });

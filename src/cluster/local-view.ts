@@ -27,7 +27,7 @@ import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
 import { archiveFeature } from "../wire/features.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
-import { isLed, isResting, lacksLeader, leaderOf, likelyLeaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
+import { isLed, isResting, lacksLeader, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
 import { mismatchNotices } from "./mismatches.ts";

@@ -50,6 +50,18 @@ test("only a node of the placement can show that a replica is behind", async () 
   assert.deepEqual(woken, [group]);
 });
 
+test("when a node goes, the logs are compared with those of the others at once", async () => {
+  const { ends, woken, run } = await sweepOf();
+  ends.set("2", 1).set("3", 1);
+  await run();
+  ends.set("2", 9);
+  await run();
+  assert.deepEqual(woken, []);
+  ends.delete("3");
+  await run();
+  assert.deepEqual(woken, [group]);
+});
+
 test("the first sweep waits until gossip shows a majority of the voters", async () => {
   const { sweep, ends, woken, run } = await sweepOf();
   await run();

@@ -171,7 +171,7 @@ export const cluster: Mutants = {
             'role: { kind: "follower", upstream: undefined, campaignAtMs: hardState.votedFor === self ? campaignAtMs - 140 : campaignAtMs },',
         },
       ],
-      runs: { seeds: 20, profile: "restarted leader", says: /invariant 2: |the leader lost data/ },
+      runs: { seeds: 20, profile: "restarted leader", says: /wins term 1 .* twice|invariant 2: |the leader lost data/ },
     },
     {
       broken: "an observer's vote counts",

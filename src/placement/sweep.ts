@@ -140,7 +140,7 @@ export class DormantSweep {
       if (up.has(node)) continue;
       this.#due.delete(node);
       this.#unheard.delete(node);
-      // That node may have sent its last batches to only some of its followers.
+      // rule compare-when-node-goes: that node may have sent its last batches to only some of its followers.
       for (const other of up) this.regained(other);
     }
     for (const { id } of live) {

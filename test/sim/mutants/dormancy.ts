@@ -121,6 +121,12 @@ export const dormancy: Mutants = {
       fails: `${scenes} > a node that was down catches up`,
     },
     {
+      broken: "a node's death causes no comparison",
+      rule: "compare-when-node-goes",
+      instead: "",
+      fails: `${sweep} > when a node goes`,
+    },
+    {
       broken: "a comparison wakes replicas that are not behind",
       rule: "wake-only-if-behind",
       instead: "theirs.end += 1;",

@@ -5,7 +5,7 @@
 import { formatMedian, type Measurement, median, type Reports } from "../../bench/peers/report.ts";
 import { headlinesOf, isLowerBetter } from "./figures.ts";
 
-const width = 720;
+const width = 800;
 const margin = 16;
 const rowHeight = 24;
 const barLeft = 150;

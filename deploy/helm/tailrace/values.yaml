@@ -2,8 +2,10 @@
 
 # Number of nodes: 1, 3, 5 or 7. All of them are voters.
 replicas: 3
-# Nodes that "tailrace cluster remove" has removed. An upgrade that would stop any other node is rejected.
+# Nodes that "tailrace cluster remove" has removed. An upgrade or installation without any other node is rejected.
 removedNodes: []
+# The pods keep their volumes but run no node, for "tailrace verify" and "tailrace repair". Delete all of them after each change.
+maintenance: false
 
 image:
   repository: tailrace
@@ -59,7 +61,7 @@ archive:
   # Instead of a bucket: an existing PersistentVolumeClaim with the access mode ReadWriteMany.
   claimName: ""
 
-# The service account of the nodes.
+# The service account of the nodes, backups and restores.
 serviceAccount:
   # For a role on EKS: { eks.amazonaws.com/role-arn: "arn:aws:iam::ACCOUNT:role/NAME" }
   annotations: {}
@@ -67,7 +69,7 @@ serviceAccount:
 admin:
   # Runs a pod with the administrator's certificate: kubectl exec deploy/NAME-admin -- tailrace cluster status
   enabled: false
-  # A secret with ca.crt, tls.crt and tls.key, for that pod and for backups. By default NAME-admin. cert-manager creates it.
+  # A secret with ca.crt, tls.crt and tls.key, for that pod, backups and "helm test". By default NAME-admin. cert-manager creates it.
   secretName: ""
 
 storage:
@@ -139,7 +141,7 @@ prometheusRule:
 backup:
   # s3://BUCKET/PREFIX. If set, a CronJob runs "tailrace backup".
   to: ""
-  # A secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and other AWS_ variables.
+  # A secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and other AWS_ variables. Without it, the role of serviceAccount applies.
   credentialsSecretName: ""
   schedule: "0 3 * * *"
   keep: 14
@@ -152,6 +154,7 @@ backup:
 restore:
   # s3://BUCKET/PREFIX. If set, a new cluster starts from a backup. Remove it once all pods are ready.
   from: ""
+  # As for backups.
   credentialsSecretName: ""
   # The backup to restore, as shown by "tailrace backup --list". By default the newest.
   backup: ""

@@ -314,7 +314,6 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
       [{ replicas: 4 }, /replicas/],
       [{ replica: 5 }, /replica/],
       [{ zone: { source: "node" } }, /source/],
-      [{ backup: { to: backup.to } }, /credentialsSecretName/],
       [{ restore: { ...bucket, from: "/backups" } }, /from/],
       [{ podSecurityContext: { runAsUser: 0 } }, /runAsUser/],
       [{ settings: { "bootstrap-expect": 1 } }, /Cannot use settings.bootstrap-expect/],

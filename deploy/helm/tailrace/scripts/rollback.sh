@@ -1,4 +1,4 @@
-# After "helm uninstall --keep-history" there is no ConfigMap, and no node runs.
+# The ConfigMap is missing if it was deleted with the volumes.
 if [ "${RUNNING:-0}" -le "$WANTED" ]; then exit 0; fi
 echo "Cannot roll back from $RUNNING nodes to $WANTED: streams may lose their majority." \
   "Run \"helm rollback\" with the last revision before this attempt, or Helm may reject upgrades." \

@@ -16,6 +16,14 @@ https://{{ include "tailrace.clientHost" . }}:{{ .Values.service.port }}
 {{ include "tailrace.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
+{{/* Takes (list $ COUNT). The URLs of the first pods, separated by spaces. They also work while a pod is not ready. */}}
+{{- define "tailrace.podUrls" -}}
+{{- $root := first . -}}
+{{- range $ordinal := until (int (last .)) -}}
+{{ if $ordinal }} {{ end }}https://{{ include "tailrace.name" $root }}-{{ $ordinal }}.{{ include "tailrace.peersHost" $root }}:8400
+{{- end -}}
+{{- end -}}
+
 {{- define "tailrace.adminSecret" -}}
 {{ .Values.admin.secretName | default (printf "%s-admin" (include "tailrace.name" .)) }}
 {{- end -}}
@@ -62,7 +70,7 @@ securityContext:
   {{- with .Values.podSecurityContext }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
-{{- with .Values.image.pullSecrets }}
+{{- with .Values.image.pullSecrets | default list | compact }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
@@ -72,7 +80,7 @@ imagePullSecrets:
 nodeSelector:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .Values.tolerations }}
+{{- with without (.Values.tolerations | default list) "" }}
 tolerations:
   {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -92,11 +100,18 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{ include "tailrace.containerSecurity" . }}
 {{- end -}}
 
+{{/* As process 1, sleep alone would ignore SIGTERM. */}}
+{{- define "tailrace.idleCommand" -}}
+command: [sh, -c, "trap 'exit 0' TERM; sleep 2147483647 & wait"]
+{{- end -}}
+
 {{/* The container and the volume of a pod that calls the cluster as its administrator. */}}
 {{- define "tailrace.adminContainer" -}}
 {{ include "tailrace.container" . }}
 env:
-  - { name: TAILRACE_SERVER, value: {{ include "tailrace.clientUrl" . | quote }} }
+  # The Service has only ready pods. All possible pods follow it, so that a change of replicas doesn't replace this pod.
+  - name: TAILRACE_SERVER
+    value: {{ include "tailrace.clientUrl" . }},{{ include "tailrace.podUrls" (list . 7) | replace " " "," }}
   - { name: TAILRACE_CA, value: /certs/ca.crt }
   - { name: TAILRACE_CERT, value: /certs/tls.crt }
   - { name: TAILRACE_KEY, value: /certs/tls.key }
@@ -145,7 +160,7 @@ volumes:
 {{- $own := list "data" "listen" "node-id" "peer-listen" "seeds" "bootstrap-expect" "voters-wanted" "region" "role" -}}
 {{- $own = concat $own (list "advertise-peer" "advertise-api" "shutdown-grace" "push-key" "push-allow" "archive") -}}
 {{- $own = concat $own (list "tls-cert" "tls-key" "client-ca" "peer-cert" "peer-key" "peer-ca") -}}
-{{- if and (.Values.push).allow (not (.Values.push).secretName) -}}
+{{- if and ((.Values.push).allow | default list | compact) (not (.Values.push).secretName) -}}
   {{- fail "Cannot use push.allow: push is off without a key. Set push.secretName." -}}
 {{- end -}}
 {{- with .Values.archive -}}
@@ -172,9 +187,10 @@ volumes:
     {{- fail (printf "Cannot rename %s to %s: that would be another cluster, with empty volumes. Keep fullnameOverride as it was." .metadata.name $name) -}}
   {{- end -}}
 {{- end -}}
+{{- $removed := .Values.removedNodes | default list -}}
 {{- /* A running node that stays in removedNodes would be exempt from the check below forever. */ -}}
 {{- range $ordinal := until (int .Values.replicas) -}}
-  {{- if has (printf "%s-%d" $name $ordinal) $.Values.removedNodes -}}
+  {{- if has (printf "%s-%d" $name $ordinal) $removed -}}
     {{- fail (printf "Cannot run %s-%d, which is in removedNodes. Take it out of that list." $name $ordinal) -}}
   {{- end -}}
 {{- end -}}
@@ -182,8 +198,34 @@ volumes:
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
 {{- range $ordinal := untilStep (int .Values.replicas) (int $running) 1 -}}
   {{- $node := printf "%s-%d" $name $ordinal -}}
-  {{- if not (has $node $.Values.removedNodes) -}}
+  {{- if not (has $node $removed) -}}
     {{- fail (printf "Cannot stop %s: streams may lose their majority. Run \"tailrace cluster remove %s\", wait until it holds no streams, and add it to removedNodes." $node $node) -}}
   {{- end -}}
 {{- end -}}
+{{- $kept := include "tailrace.keptReplicas" . | int -}}
+{{- range $ordinal := untilStep (int .Values.replicas) $kept 1 -}}
+  {{- $node := printf "%s-%d" $name $ordinal -}}
+  {{- if not (has $node $removed) -}}
+    {{- fail (printf "Cannot start without %s: the volumes data-%s-N belong to a cluster of %d nodes, whose streams may lose their majority. Set replicas=%d, and shrink the cluster afterwards. If \"tailrace cluster remove\" has already moved all streams off %s, add it to removedNodes." $node $name $kept $kept $node) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+The size of the cluster on the release's existing volumes, or 0 if there are none. Removed nodes leave their claims behind, so the
+claims decide only if the ConfigMap is missing.
+*/}}
+{{- define "tailrace.keptReplicas" -}}
+{{- $name := include "tailrace.name" . -}}
+{{- $size := 0 -}}
+{{- range $ordinal, $leastSize := list 1 3 3 5 5 7 7 -}}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name $ordinal) -}}
+  {{- if and $claim (not ($claim.metadata).deletionTimestamp) -}}
+    {{- $size = $leastSize -}}
+  {{- end -}}
+{{- end -}}
+{{- if $size -}}
+  {{- $size = dig "data" "replicas" $size (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-size" $name)) -}}
+{{- end -}}
+{{- $size -}}
 {{- end -}}

@@ -19,8 +19,7 @@ spec:
       containers:
         - name: admin
           {{- include "tailrace.adminContainer" . | nindent 10 }}
-          # As process 1, sleep alone would ignore SIGTERM.
-          command: [sh, -c, "trap 'exit 0' TERM; sleep 2147483647 & wait"]
+          {{- include "tailrace.idleCommand" . | nindent 10 }}
           resources:
             requests: { cpu: 10m, memory: 64Mi }
             limits: { memory: 1Gi }

@@ -17,13 +17,16 @@ spec:
             app.kubernetes.io/component: backup
         spec:
           {{- include "tailrace.pod" . | nindent 10 }}
+          serviceAccountName: {{ include "tailrace.name" . }}
           restartPolicy: Never
           containers:
             - name: backup
               {{- include "tailrace.adminContainer" . | nindent 14 }}
               command: [tailrace, backup, {{ quote .Values.backup.to }}, --keep, {{ int64 .Values.backup.keep | quote }}]
+              {{- with .Values.backup.credentialsSecretName }}
               envFrom:
-                - secretRef: { name: {{ quote .Values.backup.credentialsSecretName }} }
+                - secretRef: { name: {{ quote . }} }
+              {{- end }}
               resources:
                 {{- toYaml .Values.backup.resources | nindent 16 }}
           {{- include "tailrace.adminVolumes" . | nindent 10 }}

@@ -50,10 +50,10 @@ spec:
     - {{ include "tailrace.clientHost" . }}
     - "*.{{ include "tailrace.peersHost" . }}"
     - localhost
-    {{- range .Values.tls.certManager.dnsNames }}
+    {{- range .Values.tls.certManager.dnsNames | default list | compact }}
     - {{ quote . }}
     {{- end }}
-  {{- with .Values.tls.certManager.ipAddresses }}
+  {{- with .Values.tls.certManager.ipAddresses | default list | compact }}
   ipAddresses: {{ toJson . }}
   {{- end }}
   usages: [digital signature, server auth]

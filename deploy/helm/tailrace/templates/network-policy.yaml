@@ -17,7 +17,7 @@ spec:
               {{- include "tailrace.nodeLabels" . | nindent 14 }}
     - ports:
         - { port: 8400, protocol: TCP }
-      {{- with .Values.networkPolicy.clients }}
+      {{- with without (.Values.networkPolicy.clients | default list) "" }}
       from:
         - podSelector:
             matchLabels:

@@ -6,6 +6,9 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "tailrace.metadata" (list . "-size") | nindent 2 }}
+  annotations:
+    # It stays with the volumes, and tells the next installation how many nodes their cluster has.
+    helm.sh/resource-policy: keep
 data:
   replicas: {{ quote .Values.replicas }}
 ---

@@ -32,7 +32,7 @@ spec:
   {{- with .loadBalancerClass }}
   loadBalancerClass: {{ quote . }}
   {{- end }}
-  {{- with .loadBalancerSourceRanges }}
+  {{- with .loadBalancerSourceRanges | default list | compact }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
   {{- end }}

@@ -1,6 +1,7 @@
 {{- include "tailrace.check" . -}}
 {{- $name := include "tailrace.name" . -}}
 {{- $readsNodeLabel := eq .Values.zone.source "nodeLabel" -}}
+{{- $restores := and .Values.restore.from (not .Values.maintenance) -}}
 {{- $archive := .Values.archive | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -49,7 +50,7 @@ spec:
             matchLabels:
               {{- include "tailrace.nodeLabels" $ | nindent 14 }}
         {{- end }}
-      {{- if or $readsNodeLabel .Values.restore.from }}
+      {{- if or $readsNodeLabel $restores }}
       initContainers:
         {{- if $readsNodeLabel }}
         - name: zone
@@ -69,7 +70,7 @@ spec:
             - { name: zone, mountPath: /zone }
             - { name: kubernetes-api, mountPath: /kubernetes-api, readOnly: true }
         {{- end }}
-        {{- if .Values.restore.from }}
+        {{- if $restores }}
         - name: restore
           {{- include "tailrace.container" . | nindent 10 }}
           command:
@@ -82,11 +83,13 @@ spec:
             - { name: FIRST_POD, value: {{ $name }}-0 }
             - { name: CLUSTER_URL, value: {{ include "tailrace.clientUrl" . | quote }} }
             - { name: RESTORE_FROM, value: {{ quote .Values.restore.from }} }
-            - { name: RESTORE_BACKUP, value: {{ quote .Values.restore.backup }} }
+            - { name: RESTORE_BACKUP, value: {{ .Values.restore.backup | default "" | quote }} }
             {{- include "tailrace.extraCaVariable" . | nindent 12 }}
+          {{- with .Values.restore.credentialsSecretName }}
           envFrom:
             # Optional, so that a node with data still starts after the secret was deleted.
-            - secretRef: { name: {{ quote .Values.restore.credentialsSecretName }}, optional: true }
+            - secretRef: { name: {{ quote . }}, optional: true }
+          {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
@@ -98,11 +101,15 @@ spec:
       containers:
         - name: tailrace
           {{- include "tailrace.container" . | nindent 10 }}
+          {{- if .Values.maintenance }}
+          {{- include "tailrace.idleCommand" . | nindent 10 }}
+          {{- else }}
           command:
             - sh
             - -ec
             - |
               {{- .Files.Get "scripts/serve.sh" | trim | nindent 14 }}
+          {{- end }}
           env:
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             - { name: TAILRACE_NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
@@ -129,7 +136,7 @@ spec:
             {{- include "tailrace.extraCaVariable" . | nindent 12 }}
             {{- if (.Values.push).secretName }}
             - { name: TAILRACE_PUSH_KEY, value: /push/push.key }
-            - { name: TAILRACE_PUSH_ALLOW, value: {{ join "," .Values.push.allow | quote }} }
+            - { name: TAILRACE_PUSH_ALLOW, value: {{ .Values.push.allow | default list | compact | join "," | quote }} }
             {{- end }}
             {{- if or $archive.location $archive.claimName }}
             - { name: TAILRACE_ARCHIVE, value: {{ $archive.location | default "/archive" | quote }} }
@@ -145,13 +152,15 @@ spec:
               {{- /* Helm reads numbers as floats, and would write 1.048576e+06. It reads on and off as booleans. */}}
               value: {{ if kindIs "float64" $value }}{{ int64 $value | quote }}{{ else if kindIs "bool" $value }}{{ ternary "on" "off" $value | quote }}{{ else }}{{ quote $value }}{{ end }}
             {{- end }}
-            {{- with .Values.extraEnv }}
+            {{- with without (.Values.extraEnv | default list) "" }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           {{- with $archive.credentialsSecretName }}
           envFrom:
             - secretRef: { name: {{ quote . }} }
           {{- end }}
+          {{- /* In maintenance a pod is ready, so that its rollout ends. Services skip it, because it lacks their named ports. */}}
+          {{- if not .Values.maintenance }}
           ports:
             - { name: api, containerPort: 8400 }
             - { name: peer, containerPort: 8401 }
@@ -179,6 +188,7 @@ spec:
             preStop:
               exec:
                 command: [sh, -c, "kill -USR2 1; sleep {{ .Values.shutdown.drainSeconds }}"]
+          {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
@@ -194,7 +204,7 @@ spec:
             {{- if $archive.claimName }}
             - { name: archive, mountPath: /archive }
             {{- end }}
-            {{- with .Values.extraVolumeMounts }}
+            {{- with without (.Values.extraVolumeMounts | default list) "" }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
@@ -249,7 +259,7 @@ spec:
         - name: archive
           persistentVolumeClaim: { claimName: {{ quote . }} }
         {{- end }}
-        {{- with .Values.extraVolumes }}
+        {{- with without (.Values.extraVolumes | default list) "" }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:

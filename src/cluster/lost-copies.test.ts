@@ -100,6 +100,28 @@ describe("recovery of a stream with copies on lost disks", () => {
       disks: { b: "02" },
       expected: { best: a },
     },
+    {
+      name: "an outdated copy does not continue while the stream's nodes are down",
+      lost: ["a"],
+      copies: { a: copy(a, ["a/00/0"]) },
+      expected: { best: a, missing: ["d", "e"], isPending: true },
+    },
+    {
+      name: "recovery doesn't wait for an earlier disk whose successor votes",
+      copies: { a: copy(a, ["a/00/0", ...three]) },
+      expected: { best: a },
+    },
+    {
+      name: "an earlier disk that the majority needs is reported, and not given up unless its node is named",
+      copies: { a: copy(a, [a, b, d]), b: undefined },
+      disks: { b: "12" },
+      expected: { best: a, missing: ["b"], isPending: true },
+    },
+    {
+      name: "recovery doesn't wait for an earlier generation of a replica",
+      copies: { a: copy(a, [a, b, d]), b: copy("b/02/1", [a, b, d], { endIndex: 1 }) },
+      expected: { best: a },
+    },
     { name: "all copies may be lost", nodes: ["d", "e"], copies: {}, expected: {} },
     {
       name: "all copies are lost if only a new replica exists",

@@ -4,6 +4,7 @@
  * - The copy with the most up-to-date log (highest last term, then highest index) has every committed record that any
  *   other copy has. It would win an election among the copies (Raft, section 5.4.1).
  * - So all surviving copies must be compared. Nothing is decided while one of them is unreachable.
+ * - A copy that is new or behind names voters that the stream no longer has. Their loss says nothing about the stream.
  * @module
  */
 
@@ -28,7 +29,7 @@ export interface LostMajority {
   /** The most complete surviving copy, if any. */
   readonly best: StreamCopy | undefined;
   readonly lost: readonly ReplicaId[];
-  /** Nodes that hold another copy of the stream but don't respond. */
+  /** Nodes that may have another copy of the stream, but don't respond or run on another disk. */
   readonly missing: readonly NodeId[];
   /**
    * True if recovery has to wait, because a copy is still being opened, is on a node that doesn't respond, still
@@ -77,8 +78,16 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
   const newest = mostComplete(copies);
   if (newest === undefined) return withoutCopies(stream, seen);
   const lostVoters = newest.voters.filter((voter) => isLostReplica(seen, voter));
-  const left = newest.voters.filter((voter) => !lostVoters.includes(voter));
+  // A replica that was rebuilt, as after corruption, is gone although its disk is not.
+  const isRebuilt = (voter: ReplicaId) =>
+    lostVoters.length > 0 && copies.some(({ replica }) => replica !== voter && diskOf(replica) === diskOf(voter));
+  const left = newest.voters.filter((voter) => !lostVoters.includes(voter) && !isRebuilt(voter));
   const hasMajority = 2 * left.length > newest.voters.length;
+  const replaced = left.filter((voter) => isOnEarlierDisk(seen, voter));
+  if (hasMajority && lostVoters.length > 0 && 2 * (left.length - replaced.length) <= newest.voters.length) {
+    // The earlier disks could restore the majority, and only the operator knows whether they still exist.
+    return { stream, best: newest, lost: lostVoters, ...unseen(seen, replaced) };
+  }
   if (hasMajority && !isStranded(stream, copies, left)) return undefined;
   const lost = hasMajority ? seen.lostNodes.map(replicaSomewhere) : lostVoters;
   // A copy still reports a leader, so wait. Either the leader hasn't noticed yet that it lost its majority, or the
@@ -92,9 +101,30 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
     if (chosen === undefined) return { stream, best: undefined, lost, ...unseen(seen, [soleVoter.replica]) };
     if (chosen.endIndex === soleVoter.endIndex) return { stream, best: chosen, lost, missing: [], isPending: true };
   }
-  if (hasMajority) return { stream, best: newest, lost, missing: seen.unsure, isPending: seen.unsure.length > 0 };
-  const others = left.filter((voter) => !copies.some(({ replica }) => replica === voter));
-  return { stream, best: newest, lost, ...unseen(seen, others) };
+  if (hasMajority) {
+    const missing = [...new Set([...seen.unsure, ...silentHolders(stream, newest, seen)])];
+    return { stream, best: newest, lost, missing, isPending: missing.length > 0 };
+  }
+  // An earlier disk has no further records if the log already names the replica that took its place.
+  const isSuperseded = (voter: ReplicaId) =>
+    replaced.includes(voter) && newest.voters.some((other) => diskOf(other) === seen.answers.get(nodeOf(voter))?.disk);
+  const others = left.filter((voter) => !isSuperseded(voter) && !copies.some(({ replica }) => replica === voter));
+  const elsewhere = silentHolders(stream, newest, seen).map(replicaSomewhere);
+  return { stream, best: newest, lost, ...unseen(seen, [...others, ...elsewhere]) };
+}
+
+function isOnEarlierDisk({ answers }: CopiesSeen, replica: ReplicaId): boolean {
+  const disk = answers.get(nodeOf(replica))?.disk;
+  return disk !== undefined && disk !== diskOf(replica);
+}
+
+/** The nodes that don't respond, and to which the stream may have moved without `newest` knowing of it. */
+function silentHolders({ nodes }: StoredStream, newest: StreamCopy, seen: CopiesSeen): readonly NodeId[] {
+  const voting = newest.voters.map(nodeOf);
+  const isPlaced = (node: NodeId) => nodes.includes(node) || seen.lostNodes.includes(node);
+  const isCurrent = newest.voters.includes(newest.replica) && voting.every(isPlaced);
+  const holders = isCurrent ? nodes : [...nodes, ...seen.unsure];
+  return holders.filter((node) => !seen.answers.has(node) && !seen.lostNodes.includes(node));
 }
 
 /**

@@ -143,6 +143,17 @@ test("recovery waits for a stream whose new copy doesn't exist yet", async () =>
   assert.ok(recovered.every(({ isRecovered }) => isRecovered));
 });
 
+test("nothing is decided while a node that was running misses an answer", async () => {
+  let early: number[] | undefined;
+  const missed = () => {
+    early = [...decided.keys()];
+    return undefined;
+  };
+  const { context, decided } = clusterWith([undefined, missed, missed]);
+  await recoverStreams(context, lostNodes, true);
+  assert.deepEqual([early, decided.size], [[], 2]);
+});
+
 test("a live node doesn't count as lost before gossip knows it", async () => {
   const beginMs = performance.now();
   const known = (node?: string) => node !== "d" || performance.now() > beginMs + 300;

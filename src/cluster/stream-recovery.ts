@@ -52,21 +52,32 @@ export async function recoverStreams(
   const isKnown = (node: NodeId) => context.members().some(({ id, state }) => id === node && state !== "suspect");
   await context.until(() => lostNodes.every(isKnown), gossipMaxMs);
   let seen = await scan();
-  const isSilent = (answers: ReadonlyMap<NodeId, NodeCopies>, node: NodeId) => !answers.has(node) && context.isUp(node);
   // Wait for copies that are still being opened: a node that has just started will report them in a moment.
   const isOpening = ({ best, missing, isPending }: LostMajority) => !best && isPending && missing.length === 0;
   await context.until(async () => {
     const { answers, found } = seen;
-    if (!context.members().some(({ id }) => isSilent(answers, id)) && !found.some(isOpening)) return true;
+    if (silentNode(context, answers) === undefined && !found.some(isOpening)) return true;
     seen = await scan();
     return false;
   });
   const { answers, found } = seen;
+  const silent = silentNode(context, answers);
+  if (silent !== undefined) throw notReported(silent);
   checkLost(context, lostNodes, answers);
   if (!acceptLoss) return found.filter(({ stream }) => !stream.isDeleting).map((loss) => recovered(loss, false));
   checkDisksKnown(context, lostNodes, answers, found);
   await declareLost(context, lostNodes, answers);
-  return await resumeStreams(context, lostNodes, found);
+  return await resumeStreams(context, lostNodes, found, [...answers.keys()]);
+}
+
+/** A running node that hasn't listed its copies. It may have the best one, even if it is an observer. */
+function silentNode(context: AdminContext, answers: ReadonlyMap<NodeId, NodeCopies>): NodeId | undefined {
+  return context.members().find(({ id }) => !answers.has(id) && context.isUp(id))?.id;
+}
+
+function notReported(node: NodeId): TailraceError {
+  const hint = "Run the command again in a few seconds. If the node hangs, restart it first";
+  return notReady(what, `node "${node}" is up, but has not reported which copies it has`, hint);
 }
 
 /** Rejects a recovery if the cluster has consumers, and a running node is too old to move them back. */
@@ -84,24 +95,30 @@ function consumersIdOf({ streams }: AdminContext): number | undefined {
   return [...streams.catalogue.streams()].find(({ creation }) => creation.name === consumersName)?.id;
 }
 
-/** Chooses the copy that each stream continues with, and waits until the stream has a leader there. */
+/**
+ * Chooses the copy that each stream continues with, and waits until the stream has a leader there.
+ * @param running The nodes that answered when the loss was recorded.
+ */
 async function resumeStreams(
   context: AdminContext,
   lostNodes: readonly NodeId[],
   found: readonly LostMajority[],
+  running: readonly NodeId[],
 ): Promise<readonly RecoveredStream[]> {
   /**
    * The streams that lost their majority, as first reported. More streams may be added later, because a leader needs a
    * moment to notice that it has lost its majority.
    */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
-  const open = new Set<number>();
+  const open = new Set(losses.keys());
   /** Streams that were seen to continue. They may have fallen asleep since then. */
   const resumed = new Set<number>();
   let obstacle: TailraceError | undefined;
   await context.until(async () => {
     const streams = [...context.streams.catalogue.streams()];
     const { answers, unsure } = await askAll(context, lostNodes);
+    // One missed answer must not discard a copy. For a named node, it would even make its current disk count as lost.
+    if (running.some((node) => !answers.has(node))) return false;
     const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) if (!losses.has(id)) losses.set(id, loss);
     obstacle = await decide(context, [...left.values()]);
@@ -119,7 +136,9 @@ async function resumeStreams(
     for (const stream of streams) {
       if (losses.has(stream.id) && !stream.isDeleting && !continues(stream)) open.add(stream.id);
     }
-    return [...open].every((id) => left.get(id)?.missing.some((node) => !context.isUp(node)));
+    // A node that is down, or has started on another disk, needs the operator.
+    const isAbsent = (node: NodeId) => !context.isUp(node) || (answers.has(node) && !unsure.includes(node));
+    return [...open].every((id) => left.get(id)?.missing.some(isAbsent));
   }, recoveryMaxMs);
   if (obstacle !== undefined) {
     const why = `their consumers must be moved back first, but "${consumersName}" is unavailable (${obstacle.why})`;
@@ -141,7 +160,9 @@ async function askAll(
   const answers = new Map<NodeId, NodeCopies>();
   const started = new Set<NodeId>();
   const members = context.members().map(({ id }) => id);
-  const all = [...new Set([...members, ...lostNodes])];
+  // Gossip doesn't know the voters that have been down since the other nodes started.
+  const voters = context.voters();
+  const all = [...new Set([...members, ...voters, ...lostNodes])];
   const ask = async (node: NodeId) => {
     // Note which nodes have finished starting: a starting node lists only the copies that it has opened so far.
     const health = await context.healthOf(node);
@@ -150,10 +171,12 @@ async function askAll(
     if (copies) answers.set(node, copies);
   };
   await Promise.all(members.map(ask));
-  const isLost = (node: NodeId) => lostNodes.includes(node) || wasDeclaredLost(context, node);
+  // A node that votes again after a recovery has a new disk, which isn't lost.
+  const isLost = (node: NodeId) =>
+    lostNodes.includes(node) || (wasDeclaredLost(context, node) && !voters.includes(node));
   const isUnsure = (node: NodeId) => (answers.has(node) ? !started.has(node) : !isLost(node));
-  const unsure = context.members().flatMap(({ id, role }) => (role === "voter" && isUnsure(id) ? id : []));
-  return { answers, unsure };
+  const mayVote = context.members().flatMap(({ id, role }) => (role === "voter" ? id : []));
+  return { answers, unsure: [...new Set([...mayVote, ...voters])].filter(isUnsure) };
 }
 
 function wasDeclaredLost(context: AdminContext, node: NodeId): boolean {
@@ -172,10 +195,6 @@ function checkLost(
     const ofNode = replicas.filter((replica) => nodeOf(replica) === node);
     const wasLost = wasDeclaredLost(context, node);
     if (ofNode.length === 0 && !wasLost) context.member(node);
-    if (!answers.has(node) && context.isUp(node)) {
-      const hint = "Run the command again in a few seconds. If the node hangs, stop it first";
-      throw notReady(what, `node "${node}" is up, but has not reported which copies it has`, hint);
-    }
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
       const why = `node "${node}" is running and still has its data`;
       const hint = "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong";

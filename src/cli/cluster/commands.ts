@@ -138,7 +138,8 @@ The command is rejected while one of the named nodes is running with its data. I
 With --accept-loss, the exit code is 1 if a stream doesn't accept appends yet.
 
 Named nodes that are down stop being voters. To use such a node again, start it with an empty data folder, then run
-"tailrace cluster add". A node that is already running with an empty data folder stays a voter.
+"tailrace cluster add". A node that is running on a new disk keeps its vote and its copies: only its earlier
+disks are given up.
 `,
     examples: ["tailrace cluster recover n4 n5", "tailrace cluster recover n4 n5 --accept-loss"],
   })

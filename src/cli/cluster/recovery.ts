@@ -56,6 +56,7 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   if (missing !== "") {
     lines.push(
       `Start ${missing}, which may have the records. If those disks are lost too, add those nodes to this command.`,
+      "If such a node is running, its earlier disk is missing. Leave it running: it then keeps the copies that it has now.",
     );
   }
   if (!isDone) {

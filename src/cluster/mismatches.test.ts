@@ -25,6 +25,13 @@ test("a node reports the nodes with another archive", () => {
   assert.deepEqual(noticed({}, others), []);
 });
 
-test("the options of an unused feature may differ", () => {
-  assert.deepEqual(noticed({ archiveLocation: "/one" }, { b: { archiveLocation: "/two", pushKeys: ["key"] } }, []), []);
+test("a difference is reported before it fails the first use of the feature", () => {
+  const others = { b: { archiveLocation: "/two", pushKeys: ["key"] } };
+  const expected = ["the push key of node b is missing", "--archive differs from that of node b"];
+  assert.deepEqual(noticed({ archiveLocation: "/one" }, others, []), expected);
+  assert.deepEqual(noticed({}, others, []), expected);
+});
+
+test("an older node, which reports no options, causes no notice", () => {
+  assert.deepEqual(noticed({ archiveLocation: "/one", pushKeys: ["key"] }, { b: {} }), []);
 });

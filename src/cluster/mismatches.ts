@@ -1,6 +1,6 @@
 /**
- * Compares the options that must be the same on all nodes with those that the other nodes report. The gate checks them
- * at a feature's first use, but a node may join or restart with other options later.
+ * Compares the options that must be the same on all nodes with those that the other nodes report. A node reports only
+ * options that another node has named, so an older node that names none causes no notice.
  * @module
  */
 import type { Notice } from "../model/notice.ts";
@@ -12,7 +12,7 @@ import { listed } from "./admin-context.ts";
 /** Maximum number of nodes that a notice names. */
 const namesMax = 5;
 
-/** @param features The features that the cluster has used. Options of other features may differ. */
+/** @param features The features that the cluster has used. */
 export function mismatchNotices(
   { pushKeys = [], archiveLocation }: SharedOptions,
   others: ReadonlyMap<NodeId, SharedOptions>,
@@ -25,7 +25,7 @@ export function mismatchNotices(
   const notices: Notice[] = [];
   // During a rotation the lists of keys differ, but overlap.
   const withOtherKey = nodesWith((other) => other.pushKeys?.every((key) => !pushKeys.includes(key)) === true);
-  if (features.includes("push") && withOtherKey !== undefined) {
+  if (withOtherKey !== undefined) {
     notices.push({
       kind: "push_key_differs",
       severity: "warning",
@@ -33,13 +33,14 @@ export function mismatchNotices(
       todo: "Restart with the same --push-key on all nodes",
     });
   }
-  // A node without an archive has a notice of its own.
   const elsewhere = nodesWith((other) => (other.archiveLocation ?? archiveLocation) !== archiveLocation);
-  if (features.includes(archiveFeature) && archiveLocation !== undefined && elsewhere !== undefined) {
+  const isUsed = features.includes(archiveFeature);
+  // Once the archive is used, a node without one has a notice of its own.
+  if (elsewhere !== undefined && !(isUsed && archiveLocation === undefined)) {
     notices.push({
       kind: "archive_differs",
       severity: "warning",
-      what: `--archive differs from that of ${elsewhere}, so the leaders may split the archive`,
+      what: `--archive differs from that of ${elsewhere}, so ${isUsed ? "the leaders may split the archive" : "streams may not be archived"}`,
       todo: 'Run "tailrace archive status", and restart with the same --archive on all nodes',
     });
   }

@@ -1,6 +1,6 @@
 /**
- * An issue with security, load, push or the archive that the node's operator should fix. Unprotected ports are reported
- * separately: see `exposure.ts`.
+ * An issue with security, load, the clock, push or the archive that the node's operator should fix. Unprotected ports are
+ * reported separately: see `exposure.ts`.
  */
 export interface Notice {
   /** A machine-readable identifier. A node has at most one notice of each kind. */

@@ -125,6 +125,7 @@ async function openApiPort(
       ...archiveNotices(context),
       ...consumers.push.notices(),
       ...context.admission.notices(),
+      ...context.time.notices(),
     ];
     return { ...status.health, ...report, ...shared, notices };
   };

@@ -62,6 +62,17 @@ test("a node with a wrong clock stamps its batches with the agreed time, and say
   assert.match(warnings.at(-1) ?? "", /clock is 31536000 s behind the majority/);
 });
 
+test("a wrong clock is a notice of its own node, until it agrees with the majority", async () => {
+  const noticed = ({ time }: { time: AgreedClock }) => time.notices().map(({ what }) => what);
+  const wrong = await among(300, 0, 0);
+  assert.deepEqual(noticed(wrong), ["the clock is 300 s ahead of the majority of the voters"]);
+  wrong.others.fill(300);
+  await wrong.clock.pass(2_000);
+  for (const right of [wrong, await among(0, 300, 0), await among(300, "old", "old")])
+    assert.deepEqual(noticed(right), []);
+  assert.match(noticed(await among(0, 300, undefined)).join(), /no majority of the voters' clocks agrees/);
+});
+
 test("nodes that don't report their clocks count as agreeing", async () => {
   assert.deepEqual((await among(7, "old", "old")).bounds(), [7, 7]);
 });

@@ -9,6 +9,7 @@
  */
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
 import type { Clock, Timer } from "../host/clock.ts";
+import type { Notice } from "../model/notice.ts";
 
 export interface AgreedTime {
   readonly earliestMicros: number;
@@ -105,6 +106,19 @@ export class AgreedClock {
     return agreed && this.#own - Math.min(Math.max(this.#own, agreed.low), agreed.high);
   }
 
+  notices(): Notice[] {
+    const { offsetMicros } = this;
+    if (this.#problem === "disagreement") {
+      const what = "expiry and retention by age are paused, because no majority of the voters' clocks agrees";
+      const todo = "Set the clocks, or start the voters that are down";
+      return [{ kind: "clocks_disagree", severity: "warning", what, todo }];
+    }
+    if (this.#problem === undefined || offsetMicros === undefined) return [];
+    const what = `the clock is ${distanceWords(offsetMicros)} the majority of the voters`;
+    const todo = "Set the clock: tokens and certificates depend on it";
+    return [{ kind: "clock_differs", severity: "warning", what, todo }];
+  }
+
   /** Returns the monotonic time. If the wall clock has jumped, the machine may have slept, and all readings are stale. */
   #checkedBase(ownMicros: number): number {
     const baseMicros = this.#monotonicMicros();
@@ -173,9 +187,8 @@ export class AgreedClock {
           "agrees. Expiry and retention by age are paused. Set the clocks, or start the voters that are down",
       );
     } else if (isOff) {
-      const distance = `${Math.round(Math.abs(offsetMicros) / 1e6)} s ${offsetMicros > 0 ? "ahead of" : "behind"}`;
       this.#options.warn(
-        `This node's clock is ${distance} the majority of the voters. Append times, expiry and retention use their ` +
+        `This node's clock is ${distanceWords(offsetMicros)} the majority of the voters. Append times, expiry and retention use their ` +
           "time. Set the clock: tokens and certificates still depend on it",
       );
     }
@@ -184,4 +197,8 @@ export class AgreedClock {
   #monotonicMicros(): number {
     return Math.round(this.#options.clock.monotonicMs() * 1000);
   }
+}
+
+function distanceWords(offsetMicros: number): string {
+  return `${Math.round(Math.abs(offsetMicros) / 1e6)} s ${offsetMicros > 0 ? "ahead of" : "behind"}`;
 }

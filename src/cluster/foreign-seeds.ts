@@ -22,11 +22,12 @@ export function foreignSeedsWords(
   const which =
     seeds.length === 1 ? "a seed belongs to another cluster" : `${seeds.length} seeds belong to other clusters`;
   const why = `${which}: ${named.join(", ")}${seeds.length > namesMax ? " and more" : ""}`;
-  if (!isSoleVoter) return { why, todo: "Correct --seeds, or start the other node with an empty data folder" };
+  if (!isSoleVoter)
+    return { why, todo: "Correct --seeds, or start the other node with an empty data folder, and keep its old one" };
   return {
     why: `${why}. This node is the only voter of its cluster, and accepts no appends or other changes meanwhile`,
     todo:
       "If a backup was restored on several nodes, keep the one with the newest records, and start the others with empty data folders. " +
-      "Otherwise, correct --seeds",
+      "Keep their old folders, which may have other records. Otherwise, correct --seeds",
   };
 }

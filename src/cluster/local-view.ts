@@ -125,7 +125,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const members = nodes.members();
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const tally = new Tally(namesMax, (node) => up.has(node));
-    if (meta && !isLed(meta)) tally.leaderless(metaName, meta.log.voters);
+    if (meta && !isLed(meta)) tally.leaderless(metaGroup, metaName, meta.log.voters);
     for (const stream of stored) {
       const replica = driver.group(stream.id);
       if (isResting(replica)) tally.addResting(stream, replica.voters, sweep.nextLeader(replica.voters, stream.nodes));
@@ -147,6 +147,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       health: member.isSelf ? this.#ownHealth(peerHealths) : peerHealths.get(member.id),
       lag: member.isSelf ? this.#ownLag(stored, member) : lags.get(member.id),
       blockedSerialNumber: blockedSerialNumberOf(member.id),
+      isRemoved: streams.catalogue.facts.chosen.removed.includes(member.id),
     });
     const downgrade = downgradeOf(streams.catalogue.facts);
     return {
@@ -223,19 +224,24 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   /** For each leaderless stream, finds the voters that came back with a different disk and so have lost their copy. */
-  async #leaderless(
-    streams: readonly { readonly name: string; readonly replicas: readonly ReplicaId[] }[],
-    up: readonly NodeId[],
-  ): Promise<readonly LeaderlessStream[]> {
+  async #leaderless(streams: readonly LeaderlessGroup[], up: readonly NodeId[]): Promise<readonly LeaderlessStream[]> {
     const asked = up.filter((node) => streams.some(({ replicas }) => replicas.some((one) => nodeOf(one) === node)));
     const disks = new Map(
       await Promise.all(asked.map(async (node) => [node, await this.#options.askDiskOf(node)] as const)),
     );
-    const { node: self, disk } = this.#options.driver.options;
+    const { driver } = this.#options;
+    const { node: self, disk } = driver.options;
     disks.set(self, `${self}/${disk}`);
     const isReplaced = (replica: ReplicaId) => (disks.get(nodeOf(replica)) ?? diskOf(replica)) !== diskOf(replica);
-    return streams.map(({ name, replicas }) => {
-      return { name, voters: nodesOf(replicas), replaced: nodesOf(replicas.filter(isReplaced)) };
+    return streams.map(({ id, name, replicas }) => {
+      const copy = driver.group(id);
+      return {
+        name,
+        voters: nodesOf(replicas),
+        replaced: nodesOf(replicas.filter(isReplaced)),
+        ...(id !== metaGroup && { placement: this.#options.streams.catalogue.nodesOf(id) }),
+        ...(copy && (copy.state || copy.isDormant) && { last: copy.state?.log.last ?? copy.last }),
+      };
     });
   }
 
@@ -283,14 +289,17 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 }
 
+interface LeaderlessGroup {
+  readonly id: number;
+  readonly name: string;
+  readonly replicas: readonly ReplicaId[];
+}
+
 /** Counts the streams that each node leads and holds, and those without a leader. Keeps the first `namesMax` names. */
 export class Tally {
   readonly leads = new Map<NodeId, { count: number; first: string[] }>();
   readonly holds = new Map<NodeId, number>();
-  readonly withoutLeader: { count: number; first: { name: string; replicas: readonly ReplicaId[] }[] } = {
-    count: 0,
-    first: [],
-  };
+  readonly withoutLeader: { count: number; first: LeaderlessGroup[] } = { count: 0, first: [] };
   readonly #namesMax: number;
   readonly #isUp: (node: NodeId) => boolean;
   /** Dormant replicas share their sets of voters. */
@@ -302,24 +311,24 @@ export class Tally {
   }
 
   /** @param g The local replica. If there is none, this node doesn't know the stream's leader. */
-  add({ creation: { name }, nodes }: StoredStream, g: Group | undefined): void {
+  add({ id, creation: { name }, nodes }: StoredStream, g: Group | undefined): void {
     this.#addHolders(nodes, g?.log.voters ?? []);
     if (g === undefined) {
       // Normally the nodes that hold the stream report whether it has a leader. If all of them are down, this node must
       // report the stream as leaderless.
       const isDown = nodes.length > 0 && !nodes.some(this.#isUp);
-      if (isDown) this.leaderless(name, nodes.map(replicaSomewhere));
+      if (isDown) this.leaderless(id, name, nodes.map(replicaSomewhere));
       return;
     }
     const leader = likelyLeaderOf(g);
-    if (lacksLeader(g)) this.leaderless(name, g.log.voters);
+    if (lacksLeader(g)) this.leaderless(id, name, g.log.voters);
     if (leader !== undefined) this.#addLeader(name, leader);
   }
 
   /** Adds a stream that needs no leader now. @param standIn Undefined if the stream could not elect one. */
-  addResting({ creation: { name }, nodes }: StoredStream, voters: readonly ReplicaId[], standIn?: NodeId): void {
+  addResting({ id, creation: { name }, nodes }: StoredStream, voters: readonly ReplicaId[], standIn?: NodeId): void {
     this.#addHolders(nodes, voters);
-    if (standIn === undefined) this.leaderless(name, voters);
+    if (standIn === undefined) this.leaderless(id, name, voters);
     else this.#addLeader(name, standIn);
   }
 
@@ -341,10 +350,10 @@ export class Tally {
     this.leads.set(leader, leads);
   }
 
-  leaderless(name: string, replicas: readonly ReplicaId[]): void {
+  leaderless(id: number, name: string, replicas: readonly ReplicaId[]): void {
     this.withoutLeader.count += 1;
     if (this.withoutLeader.first.length >= this.#namesMax) return;
-    this.withoutLeader.first.push({ name, replicas });
+    this.withoutLeader.first.push({ id, name, replicas });
   }
 }
 

@@ -88,7 +88,7 @@ export function checkSameCluster(
   throw new DataFolderError(
     `The list of streams is corrupt in this data folder, and the seeds belong to another cluster, ${found.clusterId}: none of ` +
       `the voters recorded in this folder (${known.map(nodeOf).join(", ")}) is a voter of that cluster`,
-    "Set --seeds to nodes of this folder's cluster. To join the other cluster, start with an empty data folder",
+    "Set --seeds to nodes of this folder's cluster. To join the other cluster, start with an empty data folder, and keep this one",
   );
 }
 

@@ -181,7 +181,7 @@ function decode(bytes: Uint8Array, path: string, hash: Hash): Contents {
   }
   throw new DataFolderError(
     `${path} is corrupt. It records which cluster this node agreed to bootstrap`,
-    "Restore the file from a copy of this folder. If the cluster exists without this node, start the node with an empty data folder instead",
+    "Restore the file from a copy of this folder. If the cluster exists without this node, move the folder away and start with an empty one instead",
   );
 }
 

@@ -253,7 +253,7 @@ export class Discovery {
     throttledLog.report(
       address,
       `Node "${node}" at ${address} belongs to cluster ${clusterId}, but this node belongs to ${own().clusterId}, so they don't exchange data. ` +
-        "Correct --seeds. To move a node to another cluster, start it with an empty data folder",
+        "Correct --seeds. To move a node to another cluster, start it with an empty data folder, and keep its old one",
     );
   }
 
@@ -424,7 +424,7 @@ export class Discovery {
       return what;
     }
     const what = `two processes run as node "${node}": one at ${address}, another at ${peerAddress}`;
-    const hint = "Stop one of them, or start it with another --node-id and an empty data folder";
+    const hint = "Stop one of them, or start it with another --node-id and a new data folder, and keep its old one";
     throttledLog.report(`name ${node}`, `${capitalized(what)}. ${hint}`, "error");
     return what;
   }

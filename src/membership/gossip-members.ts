@@ -54,7 +54,7 @@ export class GossipMembers {
         logger.error(
           { node: id, ownAddress, otherAddress },
           `Two processes run as node "${id}": this one at ${ownAddress}, and another at ${otherAddress}. Other nodes see only ` +
-            `${holder}, which started first. Stop one of them, or start it with another --node-id and an empty data folder`,
+            `${holder}, which started first. Stop one of them, or start it with another --node-id and a new data folder, and keep its old one`,
         );
         if (heldBy === "other") displaced(otherAddress);
       },

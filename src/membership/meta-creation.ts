@@ -93,6 +93,6 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
 
 function unreadable(why: string): DataFolderError {
   const hint =
-    "Restore the folder from a backup, or start with an empty one: the node then copies its data from the other nodes";
+    "Keep this folder. If other nodes have all its streams, start with an empty one: the node then copies them. Otherwise restore a backup";
   return new DataFolderError(`Cannot read which cluster the data folder belongs to: ${why}`, hint);
 }

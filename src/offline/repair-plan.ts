@@ -364,7 +364,7 @@ function repairedByOthers({ path }: CheckedFolder): DataFolderError {
   return new DataFolderError(
     `The catalogue in ${path} is corrupt, and only the other nodes of its cluster can repair it`,
     "Start the node: it repairs itself from the others. If it doesn't start, move the folder away and start the node with an " +
-      "empty one. If a majority of the cluster is permanently lost, use --alone --accept-loss",
+      "empty one. Only if a majority of the disks is permanently lost, and no other folder is more complete, use --alone --accept-loss",
   );
 }
 

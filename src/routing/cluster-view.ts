@@ -57,6 +57,10 @@ export interface LeaderlessStream {
   readonly voters: readonly string[];
   /** Voters that restarted with a different disk, and so lost their copy. */
   readonly replaced: readonly string[];
+  /** The nodes that should hold the stream. Absent for `_meta`. */
+  readonly placement?: readonly string[];
+  /** The end of the local copy, from which `voters` was read. Absent without a copy. */
+  readonly last?: { readonly term: number; readonly end: number };
 }
 
 /** A member, with its load and health. */
@@ -79,6 +83,8 @@ export interface ServerStatus extends Member {
    * certificate.
    */
   readonly blockedSerialNumber?: string | undefined;
+  /** Whether an operator has removed the member from the voters. */
+  readonly isRemoved?: boolean;
 }
 
 /** A node's report about its security. `exposures` lists the ways in which unauthenticated callers can use it. */

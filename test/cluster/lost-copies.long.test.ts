@@ -39,7 +39,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     assert.ok(stuck.length > 0 && stuck.length < streams.length, preview.stdout);
     const names = stuck.map(({ stream }) => stream);
     const status = await run(asked, ["cluster", "status"], 1);
-    assert.match(status.stdout, /A majority of (its|their) copies is on nodes that are down/);
+    assert.match(status.stdout, /A majority of (its|their) copies needs nodes that are down/);
     assert.match(status.stdout, /"tailrace cluster recover d e"/);
 
     const done = await run(other, ["cluster", "recover", "d", "e", "--accept-loss"]);

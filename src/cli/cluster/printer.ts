@@ -167,6 +167,7 @@ export function serverJson(server: Server): object {
     region,
     role: roleName(server),
     isVoter,
+    ...(server.isRemoved && { isRemoved: true }),
     isLeader,
     version,
     state: stateName(state),

@@ -48,9 +48,17 @@ const lag = (reason: LagReason, ms: number, batches: number, streams = 1): Serve
 const refusing = (id: string): Unreached => {
   return { id, url: `http://${id}:8400`, why: `http://${id}:8400 refuses connections`, isRefused: true };
 };
-const startOrRepair =
-  "Start the missing voters with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
-  '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/reference/cluster-recovery.md';
+const orRepair =
+  'Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone" on the most ' +
+  'complete one (still intact: a). Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md';
+const startOrRepair = (nodes: string) => `Start ${nodes} with the same data, and nothing is lost. ${orRepair}`;
+const orRecover = (nodes: string) =>
+  `Only if the disks are permanently lost, run "tailrace cluster recover ${nodes}" to see what is lost`;
+const metaWithout = (...replacedVoters: string[]) => ({
+  leader: "",
+  leaderless: 1n,
+  leaderlessStreams: [{ name: "_meta", voters: ["a", "b", "c"], replacedVoters }],
+});
 
 const cases: readonly Case[] = [
   { name: "all is well", expected: [] },
@@ -87,7 +95,7 @@ const cases: readonly Case[] = [
     cluster: { leader: "" },
     expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: b (dead for 11 min), c (not heard of) | " +
-        startOrRepair,
+        startOrRepair("b, c"),
     ],
   },
   {
@@ -102,10 +110,9 @@ const cases: readonly Case[] = [
     unreached: [refusing("b"), refusing("c")],
     expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: b (no answer), c (no answer) | " +
-        startOrRepair,
-      "problem: 1 stream has no leader and can't be appended to: orders. A majority of its copies is on nodes that are down " +
-        "or lost their data: b, c | " +
-        "Start these nodes with their data. Streams can be recovered without them once the cluster has a leader",
+        startOrRepair("b, c"),
+      "problem: 1 stream has no leader and can't be appended to: orders. A majority of its copies needs nodes that are down: b, c | " +
+        "Start these nodes with their data. Streams can't be recovered until the cluster has a leader",
     ],
   },
   {
@@ -156,7 +163,7 @@ const cases: readonly Case[] = [
     voters: ["a", "x", "y"],
     expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: x (not heard of), y (not heard of) | " +
-        startOrRepair,
+        startOrRepair("x, y"),
     ],
   },
   {
@@ -174,7 +181,7 @@ const cases: readonly Case[] = [
     expected: [
       "problem: 1 stream has no leader and can't be appended to: single. The only copy may be on a node that was removed and is " +
         "down: d | Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no " +
-        'stream. If its disk is permanently lost, run "tailrace cluster recover d" to see what is lost',
+        `stream. ${orRecover("d")}`,
     ],
   },
   {
@@ -182,10 +189,9 @@ const cases: readonly Case[] = [
     nodes: { c: dead(5) },
     cluster: { leaderless: 2n, leaderlessStreams: ["s1", "s2"].map((name) => ({ name, voters: ["c"] })) },
     expected: [
-      "problem: 2 streams have no leader and can't be appended to: s1, s2. A majority of their copies is on nodes that " +
-        "are down or lost their data: c | Start these nodes with their data. If the disks are permanently lost, " +
-        'run "tailrace cluster recover c" to see what is lost',
-      "warning: Voter c is down: dead for 5.0 s | Start it again. If its disk is lost, start it with an empty data folder",
+      "problem: 2 streams have no leader and can't be appended to: s1, s2. A majority of their copies needs nodes that " +
+        `are down: c | Start these nodes with their data. ${orRecover("c")}`,
+      "warning: Voter c is down: dead for 5.0 s | Start it again, and keep its data: streams depend on it",
     ],
   },
   {
@@ -290,7 +296,7 @@ const cases: readonly Case[] = [
     nodes: { d: {}, o: { role: ServerRole.OBSERVER } },
     expected: [
       "warning: The cluster has 3 of 5 voters. Not a voter yet: d | " +
-        'Wait until that node has caught up. If it was removed, run "tailrace cluster add d"',
+        "Wait until that node has caught up. If this persists, see its log",
     ],
   },
   {
@@ -381,9 +387,9 @@ const cases: readonly Case[] = [
     name: "a restored stream whose new copy still names the disks of the old cluster",
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: ["a", "b"], replacedVoters: ["a", "b"] }] },
     expected: [
-      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that are down or lost their " +
-        "data: a, b | If these nodes have just joined, check again in a minute. Otherwise, start these nodes with their data. If the disks are " +
-        'permanently lost, run "tailrace cluster recover a b" to see what is lost',
+      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies was on earlier disks of a, b | " +
+        "If these nodes have just joined, check again in a minute. Otherwise, start them on those disks, and keep the current ones too. " +
+        `${orRecover("a b")}. Leave the nodes running: it then keeps the copies that they have now`,
     ],
   },
   {
@@ -393,10 +399,41 @@ const cases: readonly Case[] = [
       leaderlessStreams: [{ name: "s", voters: ["a", "c", "x"], replacedVoters: ["c"] }],
     },
     expected: [
-      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that " +
-        "are down or lost their data: c, x | Start these nodes with their data. If the disks are permanently lost, " +
-        'run "tailrace cluster recover c x" to see what is lost',
+      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies needs nodes that " +
+        `are down: x | Start these nodes with their data. ${orRecover("x")}`,
     ],
+  },
+  {
+    name: "only the consumers' stream has lost its majority",
+    cluster: { leaderless: 1n, leaderlessStreams: [{ name: "_consumers", voters: ["a", "x", "y"] }] },
+    expected: [
+      "problem: 1 stream has no leader and can't be appended to: _consumers. A majority of its copies needs nodes that " +
+        `are down: x, y | Start these nodes with their data. ${orRecover("x y")}`,
+    ],
+  },
+  {
+    name: "a majority runs on new disks",
+    cluster: metaWithout("b", "c"),
+    expected: [
+      "problem: The cluster has no majority: 1 of 3 voters is up with its data, and 2 are needed. Missing: b (runs on a new disk), " +
+        "c (runs on a new disk) | A new disk can't vote until a majority admits it, so waiting doesn't help. " +
+        `Start b, c with the earlier data, and nothing is lost. ${orRepair}`,
+    ],
+  },
+  {
+    name: "one voter runs on a new disk, and another is down",
+    cluster: metaWithout("b"),
+    nodes: { c: dead(20) },
+    expected: [
+      "problem: The cluster has no majority: 1 of 3 voters is up with its data, and 2 are needed. Missing: b (runs on a new disk), " +
+        `c (dead for 20 s) | ${startOrRepair("c")}`,
+    ],
+  },
+  {
+    name: "a removed node is not proposed as a voter",
+    cluster: { votersWanted: 5 },
+    nodes: { d: { isRemoved: true } },
+    expected: [],
   },
   {
     name: "versions differ",

@@ -1,5 +1,7 @@
 /**
  * Diagnoses a cluster: each finding says what is wrong and what to do about it.
+ * Advice must never lose data. It first asks for the missing disks, and gives up a disk only on the condition that it is
+ * permanently lost. A node is not its disk: one whose disk was replaced may have the best copy on its new disk.
  * @module
  */
 
@@ -9,6 +11,7 @@ import { streamsMaxHint } from "../../model/limits.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import {
   LagReason,
+  type LeaderlessStream,
   type Server,
   ServerHealth,
   ServerRole,
@@ -117,28 +120,45 @@ export function stateName(state: ServerState): string {
 
 function quorum(overview: Overview, nowMs: number): Finding[] {
   const { voters } = overview.cluster;
-  const missing = missingVoters(overview);
-  const up = voters.length - missing.length;
-  if (!hasMajority(overview)) {
-    const needed = Math.floor(voters.length / 2) + 1;
-    const which = missing.map((id) => {
-      const server = serverNamed(overview, id);
-      return server ? `${id} (${observedState(overview, server, nowMs)})` : `${id} (not heard of)`;
-    });
-    return [
-      problem(
-        `The cluster has no majority: ${up} of ${voters.length} voters ${up === 1 ? "is" : "are"} up, and ${needed} are needed. ` +
-          `Missing: ${which.join(", ")}`,
-        "Start the missing voters with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
-          '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/reference/cluster-recovery.md',
-      ),
-    ];
-  }
+  if (!hasMajority(overview)) return [noMajority(overview, nowMs)];
   if (hasLeader(overview)) return [];
+  const up = voters.length - missingVoters(overview).length;
   const what = `The cluster has no leader, though ${up} of ${voters.length} voters are up`;
   return [
     problem(what, "Check again in a few seconds. If this persists, the voters can't reach each other's peer ports"),
   ];
+}
+
+function noMajority(overview: Overview, nowMs: number): Finding {
+  const { voters } = overview.cluster;
+  const missing = missingVoters(overview);
+  const replaced = missing.filter((id) => isRunning(overview, id));
+  const down = missing.filter((id) => !replaced.includes(id));
+  const intact = voters.filter((id) => !missing.includes(id));
+  const needed = Math.floor(voters.length / 2) + 1;
+  const which = missing.map((id) => {
+    if (replaced.includes(id)) return `${id} (runs on a new disk)`;
+    const server = serverNamed(overview, id);
+    return `${id} (${server ? observedState(overview, server, nowMs) : "not heard of"})`;
+  });
+  const [are, their] = intact.length === 1 ? ["is", "its"] : ["are", "their"];
+  const up = `${are} up${replaced.length > 0 ? ` with ${their} data` : ""}`;
+  const start =
+    voters.length - replaced.length >= needed
+      ? `Start ${listed(down)} with the same data, and nothing is lost`
+      : `A new disk can't vote until a majority admits it, so waiting doesn't help. Start ${listed(missing)} with the earlier data, and nothing is lost`;
+  const survivors = intact.length > 0 ? ` (still intact: ${listed(intact)})` : "";
+  return problem(
+    `The cluster has no majority: ${intact.length} of ${voters.length} voters ${up}, and ${needed} are needed. Missing: ${which.join(", ")}`,
+    `${start}. Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone" ` +
+      `on the most complete one${survivors}. Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md`,
+  );
+}
+
+/** A node that has been down since the others started, or was removed, may be missing from the overview. */
+function isRunning(overview: Overview, id: string): boolean {
+  const server = serverNamed(overview, id);
+  return server !== undefined && isUp(overview, server);
 }
 
 function serverNamed({ servers }: Overview, id: string): Server | undefined {
@@ -149,14 +169,18 @@ function upServers(overview: Overview): Server[] {
   return overview.servers.filter((server) => isUp(overview, server));
 }
 
-/** The running nodes that could become voters. */
+/** The running nodes that could become voters, except those that an operator has removed. */
 function spareServers(overview: Overview): Server[] {
-  return upServers(overview).filter(({ role, isVoter }) => role === ServerRole.VOTER && !isVoter);
+  return upServers(overview).filter(
+    ({ role, isVoter, isRemoved }) => role === ServerRole.VOTER && !isVoter && !isRemoved,
+  );
 }
 
+/** The voters that are down, or run without the disk that has their vote. */
 function missingVoters(overview: Overview): readonly string[] {
-  const up = new Set(upServers(overview).map(({ id }) => id));
-  return overview.cluster.voters.filter((id) => !up.has(id));
+  const { voters, leaderlessStreams } = overview.cluster;
+  const replaced = leaderlessStreams.find(({ name }) => name === metaName)?.replacedVoters ?? [];
+  return voters.filter((id) => !isRunning(overview, id) || replaced.includes(id));
 }
 
 function hasMajority(overview: Overview): boolean {
@@ -174,50 +198,65 @@ function hasLeader(overview: Overview): boolean {
 
 function leaderless(overview: Overview): Finding[] {
   const { leaderless: all, leaderlessStreams } = overview.cluster;
-  const streams = leaderlessStreams.filter(({ name }) => !name.startsWith("_"));
-  // The total includes system streams such as `_meta`, which aren't reported here.
-  const count = all - BigInt(leaderlessStreams.length - streams.length);
-  if (streams.length === 0) return [];
-  const up = new Set(upServers(overview).map(({ id }) => id));
-  // A voter counts as down unless it is known to be up, because a removed node may be missing from the overview. A
-  // voter that came back with another disk also counts as down, because it has lost its copies.
-  const down = new Set(
-    streams.flatMap(({ voters, replacedVoters }) => voters.filter((id) => !up.has(id) || replacedVoters.includes(id))),
+  const blocked = leaderlessStreams.filter((stream) => stream.name !== metaName && lacksMajority(overview, stream));
+  // A system stream is reported only if it needs a recovery of its own.
+  const streams = leaderlessStreams.filter(
+    (stream) => !stream.name.startsWith("_") || (hasLeader(overview) && blocked.includes(stream)),
   );
-  const missing = [...new Set(streams.flatMap(({ voters }) => voters.filter((id) => id !== "" && down.has(id))))];
+  if (streams.length === 0) return [];
+  const count = all - BigInt(leaderlessStreams.length - streams.length);
   const names = listed(
     streams.map(({ name }) => name),
     Number(count),
   );
-  const has = count === 1n ? "has" : "have";
-  const what = `${counted(count, "stream")} ${has} no leader and can't be appended to`;
-  const isDown = (voters: readonly string[]) => 2 * voters.filter((id) => down.has(id)).length >= voters.length;
-  // An empty voter id dates from when the stream was on a standalone or restored node. It means that the reporting
-  // replica is still catching up, so its list of voters is outdated.
-  const mayBeTemporary = streams.every(({ voters }) => voters.includes("") || !isDown(voters));
+  const [has, their] = count === 1n ? ["has", "its"] : ["have", "their"];
+  const what = `${counted(count, "stream")} ${has} no leader and can't be appended to: ${names}`;
+  const holders = new Set(blocked.flatMap(({ voters, placement }) => [...voters, ...placement]));
+  const down = [...holders].filter((id) => id !== "" && !isRunning(overview, id)).sort();
+  // While a holder is down, no running node is named: the holder may know that their earlier disks no longer matter.
+  if (down.length > 0) {
+    const why = `A majority of ${their} copies needs nodes that are down: ${listed(down)}`;
+    return [problem(`${what}. ${why}`, `Start these nodes with their data. ${lastResort(overview, down)}`)];
+  }
   // Any removed node that is down may hold a stream's only copy: no other node knows which streams it still holds.
   const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
-    role === ServerRole.VOTER && !isVoter && !up.has(id) ? id : [],
+    role === ServerRole.VOTER && !isVoter && !isRunning(overview, id) ? id : [],
   );
-  if (mayBeTemporary && removed.length > 0) {
+  const inPlace = blocked.filter(
+    ({ voters, placement }) => removed.length === 0 || placement.every((id) => voters.includes(id)),
+  );
+  const replaced = [...new Set(inPlace.flatMap(({ replacedVoters }) => replacedVoters))].sort();
+  if (replaced.length > 0) {
+    const why = `A majority of ${their} copies was on earlier disks of ${listed(replaced)}`;
+    const todo = hasLeader(overview)
+      ? "If these nodes have just joined, check again in a minute. Otherwise, start them on those disks, and keep the current ones too. " +
+        `${lastResort(overview, replaced)}. Leave the nodes running: it then keeps the copies that they have now`
+      : lastResort(overview, replaced);
+    return [problem(`${what}. ${why}`, todo)];
+  }
+  if (removed.length > 0) {
     const why = `The only copy may be on a node that was removed and is down: ${listed(removed)}`;
     const todo =
-      "Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no stream. " +
-      `If its disk is permanently lost, run "tailrace cluster recover ${removed.join(" ")}" to see what is lost`;
-    return [problem(`${what}: ${names}. ${why}`, todo)];
+      "Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no stream";
+    return [problem(`${what}. ${why}`, `${todo}. ${lastResort(overview, removed)}`)];
   }
-  if (mayBeTemporary) {
-    const todo =
-      "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other";
-    return [problem(`${what}: ${names}`, todo)];
-  }
-  const why = `A majority of ${count === 1n ? "its" : "their"} copies is on nodes that are down or lost their data: ${listed(missing)}`;
-  const wait = missing.every((id) => up.has(id)) ? "If these nodes have just joined, check again in a minute. " : "";
-  const todo = hasLeader(overview)
-    ? `${wait}${wait === "" ? "Start" : "Otherwise, start"} these nodes with their data. If the disks are permanently lost, ` +
-      `run "tailrace cluster recover ${missing.join(" ")}" to see what is lost`
-    : "Start these nodes with their data. Streams can be recovered without them once the cluster has a leader";
-  return [problem(`${what}: ${names}. ${why}`, todo)];
+  const todo =
+    "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other";
+  return [problem(what, todo)];
+}
+
+/** The placement counts too, because all running copies may be too outdated to know the stream's voters. */
+function lacksMajority(overview: Overview, { voters, replacedVoters, placement }: LeaderlessStream): boolean {
+  const down = placement.filter((id) => !isRunning(overview, id));
+  if (down.length > 0 && 2 * down.length >= placement.length) return true;
+  // An empty id dates from when the stream was on a standalone or restored node, so this copy is still catching up.
+  if (voters.includes("")) return false;
+  return 2 * voters.filter((id) => !isRunning(overview, id) || replacedVoters.includes(id)).length >= voters.length;
+}
+
+function lastResort(overview: Overview, nodes: readonly string[]): string {
+  if (!hasLeader(overview)) return "Streams can't be recovered until the cluster has a leader";
+  return `Only if the disks are permanently lost, run "tailrace cluster recover ${nodes.join(" ")}" to see what is lost`;
 }
 
 function health(server: Server, nowMs: number): Finding[] {
@@ -237,7 +276,15 @@ function health(server: Server, nowMs: number): Finding[] {
   }
 }
 
-const startAgain = "Start it again. If its disk is lost, start it with an empty data folder";
+/** A voter may be replaced only if no stream is waiting for its disk. */
+function startAgain(overview: Overview, id: string, downMs = 0): string {
+  const { leaderless: count, leaderlessStreams: streams } = overview.cluster;
+  const waits = (stream: LeaderlessStream) =>
+    [...stream.voters, ...stream.placement].includes(id) && lacksMajority(overview, stream);
+  if (count > streams.length || streams.some(waits)) return "Start it again, and keep its data: streams depend on it";
+  if (downMs < deadLongMs) return "Start it again. If its disk is lost, start it with an empty data folder";
+  return `Start it again. If it is permanently gone, run "tailrace cluster remove ${id}" and add another node`;
+}
 
 function dead(overview: Overview, server: Server, nowMs: number): Finding[] {
   const { id, isVoter, blockedSerialNumber } = server;
@@ -255,11 +302,7 @@ function dead(overview: Overview, server: Server, nowMs: number): Finding[] {
   // Without a majority, `quorum` has already named the missing voters, and they can't be removed.
   if (!isVoter || isUp(overview, server) || !hasMajority(overview)) return [];
   const what = `Voter ${id} is down: ${observedState(overview, server, nowMs)}`;
-  const todo =
-    msInState(server, nowMs) < deadLongMs
-      ? startAgain
-      : `Start it again. If it is permanently gone, run "tailrace cluster remove ${id}" and add another node`;
-  return [warning(what, todo)];
+  return [warning(what, startAgain(overview, id, msInState(server, nowMs)))];
 }
 
 /** Reports voters that are unknown to all running nodes. */
@@ -267,7 +310,9 @@ function unknownVoters(overview: Overview): Finding[] {
   // Without a majority, `quorum` has already named them.
   if (!hasMajority(overview)) return [];
   const unknown = overview.cluster.voters.filter((id) => serverNamed(overview, id) === undefined);
-  return unknown.map((id) => warning(`Voter ${id} is down: no running node has any information about it`, startAgain));
+  return unknown.map((id) =>
+    warning(`Voter ${id} is down: no running node has any information about it`, startAgain(overview, id)),
+  );
 }
 
 function lagging(overview: Overview, { id, lag }: Server): Finding[] {
@@ -338,7 +383,7 @@ function voterCount(overview: Overview): Finding[] {
   }
   if (next === undefined || voters.length >= votersWanted) return [];
   const what = `The cluster has ${voters.length} of ${votersWanted} voters. Not a voter yet: ${listed(spare.map(({ id }) => id))}`;
-  return [warning(what, `Wait until that node has caught up. If it was removed, ${lowerFirst(add)}`)];
+  return [warning(what, "Wait until that node has caught up. If this persists, see its log")];
 }
 
 /**
@@ -416,7 +461,7 @@ function exposed({ servers }: Overview): Finding[] {
   });
 }
 
-/** Reports the nodes' notices about security and the archive. Nodes with the same notice share a finding. */
+/** Reports the nodes' notices. Nodes with the same notice share a finding. */
 function noticed({ servers }: Overview): Finding[] {
   const known = servers.flatMap(({ id, notices }) => toNotices(notices).map((notice) => ({ id, notice })));
   const firsts = known.filter(({ notice }, at) => known.findIndex((one) => one.notice.what === notice.what) === at);

@@ -176,6 +176,17 @@ describe("assemble()", () => {
     );
   });
 
+  test("the most complete copy says who the voters of a leaderless stream are", () => {
+    const answers = [
+      { name: "x", voters: ["a"], replacedVoters: ["a"], lastTerm: 1n, endIndex: 50n },
+      { name: "x", voters: ["a", "d", "e"], lastTerm: 2n, endIndex: 9n },
+    ].map((stream) => answer({ leaderlessStreams: [stream] }, { id: "a" }));
+    for (const ordered of [answers, answers.toReversed()]) {
+      const [stream] = assemble(ordered, []).cluster.leaderlessStreams;
+      assert.deepEqual([stream?.voters, stream?.replacedVoters], [["a", "d", "e"], []]);
+    }
+  });
+
   test("if the list of leaderless streams is truncated, the reported count is used", () => {
     const names = Array.from({ length: 1000 }, (_, at) => ({ name: `s${at}` }));
     const { cluster } = assemble([answer({ leaderless: 5000n, leaderlessStreams: names }, { id: "a" })], []);

@@ -92,12 +92,9 @@ function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string
   const led = new Set([...own.values()].flatMap(({ leadsStreams }) => leadsStreams));
   const leaderless = new Map<string, LeaderlessStream>();
   for (const stream of clusters.flatMap(({ leaderlessStreams }) => leaderlessStreams)) {
-    const { name, replacedVoters } = stream;
+    const { name } = stream;
     if (led.has(name) || (name === metaName && newest.leader !== "")) continue;
-    // Replaced voters are those that came back with another disk. Merge the lists from all nodes: each node's list
-    // omits voters that didn't answer that node in time.
-    const replaced = new Set([...replacedVoters, ...(leaderless.get(name)?.replacedVoters ?? [])]);
-    leaderless.set(name, { ...stream, replacedVoters: [...replaced].sort() });
+    leaderless.set(name, newerReport(stream, leaderless.get(name) ?? stream));
   }
   const most = Math.max(0, ...clusters.map(({ leaderless: count }) => Number(count)));
   const downgrade = combinedDowngrade(clusters.flatMap((cluster) => cluster.downgrade ?? []));
@@ -114,6 +111,15 @@ function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string
     // If the list of names is truncated, the largest reported count is the best estimate.
     leaderless: BigInt(leaderless.size < namesMax ? leaderless.size : most),
   };
+}
+
+/** A copy that is new or behind names voters that the stream no longer has, so the most complete copy counts. */
+function newerReport(a: LeaderlessStream, b: LeaderlessStream): LeaderlessStream {
+  const lead = a.lastTerm - b.lastTerm || a.endIndex - b.endIndex;
+  if (lead !== 0n) return lead > 0n ? a : b;
+  // Each node's list omits the voters that didn't answer that node in time.
+  const replacedVoters = a.voters.filter((id) => a.replacedVoters.includes(id) || b.replacedVoters.includes(id));
+  return { ...a, replacedVoters };
 }
 
 /** A feature blocks the downgrade if any node reports its use, because a lagging node may not know of that use yet. */
@@ -144,6 +150,7 @@ function serverOf(first: Server, own: Server | undefined, rows: readonly Server[
   return {
     ...rest,
     isVoter,
+    isRemoved: !isVoter && rows.some((row) => row.isRemoved),
     isLeader: cluster.leader === first.id,
     ...itself,
     health,

@@ -41,9 +41,14 @@ export function clusterMessage(status: ClusterStatus, streamsMax: number): Clust
     streamsUnknown: status.streamsUnknown ?? false,
     streamsMax: fromPosition(streamsMax),
     leaderless: fromPosition(status.leaderless.count),
-    leaderlessStreams: status.leaderless.first.map(({ name, voters, replaced }) => {
-      return { name, voters: [...voters], replacedVoters: [...replaced] };
-    }),
+    leaderlessStreams: status.leaderless.first.map(({ name, voters, replaced, placement = [], last }) => ({
+      name,
+      voters: [...voters],
+      replacedVoters: [...replaced],
+      placement: [...placement],
+      lastTerm: fromPosition(last?.term ?? 0),
+      endIndex: fromPosition(last?.end ?? 0),
+    })),
     underReplicated: fromPosition(status.underReplicated?.count ?? 0),
     underReplicatedStreams: [...(status.underReplicated?.first ?? [])],
     downgrade: downgrade && { version: downgrade.version, blockedBy: [...downgrade.blockedBy] },
@@ -78,6 +83,7 @@ export function serverMessage(server: ServerStatus, { leader, voters }: ClusterS
     region: server.region,
     role: roles[server.role],
     isVoter: voters.includes(id),
+    isRemoved: server.isRemoved ?? false,
     isLeader: leader === id,
     isSelf: server.isSelf,
     version: server.version,

@@ -1,0 +1,121 @@
+/** Random histories of a stream, in which it moves and disks are replaced. Then nodes stop, and an operator recovers it. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import fc from "../../../test/support/properties.ts";
+import type { StreamCopy } from "../../peer/copies.ts";
+import { diskOf, nodeOf } from "../../raft/types.ts";
+import { GetServersResponseSchema, ServerRole, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { isLostReplica, lostMajorities } from "../lost-copies.ts";
+import { findingsOf } from "./findings.ts";
+import { assemble } from "./overview.ts";
+
+const nodes = ["a", "b", "c", "d", "e"];
+const runs = { numRuns: 1000 };
+
+interface World {
+  readonly placement: readonly string[];
+  /** The current disk of each node. */
+  readonly disks: ReadonlyMap<string, string>;
+  /** The copies on those disks. */
+  readonly copies: readonly StreamCopy[];
+  readonly down: readonly string[];
+}
+
+const step = fc.record({
+  placement: fc.subarray(nodes, { minLength: 1, maxLength: 3 }),
+  wiped: fc.subarray(nodes, { maxLength: 2 }),
+});
+
+const worlds = fc
+  .tuple(fc.array(step, { minLength: 1, maxLength: 4 }), fc.subarray(nodes, { maxLength: 2 }))
+  .map(([steps, down]): World => {
+    const disks = new Map(nodes.map((node) => [node, `${node}/first`]));
+    const copies = new Map<string, StreamCopy>();
+    const replicaOn = (node: string) => `${disks.get(node)}/0`;
+    const store = (node: string, voters: readonly string[], term: number) =>
+      copies.set(node, {
+        group: 1,
+        replica: replicaOn(node),
+        voters,
+        term,
+        endIndex: term + 1,
+        endOffset: term,
+        isLed: false,
+      });
+    const firstVoters = steps[0]?.placement.map(replicaOn) ?? [];
+    for (const [at, { placement, wiped }] of steps.entries()) {
+      // The nodes that the stream leaves keep their outdated copies.
+      for (const node of placement) store(node, placement.map(replicaOn), at + 1);
+      for (const node of wiped) {
+        disks.set(node, `${node}/${at}`);
+        if (placement.includes(node)) store(node, firstVoters, 0);
+        else copies.delete(node);
+      }
+    }
+    return { placement: steps.at(-1)?.placement ?? [], disks, copies: [...copies.values()], down };
+  });
+
+test("following the status discards no running copy, and no better copy on a node that it didn't name", () => {
+  let recoveries = 0;
+  fc.assert(
+    fc.property(worlds, (world) => {
+      const named = advisedNodes(world);
+      const running = named.filter((node) => !world.down.includes(node));
+      if (world.placement.some((node) => world.down.includes(node))) assert.deepEqual(running, []);
+      if (named.length > 0 && recoversSafely(world, named)) recoveries += 1;
+    }),
+    runs,
+  );
+  assert.ok(recoveries > 50, `only ${recoveries} histories led to a recovery`);
+});
+
+test("a recovery keeps the best copy that is left, whichever nodes the operator names", () => {
+  fc.assert(
+    fc.property(worlds, fc.subarray(nodes, { minLength: 1 }), (world, named) => void recoversSafely(world, named)),
+    runs,
+  );
+});
+
+/** The nodes in the status's `cluster recover` command. */
+function advisedNodes({ placement, disks, copies, down }: World): string[] {
+  const isUp = (node: string) => !down.includes(node);
+  const isReplaced = (voter: string) => isUp(nodeOf(voter)) && disks.get(nodeOf(voter)) !== diskOf(voter);
+  const responses = nodes.filter(isUp).map((self) => {
+    const leaderlessStreams = copies
+      .filter(({ replica }) => nodeOf(replica) === self)
+      .map(({ voters, term }) => ({
+        name: "s",
+        voters: voters.map(nodeOf),
+        replacedVoters: voters.filter(isReplaced).map(nodeOf),
+        placement: [...placement],
+        lastTerm: BigInt(term),
+      }));
+    const servers = nodes.map((id) => ({
+      id,
+      isSelf: id === self,
+      role: ServerRole.VOTER,
+      state: isUp(id) ? ServerState.ALIVE : ServerState.DEAD,
+    }));
+    return create(GetServersResponseSchema, { cluster: { leader: self, voters: nodes, leaderlessStreams }, servers });
+  });
+  return findingsOf(assemble(responses, []), 0).flatMap(
+    ({ todo }) => /cluster recover ([^"]+)/.exec(todo)?.[1]?.split(" ") ?? [],
+  );
+}
+
+/** Returns whether a copy is chosen. Fails if it is the wrong one. */
+function recoversSafely({ placement, disks, copies, down }: World, lostNodes: readonly string[]): boolean {
+  const on = (node: string) => copies.filter(({ replica }) => nodeOf(replica) === node);
+  const running = [...disks].filter(([node]) => !down.includes(node));
+  const answers = new Map(running.map(([node, disk]) => [node, { disk, copies: on(node) }]));
+  const unsure = down.filter((node) => !lostNodes.includes(node));
+  const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
+  const streams = [{ id: 1, createdMicros: 0, creation, nodes: placement, isDeleting: false }];
+  const kept = [...answers.keys(), ...unsure.filter((node) => placement.includes(node))].flatMap(on);
+  assert.ok(!kept.some(({ replica }) => isLostReplica({ lostNodes, answers }, replica)));
+  const [loss] = lostMajorities({ streams, lostNodes, answers, unsure });
+  if (loss?.best === undefined || loss.isPending) return false;
+  assert.equal(loss.best.endOffset, Math.max(...kept.map(({ endOffset }) => endOffset)));
+  return true;
+}

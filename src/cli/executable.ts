@@ -8,6 +8,12 @@ const [, , ...args] = process.argv;
 // re-execute with UV_THREADPOOL_SIZE set.
 if ((args[0] === "serve" || args[0] === "doctor") && process.env["UV_THREADPOOL_SIZE"] === undefined) {
   const { execve } = process as { execve?: (file: string, args: string[], env: NodeJS.ProcessEnv) => never };
-  execve?.(process.execPath, [process.argv0, ...args], { ...process.env, UV_THREADPOOL_SIZE: "16" });
+  try {
+    execve?.(process.execPath, [process.argv0, ...args], { ...process.env, UV_THREADPOOL_SIZE: "16" });
+  } catch {
+    // This fails under an emulator, for example. Both commands then warn that they have few threads. The runtime's
+    // pending warning that execve is experimental would only distract from that.
+    process.removeAllListeners("warning").on("warning", () => {});
+  }
 }
 await import("./main.ts");

@@ -32,6 +32,18 @@ for (const { given, threads } of [
   });
 }
 
+const hasStrace = unless(spawnSync("strace", ["-qq", "-o", "/dev/null", "true"]).status === 0, "strace is missing");
+
+test("if the executable can't re-execute itself, it continues with a warning", { timeout, ...hasStrace }, () => {
+  const failExec = ["-qq", "-o", "/dev/null", "-e", "trace=execve", "-e", "inject=execve:error=ENOEXEC"];
+  const doctor = [executable, "doctor", "--data", "/dev/null/data", "--listen", "127.0.0.1:0"];
+  const { stdout, stderr } = spawnSync("strace", [...failExec, "-E", "UV_THREADPOOL_SIZE", ...doctor], {
+    encoding: "utf8",
+  });
+  assert.equal(stderr, "");
+  assert.match(stdout, /warning +threads .*\n +Start the node with UV_THREADPOOL_SIZE=16/);
+});
+
 test("the executable ignores .env and bunfig.toml of the current folder", { timeout }, async () => {
   // This invalid value would prevent the start.
   fs.writeFileSync(path.join(folder, ".env"), "TAILRACE_SHUTDOWN_GRACE=read-from-env-file\n");

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as fs from "node:fs";
+import * as net from "node:net";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import * as tls from "node:tls";
@@ -17,7 +18,7 @@ import { temporaryFolder } from "./support.ts";
 const timeout = 60_000;
 const client = { kind: "client", name: "a", roles: ["admin"] } as const;
 const folder = temporaryFolder();
-const servers: tls.Server[] = [];
+const servers: net.Server[] = [];
 let authority: TestAuthority;
 let other: TestAuthority;
 let intermediate: TestAuthority;
@@ -70,6 +71,10 @@ async function listen({ certificate: cert, key }: PemPair, options: tls.TlsOptio
   const all = { cert, key, ALPNProtocols: ["h2"], ...options };
   const server = tls.createServer(all, (socket) => socket.on("error", () => {}));
   server.on("tlsClientError", () => {});
+  return await urlOf(server);
+}
+
+async function urlOf(server: net.Server): Promise<string> {
   servers.push(server);
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -97,6 +102,21 @@ for (const { runtime, program } of runtimePrograms)
       assert.equal((await run(secured.url, authority, flagsOf(chain))).code, 0);
     });
 
+    for (const when of ["during", "after"])
+      test(`blames no certificate for a node that is lost ${when} the handshake`, { timeout }, async () => {
+        const { cert, key } = await authority.server(`lost-${when}`);
+        const hangUp = (socket: net.Socket) => socket.on("error", () => {}).once("data", () => socket.destroy());
+        const keys = { cert: fs.readFileSync(cert), key: fs.readFileSync(key), ALPNProtocols: ["h2"] };
+        const server = when === "during" ? net.createServer(hangUp) : tls.createServer(keys, hangUp);
+        const { code, stderr } = await run(await urlOf(server), authority, flagsOf(await administrator()));
+        assert.doesNotMatch(stderr, /certificate|does not speak/);
+        assert.match(
+          stderr,
+          when === "during" ? /Check the address in --server, the node/ : /The node may have stopped/,
+        );
+        assert.equal(code, 3);
+      });
+
     const cases = {
       "an expired certificate": {
         ask: () => run(rejected.expired, authority),
@@ -121,7 +141,7 @@ for (const { runtime, program } of runtimePrograms)
       "a server that wants a certificate": {
         ask: () => run(proxies.strict, authority),
         // The server's alert is lost if its reset arrives before the client's first write.
-        says: /(only clients with a certificate \(\w+\)\. Give your certificate|may require a client certificate: give yours) with --cert and --key/,
+        says: /(only clients with a certificate \(\w+\)\. Give your certificate with|If a proxy terminates TLS.*) --cert and --key/,
       },
       "a node that requires TLS": {
         ask: () => run(secured.url.replace("https:", "http:"), authority),
@@ -165,7 +185,7 @@ const certificateCases: Readonly<Record<string, CertificateCase>> = {
     url: () => proxies.strict,
     files: async () => other.write("other", await other.make(client)),
     code: 3,
-    says: /ended the connection after the TLS handshake\. Run "tailrace certs show \S+other\.crt", and check/,
+    says: /ended the connection after the TLS handshake\. .* If a proxy terminates TLS, .* --cert and --key/,
   },
   "no certificate": {
     code: 1,

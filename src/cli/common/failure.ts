@@ -98,9 +98,11 @@ export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
     case "client expired":
       return `Renew the certificate with "tailrace certs renew ${cert}"`;
     case "client rejected":
-    case "closed":
       if (cert === undefined) return "The server may require a client certificate: give yours with --cert and --key";
       return `Run "tailrace certs show ${cert}", and check that it is a valid client certificate from an authority that the server trusts`;
+    case "closed":
+      // A node never hangs up because of a client's certificate: it responds with an error.
+      return "The node may have stopped: try again. If a proxy terminates TLS, check its backends, and whether it requires other --cert and --key";
     case "no agreement":
       return "Check which versions of TLS the server accepts, and whether it requires a certificate (--cert, --key)";
     case "no HTTP/2":

@@ -7,7 +7,10 @@ export function notConnectedError(message: string, cause: unknown): NotConnected
   const problem = tlsProblem(cause);
   // A load balancer without a node may end a handshake, too.
   const isMismatch = problem !== "closed" && problem !== "no agreement";
-  const todo = "Check the URL's scheme, and the certificates passed to http2()";
+  const todo =
+    problem === "closed"
+      ? "Check that the node is running, and that any proxy in front of it accepts this client"
+      : "Check the URL's scheme, and the certificates passed to http2()";
   if (problem) error.tls = { isMismatch, isPermanent: isPermanent(problem), todo };
   return error;
 }

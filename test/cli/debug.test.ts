@@ -3,6 +3,7 @@
  * secrets.
  */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
@@ -15,6 +16,7 @@ import { check, stepsIn } from "../support/console-steps.ts";
 import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../support/node-process.ts";
 import { needsRelease, unpackReleased } from "../support/released.ts";
 import { runtimeCommand } from "../support/runtime.ts";
+import { unless } from "../support/skip.ts";
 import { Tmux, withTmux } from "../support/tmux.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
@@ -80,10 +82,10 @@ test("the reload of the systemd unit applies the file's level, and an invalid fi
   timeout,
 }, async () => {
   const unit = fs.readFileSync(new URL("../../deploy/systemd/tailrace.service", import.meta.url), "utf8");
-  const signal = /^ExecReload=\/bin\/kill -(\w+) \$MAINPID$/m.exec(unit)?.[1];
+  const [, script = ""] = /^ExecReload=\/bin\/sh -c '(.*)'$/m.exec(unit) ?? [];
   await connection.client.debug.setLogLevel({ level: "trace", durationS: 600 });
   fs.writeFileSync(config, "node-id: n1\nlog-level: debug\nretention-age: 1d\n");
-  process.kill(node.pid, `SIG${signal}`);
+  execFileSync("/bin/sh", ["-c", script], { env: { MAINPID: String(node.pid), PATH: "/nonexistent" } });
   await logs(`The log level is debug: SIGHUP, from ${config}:2:1`);
   await logs("need a restart: retention-age");
 
@@ -179,4 +181,24 @@ test("a node of the released version gets a note in top and in a bundle", {
     assert.match(stdout.toString(), /the node runs an older version without DebugService/);
   }
   assert.match(unpackBundle(path.join(folder, "old.tar.gz")).get("cluster.json") ?? "", /"version": "0\.1\.0/);
+});
+
+test("in a read-only folder, a bundle goes to the temporary folder, or else to shared memory", {
+  timeout,
+  ...unless(process.platform === "linux", "it needs /proc and /dev/shm"),
+}, async () => {
+  // Even root can't write there.
+  const readOnly = "/proc/self";
+  for (const [temporary, expected] of [
+    [folder, folder],
+    [readOnly, "/dev/shm"],
+  ]) {
+    const program = ["env", "-C", readOnly, `TMPDIR=${temporary}`, ...cliCommand];
+    const { code, stdout, stderr } = await runCli(node.url, ["debug", "bundle", "--json"], undefined, program);
+    assert.equal(code, 0, stderr);
+    const { file, bytes } = JSON.parse(stdout.toString());
+    const { size, mode } = fs.statSync(file);
+    fs.rmSync(file);
+    assert.deepEqual([path.dirname(file), size, mode & 0o777], [expected, bytes, 0o600]);
+  }
 });

@@ -20,7 +20,7 @@ export class ListenError extends HintedError {
 const freePortAttemptsMax = 10;
 
 /** Another program uses the port. */
-class PortInUseError extends ListenError {}
+export class PortInUseError extends ListenError {}
 
 /** The machine has no such address. */
 class NoSuchAddressError extends ListenError {}
@@ -79,7 +79,7 @@ async function listenOn(
 }
 
 /** All addresses of a host, of both families. */
-async function addressesOf(host: string, port: number): Promise<readonly string[]> {
+export async function addressesOf(host: string, port: number): Promise<readonly string[]> {
   if (net.isIP(host) !== 0 || host.includes("%")) return [host];
   try {
     const found = await dns.lookup(host, { all: true });

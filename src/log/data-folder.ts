@@ -102,7 +102,7 @@ export async function openToRepair(options: DataFolderOptions): Promise<Repairab
 }
 
 /** The error for a data folder that is locked by another process. */
-export function folderInUse(path: string): DataFolderError {
+function folderInUse(path: string): DataFolderError {
   return new DataFolderError(
     `The data folder ${path} is in use by another node`,
     "Stop that node first, or choose another folder with --data",

@@ -161,10 +161,16 @@ describe("it reports the errors of serve in the same words", () => {
     await assertSameAsServe("data-folder", ["--data", path.join(folder, "foreign")]);
   });
 
-  test("a folder or port that is in use, and a folder that belongs to another node", { timeout }, async () => {
+  test("the port or folder of another node, but not those of the running node itself", { timeout }, async () => {
     const used = path.join(folder, "used");
     const node = await startNode({ data: used, args: ["--node-id", "a"] });
-    await assertSameAsServe("data-folder", ["--data", used]);
+    const beside = await doctor(["--data", used, "--listen", `localhost:${new URL(node.url).port}`]);
+    assert.match(beside.of("data-folder"), /^ok: .* of node a, which is running/);
+    assert.match(beside.of("ports"), /^ok: .* is in use, as expected/);
+    assert.match(beside.of("free-space"), /Appends may use/);
+    assert.match(beside.of("disk-speed"), /^unknown: /);
+    assert.match(beside.of("security"), /^ok: /);
+    assert.match((await doctor(["--data", used, "--node-id", "b"])).of("data-folder"), /^problem: /);
     await assertSameAsServe("ports", [...noDisk, "--listen", new URL(node.url).host]);
     await node.end("SIGTERM");
     await assertSameAsServe("data-folder", ["--data", used, "--node-id", "b"]);

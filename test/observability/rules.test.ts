@@ -107,14 +107,6 @@ test("each alert has an entry in the runbook, with its severity and its delay", 
   }
 });
 
-test("the runbook runs doctor only for a node that is down", () => {
-  const entries = runbook.split(/^## /m).filter((entry) => /^ {4}tailrace doctor/m.test(entry));
-  assert.deepEqual(
-    entries.map((entry) => entry.split("\n")[0]),
-    ["TailraceNodeDown"],
-  );
-});
-
 test("the commands, flags and metrics of the runbook exist", () => {
   const program = createProgram(
     () => {},

@@ -9,7 +9,7 @@ export function addDoctor(program: Command, ended: Ended): void {
     description: `
       Checks whether a node can run well on this machine, and says what to change. It checks the settings, data folder,
       disk, limits, ports, certificates, archive, seeds and clock. Run it with the same flags, variables and config file as
-      "tailrace serve", and as the same user.
+      "tailrace serve", and as the same user. If the node is running, the disk is not measured.
 
       It writes up to 64 MiB to a temporary file on the volume of the data folder, and removes the file afterwards. It
       contacts only the seeds, their name servers, the URL in --jwt-keys, and the archive with the source of its

@@ -13,7 +13,6 @@ import { mountOf } from "../../host/mounts.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { readOnlyDisk } from "../../host/read-only-disk.ts";
 import { codeOf, diskFailure } from "../../host/system-errors.ts";
-import { folderInUse } from "../../log/data-folder.ts";
 import { reserveBytesOf } from "../../log/disk/free-space-watch.ts";
 import { checkNode, loadId } from "../../log/format/folder-id.ts";
 import { rejectForeignFiles } from "../../log/recovery/ring-open.ts";
@@ -30,36 +29,62 @@ import { checkFileSystem } from "./volume.ts";
 /** With less space, the journal and a few segments would fill the volume. */
 const availableMinBytes = 1e9;
 
-/** @returns `nodeId`: the id that the node will have. Undefined if it will be a random one. */
-export async function checkDataFolder(
-  node: NodeOptions,
-  signal: AbortSignal,
-): Promise<{ findings: Finding[]; nodeId: string | undefined }> {
+/** A measurement would slow the node's appends, and the node's writes would distort it. */
+const notMeasured: Finding = {
+  check: "disk-speed",
+  status: "unknown",
+  message: "The disk is not measured while the node runs",
+  hint: "Stop the node to measure it. A second node needs a folder and ports of its own",
+};
+
+interface FolderReport {
+  readonly findings: Finding[];
+  /** The id that the node will have. Undefined if it will be a random one. */
+  readonly nodeId: string | undefined;
+  /** A node has locked the folder. */
+  readonly isRunning: boolean;
+}
+
+export async function checkDataFolder(node: NodeOptions, signal: AbortSignal): Promise<FolderReport> {
   const folder = path.resolve(node.dataFolder);
   const findings: Finding[] = [];
   let { nodeId } = node;
+  let isRunning = false;
   try {
     const settings = logSettings(node.log);
+    isRunning = await isLocked(folder);
     const ownerId = await checkContents(folder, nodeId);
     nodeId ??= ownerId;
     const existing = nearestExisting(folder);
-    const file = await openUnnamedFile(existing);
+    const file = isRunning ? undefined : await openUnnamedFile(existing);
     try {
       const state = ownerId === undefined ? "can become a data folder" : `is the data folder of node ${ownerId}`;
-      findings.push({ check: "data-folder", status: "ok", message: `${folder} ${state}` });
+      findings.push({
+        check: "data-folder",
+        status: "ok",
+        message: `${folder} ${state}${isRunning ? ", which is running" : ""}`,
+      });
       const mount = mountOf(existing);
       const space = await checkSpace(existing, settings);
       findings.push(checkFileSystem(existing, mount), space.finding, ...(await checkCapacity(existing, node)));
-      if (space.availableBytes > 0) {
+      if (file === undefined) findings.push(notMeasured);
+      else if (space.availableBytes > 0) {
         findings.push(...(await measureDisk(file, { mount, availableBytes: space.availableBytes, signal })));
       }
     } finally {
-      await file.close();
+      await file?.close();
     }
   } catch (error) {
     findings.push(problemOf("data-folder", explainStart(error, folder)));
   }
-  return { findings, nodeId };
+  return { findings, nodeId, isRunning };
+}
+
+async function isLocked(folder: string): Promise<boolean> {
+  if ((await readOnlyDisk().list(folder)) === undefined) return false;
+  const lock = await lockFolderToRead(folder);
+  await lock?.release();
+  return lock === undefined;
 }
 
 /**
@@ -70,9 +95,6 @@ async function checkContents(folder: string, nodeId: string | undefined): Promis
   const disk = readOnlyDisk();
   const names = await disk.list(folder);
   if (names === undefined) return undefined;
-  const lock = await lockFolderToRead(folder);
-  if (lock === undefined) throw folderInUse(folder);
-  await lock.release();
   const id = await loadId(disk, folder, systemHash);
   if (id === undefined) await rejectForeignFiles(disk, folder);
   else if (nodeId !== undefined) checkNode(id, nodeId, folder);

@@ -54,7 +54,7 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
   const folder = await checkDataFolder(node, stop.signal);
   if (stop.exitCode !== undefined) return stop.exitCode;
   void stop.requested.then(() => process.exit(stop.exitCode));
-  const ports = await checkPorts(node);
+  const ports = await checkPorts(node, folder);
   const security = await checkSecurity(node, { addresses: ports.clientAddresses, nodeId: folder.nodeId });
   const seeds = await checkSeeds(cluster?.seeds ?? [], security.peerKeys);
   const findings = [

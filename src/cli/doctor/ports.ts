@@ -4,15 +4,15 @@
  */
 import type * as net from "node:net";
 import { writeHostPort } from "../../base/host-port.ts";
-import { openServers } from "../../http/listen.ts";
+import { addressesOf, openServers, PortInUseError } from "../../http/listen.ts";
 import type { ServedNodeOptions } from "../serve/serve.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
 /** @returns `clientAddresses`: the IP addresses of `--listen`. */
-export async function checkPorts({
-  listen,
-  cluster,
-}: ServedNodeOptions): Promise<{ findings: Finding[]; clientAddresses: readonly string[] }> {
+export async function checkPorts(
+  { listen, cluster }: ServedNodeOptions,
+  { isRunning }: { readonly isRunning: boolean },
+): Promise<{ findings: Finding[]; clientAddresses: readonly string[] }> {
   const findings: Finding[] = [];
   // Keep the API port open while trying the peer port, so that the check fails if they are the same port.
   const servers: net.Server[] = [];
@@ -23,6 +23,11 @@ export async function checkPorts({
       findings.push({ check: "ports", status: "ok", message: `${writeHostPort(address)} (${flag}) is free` });
       return opened.addresses;
     } catch (error) {
+      if (isRunning && error instanceof PortInUseError) {
+        const message = `${writeHostPort(address)} (${flag}) is in use, as expected while the node runs`;
+        findings.push({ check: "ports", status: "ok", message });
+        return await addressesOf(address.host, address.port);
+      }
       findings.push(problemOf("ports", error));
       return [address.host];
     }

@@ -24,6 +24,8 @@ settings: {}
 tls:
   # A secret with ca.crt, server.crt, server.key, peer.crt and peer.key. By default NAME-certs. Not used with cert-manager.
   secretName: ""
+  # A ConfigMap whose ca.crt replaces that of the secrets, to trust two authorities while you move from one to the other.
+  caConfigMapName: ""
   certManager:
     enabled: false
     # An issuer of your own: { name: my-ca, kind: Issuer }. By default, the chart creates a CA for this release.

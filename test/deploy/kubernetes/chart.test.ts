@@ -37,6 +37,7 @@ const valueSets: Readonly<Record<string, Values>> = {
   "five nodes with zones from the API server": { replicas: 5, zone: { source: "nodeLabel" } },
   "an issuer of one's own": {
     tls: {
+      caConfigMapName: "authorities",
       certManager: { enabled: true, issuerRef: { name: "ca", kind: "ClusterIssuer" }, ipAddresses: ["10.0.0.1"] },
     },
     serviceMonitor: { enabled: true, labels: { release: "prometheus" } },
@@ -433,11 +434,17 @@ async function renderAgainstFiveNodes(values: string): Promise<string> {
       groupVersion: "v1",
       resources: [
         resource("services", "Service"),
+        resource("pods", "Pod"),
+        resource("secrets", "Secret"),
         resource("configmaps", "ConfigMap"),
         resource("serviceaccounts", "ServiceAccount"),
       ],
     },
-    "/apis": { groups: [group("apps")] },
+    "/apis": { groups: [group("apps"), group("cert-manager.io")] },
+    "/apis/cert-manager.io/v1": {
+      groupVersion: "cert-manager.io/v1",
+      resources: [resource("issuers", "Issuer"), resource("certificates", "Certificate")],
+    },
     "/apis/apps/v1": { groupVersion: "apps/v1", resources: [resource("statefulsets", "StatefulSet")] },
     "/apis/apps/v1/namespaces/default/statefulsets": {
       ...{ apiVersion: "apps/v1", kind: "StatefulSetList" },

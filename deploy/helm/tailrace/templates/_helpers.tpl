@@ -124,9 +124,16 @@ volumeMounts:
 {{- define "tailrace.adminVolumes" -}}
 volumes:
   - name: certs
-    secret:
-      secretName: {{ include "tailrace.adminSecret" . | quote }}
+    projected:
       defaultMode: 288 # 0440
+      sources:
+        {{- include "tailrace.caSource" . | nindent 8 }}
+        - secret:
+            name: {{ include "tailrace.adminSecret" . | quote }}
+            items:
+              {{- include "tailrace.caItem" . | nindent 14 }}
+              - { key: tls.crt, path: tls.crt }
+              - { key: tls.key, path: tls.key }
   {{- include "tailrace.extraCaVolume" . | nindent 2 }}
 {{- end -}}
 

@@ -5,6 +5,7 @@ privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Alwa
 issuerRef: {{ .Values.tls.certManager.issuerRef | default $own | toJson }}
 {{- end -}}
 
+{{- include "tailrace.checkAuthorities" . }}
 {{- if .Values.tls.certManager.enabled }}
 {{- $name := include "tailrace.name" . }}
 {{- if not .Values.tls.certManager.issuerRef }}

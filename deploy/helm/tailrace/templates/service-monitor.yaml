@@ -24,7 +24,11 @@ spec:
       tlsConfig:
         # Prometheus calls a pod by its address, which is not in the certificate.
         serverName: {{ include "tailrace.clientHost" . }}
+        {{- with .Values.tls.caConfigMapName }}
+        ca: { configMap: { name: {{ quote . }}, key: ca.crt } }
+        {{- else }}
         ca: { secret: { name: {{ $secret }}, key: ca.crt } }
+        {{- end }}
         cert: { secret: { name: {{ $secret }}, key: tls.crt } }
         keySecret: { name: {{ $secret }}, key: tls.key }
 {{- end }}

@@ -121,6 +121,10 @@ spec:
             - { name: TAILRACE_DATA, value: /data }
             - { name: TAILRACE_SEEDS, value: {{ include "tailrace.peersHost" . | quote }} }
             - { name: TAILRACE_ADVERTISE_API, value: "https://$(TAILRACE_NODE_ID).{{ include "tailrace.peersHost" . }}:8400" }
+            # For commands in "kubectl exec", such as doctor. The node itself gets its peer address as a flag.
+            - { name: TAILRACE_PEER_LISTEN, value: "$(TAILRACE_NODE_ID):8401" }
+            - { name: TAILRACE_SERVER, value: "$(TAILRACE_ADVERTISE_API)" }
+            - { name: TAILRACE_CA, value: /certs/ca.crt }
             {{- if not .Values.restore.from }}
             # Bootstrap needs all nodes, so that two subsets can't form two clusters. After a restore, nodes only join.
             - { name: TAILRACE_BOOTSTRAP_EXPECT, value: {{ quote .Values.replicas }} }
@@ -213,6 +217,7 @@ spec:
           projected:
             defaultMode: 288 # 0440
             sources:
+              {{- include "tailrace.caSource" . | nindent 14 }}
               {{- if .Values.tls.certManager.enabled }}
               - secret:
                   name: {{ $name }}-server
@@ -222,14 +227,15 @@ spec:
               - secret:
                   name: {{ $name }}-peer
                   items:
-                    - { key: ca.crt, path: ca.crt }
+                    {{- include "tailrace.caItem" . | nindent 20 }}
                     - { key: tls.crt, path: peer.crt }
                     - { key: tls.key, path: peer.key }
               {{- else }}
               - secret:
-                  name: {{ .Values.tls.secretName | default (printf "%s-certs" $name) | quote }}
+                  name: {{ include "tailrace.peerSecret" . | quote }}
                   items:
-                    {{- range list "ca.crt" "server.crt" "server.key" "peer.crt" "peer.key" }}
+                    {{- include "tailrace.caItem" . | nindent 20 }}
+                    {{- range list "server.crt" "server.key" "peer.crt" "peer.key" }}
                     - { key: {{ . }}, path: {{ . }} }
                     {{- end }}
               {{- end }}

@@ -26,7 +26,6 @@ const settings = {
 };
 const get = "GET / HTTP/1.1\r\nhost: a\r\n\r\n";
 const isDeno = "Deno" in globalThis;
-const keepsConnections = unless(!isDeno, "Deno closes a connection after its first response");
 
 interface Client {
   readonly socket: net.Socket;
@@ -124,7 +123,7 @@ for (const isSecure of [false, true]) {
         await receives(client, `<head>${chunks.join("")}`);
       }));
 
-    test("waits for the response to an earlier pipelined request", keepsConnections, () =>
+    test("waits for the response to an earlier pipelined request", () =>
       withPort(async (connect) => {
         const client = await connect(get + get);
         client.exchange.end(bytesOf("a"));
@@ -134,8 +133,7 @@ for (const isSecure of [false, true]) {
         await receives(client, both);
         second.end(bytesOf("c"));
         await receives(client, `${both}1\r\nc\r\n0\r\n\r\n`);
-      }),
-    );
+      }));
 
     const canPause = unless(!(isDeno && isSecure), "Deno's TLS client keeps reading when it is paused");
     test("blocks its writer until the client reads, and disconnects a client that doesn't", canPause, () =>

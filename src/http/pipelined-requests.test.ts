@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import * as net from "node:net";
 import { test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { unless } from "../../test/support/skip.ts";
 import { until } from "../../test/support/until.ts";
 import type { Exchange } from "./exchange.ts";
 import { Port } from "./port.ts";
@@ -15,8 +14,6 @@ const settings = {
   idleTimeoutMs: 75_000,
   pingIntervalMs: 20_000,
 };
-const isDeno = "Deno" in globalThis;
-const keepsConnections = unless(!isDeno, "Deno closes a connection after its first response");
 
 const head = (url: string, bytes: number) => `POST ${url} HTTP/1.1\r\nhost: a\r\ncontent-length: ${bytes}\r\n\r\n`;
 const post = (url: string, bytes: number) => head(url, bytes) + "x".repeat(bytes);
@@ -54,7 +51,7 @@ test("pipelined requests run one at a time, until a response closes the connecti
     await until(() => events.length > 0);
     socket.write(`x${post("/b", 1)}${post("/c", 2_000_000)}${post("/close", 3)}${post("/d", 1)}`);
     await until(() => socket.destroyed);
-    assert.deepEqual(events, isDeno ? ["/a", 2] : ["/a", 2, "/b", 1, "/c", 2_000_000, "/close", 3]);
+    assert.deepEqual(events, ["/a", 2, "/b", 1, "/c", 2_000_000, "/close", 3]);
   }));
 
 test("a request doesn't run behind one that was rejected before its body arrived", () =>
@@ -66,13 +63,12 @@ test("a request doesn't run behind one that was rejected before its body arrived
     assert.deepEqual(events, ["/reject"]);
   }));
 
-test("small chunked bodies count by their size", keepsConnections, () =>
+test("small chunked bodies count by their size", () =>
   withConnection(async (socket, events) => {
     socket.write("POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n".repeat(100));
     await until(() => events.length === 200);
     assert.equal(events.join(""), "/1".repeat(100));
-  }),
-);
+  }));
 
 test("a connection is closed when its waiting requests hold too much memory", () =>
   withConnection(async (socket, events) => {

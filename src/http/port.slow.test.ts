@@ -744,9 +744,6 @@ test("a client that tries to resume its TLS session presents its renewed certifi
 });
 
 describe("a client whose certificate expires soon", () => {
-  // On Deno, each connection closes after its first answer.
-  const usual = "Deno" in globalThis ? "close" : "keep-alive";
-
   /** Runs `body` with the address of a port and a certificate that it accepts for a minute. */
   async function withMinute(
     body: (url: string, tls: https.AgentOptions, clock: ManualClock, port: Port) => Promise<void>,
@@ -792,11 +789,11 @@ describe("a client whose certificate expires soon", () => {
           });
           get.on("error", reject);
         });
-      assert.equal(await connectionHeader(), usual);
+      assert.equal(await connectionHeader(), "keep-alive");
       await clock.pass(45_000);
-      assert.equal(await connectionHeader(), usual);
+      assert.equal(await connectionHeader(), "keep-alive");
       await clock.pass(5_000);
-      assert.deepEqual([await connectionHeader(), await connectionHeader()], ["close", usual]);
+      assert.deepEqual([await connectionHeader(), await connectionHeader()], ["close", "keep-alive"]);
       agent.destroy();
     });
   });

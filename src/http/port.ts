@@ -18,7 +18,7 @@ import { type Authorities, authoritiesOf } from "./authorities.ts";
 import { ConnectionBuffers } from "./connection-buffers.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
 import { HeldRequest } from "./held-request.ts";
-import { canBeUnread, unreadWithoutUpgrade } from "./http1-upgrade.ts";
+import { restartParser, startParser, unreadWithoutUpgrade } from "./http1-upgrade.ts";
 import { headersTooLarge } from "./http2/errors.ts";
 import { Http2ServerSocket } from "./http2-server-socket.ts";
 import { openServers } from "./listen.ts";
@@ -148,9 +148,6 @@ const unlimited: ClientConnection = { isExcess: false, closed() {} };
 
 /** Error codes for a lost connection. They don't mean that the client sent invalid data. */
 const lostConnectionCodes = ["ECONNRESET", "EPIPE", "ETIMEDOUT", "ECONNABORTED"];
-
-/** On Deno a socket that was handed to node:http is closed after its first response, so the client must be told. */
-const closesAfterResponse = "Deno" in globalThis;
 
 /** Dependencies and settings of a port. */
 export interface PortOptions extends ExchangeOptions {
@@ -435,7 +432,7 @@ export class Port {
     };
     connection.shared = { options, callEnded: () => this.#callEnded(socket, connection) };
     this.#watchHeads();
-    this.#http1.emit("connection", socket);
+    startParser(this.#http1, socket);
   }
 
   /** Counts incomplete headers, for as long as there are enough connections to exceed their limit. */
@@ -486,7 +483,6 @@ export class Port {
     const { headersMaxBytes } = this.#settings;
     const options = {
       IncomingMessage: "Bun" in globalThis ? HeldRequest : http.IncomingMessage,
-      shouldUpgradeCallback: canBeUnread,
       maxHeaderSize: headersMaxBytes,
       // Some load balancers send no Host header in their health checks.
       requireHostHeader: false,
@@ -496,6 +492,8 @@ export class Port {
       keepAliveTimeout: 0,
     };
     const server = http.createServer(options);
+    // Deno destroys a connection after each response unless its server is listening.
+    if ("Deno" in globalThis) Object.defineProperty(server, "listening", { value: true });
     server.on("upgrade", (incoming, socket: net.Socket, rest) => this.#declineUpgrade(incoming, socket, rest));
     server.on("request", (incoming, outgoing) => this.#serveHttp1(incoming, outgoing));
     // Unknown `Expect` headers are ignored, as over HTTP/2.
@@ -515,7 +513,7 @@ export class Port {
     unreadWithoutUpgrade(incoming, socket, rest);
     const connection = this.#bySocket.get(socket);
     // The new parser doesn't know the responses that are still open, so it starts after them.
-    const parseAgain = () => void this.#http1.emit("connection", socket);
+    const parseAgain = () => restartParser(this.#http1, socket);
     if (connection === undefined || connection.calls === 0) parseAgain();
     else {
       connection.onIdle = () => {
@@ -526,7 +524,6 @@ export class Port {
   }
 
   #serveHttp1(incoming: http.IncomingMessage, outgoing: http.ServerResponse): void {
-    if (closesAfterResponse || incoming.headers.upgrade !== undefined) outgoing.setHeader("connection", "close");
     const { socket } = incoming;
     const connection = this.#bySocket.get(socket);
     assert(connection?.shared !== undefined, "the server gets its sockets from the port");
@@ -567,7 +564,7 @@ export class Port {
   #startPipelined(socket: net.Socket, connection: Connection): void {
     const { pipelined } = connection;
     assert(pipelined !== undefined, "the other open calls are waiting");
-    const next = socket.writable && !closesAfterResponse ? pipelined.shift() : undefined;
+    const next = socket.writable ? pipelined.shift() : undefined;
     if (next === undefined) connection.calls -= pipelined.clear();
     else this.#startCall(next, connection);
     this.#waitingHeads.count(socket, pipelined.bytes);

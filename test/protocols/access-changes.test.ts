@@ -134,8 +134,7 @@ test("a client presents its renewed certificate after the old one was rejected",
   const transport = createGrpcTransport({ baseUrl: node.url, sessionManager });
   const list = async () => await createClient(transport).streams.listStreams({});
   await list();
-  // On Deno, each connection closes after its first response.
-  assert.deepEqual(await overHttp1(), [200, "Deno" in globalThis ? "close" : "keep-alive"]);
+  assert.deepEqual(await overHttp1(), [200, "keep-alive"]);
 
   tls = (await known.certificate("a")).tls;
   node.permissions.use(parsePolicy(formatPolicy({ ...rights, blocked: [`serial:${serialNumber}`] })));

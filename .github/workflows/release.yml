@@ -36,7 +36,7 @@ jobs:
         with:
           node-version: 24
           package-manager-cache: false
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - name: Check the version
         id: names
         run: |
@@ -83,7 +83,7 @@ jobs:
         run: |
           cd release
           sha256sum tailrace* > SHA256SUMS
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: release
@@ -104,7 +104,7 @@ jobs:
           - { platform: darwin-arm64, runner: macos-15 }
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: release
@@ -167,7 +167,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: release
@@ -176,11 +176,11 @@ jobs:
           node-version: 24
           registry-url: https://registry.npmjs.org
           package-manager-cache: false
-      - uses: azure/setup-helm@v4
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
+      - uses: azure/setup-helm@v5
+      - uses: docker/setup-qemu-action@v4
+      - uses: docker/setup-buildx-action@v4
       # Helm uses Docker's credentials, too.
-      - uses: docker/login-action@v3
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -196,7 +196,7 @@ jobs:
           sbom-path: release/tailrace.cdx.json
       - name: Publish the image
         id: image
-        uses: docker/build-push-action@v6
+        uses: docker/build-push-action@v7
         with:
           context: .
           file: deploy/Dockerfile
@@ -227,10 +227,11 @@ jobs:
       - name: Publish the chart
         run: helm push release/tailrace-chart.tgz "oci://$REGISTRY/charts"
       # npm accepts a version only once, so a second run of this job skips it.
+      # It adds a provenance by itself if the repository is public. Asking for one would fail in a private repository.
       - name: Publish the npm package
         run: |
           if [[ -z $(npm view "tailrace@$VERSION" version 2> /dev/null) ]]; then
-            npm publish ./release/tailrace-npm.tgz --provenance --access public --tag "$CHANNEL"
+            npm publish ./release/tailrace-npm.tgz --access public --tag "$CHANNEL"
           fi
       - name: Publish the release
         env:

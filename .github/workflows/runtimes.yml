@@ -23,8 +23,9 @@ jobs:
       matrix:
         include:
           - { node: 20, others: patch }
-          - { node: 22, others: patch }
+          - { node: 22, others: patch, bun: "1.4" }
           - { node: 24, others: patch }
+          - { node: 26, others: patch }
           - { node: latest, others: latest }
     steps:
       - uses: actions/checkout@v5
@@ -40,9 +41,10 @@ jobs:
       - name: Install the newest Bun and Deno
         env:
           OTHERS: ${{ matrix.others }}
+          BUN: ${{ matrix.bun }}
         run: |
           range() { if [[ $OTHERS == latest ]]; then echo latest; else node -p "'~' + require('./package.json').devDependencies.$1"; fi; }
-          npm install --no-save "bun@$(range bun)" "deno@$(range deno)"
+          npm install --no-save "bun@${BUN:-$(range bun)}" "deno@$(range deno)"
           node --version && npx bun --version && npx deno --version
       - run: npm run test:tools
       - name: Call a node on each runtime

@@ -12,7 +12,7 @@ runs:
       with:
         go-version-file: examples/go/go.mod
         cache: false
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
     - name: Keep apt-get from starting the servers that it installs

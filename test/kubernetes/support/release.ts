@@ -44,7 +44,7 @@ function copyChart({ folder, name, target }: Namespace): void {
   const values = parseDocument(fs.readFileSync(file, "utf8"));
   values.setIn(["image", "repository"], target.image.repository);
   values.setIn(["image", "tag"], target.image.tag);
-  values.setIn(["resources", "requests"], { cpu: "100m", memory: "128Mi" });
+  values.setIn(["resources", "requests", "memory"], "128Mi");
   // "kubectl drain" selects pods in all namespaces.
   values.set("podLabels", { test: name });
   fs.writeFileSync(file, values.toString());

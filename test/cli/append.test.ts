@@ -265,9 +265,9 @@ describe("interrupted", () => {
     assert.equal(await content("stopped"), "first\nsecond\n");
   });
 
-  test("a node that is lost while nothing is in flight is reported at once", { timeout }, async () => {
+  test("without retries, a node that is lost while idle is reported at once", { timeout }, async () => {
     const victim = await startNode({ data: path.join(folder, "idle") });
-    const writer = startCli(victim.url, ["append", "s"]);
+    const writer = startCli(victim.url, ["append", "s", "--retries", "0"]);
     await writer.write(Buffer.from("a\n"));
     await until(async () => (await runCli(victim.url, ["read", "s"])).code === 0);
     await victim.end("SIGKILL");
@@ -284,7 +284,7 @@ describe("interrupted", () => {
   }, async () => {
     const data = path.join(folder, "killed");
     const victim = await startNode({ data });
-    const writer = startCli(victim.url, ["append", "s"]);
+    const writer = startCli(victim.url, ["append", "s", "--retries", "0"]);
     const lines = Buffer.from(`${"x".repeat(99)}\n`.repeat(10_000));
     let [written, hasEnded] = [0, false];
     void writer.ended.then(() => {

@@ -50,7 +50,7 @@ describe("a node that starts and stops", () => {
 
   test("exits with 0 on SIGINT too, while clients follow and append", { timeout }, async () => {
     const node = await startNode({ data: path.join(folder, "busy") });
-    const writer = startCli(node.url, ["append", "s"]);
+    const writer = startCli(node.url, ["append", "s", "--retries", "0"]);
     await writer.write(Buffer.from("a\n"));
     await until(async () => (await runCli(node.url, ["read", "s"])).code === 0);
     const reader = startCli(node.url, ["read", "s", "--follow"]);

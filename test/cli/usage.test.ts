@@ -150,7 +150,6 @@ const mistakes = [
     says: "option '--epoch <n>' argument '4294967296' is invalid. Give a whole number below 4294967296. Add --help for usage.",
   },
   { args: ["append", "s", "--epoch", "1"], says: "--epoch needs --producer. Add it, or leave out --epoch." },
-  { args: ["append", "s", "--retries", "1"], says: "--retries needs --producer. Add it, or leave out --retries." },
   {
     args: ["append", "s", "--fence", "x".repeat(65)],
     says: `option '--fence <token>' argument '${"x".repeat(65)}' is invalid. Give a text of 1 to 64 bytes. Add --help for usage.`,

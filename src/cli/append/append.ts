@@ -39,11 +39,11 @@ interface AppendCommandOptions extends ClientOptions, FieldPaths, SettingsOption
   /** In milliseconds since 1970. */
   readonly due?: number;
   readonly rate?: Rate;
-  /** The producer's id, 16 bytes. Without it, a batch whose outcome is unknown is not retried. */
+  /** The producer's id, 16 bytes. */
   readonly producer?: Uint8Array;
   /** The producer's epoch. */
   readonly epoch?: number;
-  /** Maximum number of retries for each batch. Needs a producer. */
+  /** Maximum number of retries for each batch. */
   readonly retries?: number;
   readonly expectedOffset?: number;
   readonly fence?: Uint8Array;
@@ -55,6 +55,8 @@ interface AppendCommandOptions extends ClientOptions, FieldPaths, SettingsOption
 }
 
 const retriesByDefault = 10;
+/** A run that ends within this time has no use for other nodes. */
+const shortRunMs = 1_000;
 /** After a stop signal, the command checks at this interval whether the node is unreachable, and gives up if it is. */
 const stopGraceMs = 2_000;
 
@@ -68,8 +70,7 @@ export async function append(stream: string, files: readonly string[], options: 
   const tally = new Tally(stream, options.producer !== undefined);
   const totalBytes = sources.reduce((sum, { bytes }) => sum + (bytes ?? Number.NaN), 0);
   const progress = await openBar(totalBytes, options.quiet === true);
-  // Without a producer nothing is sent again after a lost connection, so other nodes are of no use.
-  const connection = connectToCluster(addresses, { discovers: options.producer !== undefined });
+  const connection = connectToCluster(addresses, { discovers: true, afterMs: options.producer ? 0 : shortRunMs });
   const notices = options.quiet ? undefined : connectionNotices();
   const { fence, expectedOffset, retries = retriesByDefault } = options;
   const producer = options.producer && { id: options.producer, epoch: options.epoch };
@@ -96,6 +97,7 @@ export async function append(stream: string, files: readonly string[], options: 
     feed = new LineFeed(connection.client, {
       stream,
       earlier,
+      resumes: true,
       fence,
       expectedOffset,
       writerSequence: options.writerSequence,
@@ -225,12 +227,9 @@ async function explained(
   return partialAppendError(error, sent && placeOf(sent.batch, 0), tally);
 }
 
-/** Rejects `--epoch` and `--retries` without `--producer`. */
-function checkFlags({ producer, epoch, retries }: AppendCommandOptions): void {
-  if (producer !== undefined) return;
-  const flag = epoch !== undefined ? "--epoch" : retries !== undefined ? "--retries" : undefined;
-  if (flag !== undefined)
-    throw new CommandError(`${flag} needs --producer. Add it, or leave out ${flag}.`, exitCodes.usage);
+function checkFlags({ producer, epoch }: AppendCommandOptions): void {
+  if (producer === undefined && epoch !== undefined)
+    throw new CommandError("--epoch needs --producer. Add it, or leave out --epoch.", exitCodes.usage);
 }
 
 /** Returns an input error instead of throwing it: the lines before it are valid, and must still be appended. */

@@ -18,7 +18,7 @@ export function addAppend(program: Command, ended: Ended): void {
       A record is the line without its newline, byte for byte: a \\r, a byte-order mark and the encoding are preserved.
       UTF-16 and UTF-32 text is rejected, because its newlines have several bytes: convert it with iconv. Lines are sent
       in batches that fit the stream's limits, and each batch is appended atomically. A line from a slow input is sent
-      within 5 ms.
+      within 5 ms. If the node stops or dies midway, the command reconnects, and stores each line once.
 
       Ctrl-C or SIGTERM stops reading the input, and waits until the lines that were read are durable, unless the node
       is unreachable. A second Ctrl-C ends the command at once.`,
@@ -37,7 +37,7 @@ close follows them. After an error or Ctrl-C, the stream stays open. While the c
 stream with a writer timeout alive.
 
 With --producer, it is safe to run the same command again, after a crash or when the input has grown: it appends only
-the lines that are missing. If the connection breaks, the command reconnects and resends the unacknowledged batches.
+the lines that are missing.
   - The id is a UUID, 32 hexadecimal digits, or any other text, which is hashed with SHA-256.
   - The input must begin with the same bytes each time, from the same files in the same order. The command checks this
     only for the last batch that it appended. If that batch differs, nothing is appended.
@@ -80,7 +80,7 @@ the lines that are missing. If the connection breaks, the command reconnects and
       "producer epoch: a higher one appends the input from its first line, and fences off lower ones (default: 0)",
       parseEpoch,
     )
-    .option("--retries <n>", "with --producer: how many times to reconnect before giving up (default: 10)", parseOffset)
+    .option("--retries <n>", "how many times to reconnect before giving up (default: 10)", parseOffset)
     .option("--expected-offset <n>", "append only if this is the stream's next offset", parseOffset)
     .option(
       "--fence <token>",

@@ -146,6 +146,10 @@ export function missingNotices(missing: MissingFields, { keyField, timeField }: 
 export function partialAppendError(error: AppendError, place: string | undefined, tally: Tally): CommandError {
   const { cause } = error;
   if (cause.kind === "unreachable" && error.acknowledged === 0) return requestFailed(cause, tally.stream);
+  if (cause.conflict?.kind === "sequenceGap" && !tally.hasProducer) {
+    const what = "the stream has lost records of this run, as after a restore";
+    return new CommandError(sentences(what, tally.soFar(), "Read it to see which remain"), requestExitCode(cause));
+  }
   if (error.nothingWritten) {
     const rest = place === undefined || tally.records === 0 ? "" : `The input from ${place} on was not appended`;
     return requestFailed(cause, tally.stream, sentences(tally.soFar(), rest));
@@ -164,11 +168,12 @@ export function partialAppendError(error: AppendError, place: string | undefined
   return new CommandError(message, exitCodes.outcomeUnknown);
 }
 
-/** The error if a signal stops a run with `--producer` while the node is unreachable. */
+/** The error if a signal stops a run while the node is unreachable. */
 export function stoppedWhileDisconnected(tally: Tally, exitCode: number | undefined): CommandError {
   const soFar = tally.records === 0 ? "" : tally.soFar();
   const outcome = "Records that the node has not acknowledged may or may not be stored";
-  return new CommandError(sentences("stopped while waiting for the node", soFar, outcome, rerunHint), exitCode);
+  const hint = tally.hasProducer ? rerunHint : "";
+  return new CommandError(sentences("stopped while waiting for the node", soFar, outcome, hint), exitCode);
 }
 
 /** A request's failure, with a hint for this command line. */

@@ -6,6 +6,7 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
+import { pause } from "../../client/common/retry.ts";
 import {
   clusterNodes,
   connect,
@@ -23,18 +24,23 @@ import type { Addresses } from "./options.ts";
 interface ClusterOptions {
   /** Whether to discover the other nodes. That needs the permission `observe`, and isn't worth it for a few calls. */
   readonly discovers: boolean;
+  /** Delays the discovery. */
+  readonly afterMs?: number;
 }
 
 /**
  * Returns a client that connects on its first request.
  * @throws {CommandError} A connection is not encrypted, and there is a token to send.
  */
-export function connectToCluster(addresses: Addresses, { discovers }: ClusterOptions): Connection<NodeClient> {
+export function connectToCluster(
+  addresses: Addresses,
+  { discovers, afterMs = 0 }: ClusterOptions,
+): Connection<NodeClient> {
   checkAddresses(addresses);
   const transports = new NodeTransports();
   const tailrace = connect(addresses, {
     transport: (address) => transports.to(address),
-    resolver: discovers ? otherNodes() : async function* () {},
+    resolver: discovers ? otherNodes(performance.now() + afterMs) : async function* () {},
     picker: "configured",
   });
   return {
@@ -80,13 +86,14 @@ function checkAddresses(addresses: Addresses): void {
 }
 
 /** Polls the list of nodes. A watch would count toward the caller's limit on open calls. */
-function otherNodes(): Resolver {
+function otherNodes(startMs: number): Resolver {
   const hasToken = givenCredentials().token !== undefined;
   let isCluster = false;
   let isDenied = false;
   return async function* (client, signal) {
     // Each denied call is an entry in the audit log, so ask only once.
     if (isDenied) return yield [];
+    if (performance.now() < startMs) await pause(startMs - performance.now(), signal);
     try {
       for await (const nodes of clusterNodes(client, signal)) {
         // The address of a standalone node is no fallback: it would only bypass the proxy in front of that node.

@@ -67,7 +67,7 @@ const texts = ["a", "b", "c", "d", "e"];
 
 /** Appends the texts. Returns the report for each batch, and how the appender ended. */
 async function appendTo(
-  node: ModelNode,
+  node: Pick<ModelNode, "client">,
   options: Partial<AppenderOptions<{ payload: Uint8Array; records: number }>> = {},
 ) {
   const reports: string[] = [];
@@ -210,4 +210,44 @@ describe("an appender with a producer", () => {
     await appender.ended;
     assert.equal(node.stored.length, 0);
   });
+});
+
+describe("an appender that resumes", () => {
+  const rejection = (code: Code, reason: Reason) =>
+    new ConnectError("no", code, undefined, [
+      { desc: ErrorDetailSchema, value: create(ErrorDetailSchema, { reason, fate: Fate.NOTHING_WRITTEN }) },
+    ]);
+
+  /** Appends the texts one at a time. The node loses its response to one, and forgets its producers after another. */
+  async function appendSlowly({ losesAt = "", forgetsAt = "" }) {
+    let stored = "";
+    const next = new Map<string, bigint>();
+    async function* appendStream(requests: AsyncIterable<AppendStreamRequest>) {
+      for await (const { producer, batch } of requests) {
+        const text = Buffer.from(batch).toString();
+        const expected = next.get(`${producer?.id}`) ?? 0n;
+        if (producer && producer.sequence > expected) throw rejection(Code.FailedPrecondition, Reason.UNKNOWN_PRODUCER);
+        const duplicate = producer !== undefined && producer.sequence < expected;
+        if (!duplicate) {
+          stored += text;
+          next.set(`${producer?.id}`, expected + 1n);
+          if (text === forgetsAt) next.clear();
+          if (text === losesAt) throw lost();
+        }
+        yield { appended: { streamId: 2n, startOffset: 0n, nextOffset: 1n, duplicate } };
+      }
+    }
+    const client = createClient(createRouterTransport((router) => router.service(LogService, { appendStream })));
+    const { failure } = await appendTo({ client }, { producer: undefined, resumes: true, maxInFlight: 1 });
+    return [stored, failure && (failure.nothingWritten ? "rejected" : "unknown")];
+  }
+
+  for (const [name, faults, expected] of [
+    ["stores a batch once if its response is lost", { losesAt: "c" }, ["abcde", undefined]],
+    ["does not resend a first batch that may be stored", { losesAt: "a" }, ["a", "unknown"]],
+    ["goes on if the stream forgets its producer", { forgetsAt: "c" }, ["abcde", undefined]],
+    ["stops if a forgotten batch may be stored", { losesAt: "c", forgetsAt: "c" }, ["abc", "unknown"]],
+  ] as const) {
+    test(name, async () => assert.deepEqual(await appendSlowly(faults), expected));
+  }
 });

@@ -9,6 +9,7 @@
  *   ones. The node has stored none of them.
  * - With a producer, the appender reconnects and resends all unacknowledged batches in order, with the same sequence
  *   numbers. The stream stores each of them once.
+ * - With `resumes`, it does the same with a throwaway producer, from its first acknowledgement on.
  * @module
  */
 
@@ -17,6 +18,7 @@ import { Code } from "@connectrpc/connect";
 import { RequestQueue } from "../../base/request-queue.ts";
 import { Waker } from "../../base/waker.ts";
 import type { GivenCloseReason } from "../../model/close-reason.ts";
+import { newThrowawayId } from "../../model/throwaway-id.ts";
 import { unlessDone } from "../../wire/close-reason.ts";
 import {
   type AppendResponse,
@@ -28,7 +30,7 @@ import { fromPosition } from "../../wire/position.ts";
 import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { hasTooManyOpen, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
-import { backoffMs, defaultTriesMax, pause, Watchdog } from "../common/retry.ts";
+import { backoffMs, defaultTriesMax, pause, silenceMaxMs, Watchdog } from "../common/retry.ts";
 import type { NewStreamSettings } from "./append.ts";
 import { acknowledged, checkDuplicate, type Producer, producerMessage, tryMaxMs } from "./append.ts";
 
@@ -56,6 +58,11 @@ export interface AppenderOptions<B extends AppendBatch> {
   readonly maxInFlight?: number;
   /** The producer. Its batches are numbered from `sequence`, which defaults to 0. */
   readonly producer?: (Producer & { readonly sequence?: number | undefined }) | undefined;
+  /**
+   * Without `producer`: reconnect and resend all the same, once a batch was acknowledged. Later batches get a throwaway
+   * producer. So a single append fails promptly, and leaves no producer for the stream to remember.
+   */
+  readonly resumes?: boolean | undefined;
   /** Append only if the stream has this fence token. Without a token, append only if the stream has none. */
   readonly fence?: Uint8Array | undefined;
   /** Settings of the stream, if the first batch creates it. */
@@ -64,7 +71,7 @@ export interface AppenderOptions<B extends AppendBatch> {
   readonly streamId?: bigint | undefined;
   /** Reject the batches if another node leads the stream; the error has the leader's address. */
   readonly refuseElsewhere?: boolean | undefined;
-  /** With a producer: maximum number of consecutive tries without a response. Default: 10. */
+  /** With `producer` or `resumes`: maximum number of consecutive tries without a response. Default: 10. */
   readonly triesMax?: number | undefined;
   /** Time without a response after which the connection counts as lost. Default: 60,000. */
   readonly answerMaxMs?: number | undefined;
@@ -116,8 +123,9 @@ export class AppendError extends Error {
 /** A batch that is not acknowledged yet. */
 interface InFlight<B> {
   readonly batch: B;
+  producer: Producer | undefined;
   /** Number of the batch in the producer's epoch. */
-  readonly sequence: number;
+  sequence: number;
   /** When the caller passed the batch to `send`. */
   readonly sinceMs: number;
   /** The batch was sent on a connection that was lost. */
@@ -149,6 +157,8 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #sentMax = Number.POSITIVE_INFINITY;
   /** Wakes a `send` that waits because too many batches are in flight. */
   readonly #sender = new Waker();
+  /** The producer of the next batch. */
+  #producer: Producer | undefined;
   #sequence: number;
   #acknowledged = 0;
   /** Tries since the last response. */
@@ -172,6 +182,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#client = client;
     this.#options = options;
     this.#maxInFlight = options.maxInFlight ?? 32;
+    this.#producer = options.producer;
     this.#sequence = options.producer?.sequence ?? 0;
     this.#ended = this.#run();
   }
@@ -199,7 +210,14 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     checkCloseReason(batch.close, batch.closeReason);
     while (!this.hasRoom && !this.#failure) await this.#sender.sleep();
     if (this.#failure) throw this.#failure;
-    this.#inFlight.push({ batch, sequence: this.#sequence++, sinceMs: Date.now(), mayBeStored: false, isSent: false });
+    this.#inFlight.push({
+      batch,
+      producer: this.#producer,
+      sequence: this.#sequence++,
+      sinceMs: Date.now(),
+      mayBeStored: false,
+      isSent: false,
+    });
     if (this.#options.hasNewCredential?.()) this.#endCall();
     this.#sendMore();
   }
@@ -230,11 +248,19 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   /** Runs calls until all batches are acknowledged or a call fails permanently. */
   async #run(): Promise<void> {
     for (;;) {
+      const startMs = Date.now();
       const failure = await this.#runCall();
       if (failure === undefined) {
         if (this.#isFinished && this.#inFlight.length === 0) return;
         continue;
       }
+      if (this.#isForgotten(failure)) {
+        this.#useThrowawayProducer(this.#inFlight);
+        continue;
+      }
+      // An idle call gets no response, so only its age shows that it had reached a node.
+      const wasIdle = this.#inFlight.length === 0 && Date.now() - startMs > silenceMaxMs;
+      if (wasIdle) this.#failedTries = 1;
       const isRenewed = this.#isRenewable(failure);
       const isThrottled = failure.isThrottled || (this.#failedTries > 0 && hasTooManyOpen(failure));
       if (!isRenewed && !isThrottled && !this.#shouldRetry(failure)) return this.#fail(failure);
@@ -256,20 +282,44 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     }
   }
 
+  /** Whether the stream has forgotten the throwaway producer during a pause, and has none of the batches in flight. */
+  #isForgotten({ conflict, nothingWritten }: RequestError): boolean {
+    if (this.#options.producer !== undefined || conflict?.kind !== "unknownProducer" || !nothingWritten) return false;
+    return this.#inFlight.every(({ mayBeStored, sequence }) => !mayBeStored && sequence > 0);
+  }
+
+  /** Starts a new producer, for `batches` and all later ones. */
+  #useThrowawayProducer(batches: readonly InFlight<B>[]): void {
+    this.#producer = { id: newThrowawayId() };
+    this.#sequence = 0;
+    for (const inFlight of batches) {
+      inFlight.producer = this.#producer;
+      inFlight.sequence = this.#sequence++;
+    }
+  }
+
+  /** Whether resending the batches in flight would store nothing twice. */
+  #canResend({ nothingWritten }: RequestError): boolean {
+    return nothingWritten || this.#inFlight.every(({ producer, isSent }) => producer !== undefined || !isSent);
+  }
+
   /**
    * Whether to retry with a new credential: the call ended because its credential expired, a newer credential is
    * available, and the retry would store nothing twice.
    */
-  #isRenewable({ code, nothingWritten }: RequestError): boolean {
-    const { producer, hasNewCredential, renewsCredential } = this.#options;
-    if (code !== Code.Unauthenticated) return false;
+  #isRenewable(failure: RequestError): boolean {
+    const { hasNewCredential, renewsCredential } = this.#options;
+    if (failure.code !== Code.Unauthenticated) return false;
     if (!hasNewCredential?.() && (this.#wasRenewed || !renewsCredential?.())) return false;
-    return producer !== undefined || nothingWritten || this.#inFlight.every(({ isSent }) => !isSent);
+    return this.#canResend(failure);
   }
 
   #shouldRetry(failure: RequestError): boolean {
-    const { producer, triesMax = defaultTriesMax } = this.#options;
-    if (producer === undefined || this.#abort.signal.aborted || this.#failedTries + 1 >= triesMax) return false;
+    const { resumes, triesMax = defaultTriesMax } = this.#options;
+    // The node may stop before a slow source has produced its first batch.
+    const isWaiting = this.#failedTries > 0 || (this.#inFlight.length === 0 && failure.reason === "NOT_READY");
+    if (this.#producer === undefined && !(resumes && isWaiting)) return false;
+    if (!this.#canResend(failure) || this.#abort.signal.aborted || this.#failedTries + 1 >= triesMax) return false;
     // Don't retry if the node was never reached: a wrong address is more likely than a restarting node.
     const wasNeverReached = failure.kind === "unreachable" && this.#failedTries === 0 && this.#streamId === undefined;
     return failure.isWorthATry && !wasNeverReached;
@@ -317,10 +367,10 @@ export class Appender<B extends AppendBatch = AppendBatch> {
 
   #request(requests: RequestQueue<AppendStreamRequest>, inFlight: InFlight<B>): void {
     this.#sent++;
-    const { batch, sequence } = inFlight;
+    const { batch, producer, sequence } = inFlight;
     inFlight.isSent = true;
     const firstTryAtMs = inFlight.mayBeStored ? inFlight.sinceMs : undefined;
-    const { stream, producer, fence, settings, refuseElsewhere } = this.#options;
+    const { stream, fence, settings, refuseElsewhere } = this.#options;
     const { payload, expectedOffset, writerSequence, close = false } = batch;
     requests.push(
       create(AppendStreamRequestSchema, {
@@ -350,6 +400,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#sentMax++;
     this.#acknowledged += first.batch.records;
     this.#streamId = appended.streamId;
+    if (this.#options.resumes && this.#producer === undefined) this.#useThrowawayProducer([]);
     if (this.#failedTries > 0) this.#options.onReconnected?.();
     this.#failedTries = 0;
     this.#wasRenewed = false;

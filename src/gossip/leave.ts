@@ -28,10 +28,10 @@ export function leave(g: Gossip): void {
   }
 }
 
-/** Completes the leave once the `left` rumor has reached its retransmit limit, or at the deadline. */
+/** Completes the leave once the `left` rumor has reached its retransmit limit, nobody is left to tell, or at the deadline. */
 export function endLeave(g: Gossip): void {
   if (g.standing.kind !== "leaving") return;
-  if (!g.broadcasts.has(g.self.id) || g.nowMs >= g.standing.deadlineMs) finishLeave(g);
+  if (!g.broadcasts.has(g.self.id) || g.view.size === 0 || g.nowMs >= g.standing.deadlineMs) finishLeave(g);
 }
 
 function finishLeave(g: Gossip): void {

@@ -68,14 +68,15 @@ export function wakeAtMs(g: Gossip): number {
   );
 }
 
-function standingDueMs({ standing }: Gossip): number {
+function standingDueMs({ standing, view, nowMs }: Gossip): number {
   switch (standing.kind) {
     case "member":
     case "gone":
       return Number.POSITIVE_INFINITY;
     case "contending":
-    case "leaving":
       return standing.deadlineMs;
+    case "leaving":
+      return view.size === 0 ? nowMs : standing.deadlineMs;
     case "displaced":
       return standing.retryAtMs;
   }

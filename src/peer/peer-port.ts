@@ -103,6 +103,11 @@ const clientRpcs = ["/tailrace.v1.", `/${LeaseService.typeName}/`, `/${ForkServi
 
 /** A peer that reads no part of a response for this long is disconnected. */
 const answerStallMaxMs = 60_000;
+/**
+ * The port closes after the node has answered its calls and announced that it leaves. Connections that stay open then
+ * carry endless watches, or come from hosts that have vanished.
+ */
+const closeMaxMs = 500;
 
 /**
  * How long `blockedSerialNumberOf` reports a rejection. A blocked node that is still running retries within this time.
@@ -151,7 +156,7 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
       const isExpired = last === undefined || clock.monotonicMs() > last.atMs + blockedNodeMaxMs;
       return isExpired || !isBlocked(last.serialNumber) ? undefined : last.serialNumber.toLowerCase();
     },
-    close: (graceMs) => port.close(graceMs),
+    close: (graceMs = closeMaxMs) => port.close(Math.min(graceMs, closeMaxMs)),
   };
 }
 

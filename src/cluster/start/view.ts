@@ -46,6 +46,7 @@ export interface ClusterNode {
 export function serveCluster(routing: Routing, rewindConsumers: RewindConsumers): ClusterNode {
   const { options, driver, others, routed, forward, reconciler, readiness } = routing;
   const abdication = new Abdication({ driver, canLead: (node) => others.canLead(node), clock: systemClock });
+  options.disposal.defer("streams", () => abdication.stop());
   return {
     view: openView(routing, rewindConsumers),
     ready: readiness.ready,

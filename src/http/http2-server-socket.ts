@@ -9,9 +9,10 @@ import type { Exchange, ExchangeOptions } from "./exchange.ts";
 import type { ConnectionError } from "./http2/errors.ts";
 import type { RequestHead } from "./http2/message-head.ts";
 import type { Http2Options } from "./http2/options.ts";
-import { ServerConnection, type ServerEvents } from "./http2/server-connection.ts";
+import { type LeaveOptions, ServerConnection, type ServerEvents } from "./http2/server-connection.ts";
 import { Http2Exchange, type Http2ExchangeOptions } from "./http2-exchange.ts";
 import { Http2Socket } from "./http2-socket.ts";
+import type { RequestPace } from "./request-pace.ts";
 
 /** Maximum number of responses, or parts of responses, in one write. */
 const coalescedMax = 64;
@@ -23,9 +24,12 @@ const overheadPerTurnMax = 32;
 const endedCheckMs = 1_000;
 /** The most output of a blocked connection: one block of frames in the socket, and one that waits for it. */
 const blockedBytes = 640 << 10;
+/** This much output fits into the receive buffer of a client that is not reading. */
+const deliveredMaxBytes = 64 << 10;
 
 export interface Http2ServerSocketOptions extends ExchangeOptions {
   readonly limits: Partial<Http2Options>;
+  readonly pace: RequestPace;
   readonly waitingHeads: ConnectionBuffers;
   readonly blockedOutput: ConnectionBuffers;
   /** Serves each request. */
@@ -47,6 +51,8 @@ export class Http2ServerSocket implements ServerEvents {
   #hadCall = false;
   /** Whether a call began since the last `wasUsed`. */
   #isUsed = false;
+  /** `writtenBytes` of the socket when a call last began while no other was open. */
+  #earlierBytes = 0;
 
   /** @param socket Nothing else may read from it or write to it. */
   constructor(socket: net.Socket, options: Http2ServerSocketOptions) {
@@ -75,21 +81,18 @@ export class Http2ServerSocket implements ServerEvents {
       certificate: options.certificate,
       proxies: options.proxies,
       proxiedAddress: options.proxiedAddress,
-      closeConnection: () => this.leave(false),
+      closeConnection: () => this.leave({ closes: true, isOverdue: false }),
       connection: this.#connection,
       remoteAddress: socket.remoteAddress ?? "",
       flush: () => this.#socket.flushSoon(),
     };
   }
 
-  /**
-   * Asks the client to open its next calls on another connection.
-   * @param isOverdue Sends the GOAWAY at once, instead of waiting for the open calls to end.
-   */
-  leave(isOverdue: boolean): void {
+  /** Asks the client to open its next calls on another connection. */
+  leave({ closes, isOverdue }: LeaveOptions): void {
     // If the server is stopping, leave the connection open: the server closes its connections itself, once the clients
     // have read their responses.
-    this.#connection.leave({ closes: !this.#options.isStopping?.(), isOverdue });
+    this.#connection.leave({ closes: closes && !this.#options.isStopping?.(), isOverdue });
     this.#socket.flushSoon();
   }
 
@@ -102,6 +105,15 @@ export class Http2ServerSocket implements ServerEvents {
   /** Whether the client has yet to read the data that was sent before `close`. */
   get isBehind(): boolean {
     return this.#connection.isBehind;
+  }
+
+  get hasCalls(): boolean {
+    return this.#connection.callCount > 0;
+  }
+
+  /** Whether the client has not reacted to `close`, although its last responses are too small to hold it up. */
+  get isAbandoned(): boolean {
+    return this.#connection.isDraining && this.#socket.writtenBytes - this.#earlierBytes <= deliveredMaxBytes;
   }
 
   /**
@@ -169,7 +181,10 @@ export class Http2ServerSocket implements ServerEvents {
     const begun = this.#newExchanges;
     if (begun.length === 0) return;
     this.#newExchanges = [];
-    if (this.#options.isStopping?.()) this.leave(false);
+    const { pace, clock, isStopping } = this.#options;
+    pace.count(clock.monotonicMs());
+    if (this.#connection.callCount === begun.length) this.#earlierBytes = this.#socket.writtenBytes;
+    if (isStopping?.()) this.leave({ closes: false, isOverdue: false });
     for (const exchange of begun) exchange.serve(this.#options.listener);
   }
 }

@@ -58,6 +58,7 @@ export class Http2Socket {
   #silentPings = 0;
   /** Bytes received since the last write. */
   #unansweredBytes = 0;
+  writtenBytes = 0;
 
   /** @param socket Nothing else may read from it or write to it. */
   constructor(socket: net.Socket, connection: Connection, options: Http2SocketOptions) {
@@ -153,7 +154,10 @@ export class Http2Socket {
       const parts = this.#connection.take();
       if (parts.length === 0) break;
       this.#unansweredBytes = 0;
-      for (const part of parts) this.#isWritable = this.#socket.write(part, (error) => error || recycle(part));
+      for (const part of parts) {
+        this.writtenBytes += part.length;
+        this.#isWritable = this.#socket.write(part, (error) => error || recycle(part));
+      }
       if (!this.#isWritable) this.#options.onBlocked?.(true);
     }
     this.#isBusy = false;

@@ -7,6 +7,7 @@ import * as net from "node:net";
 import { HintedError } from "../base/hinted-error.ts";
 import { writeHostPort } from "../base/host-port.ts";
 import { errorCodeOf, errorMessageOf } from "../base/thrown.ts";
+import type { Clock } from "../host/clock.ts";
 
 /** The port can't be opened. */
 export class ListenError extends HintedError {
@@ -124,4 +125,31 @@ function listenError(error: unknown, address: string, host: string, port: number
     default:
       return new ListenError(`${what}: ${errorMessageOf(error)}`, "Choose another host or port");
   }
+}
+
+/** A turn of the event loop that is this short leaves almost no time for a connection to arrive. */
+const shortTurnMs = 0.2;
+const acceptsMaxMs = 250;
+
+/**
+ * Resolves at a good moment to close the servers: after a short turn of the event loop without a new connection. The
+ * kernel resets connections that wait to be accepted, and their clients may have sent requests already.
+ */
+export async function afterPendingAccepts(servers: readonly net.Server[], clock: Clock): Promise<void> {
+  let isBusy = servers.length > 0;
+  const accepted = () => {
+    isBusy = true;
+  };
+  const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
+  for (const server of servers) server.on("connection", accepted);
+  const endMs = clock.monotonicMs() + acceptsMaxMs;
+  // The rest of the current turn may not poll the sockets.
+  if (isBusy) await nextTurn();
+  while (isBusy && clock.monotonicMs() < endMs) {
+    const startMs = clock.monotonicMs();
+    isBusy = false;
+    await nextTurn();
+    isBusy ||= clock.monotonicMs() - startMs > shortTurnMs;
+  }
+  for (const server of servers) server.off("connection", accepted);
 }

@@ -60,9 +60,9 @@ async function upload(url: string, version: string, body: Uint8Array<ArrayBuffer
 /** Runs `body` with a client of a port that passes requests to `listener`. */
 async function withClient(
   listener: (exchange: Exchange) => void,
-  body: (client: Http2Socket) => Promise<void>,
+  body: (client: Http2Socket, port: Port) => Promise<void>,
   clock: Clock = systemClock,
-  options: Pick<PortOptions, "keepsHttp2" | "isStopping"> = {},
+  options: Pick<PortOptions, "keepsHttp2"> = {},
 ): Promise<void> {
   const port = new Port({
     ...options,
@@ -81,7 +81,7 @@ async function withClient(
   });
   const { url } = await port.listen("127.0.0.1", 0);
   const client = new Http2Socket(url);
-  await body(client);
+  await body(client, port);
   client.socket.destroy();
   // close() times its wait for open connections with the port's clock, and a manual clock wouldn't advance.
   if (clock instanceof ManualClock) await until(() => port.connections === 0);
@@ -568,15 +568,13 @@ test("a port that closes answers open calls over HTTP/1.1 first", async () => {
   await closed;
 });
 
-test("a stopping port notifies clients with their next response, or after 2 s", async () => {
+test("a stopping port notifies clients with their next response, or after 1 s if calls overlap", async () => {
   const clock = new ManualClock();
-  let isStopping = false;
   const port = new Port({
     clock,
     answerStallMaxMs,
     onRejected: () => {},
     listener: readAll,
-    isStopping: () => isStopping,
     settings: {
       connectionsMax: 10,
       callsPerConnectionMax: 100,
@@ -587,14 +585,13 @@ test("a stopping port notifies clients with their next response, or after 2 s", 
     },
   });
   const { url, port: number } = await port.listen("127.0.0.1", 0);
-  // The headers of this request are never complete.
-  net.connect(number, "127.0.0.1").write("GET");
+  const slow = net.connect(number, "127.0.0.1");
+  slow.write("GET");
   const [active, uploading] = [new Http2Socket(url), new Http2Socket(url)];
   active.send(headers(1, fields, endStream));
   uploading.send(headers(1, fields), headers(3, fields, endStream));
   await until(() => active.ended.has(1) && uploading.ended.has(3) && port.connections === 3);
 
-  isStopping = true;
   port.askAllToReconnect();
   await Promise.all([active.read(), uploading.read()]);
   assert.deepEqual([active.goAway, uploading.goAway], [undefined, undefined]);
@@ -604,8 +601,10 @@ test("a stopping port notifies clients with their next response, or after 2 s", 
   await Promise.all([active.read(), uploading.read()]);
   assert.deepEqual([active.goAway, uploading.goAway, port.connections], ["", undefined, 3]);
 
-  await clock.pass(2_000);
-  await until(() => uploading.goAway !== undefined && port.connections === 2);
+  await clock.pass(1_000);
+  await until(() => uploading.goAway !== undefined);
+  slow.write(" / HTTP/1.1\r\n\r\n");
+  assert.match(String(await new Promise((resolve) => slow.once("data", resolve))), /200 OK.*connection: close/is);
   uploading.send(data(1, "", endStream));
   await until(() => uploading.ended.has(1));
   assert.equal(uploading.answers.get(1)?.fields[":status"], "200");
@@ -619,11 +618,36 @@ test("a stopping port notifies clients with their next response, or after 2 s", 
 test("connect-node loses no call when it is told to reconnect", { timeout: 60_000 }, async () => {
   const listener = (exchange: Exchange) =>
     exchange.read({ data() {}, end: () => void exchange.send(200, { "content-type": "application/proto" }, []) });
-  const body = async ({ url }: Http2Socket) => {
+  const body = async ({ url }: Http2Socket, port: Port) => {
+    port.askAllToReconnect();
     const client = createClient(LogService, createConnectTransport({ baseUrl: url, httpVersion: "2" }));
-    for (let i = 0; i < 30; i++) await client.append({ stream: "s" });
+    for (let i = 0; i < 30; i++) {
+      await client.append({ stream: "s" });
+      await clock.pass(3_000);
+    }
   };
-  await withClient(listener, body, systemClock, { isStopping: () => true });
+  const clock = new ManualClock();
+  await withClient(listener, body, clock);
+});
+
+test("clients that ignore their idle connections don't hold up a stopping port", async () => {
+  const clock = new ManualClock();
+  const body = async (http2: Http2Socket, port: Port) => {
+    http2.answersPings = false;
+    http2.send(headers(1, fields, endStream));
+    const http1 = net.connect({ port: Number(new URL(http2.url).port), host: "127.0.0.1", allowHalfOpen: true });
+    await new Promise((resolve) => http1.once("data", resolve).write("GET / HTTP/1.1\r\n\r\n"));
+    await until(() => http2.ended.has(1));
+    void port.dismissClients(20_000, true);
+    await until(async () => {
+      await clock.pass(100);
+      return port.connections === 0;
+    });
+    assert.ok(clock.monotonicMs() - startMs < 10_000);
+    http1.destroy();
+  };
+  const startMs = clock.monotonicMs();
+  await withClient(readAll, body, clock);
 });
 
 test("a closing port gives HTTP/2 clients time to read their responses", async () => {

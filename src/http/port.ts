@@ -9,7 +9,7 @@ import type * as net from "node:net";
 import { assert } from "../base/assert.ts";
 import { every } from "../base/every.ts";
 import { writeHostPort } from "../base/host-port.ts";
-import { sleep } from "../base/sleep.ts";
+import { settlesWithin, sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
@@ -21,11 +21,12 @@ import { HeldRequest } from "./held-request.ts";
 import { restartParser, startParser, unreadWithoutUpgrade } from "./http1-upgrade.ts";
 import { headersTooLarge } from "./http2/errors.ts";
 import { Http2ServerSocket } from "./http2-server-socket.ts";
-import { openServers } from "./listen.ts";
+import { afterPendingAccepts, openServers } from "./listen.ts";
 import { NodeExchange, type NodeExchangeOptions } from "./node-exchange.ts";
 import { type Http1Request, PipelinedRequests } from "./pipelined-requests.ts";
 import { parseProxyHeader } from "./proxy-header.ts";
 import { rejectHttp1, rejectPlain } from "./rejections.ts";
+import { RequestPace } from "./request-pace.ts";
 import { trackConnection } from "./secured-connection.ts";
 import { type AcceptedTls, isHandshake, type OnTlsFailure, TlsFront, type TlsFrontOptions } from "./tls-front.ts";
 
@@ -85,12 +86,13 @@ interface Connection {
   isClosing: boolean;
   /** Runs when the open calls have ended; HTTP/1.1 only. */
   onIdle?: (() => void) | undefined;
-  /** The client was asked to reconnect: see `#askToReconnect`. */
+  /** The client is asked to reconnect with its next response. */
   isLeaving: boolean;
   /** `bytesRead` of the socket when the last call ended; HTTP/1.1 only. */
   bytesRead: number;
   /** When the last call ended. For HTTP/2, the time of the last sweep that found the connection in use. */
   idleSinceMs: number;
+  readonly pace: RequestPace;
   certificate: ClientCertificate | undefined;
   isEncrypted: boolean;
   /** Closes the connection after its open calls have ended. */
@@ -116,10 +118,10 @@ const sweepIntervalMs = 5_000;
  */
 const leaveBeforeExpiryMs = 3 * sweepIntervalMs;
 /**
- * A stopping port normally asks a client to reconnect when it sends that client's next response. If no response is sent
- * within this time, the port stops waiting for one.
+ * Interval at which HTTP/2 clients are asked to leave. One that comes back keeps its connection until the next round,
+ * and one whose calls always overlap gets its GOAWAY then.
  */
-const leaveMaxMs = 2_000;
+const leaveIntervalMs = 1_000;
 /**
  * Delay before connections are closed, so that the last responses can be sent. On Deno, closing a connection drops data
  * that was written just before.
@@ -150,7 +152,7 @@ const unlimited: ClientConnection = { isExcess: false, closed() {} };
 const lostConnectionCodes = ["ECONNRESET", "EPIPE", "ETIMEDOUT", "ECONNABORTED"];
 
 /** Dependencies and settings of a port. */
-export interface PortOptions extends ExchangeOptions {
+export interface PortOptions extends Omit<ExchangeOptions, "isStopping"> {
   readonly settings: PortSettings;
   /** Serves each request. */
   readonly listener: (exchange: Exchange) => void;
@@ -185,6 +187,8 @@ export class Port {
   readonly #waitingHeads: ConnectionBuffers;
   readonly #blockedOutput: ConnectionBuffers;
   #excess = 0;
+  /** Set once the port has stopped listening. Resolves when its last connection has closed. */
+  #closed: Promise<unknown> | undefined;
   #sweep: Timer | undefined;
   #reminder: Timer | undefined;
   #headsCheck: Timer | undefined;
@@ -223,12 +227,57 @@ export class Port {
     }
   }
 
-  /** Asks all clients to reconnect, so that they can move to other nodes. Repeats the request until the port closes. */
+  /**
+   * From now on, asks all clients to reconnect, so that they can move to other nodes. An idle connection is left alone:
+   * its client may be sending a request, and is told with the response.
+   */
   askAllToReconnect(): void {
     const ask = () => {
-      for (const connection of this.#connections) this.#askToReconnect(connection);
+      for (const connection of this.#connections) {
+        const { http2, isLeaving } = connection;
+        http2?.leave({ closes: false, isOverdue: isLeaving && http2.hasCalls });
+        connection.isLeaving = true;
+      }
     };
-    this.#reminder ??= every(this.#clock, leaveMaxMs, ask, { startsNow: true });
+    this.#reminder ??= every(this.#clock, leaveIntervalMs, ask, { startsNow: true });
+  }
+
+  /** New connections are refused from now on, so a load balancer can safely take them to another node. */
+  async stopListening(): Promise<void> {
+    if (this.#closed === undefined) await afterPendingAccepts(this.#servers, this.#clock);
+    void this.#closeServers();
+  }
+
+  /**
+   * Serves the remaining clients until they have left, but for at most `maxMs` and `closeMaxMs`. Only connections with
+   * open calls or unread responses outlast that.
+   * @param awaitsRequests Whether a connection in regular use stays open for its next request.
+   */
+  async dismissClients(maxMs: number, awaitsRequests: boolean): Promise<void> {
+    const closed = this.#closeServers();
+    const endMs = this.#clock.monotonicMs() + Math.min(maxMs, closeMaxMs);
+    const patienceMs = awaitsRequests ? closeMaxMs : flushMs;
+    this.askAllToReconnect();
+    while (!(await settlesWithin(this.#clock, closed, flushMs))) {
+      // After a stall, timers run before the requests that arrived meanwhile are read.
+      const nowMs = this.#clock.monotonicMs();
+      await new Promise((resolve) => setImmediate(resolve));
+      const isOver = nowMs >= endMs;
+      for (const { calls, http1, http2, pace, bytesRead, destroy } of this.#connections) {
+        if (calls > 0 || http2?.hasCalls || http1?.writableLength) continue;
+        const hasPartialHead = http1?.writable && http1.bytesRead > bytesRead;
+        if (!isOver && (hasPartialHead || pace.expectsRequest(nowMs, patienceMs))) continue;
+        // Many pools don't watch their idle connections, so they would never answer a FIN or a GOAWAY.
+        if (http2 === undefined || (isOver && http2.isAbandoned)) destroy();
+        else http2.close();
+      }
+      if (isOver) return;
+    }
+  }
+
+  #closeServers(): Promise<unknown> {
+    this.#closed ??= Promise.all(this.#servers.map((server) => new Promise((resolve) => server.close(resolve))));
+    return this.#closed;
   }
 
   /**
@@ -241,9 +290,7 @@ export class Port {
     this.#reminder?.cancel();
     this.#headsCheck?.cancel();
     if (this.#connections.size > 0) await sleep(this.#clock, flushMs);
-    const closed = Promise.all(
-      this.#servers.map((server) => new Promise<void>((resolve) => server.close(() => resolve()))),
-    );
+    const closed = this.#closeServers();
     for (const connection of this.#connections) connection.close();
     const timers = [
       this.#clock.after(Math.min(graceMs, closeMaxMs), () => {
@@ -273,6 +320,7 @@ export class Port {
       isClosing: false,
       isLeaving: false,
       idleSinceMs: this.#clock.monotonicMs(),
+      pace: new RequestPace(this.#clock.monotonicMs()),
       certificate: undefined,
       isEncrypted: false,
       close: () => socket.end(),
@@ -418,7 +466,7 @@ export class Port {
     };
     socket.on("close", () => this.#waitingHeads.count(socket, 0));
     connection.http1 = socket;
-    const { clock, answerStallMaxMs, proxies, isStopping } = this.#options;
+    const { clock, answerStallMaxMs, proxies } = this.#options;
     const options = {
       clock,
       answerStallMaxMs,
@@ -427,7 +475,7 @@ export class Port {
       certificate: connection.certificate,
       isEncrypted: connection.isEncrypted,
       proxiedAddress: connection.proxiedAddress,
-      isStopping: () => connection.isClosing || connection.isLeaving || isStopping?.() === true,
+      isStopping: () => connection.isClosing || connection.isLeaving || this.#reminder !== undefined,
       closeConnection: connection.close,
     };
     connection.shared = { options, callEnded: () => this.#callEnded(socket, connection) };
@@ -457,6 +505,8 @@ export class Port {
       ...(connection.isExcess ? { listener: (exchange) => this.#serveExcess(exchange, connection) } : {}),
       certificate: connection.certificate,
       proxiedAddress: connection.proxiedAddress,
+      isStopping: () => this.#closed !== undefined,
+      pace: connection.pace,
       waitingHeads: this.#waitingHeads,
       blockedOutput: this.#blockedOutput,
       limits: {
@@ -556,6 +606,7 @@ export class Port {
     if (--connection.calls > 0) this.#startPipelined(socket, connection);
     connection.bytesRead = socket.bytesRead;
     connection.idleSinceMs = this.#clock.monotonicMs();
+    connection.pace.count(connection.idleSinceMs);
     if (connection.isClosing) connection.close();
     else if (connection.calls === 0) connection.onIdle?.();
   }
@@ -571,7 +622,7 @@ export class Port {
   }
 
   /**
-   * Asks a client to reconnect, to reach another node or to present a renewed certificate. The notice (GOAWAY or
+   * Asks a client to reconnect, so that it can present a renewed certificate. The notice (GOAWAY or
    * `connection: close`) is sent with the next response, because many clients lose calls if the notice arrives while
    * they are sending a request, or while other calls are open. If this method runs again for the same connection, the
    * client is notified at once, and an idle HTTP/1.1 connection is destroyed.
@@ -579,7 +630,7 @@ export class Port {
   #askToReconnect(connection: Connection): void {
     const isOverdue = connection.isLeaving;
     connection.isLeaving = true;
-    if (connection.http2) connection.http2.leave(isOverdue);
+    if (connection.http2) connection.http2.leave({ closes: true, isOverdue });
     else if (isOverdue && connection.calls === 0) connection.destroy();
   }
 

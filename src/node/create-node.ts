@@ -73,12 +73,13 @@ function runningNode({ options, logger, status, disposal, dataFolder }: NodeCont
       "Preparing to stop: the node is transferring leadership and reports that it is not ready, but still serves requests",
     );
     cluster?.drainLeadership();
+    service.askAllToReconnect();
   };
   const stop = async () => {
     status.beginStopping();
-    logger.info("Stopping: open calls can finish, new ones are rejected");
-    await disposal.dispose(stopLimits(options.shutdownGraceMs ?? defaultShutdownGraceMs, () => cluster?.giveUp()));
-    logger.info("Stopped");
+    logger.info("Stopping: open calls can finish, and clients are asked to leave");
+    const limits = stopLimits(options.shutdownGraceMs ?? defaultShutdownGraceMs, () => cluster?.giveUp());
+    logger.info({ stepsMs: await disposal.dispose(limits) }, "Stopped");
   };
   let stopped: Promise<void> | undefined;
   const close = () => {

@@ -122,8 +122,8 @@ export interface TailraceNode extends AsyncDisposable {
    */
   readonly failed: Promise<Error>;
   /**
-   * Prepares for shutdown: the node stops reporting that it is ready, and transfers leadership of its streams to other
-   * nodes. It keeps serving until `close`.
+   * Prepares for shutdown: the node stops reporting that it is ready, asks clients to reconnect, and transfers
+   * leadership of its streams to other nodes. It keeps serving until `close`.
    */
   prepareToStop(): void;
   /**

@@ -98,6 +98,7 @@ async function openApiPort(
   const { tls, peerTls, tokens } = credentials;
   const api = apiOf(context, credentials, guard, consumers);
   const address = options.listen === undefined ? noAddress : await api.listen(options.listen);
+  disposal.defer("clients", (limits) => api.dismissClients(limits.dismissMaxMs()));
   disposal.defer("calls", (limits) => api.close(limits.calls()));
   const security = new NodeSecurity(
     {

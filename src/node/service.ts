@@ -34,6 +34,7 @@ import type { Storage } from "./storage.ts";
 export interface Service extends Pick<TailraceNode, "app" | "url" | "addresses" | "ready" | "failed"> {
   /** Undefined for a standalone node. */
   readonly cluster: ClusterNode | undefined;
+  readonly askAllToReconnect: () => void;
 }
 
 export function startService(context: NodeContext, ports: Ports, storage: Storage, guarded: GuardedStreams): Service {
@@ -89,7 +90,8 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
       ? Promise.all([cluster?.ready, policy.current]).then(() => security.checkAdministrators(view))
       : new Promise<void>(() => {});
   const { url, addresses } = address;
-  return { app: api.app, url, addresses, ready, failed: firstFailure(context, folder), cluster };
+  const { app, askAllToReconnect } = api;
+  return { app, url, addresses, ready, failed: firstFailure(context, folder), cluster, askAllToReconnect };
 }
 
 /** Checks the journal and the logs for corruption in the background. */

@@ -14,9 +14,10 @@ const steps = [
   "background",
   // While this node still leads, so that it can store the outcomes of its requests.
   "push",
-  // Before calls are rejected, so that calls that still arrive are forwarded to the new leaders.
+  // Before clients are sent away. Calls that still arrive are forwarded to the new leaders.
   "leadership",
-  // Before the calls, so that none of them waits for a bucket that hangs. Clients read on at another node.
+  "clients",
+  // Before the calls, so that none of them waits long for a bucket that hangs. Clients read on at another node.
   "archive",
   "calls",
   // After the last call, and while streams still accept appends.
@@ -41,11 +42,16 @@ export class DisposalStack {
     this.#deferred.unshift({ step, dispose });
   }
 
-  /** Runs everything that was deferred, once. An error doesn't stop the rest; the first one is thrown at the end. */
-  async dispose(limits: StopLimits): Promise<void> {
+  /**
+   * Runs everything that was deferred, once. An error doesn't stop the rest; the first one is thrown at the end.
+   * @returns The milliseconds of each step that took any.
+   */
+  async dispose(limits: StopLimits): Promise<Partial<Record<Step, number>>> {
+    const stepsMs: Partial<Record<Step, number>> = {};
     const deferred = this.#deferred.splice(0).sort((a, b) => steps.indexOf(a.step) - steps.indexOf(b.step));
     const errors: unknown[] = [];
-    for (const { dispose } of deferred) {
+    for (const { step, dispose } of deferred) {
+      const startMs = systemClock.monotonicMs();
       try {
         // Synchronous disposals run without a gap, so that no continuation sees a half-stopped node between them.
         const closing = dispose(limits);
@@ -53,8 +59,11 @@ export class DisposalStack {
       } catch (error) {
         errors.push(error);
       }
+      const tookMs = Math.round(systemClock.monotonicMs() - startMs);
+      if (tookMs > 0) stepsMs[step] = (stepsMs[step] ?? 0) + tookMs;
     }
     if (errors.length > 0) throw errors[0];
+    return stepsMs;
   }
 }
 
@@ -62,6 +71,7 @@ export class DisposalStack {
 export interface StopLimits {
   readonly pushMaxMs: () => number;
   readonly handOverMaxMs: () => number;
+  readonly dismissMaxMs: () => number;
   readonly calls: () => CloseOptions;
   readonly auditMaxMs: () => number;
   /** One deadline for announcing that the node is leaving, and for closing the peer port. */
@@ -73,7 +83,15 @@ export interface StopLimits {
  * The deadline of each shutdown step, as the fraction of the grace period that must remain after the step. The log is
  * closed after the step `left` (leaving the cluster) and before the step `exported` (exporting traces).
  */
-const remaining = { pushed: 0.85, handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
+const remaining = {
+  pushed: 0.85,
+  handedOver: 0.7,
+  dismissed: 0.55,
+  drained: 0.35,
+  answered: 0.25,
+  left: 0.15,
+  exported: 0.05,
+};
 /** Time limit for storing the last audit entries when the node stops. */
 const auditCloseMaxMs = 2_000;
 /** How long a node that failed to start may take to announce that it is leaving. */
@@ -89,6 +107,7 @@ export function stopLimits(graceMs: number, giveUp: () => void): StopLimits {
   return {
     pushMaxMs: () => leftMs(remaining.pushed),
     handOverMaxMs: () => leftMs(remaining.handedOver),
+    dismissMaxMs: () => leftMs(remaining.dismissed),
     calls: () => ({
       drainMaxMs: leftMs(remaining.drained),
       answerMaxMs: (remaining.drained - remaining.answered) * graceMs,
@@ -107,6 +126,7 @@ export function failedStartLimits(): StopLimits {
   return {
     pushMaxMs: () => 0,
     handOverMaxMs: () => 0,
+    dismissMaxMs: () => 0,
     calls: () => ({}),
     auditMaxMs: () => 0,
     leaveMaxMs() {

@@ -1,5 +1,6 @@
 /** The API port during startup and shutdown. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import net from "node:net";
 import { describe, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
@@ -10,6 +11,7 @@ import { Flag, FrameType } from "../../src/http/http2/frames.ts";
 import { ListenError } from "../../src/http/listen.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { AppendRequestSchema, TailRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { responseOn } from "../cluster/support/plain-clients.ts";
 import { frame, headers, settings } from "../support/http2-frames.ts";
 import { Http2Session } from "../support/http2-session.ts";
 import { payloadOf } from "../support/streams.ts";
@@ -92,7 +94,7 @@ describe("a recovering node", () => {
 });
 
 describe("a stopping node", () => {
-  test("ends tails with a frame, lets accepted appends finish, rejects new calls, closes", {
+  test("ends tails with a frame, lets accepted appends finish, refuses connections, closes", {
     timeout: 60_000,
   }, async () => {
     let gate: Gate | undefined;
@@ -136,15 +138,13 @@ describe("a stopping node", () => {
     await until(async () => (await openCalls(node)) === 5);
     const begin = performance.now();
     const closed = node.close();
-    const ready = await fetch(`${node.url}/readyz`);
-    assert.deepEqual([ready.status, ready.headers.get("connection")], [503, "close"]);
-    await assert.rejects(client.log.append({ stream: "a", records }), saysNothingWritten);
     for (const ends of await Promise.all(tails)) {
       assert.deepEqual(ends, [
         [0, 1, false, 1n],
         [0, 1, true, undefined],
       ]);
     }
+    await assert.rejects(once(net.connect(node.port, "127.0.0.1"), "connect"), { code: "ECONNREFUSED" });
     assert.equal((await poll).batches.length, 0);
     release();
     const offsets = [(await held).startOffset, ...(await streamed)];
@@ -174,20 +174,26 @@ describe("a stopping node", () => {
     sessionManager.close();
   });
 
-  test("also notifies writers that connect during the stop, before they append", { timeout: 60_000 }, async () => {
-    const { node, release } = await startHoldingNode();
-    const sessionManager = new Http2Session(node.url);
-    const client = createClient(createGrpcTransport({ baseUrl: node.url, sessionManager }));
-    const held = client.log.append({ stream: "a", records });
-    await until(async () => (await openCalls(node)) === 1);
+  test("serves requests that have begun to arrive", { timeout: 60_000 }, async () => {
+    const node = await startTestNode();
+    const head = "POST /v1/streams/a/records HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\n";
+    const uploads = [
+      [head, "content-length: 2\r\n\r\n1\n"],
+      [`${head}content-length: 2\r\n\r\n1`, "\n"],
+      [`${head}transfer-encoding: chunked\r\n\r\n2\r\n1\n\r\n`, "0\r\n\r\n"],
+    ].map(([first = "", rest = ""]) => {
+      const socket = net.connect(node.port, "127.0.0.1");
+      socket.write(first);
+      return { socket, rest };
+    });
+    await until(async () => (await openCalls(node)) === 2);
     const closed = node.close();
-    async function* nothing(): AsyncGenerator<{ stream: string }> {
-      await new Promise(() => {});
+    await until(() => !node.api.acceptsCalls());
+    for (const { socket, rest } of uploads) socket.write(rest);
+    for (const response of await Promise.all(uploads.map(({ socket }) => responseOn(socket)))) {
+      assert.match(response.head, /200 OK.*connection: close/is);
     }
-    await assert.rejects(client.log.appendStream(nothing())[Symbol.asyncIterator]().next(), saysNothingWritten);
-    release();
-    await Promise.all([held, closed]);
-    sessionManager.close();
+    await closed;
   });
 
   test("sends HTTP/2 clients elsewhere, even while calls are open", { timeout: 60_000 }, async () => {
@@ -196,6 +202,8 @@ describe("a stopping node", () => {
     const held = client.log.append({ stream: "a", records });
     await until(async () => (await openCalls(node)) === 1);
     const idle = new Http2Socket(node.url);
+    // Without an answer to its ping, the node must assume that requests are still on their way.
+    idle.answersPings = false;
     await idle.read();
     let hasGivenUp = false;
     const giveUp = () => {
@@ -203,15 +211,15 @@ describe("a stopping node", () => {
     };
     const closed = node.api.close({ drainMaxMs: 20_000, giveUp });
     await until(() => idle.goAway !== undefined);
-    const late = new Http2Socket(node.url);
     const get: [string, string][] = [
       [":method", "GET"],
       [":scheme", "http"],
-      [":path", "/readyz"],
+      [":path", "/v1/streams"],
     ];
-    late.send(headers(1, get, Flag.endStream));
-    await until(() => late.ended.has(1) && late.goAway !== undefined);
-    assert.deepEqual([late.answers.get(1)?.fields[":status"], hasGivenUp], ["503", false]);
+    idle.send(headers(1, get, Flag.endStream));
+    await until(() => idle.ended.has(1));
+    assert.deepEqual([idle.answers.get(1)?.fields[":status"], hasGivenUp], ["200", false]);
+    idle.socket.destroy();
     release();
     await Promise.all([held, closed]);
   });

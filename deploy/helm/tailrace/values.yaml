@@ -99,7 +99,7 @@ zone:
   lookupImage: curlimages/curl:8.11.1
 
 shutdown:
-  # A deleted pod hands its leadership over, and keeps serving for this long while Services and load balancers stop
+  # A deleted pod moves its leadership and clients away, and serves for this long while Services and load balancers stop
   # sending connections to it. With externalTrafficPolicy: Local, use 30.
   drainSeconds: 5
   # Then the pod gets SIGTERM, and has this long to finish its requests (--shutdown-grace).

@@ -15,7 +15,7 @@ export function addServe(program: Command, ended: Ended): void {
 
       SIGINT or SIGTERM stops the node cleanly. Another signal, at least a second later, ends it immediately;
       acknowledged records are still safe. SIGUSR2 prepares for a stop: the node reports that it is not ready and
-      transfers its leadership, but keeps serving. SIGHUP reloads the --config file and applies its log level.
+      moves its leadership and clients away, but serves. SIGHUP reloads the --config file and applies its log level.
 
       The node logs to stdout: as text on a terminal, and as JSON otherwise. The metric tailrace_lost_log_lines_total
       counts the log lines that could not be written.

@@ -116,8 +116,12 @@ export interface Api {
   serve(exchange: Exchange): void;
   /** Audits a request that the peer port rejected because of its sender. */
   peerDenied(exchange: Exchange, failure: ConnectError): void;
+  /** From now on, responses ask their clients to reconnect. All calls are still served. */
+  askAllToReconnect(): void;
+  /** Stops listening, sends the last frame of each tail, and serves connected clients until they have left. */
+  dismissClients(maxMs: number): Promise<void>;
   /**
-   * Rejects new calls, sends the last frame of each tail, waits for the other calls, then closes all connections.
+   * Dismisses the clients, rejects new calls, waits for the open ones, then closes all connections.
    * Resolves when that is done, at the latest shortly after the time limits in `CloseOptions` have passed in turn.
    */
   close(how?: CloseOptions): Promise<void>;
@@ -218,9 +222,18 @@ export function createApi(options: ApiOptions): Api {
     tls: options.tls,
     proxies: options.proxies,
     proxyProtocolFrom: options.proxyProtocolFrom,
-    isStopping: () => drain.isDraining,
     closesBeforeExpiry: true,
   });
+  let dismissed: Promise<void> | undefined;
+  const dismissClients = (maxMs: number) => {
+    // In this order, so that a tail which reconnects at once can't come back.
+    dismissed ??= port.stopListening().then(() => {
+      drain.begin();
+      // Without another node, waiting for a client's next request would only make the one after it fail.
+      return port.dismissClients(maxMs, api.elsewhere() !== "");
+    });
+    return dismissed;
+  };
   return {
     app: app.hono,
     acceptsCalls: () => !drain.isDraining && options.state().kind === "serving" && permissions.knowledge === "current",
@@ -235,14 +248,17 @@ export function createApi(options: ApiOptions): Api {
       listener(exchange);
     },
     peerDenied: (exchange, failure) => audit.peerDenied(exchange, failure),
+    askAllToReconnect: () => port.askAllToReconnect(),
+    dismissClients,
     async close({ drainMaxMs = settings.drainGraceMs, answerMaxMs = 0, closeMaxMs, giveUp = () => {} } = {}) {
-      const drained = drain.begin();
-      port.askAllToReconnect();
+      await dismissClients(drainMaxMs);
+      const drained = drain.finish();
       await waitAtMost(clock, drained, drainMaxMs);
       if (drain.openCalls > 0) {
         giveUp();
         await waitAtMost(clock, drained, Math.max(answerMaxMs, answerMinMs));
       }
+      drain.close();
       openCalls.accessTokens.close();
       const leftMs = closeMaxMs?.();
       const mountedMaxMs = Math.min(leftMs ?? mountedResponsesMaxMs, mountedResponsesMaxMs);

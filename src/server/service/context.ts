@@ -91,7 +91,7 @@ export function openCluster(api: ApiContext): ClusterView {
 }
 
 function serving({ state, drain }: ApiContext): Extract<NodeState, { kind: "serving" }> {
-  if (drain.isDraining) throw stopping();
+  if (drain.isClosed) throw stopping();
   const now = state();
   switch (now.kind) {
     case "serving":

@@ -18,7 +18,7 @@ import { Call } from "./call/call.ts";
 import type { Channel } from "./call/channel.ts";
 import { type Endpoint, permissionOf } from "./call/endpoint.ts";
 import type { CallReports } from "./call-reports.ts";
-import type { ApiContext } from "./context.ts";
+import { type ApiContext, stopping } from "./context.ts";
 import type { Protocol } from "./metrics/api-metrics.ts";
 import type { Operation } from "./operation.ts";
 
@@ -59,8 +59,11 @@ export class Pipeline {
 
   /** Admits a request, lets its front serve it, and reports the outcome. Synchronous unless a token must be verified. */
   serve<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>): void {
-    const { clients } = this.#api;
-    const admitted = () => this.#serveAdmitted(endpoint, channel, front);
+    const { clients, drain } = this.#api;
+    const admitted = () => {
+      if (drain.admits(channel) || endpoint.isQuiet) this.#serveAdmitted(endpoint, channel, front);
+      else rejected(stopping());
+    };
     const rejected = (error: unknown) => {
       const { call, failure } = this.reject(endpoint, channel, front.protocol, error);
       front.fail(call, failure);

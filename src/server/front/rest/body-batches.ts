@@ -22,6 +22,8 @@ const lingerMs = 100;
  */
 const idlePartialMaxBytes = 16 << 10;
 const writerStartBytes = 4 << 10;
+/** How long a stopping node waits for the end of a body that may have none. */
+const stopMaxMs = 2_000;
 
 export interface BodyBatch {
   readonly payload: Uint8Array;
@@ -63,14 +65,20 @@ export async function* bodyBatches(
   };
   /** The time at which the request times out, unless a batch is sealed first. */
   let timeoutAtMs = never;
+  let stopAtMs = never;
+  const stopWatching = api.drain.onDrain(() => {
+    if (pace !== "sized") stopAtMs = clock.monotonicMs() + stopMaxMs;
+  });
   let next = chunks.next();
   try {
     for (;;) {
       const isLimited = pace === "sized" || splitter.partialBytes > idlePartialMaxBytes;
       timeoutAtMs = isLimited ? Math.min(timeoutAtMs, clock.monotonicMs() + bodyTimeoutMs) : never;
       const sealAtMs = pace === "sized" ? never : batcher.firstRecordAtMs + waitMaxMs;
-      const chunk = await before(Math.min(sealAtMs, timeoutAtMs), next, api);
+      const chunk = await before(() => Math.min(sealAtMs, timeoutAtMs, stopAtMs), next, api);
       if (chunk?.done) break;
+      const isStopNext = chunk === undefined && stopAtMs < Math.min(sealAtMs, timeoutAtMs);
+      if (isStopNext || clock.monotonicMs() >= stopAtMs) throw stopping();
       if (chunk !== undefined) splitter.add(chunk.value);
       else if (sealAtMs === never) throw tooSlow(bodyTimeoutMs);
       else batcher.seal(false);
@@ -91,28 +99,27 @@ export async function* bodyBatches(
     yield* batcher.takeAll();
     throw error;
   } finally {
+    stopWatching();
     memory.release(heldBytes);
   }
 }
 
 const never = Number.POSITIVE_INFINITY;
 
-/**
- * Resolves with the outcome of `work`, or with undefined at `endMs`.
- * @throws {TailraceError} `not_ready`: the node is stopping, and can't wait for a body that may never end.
- */
-async function before<T>(endMs: number, work: Promise<T>, api: FrontContext): Promise<T | undefined> {
+/** Resolves with the outcome of `work`, or with undefined at `endMs`, which may move up when the node begins to stop. */
+async function before<T>(endMs: () => number, work: Promise<T>, api: FrontContext): Promise<T | undefined> {
   const stops: (() => void)[] = [];
   try {
-    const outcome = await new Promise<T | undefined>((resolve, reject) => {
+    return await new Promise<T | undefined>((resolve, reject) => {
       work.then(resolve, reject);
-      stops.push(api.drain.onDrain(() => resolve(undefined)));
-      if (endMs === never) return;
-      const timer = api.clock.after(Math.max(0, endMs - api.clock.monotonicMs()), () => resolve(undefined));
-      stops.push(() => timer.cancel());
+      const setTimer = () => {
+        if (endMs() === never) return;
+        const timer = api.clock.after(Math.max(0, endMs() - api.clock.monotonicMs()), () => resolve(undefined));
+        stops.push(() => timer.cancel());
+      };
+      setTimer();
+      stops.push(api.drain.onDrain(setTimer));
     });
-    if (api.drain.isDraining) throw stopping();
-    return outcome;
   } finally {
     for (const stop of stops) stop();
   }

@@ -8,12 +8,13 @@
  */
 
 import { Waker } from "../../../base/waker.ts";
+import type { Timer } from "../../../host/clock.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import type { Span } from "../../../model/trace.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { AppendResult, PipelineState } from "../../../stream/types.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openStreams } from "../context.ts";
+import { type ApiContext, stopping } from "../context.ts";
 import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { holdForAppend } from "./append.ts";
@@ -27,6 +28,8 @@ import { authorizeOptions, passGate, streamForAppend } from "./stream-for-append
  */
 const rejectionTurns = 16;
 const sharedBufferMaxBytes = 1 << 20;
+/** A stopping node lets a client's call reach this age, so that a short one succeeds like a unary call. */
+const shortCallMs = 1_000;
 
 interface InFlight {
   readonly outcome: Promise<AppendResult>;
@@ -43,7 +46,12 @@ export async function* appendStream(
   call: Call,
 ): AsyncGenerator<AppendResult> {
   const intake = new Intake(api, requests, call);
-  const stops = [call.onEnd(intake.stop), api.drain.onDrain(intake.drain)];
+  const shortUntilMs = api.clock.monotonicMs() + (call.channel.isForwarded ? 0 : shortCallMs);
+  let timer: Timer | undefined;
+  const drainSoon = () => {
+    timer = api.clock.after(Math.max(shortUntilMs - api.clock.monotonicMs(), 0), intake.drain);
+  };
+  const stops = [call.onEnd(intake.stop), api.drain.onDrain(drainSoon), () => timer?.cancel()];
   let number = 0;
   try {
     void intake.run();
@@ -116,11 +124,7 @@ class Intake {
   /** Called when the node stops. Accepts no more requests, but those in flight are still answered. */
   readonly drain = (): void => {
     if (this.#hasEnded) return;
-    try {
-      openStreams(this.#api);
-    } catch (error) {
-      this.failure ??= { error };
-    }
+    this.failure ??= { error: stopping() };
     this.#isStopped = true;
     this.#emptied.wake();
     this.#filled.wake();

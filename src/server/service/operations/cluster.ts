@@ -35,7 +35,7 @@ import {
   WatchServersResponseSchema,
 } from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openCluster } from "../context.ts";
+import { type ApiContext, openCluster, stopping } from "../context.ts";
 import { operationsOf } from "../operation.ts";
 import { clusterMessage, recoveredMessage, serverMessage } from "./cluster-messages.ts";
 
@@ -105,6 +105,7 @@ async function* watchServers(
       while (call.ended === undefined && !api.drain.isDraining && dueMs() > 0) {
         await sleepAtMost(api.clock, waker, dueMs());
       }
+      if (api.drain.isDraining) throw stopping();
     }
     throw call.ended;
   } finally {

@@ -24,7 +24,7 @@ import {
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition } from "../../../wire/position.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openStreams } from "../context.ts";
+import { type ApiContext, openStreams, stopping } from "../context.ts";
 import { heartbeatMsOf } from "./requests.ts";
 import { partsOf, prefixOf, viewablePatterns } from "./viewable-streams.ts";
 
@@ -134,7 +134,7 @@ class WatchedStreams {
    * @throws {TailraceError} `denied`, `not_ready`
    */
   next(): StreamChange[] {
-    // Ends the watch if the node is stopping.
+    if (this.#api.drain.isDraining) throw stopping();
     const streams = openStreams(this.#api);
     if (this.#listing === "due") this.#listing = this.#followRights(streams);
     if (this.#queue.length > 0) {

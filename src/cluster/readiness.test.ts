@@ -69,6 +69,8 @@ class Node {
   readonly logged: string[] = [];
   readonly up = new Set(["a", "b", "c"]);
   isDiskFull = false;
+  /** Why it waits as a new node. */
+  awaited: string | undefined;
   isCatalogueCurrent = true;
   /** Undefined until groups may be dormant. */
   sweep: { hasSwept: boolean; queue: Set<number> & { progressAtMs: number } } | undefined;
@@ -76,7 +78,7 @@ class Node {
   #nowMs = 0;
   readonly #timers: { readonly atMs: number; readonly work: () => void }[] = [];
 
-  constructor(groups: Readonly<Record<number, Replica>>, streams: readonly StoredStream[] = []) {
+  constructor(groups: Readonly<Record<number, Replica>>, streams: readonly StoredStream[] = [], isObserver = false) {
     for (const [id, state] of Object.entries(groups)) this.set(Number(id), state);
     this.streams.push(...streams);
     const clock: Clock = {
@@ -90,6 +92,8 @@ class Node {
     };
     this.#readiness = new ReadinessCheck({
       node: "a",
+      isObserver,
+      newcomer: { check: () => this.awaited },
       clock,
       logger: pino({}, { write: (line) => this.logged.push(JSON.parse(line).msg) }),
       leaderlessMaxMs,
@@ -197,10 +201,16 @@ describe("after its start a node is", () => {
       reason: /catching up with the catalogue$/,
     },
     {
-      name: "ready once it has copied a stream that is moved to it, even without a vote",
+      name: "not ready until it votes in a stream that is moved to it",
       groups: { 0: led, 7: { voters: [b, c], follows: "c" } },
       streams: [stream(7), stream(8, ["b", "c"])],
-      reason: undefined,
+      reason: /the stream s7$/,
+    },
+    {
+      name: "not ready while a stream with one replica still needs its previous node",
+      groups: { 0: led, 7: { ...led, voters: [b, a] }, 8: { voters: [a] } },
+      streams: [stream(7, ["a"]), stream(8, ["a"])],
+      reason: /the stream s7$/,
     },
   ];
   for (const { name, groups, streams, reason } of cases) {
@@ -218,6 +228,28 @@ describe("after its start a node is", () => {
     node.streams.push(stream(7));
     node.isCatalogueCurrent = true;
     assert.match(node.reason ?? "ready", /s7$/);
+  });
+
+  test("not ready until it has copied the streams that it got after a long wait as a new node", () => {
+    const node = new Node({ 0: led });
+    node.awaited = "waiting";
+    node.pass(50_000);
+    assert.equal(node.reason, "waiting");
+    node.streams.push(stream(7));
+    node.awaited = undefined;
+    assert.match(node.reason ?? "ready", /s7$/);
+    node.streams.push(stream(8));
+    node.set(7, led);
+    assert.equal(node.reason, undefined, "younger streams don't keep it waiting");
+  });
+
+  test("not ready as an observer until it has copied all streams, however slowly", () => {
+    const observed = { ...led, voters: [b, c] };
+    const node = new Node({ 0: observed, 7: { ...observed, lacks: 1 } }, [stream(7, ["b", "c"])], true);
+    node.pass(120_000);
+    assert.match(node.reason ?? "ready", /s7$/);
+    node.set(7, observed);
+    assert.equal(node.reason, undefined);
   });
 
   test("ready after 30 s though a stream has lost its majority", () => {

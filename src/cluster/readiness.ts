@@ -1,8 +1,8 @@
 /**
  * Decides whether `/readyz` reports this node as ready. A ready node gets client traffic, and a rolling restart can
  * move on to the next node.
- * - After startup, the node must know a leader of the cluster, be a voter again in every group in which it had a vote,
- *   and have caught up in its streams. Only then can the next node stop without costing any group its majority.
+ * - After startup, the node must know a leader of the cluster, know its streams (`newcomer.ts`), have caught up in
+ *   them, and have its votes. Only then can the next node stop without costing any group its majority.
  *   Dormant streams count as caught up once the first sweep has found no work for them, or that work is done.
  * - After that, the node is ready as long as the cluster has a leader. An election takes a second or two, during which
  *   appends wait. If an election made nodes unready, all would become unready together, and a load balancer would have
@@ -19,7 +19,8 @@ import { type Group, hasUpstreamOrLeads, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { listed } from "./admin-context.ts";
-import { leaderOf } from "./group-status.ts";
+import { leaderOf, likelyLeaderOf } from "./group-status.ts";
+import type { Newcomer } from "./newcomer.ts";
 
 interface SweepProgress extends Pick<DormantSweep, "hasSwept"> {
   readonly queue: Pick<DormantSweep["queue"], "has" | "progressAtMs">;
@@ -27,6 +28,9 @@ interface SweepProgress extends Pick<DormantSweep, "hasSwept"> {
 
 export interface ReadinessOptions {
   readonly node: NodeId;
+  /** An observer holds every stream, regardless of its placement. */
+  readonly isObserver: boolean;
+  readonly newcomer: Pick<Newcomer, "check">;
   readonly meta: () => Group | undefined;
   readonly group: (id: number) => Group | undefined;
   /** Whether `streams` and `dormancy` reflect all changes from before this node started. */
@@ -140,8 +144,11 @@ export class ReadinessCheck {
     if (leaderOf(meta) !== undefined) return true;
     // A non-voter may follow any other replica, even one that has no leader. So also require that a majority of the
     // voters is up.
-    const voters = meta.log.voters.map(nodeOf);
-    return upstreamOf(meta)?.isAccepted === true && 2 * voters.filter(this.#options.isUp).length > voters.length;
+    const upstream = upstreamOf(meta);
+    if (upstream?.isAccepted !== true) return false;
+    // The log of a formerly standalone node doesn't name its only voter.
+    const voters = meta.log.voters.map((voter) => nodeOf(voter) || upstream.node);
+    return 2 * voters.filter(this.#options.isUp).length > voters.length;
   }
 
   /** A slow link or a long queue is no reason to stop waiting, as long as batches arrive or the queue moves. */
@@ -159,29 +166,39 @@ export class ReadinessCheck {
 
   /** Describes the logs in which the node is still behind, if any. */
   #behind(stalledMs: number): string | undefined {
-    const { meta, group, streams, node, dormancy, isDiskFull, isCatalogueCurrent } = this.#options;
+    const { meta, group, streams, newcomer, clock, dormancy, isDiskFull, isCatalogueCurrent } = this.#options;
     const isLate = stalledMs >= (isDiskFull() ? stallMaxMs : transferMaxMs);
     const cluster = meta();
     // A node that started without a leader has stored the catalogue before it has read it, and knows no stream yet.
     const hasCatalogue = cluster !== undefined && this.#isCurrent(cluster, isLate) && isCatalogueCurrent();
     if (!hasCatalogue) return "the node is catching up with the catalogue";
+    const awaited = newcomer.check();
+    if (awaited !== undefined) {
+      this.#progressAtMs = clock.monotonicMs();
+      return awaited;
+    }
     // rule ready-after-sweep: otherwise a rolling restart could stop the next node while this one lacks records
     if (dormancy?.()?.hasSwept === false) return "the node is comparing its streams with those of the other nodes";
-    this.#pending ??= [...streams()].filter(({ nodes }) => nodes.includes(node));
+    this.#pending ??= [...streams()].filter((stored) => this.#holds(stored));
     this.#pending = this.#pending.filter(({ id }) => this.#isBehind(id, isLate));
     if (this.#pending.length === 0) return undefined;
     // While a stream is being copied, the others may have no leader only because they are queued behind it.
-    if (stalledMs >= stallMaxMs && !this.#pending.some(({ id }) => hasLeader(group(id)))) return undefined;
+    if (stalledMs >= stallMaxMs && !this.#pending.some(({ id }) => canProgress(group(id)))) return undefined;
     const names = this.#pending.map(({ creation }) => creation.name);
     const which = names.length === 1 ? "the stream" : `${names.length} streams:`;
     return `the node is catching up with ${which} ${listed(names, namesMax)}`;
   }
 
+  #holds({ nodes }: StoredStream): boolean {
+    return this.#options.isObserver || nodes.includes(this.#options.node);
+  }
+
   #isBehind(id: number, isLate: boolean): boolean {
     const { group, entry, node, dormancy } = this.#options;
     const stored = entry(id);
-    if (stored === undefined || stored.isDeleting || !stored.nodes.includes(node)) return false;
+    if (stored === undefined || stored.isDeleting || !this.#holds(stored)) return false;
     const found = group(id);
+    if (found && !isLate && stored.nodes.includes(node) && !hasArrived(found, stored)) return true;
     const queue = dormancy?.()?.queue;
     if (queue && (found === undefined || (found.mayBeDormant && !hasUpstreamOrLeads(found)))) return queue.has(id);
     return found === undefined || !this.#isCurrent(found, isLate);
@@ -193,7 +210,7 @@ export class ReadinessCheck {
    */
   #isCurrent(g: Group, isLate: boolean): boolean {
     const { log, self, role } = g;
-    const { node, catchUpMaxBatches } = this.#options;
+    const { node, isObserver, catchUpMaxBatches } = this.#options;
     // With a new disk the node has a new replica. The old replica remains a voter until it is replaced.
     if (log.voters.some((voter) => voter !== self && nodeOf(voter) === node)) return false;
     if (role.kind === "leader" || log.voters.every((voter) => voter === self)) return true;
@@ -202,13 +219,21 @@ export class ReadinessCheck {
     // Most streams are shorter than the allowed lag, so the lag alone would pass a replica that has copied nothing yet.
     const lacksMissedBatches = log.commit < upstream.initialCommit;
     // A new replica starts with the group's initial voters. Any batch that it lacks may have added the old replica.
-    if (lacksMissedBatches && (!isLate || !log.voters.includes(self))) return false;
+    if (lacksMissedBatches && !(isLate && (isObserver || log.voters.includes(self)))) return false;
     return upstream.reportedCommit - log.commit <= catchUpMaxBatches;
   }
 }
 
-function hasLeader(g: Group | undefined): boolean {
-  return g !== undefined && leaderOf(g) !== undefined;
+/** Whether a replica has its vote. A stream with one replica also depends on its previous node until that one's is gone. */
+function hasArrived({ log, self }: Group, { nodes }: StoredStream): boolean {
+  return log.committedVoters.includes(self) && (nodes.length > 1 || log.committedVoters.length === 1);
+}
+
+/** Whether a replica has a leader, or is copying from another follower. */
+function canProgress(g: Group | undefined): boolean {
+  if (g === undefined) return false;
+  const upstream = upstreamOf(g);
+  return likelyLeaderOf(g) !== undefined || (upstream?.isAccepted === true && g.log.commit < upstream.initialCommit);
 }
 
 const noLeader = "the cluster has no leader: a majority of its voters must be up and reach each other";

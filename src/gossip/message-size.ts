@@ -61,7 +61,8 @@ export function entryBytes({ info }: Entry): number {
 /** The size of a member's info, which `tagsMaxBytes` limits. */
 export function infoBytes(info: MemberInfo): number {
   const { id, instance, peerAddress, apiAddress, region, role, version } = info;
-  return texts(id, instance, peerAddress, apiAddress, region, role, version) + fieldBytes;
+  const numbers = info.votersWanted === undefined ? 0 : numberBytes;
+  return texts(id, instance, peerAddress, apiAddress, region, role, version) + numbers + fieldBytes;
 }
 
 function texts(...parts: readonly string[]): number {

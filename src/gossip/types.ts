@@ -22,6 +22,8 @@ export interface Tags {
   readonly region: string;
   readonly role: string;
   readonly version: string;
+  /** Older nodes drop this tag when they pass a rumor on, so it must not count when infos are compared. */
+  readonly votersWanted?: number;
 }
 
 /** A statement about one member, spread by gossip. */

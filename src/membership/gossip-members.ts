@@ -14,6 +14,7 @@ import { GossipDriver } from "./gossip-driver.ts";
 export interface GossipMembersOptions {
   readonly clusterId: string;
   readonly self: Omit<Member, "state" | "isSelf">;
+  readonly votersWanted: number;
   readonly settings: GossipSettings;
   readonly clock: Clock;
   readonly random: () => number;
@@ -30,7 +31,7 @@ export class GossipMembers {
   #seeds: readonly string[] = [];
 
   constructor(options: GossipMembersOptions) {
-    const { self, clusterId, settings, clock, random, logger, send, changed, displaced } = options;
+    const { self, votersWanted, clusterId, settings, clock, random, logger, send, changed, displaced } = options;
     this.driver = new GossipDriver({
       id: self.id,
       peerAddress: self.peerAddress,
@@ -40,7 +41,7 @@ export class GossipMembers {
       random,
       send,
       roundTripMs: options.roundTripMs,
-      tags: { apiAddress: self.apiUrl, region: self.region, role: self.role, version: self.version },
+      tags: { apiAddress: self.apiUrl, region: self.region, role: self.role, version: self.version, votersWanted },
       changed: ({ kind, member }) => {
         logger.info(
           { node: member.id, peerAddress: member.peerAddress },
@@ -116,7 +117,7 @@ const eventTexts = {
   fail: "does not answer and is considered dead",
 } as const;
 
-function memberOf({ id, peerAddress, apiAddress, region, role, version }: MemberInfo, state: Member["state"]): Member {
+function memberOf({ instance: _, apiAddress, role, ...sameNames }: MemberInfo, state: Member["state"]): Member {
   const known = role === "observer" ? "observer" : "voter";
-  return { id, peerAddress, apiUrl: apiAddress, region, role: known, version, state, isSelf: false };
+  return { ...sameNames, apiUrl: apiAddress, role: known, state, isSelf: false };
 }

@@ -496,6 +496,8 @@ export class Membership implements MemberList, MemberService {
     this.#gossip = new GossipMembers({
       clusterId,
       self: this.#self(),
+      // The tag has 32 bits.
+      votersWanted: Math.min(this.#options.options.votersWanted, 2 ** 32 - 1),
       settings: this.#settings.gossip,
       clock,
       logger,
@@ -541,8 +543,8 @@ const severalClustersHint =
 
 /** Checks that the node's id, addresses and tags fit into a gossip message. */
 function checkLength({ nodeId, peerAddress, apiUrl, version, options, settings }: MembershipOptions): void {
-  const { region, role } = options;
-  const info = { id: nodeId, instance: "", peerAddress, apiAddress: apiUrl, region, role, version };
+  const { region, role, votersWanted } = options;
+  const info = { id: nodeId, instance: "", peerAddress, apiAddress: apiUrl, region, role, version, votersWanted };
   const { tagsMaxBytes } = settings?.gossip ?? defaultMembershipSettings.gossip;
   const excessBytes = infoBytes(info) + clusterAndInstanceBytes - tagsMaxBytes;
   if (excessBytes <= 0) return;

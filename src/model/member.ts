@@ -14,6 +14,8 @@ export interface Member {
   /** The role that the member was started with. The cluster's replicated metadata decides whether it actually votes. */
   readonly role: "voter" | "observer";
   readonly version: string;
+  /** The `--voters-wanted` of another member, if gossip has reported it. */
+  readonly votersWanted?: number;
   /** Its state according to gossip. */
   readonly state: "alive" | "suspect" | "dead" | "left";
   readonly isSelf: boolean;

@@ -187,8 +187,8 @@ function readStanding(standing: Standing): Entry["is"] {
 
 function readInfo(info: WireInfo | undefined): MemberInfo {
   if (!info) throw missingField("info");
-  const { id, instance, peerAddress, apiAddress, region, role, version } = info;
-  return { id, instance, peerAddress, apiAddress, region, role, version };
+  const { id, instance, peerAddress, apiAddress, region, role, version, votersWanted } = info;
+  return { id, instance, peerAddress, apiAddress, region, role, version, ...(votersWanted > 0 && { votersWanted }) };
 }
 
 function claimMessage({ id, instance, incarnation }: Claim): { id: string; instance: string; incarnation: bigint } {

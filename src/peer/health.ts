@@ -15,6 +15,7 @@ export interface NodeHealth {
   /** The node's own clock. */
   readonly nowMicros?: number;
   readonly loopDelayMs?: number;
+  readonly placedEnd?: number | undefined;
 }
 
 /** Long enough for a distant node. */
@@ -43,6 +44,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         takesClientCertificates: health.takesClientCertificates ?? false,
         nowUs: BigInt(Math.max(nowMicros, 0)),
         loopDelayMs,
+        placedEnd: BigInt(current.placedEnd ?? 0),
         pushKeys: [...(health.pushKeys ?? [])],
         archiveLocation: health.archiveLocation ?? "",
       };
@@ -92,6 +94,12 @@ export async function askClock(transport: Transport, node: string): Promise<numb
 export async function askLoopDelay(transport: Transport, node: string): Promise<number | undefined> {
   const delayMs = (await requestHealth(transport, node, featuresTimeoutMs))?.loopDelayMs;
   return Number.isFinite(delayMs) ? delayMs : undefined;
+}
+
+/** Reads a node's `MetaLeader.placedEnd`. 0 if its version doesn't report it, so that the caller waits for nothing. */
+export async function askPlacedEnd(transport: Transport, node: string): Promise<number | undefined> {
+  const response = await requestHealth(transport, node, featuresTimeoutMs);
+  return response === undefined || response.placedEnd === 0n ? undefined : Number(response.placedEnd ?? 0n);
 }
 
 /** Undefined if the node doesn't respond, or if another node has its address now. */

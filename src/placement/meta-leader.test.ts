@@ -58,7 +58,7 @@ function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
       await clock.pass(500);
     }
   };
-  return { catalogue, voters, seen, rounds, apply };
+  return { leader, catalogue, voters, seen, rounds, apply };
 }
 
 describe("the leader of _meta", () => {
@@ -97,6 +97,24 @@ describe("the leader of _meta", () => {
     voters.push("e");
     await rounds(20);
     assert.equal(catalogue.placement.loads.get("a")?.replicas, 6);
+  });
+
+  test("reports the streams as placed only when new voters have their whole share", async () => {
+    const { leader, catalogue, voters, rounds } = leaderOf(1_200, ["a"]);
+    await rounds(1);
+    voters.push("b", "c");
+    for (let round = 0; round < 10 && leader.placedEnd === undefined; round++) await rounds(1);
+    assert.notEqual(leader.placedEnd, undefined);
+    assert.equal(catalogue.placement.loads.get("c")?.replicas, 1_200);
+  });
+
+  test("waits for a stream's replication factor before it reports that, but not for ever", async () => {
+    const { leader, rounds, apply } = leaderOf(1, ["a"]);
+    apply({ kind: "factorMarked", id: 1 });
+    await rounds(5);
+    assert.equal(leader.placedEnd, undefined);
+    await rounds(10);
+    assert.notEqual(leader.placedEnd, undefined);
   });
 
   test("completes deletions one after the other, without waiting for rounds", async () => {

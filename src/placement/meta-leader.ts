@@ -86,6 +86,8 @@ export class MetaLeader {
    * are spread evenly once. Younger ones stay at their writers.
    */
   #change = { cluster: "", end: 0, isSpread: false };
+  /** The latest voters for which all streams were placed, and the catalogue's end at that time. */
+  #placed: { readonly voters: string; readonly end: number } | undefined;
   #isPlacing = false;
   #isLeader = false;
 
@@ -114,6 +116,15 @@ export class MetaLeader {
     if (!this.#isPlacing && meta.log.votersAreCommitted) this.#place(meta, (node) => up.has(node));
   }
 
+  /**
+   * An index of `_meta` below which the streams are placed on the current voters, so that a new voter knows its share.
+   * Undefined until this node has done so as the leader.
+   */
+  get placedEnd(): number | undefined {
+    const voters = this.#options.driver.core.group(metaGroup)?.log.voters.join();
+    return this.#placed?.voters === voters ? this.#placed?.end : undefined;
+  }
+
   /** Called when an operator transfers leadership. Ends any leader balancing, which could undo the transfer. */
   leadersChosen(): void {
     this.#voterCameUpAtMs = Number.NEGATIVE_INFINITY;
@@ -125,6 +136,7 @@ export class MetaLeader {
     this.#isLeader = false;
     this.#hasMoreLeaders = false;
     this.#lastCheck = undefined;
+    this.#placed = undefined;
     this.#change.cluster = "";
     this.#factors.forget();
   }
@@ -145,12 +157,14 @@ export class MetaLeader {
       factorsVersion: this.#factors.version,
       cluster: `${described} ${isBalancing}`,
     };
-    if (!isDue(check, this.#lastCheck)) return;
-    const cluster = { voters, regions, alive };
     const { end, isSpread } = this.#change;
+    const mayComplete = this.placedEnd === undefined && catalogue.end >= end && !this.#factors.awaitsAnyBelow(end);
+    if (!mayComplete && !isDue(check, this.#lastCheck)) return;
+    const cluster = { voters, regions, alive };
     const spread = isSpread ? [] : rebalance(this.#groups(end), cluster, placementsMax);
     this.#change.isSpread = spread.length === 0 && catalogue.end >= end;
     const moved = spread.length > 0 ? spread : rebalance(this.#groups(), cluster, placementsMax, replicasSlack);
+    if (mayComplete && moved.length === 0) this.#placed = { voters: meta.log.voters.join(), end: catalogue.end };
     const placements =
       moved.length === 0 && isBalancing ? evenLeaders(this.#groups(end), cluster, placementsMax) : moved;
     if (moved.length === 0)

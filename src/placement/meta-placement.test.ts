@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Member } from "../model/member.ts";
-import { type MetaView, metaPlacement } from "./meta-placement.ts";
+import { expectsVote, type MetaView, metaPlacement } from "./meta-placement.ts";
 
 const member = (id: string, more: Partial<Member> = {}): MetaView["members"][number] => ({
   id,
@@ -24,6 +24,25 @@ describe("metaPlacement()", () => {
       name: "observers and dead nodes don't become voters",
       members: [member("a"), member("b", { role: "observer" }), member("c", { state: "dead" }), member("d")],
       nodes: ["a", "d"],
+    },
+    {
+      name: "new nodes that want more voters than the leader become voters",
+      wanted: 1,
+      members: [member("a"), member("b", { votersWanted: 3 }), member("c", { votersWanted: 3 }), member("d")],
+      nodes: ["a", "b", "c"],
+    },
+    {
+      name: "the numbers that observers, dead nodes and removed nodes want don't count",
+      wanted: 1,
+      members: [
+        member("a"),
+        member("b", { votersWanted: 1 }),
+        member("c", { votersWanted: 3, role: "observer" }),
+        member("d", { votersWanted: 3, state: "dead" }),
+        member("e", { votersWanted: 3 }),
+      ],
+      removed: new Set("e"),
+      nodes: ["a"],
     },
     {
       name: "other regions come first",
@@ -58,4 +77,21 @@ describe("metaPlacement()", () => {
       assert.deepEqual(metaPlacement({ ...single, ...view }), nodes);
     });
   }
+});
+
+test("a node expects a vote if it was added or a seat is free, unless it was removed or is an observer", () => {
+  const full = {
+    self: "d",
+    voters: ["a", "b", "c"],
+    members: [member("d")],
+    wanted: 3,
+    added: nobody,
+    removed: nobody,
+  };
+  assert.equal(expectsVote(full), false);
+  assert.equal(expectsVote({ ...full, added: new Set("d") }), true);
+  assert.equal(expectsVote({ ...full, removed: new Set("c") }), true);
+  assert.equal(expectsVote({ ...full, members: [member("a", { votersWanted: 5 }), member("d")] }), true);
+  assert.equal(expectsVote({ ...full, wanted: 5, removed: new Set("d") }), false);
+  assert.equal(expectsVote({ ...full, wanted: 5, members: [member("d", { role: "observer" })] }), false);
 });

@@ -28,7 +28,7 @@ import { EvenVotersWarning } from "./even-voters.ts";
 import { GroupViews, type Wanted } from "./group-views.ts";
 import { LeaderHints } from "./leader-hints.ts";
 import { MetaLeader, type MetaLeaderOptions } from "./meta-leader.ts";
-import { metaPlacement } from "./meta-placement.ts";
+import { expectsVote, type MetaView, metaPlacement } from "./meta-placement.ts";
 import { diskIdOf, hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "./moved-away.ts";
 import { type GroupView, nextStep, type Step } from "./next-step.ts";
 import { nodesOf } from "./nodes-of.ts";
@@ -109,6 +109,19 @@ export class Reconciler {
     this.#metaLeader.leadersChosen();
   }
 
+  /** See `MetaLeader.placedEnd`. */
+  get placedEnd(): number | undefined {
+    return this.#metaLeader.placedEnd;
+  }
+
+  /** This node's vote in the cluster. */
+  get vote(): "held" | "expected" | "none" {
+    const { driver, membership } = this.#options;
+    const meta = driver.core.group(metaGroup);
+    if (meta?.log.committedVoters.includes(meta.self)) return "held";
+    return meta && expectsVote(this.#metaView(meta, membership.members())) ? "expected" : "none";
+  }
+
   #round(): void {
     const { driver, streams, clock } = this.#options;
     const members = this.#options.membership.members();
@@ -129,7 +142,7 @@ export class Reconciler {
     this.#metaLeader.round(members);
     if (meta) {
       this.#checkSeeds(meta);
-      const placement = this.#metaPlacement(meta, members);
+      const placement = metaPlacement(this.#metaView(meta, members));
       this.#reconcile(meta, { placement, deleting: false, alive });
     }
     for (const g of [...driver.core.groups()]) {
@@ -304,17 +317,17 @@ export class Reconciler {
     logger.info(what, stepMessage(found.group, step, isReplacement));
   }
 
-  #metaPlacement(meta: Group, members: readonly Member[]): readonly NodeId[] {
+  #metaView(meta: Group, members: readonly Member[]): MetaView {
     const { driver, streams, votersWanted: wanted } = this.#options;
     const { added, removed } = streams.catalogue.facts.chosen;
-    return metaPlacement({
+    return {
       self: driver.options.node,
       voters: meta.log.voters.map(nodeOf),
       members,
       wanted,
       added: new Set(added),
       removed: new Set(removed),
-    });
+    };
   }
 
   #hint(g: Group, placement: readonly NodeId[]): void {
@@ -322,8 +335,8 @@ export class Reconciler {
     const meta = driver.core.group(metaGroup);
     const nodes = new Set([...placement, ...(meta?.log.voters ?? []).map(nodeOf)]);
     // For `_meta`, also ask every live node with the role `voter`: the log of a new, wiped or long absent node may name
-    // only voters that are permanently gone.
-    if (g.group === metaGroup) for (const node of this.#upVoters) nodes.add(node);
+    // only voters that are permanently gone. Likewise if the cluster's voter has no name, because it was standalone.
+    if (g.group === metaGroup || nodes.has("")) for (const node of this.#upVoters) nodes.add(node);
     // Also ask live nodes that an operator removed: such a node may hold a stream's only copy until the stream moves.
     for (const node of streams.catalogue.facts.chosen.removed) if (this.#upNodes.has(node)) nodes.add(node);
     const input = this.#hints.next(g, nodes, clock.monotonicMs());

@@ -28,12 +28,15 @@ const backOffFactor = 4;
 const pauseMaxMs = 600_000;
 /** The longest pause after a poll that failed. */
 const retryMaxMs = 60_000;
+/** After this many failed polls, a stream has probably lost its majority, and new voters don't wait for it. */
+const awaitedPollsMax = 2;
 
 interface Polled {
   /** The stream's value in `Catalogue.marks`. */
   readonly mark: number;
   settings: VersionedSettings | undefined;
   pauseMs: number;
+  polls: number;
 }
 
 export class ReplicationFactors {
@@ -55,6 +58,15 @@ export class ReplicationFactors {
   /** The stream's `replication_factor`, or undefined if it is not known yet. */
   factorOf(stream: StoredStream): number | undefined {
     return initialFactorOf(stream) ?? this.#polled.get(stream.id)?.settings?.replicationFactor;
+  }
+
+  /** Whether the factor of a stream with an id below `end` is unknown, but should be known soon. */
+  awaitsAnyBelow(end: number): boolean {
+    for (const [id, { settings, polls }] of this.#polled) {
+      const isAwaited = id < end && settings === undefined && polls < awaitedPollsMax;
+      if (isAwaited && this.#catalogue?.stream(id)?.isDeleting === false) return true;
+    }
+    return false;
   }
 
   /** Drops all results. Called when another node leads the catalogue, because the results would go stale. */
@@ -81,7 +93,7 @@ export class ReplicationFactors {
     for (const [id, mark] of catalogue.placement.marks) {
       const before = this.#polled.get(id);
       if (before?.mark === mark) continue;
-      this.#polled.set(id, { mark, settings: before?.settings, pauseMs: pollIntervalMs });
+      this.#polled.set(id, { mark, settings: before?.settings, pauseMs: pollIntervalMs, polls: 0 });
       this.#due.set(id, Number.POSITIVE_INFINITY);
       this.#unasked.add(id);
     }
@@ -107,6 +119,7 @@ export class ReplicationFactors {
     this.#asking -= 1;
     // Ignore the response to an outdated request: another node may have led the catalogue in the meantime.
     if (this.#polled.get(stream.id) !== polled) return;
+    polled.polls += 1;
     if (settings !== undefined && settings.version >= (polled.settings?.version ?? 0)) {
       if (settings.replicationFactor !== polled.settings?.replicationFactor) this.version += 1;
       polled.settings = settings;

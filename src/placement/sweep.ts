@@ -190,7 +190,8 @@ export class DormantSweep {
    * that they are back, and the logs have been compared with too few nodes.
    */
   #seesMajority(): boolean {
-    return isMajority(this.#options.streams.voters(), (node) => this.#up.has(node));
+    // A formerly standalone node has no name in the catalogue until there is a second voter.
+    return isMajority(this.#options.streams.voters(), (node) => (node === "" ? this.#up.size > 1 : this.#up.has(node)));
   }
 
   #visit(stream: SweptStream | undefined): void {
@@ -233,6 +234,8 @@ export class DormantSweep {
     if (isChosen(replica, stream) || this.nextLeader(replica.voters, stream.nodes) !== undefined) return true;
     // A replica that is new or behind may know only voters that the stream no longer has.
     const mayBeOutdated = !replica.voters.includes(replica.self) || this.#comparison.isBehind(group);
+    // A standalone node's stream has no placement that could tell whether its voter is up.
+    if (stream.nodes.length === 0) return mayBeOutdated;
     // rule skip-without-majority: these wakes would time out, and hold up the groups that can be repaired
     return mayBeOutdated && isMajority(stream.nodes, (node) => this.#up.has(node));
   }

@@ -195,6 +195,7 @@ const entries = {
     kind: "count",
     default: "3",
     help: "target number of voters; nodes that join become voters until it is reached",
+    docs: "nodes that join become voters up to this number; the highest among the running nodes counts, except observers and removed nodes",
   },
   advertisePeer: {
     group: "cluster",

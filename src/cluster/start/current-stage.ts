@@ -8,6 +8,7 @@ import type { DataFolder } from "../../log/state/types.ts";
 import type { Membership } from "../../membership/membership.ts";
 import type { Proposals } from "../../peer/leader-rpcs.ts";
 import type { PeerSessions } from "../../peer/peer-service.ts";
+import type { Reconciler } from "../../placement/reconciler.ts";
 import type { DormantSweep } from "../../placement/sweep.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
@@ -43,6 +44,7 @@ interface Routing extends Replicating {
 }
 
 interface Serving extends Routing {
+  readonly reconciler: Reconciler;
   readonly proposals: Proposals;
   readonly metrics: ClusterMetrics;
 }

@@ -104,6 +104,7 @@ function servicesOf(
         health: health(),
         nowMicros: systemClock.nowMicros(),
         loopDelayMs: loopDelay.standingMs,
+        placedEnd: current.serving?.reconciler.placedEnd,
       },
     members: () => current.joining?.membership,
     sessions: () => current.replicating?.sessions,

@@ -6,7 +6,7 @@
 import { sleep } from "../../base/sleep.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Forward } from "../../peer/forward.ts";
-import { askWhetherReads } from "../../peer/health.ts";
+import { askPlacedEnd, askWhetherReads } from "../../peer/health.ts";
 import { askSizes } from "../../peer/stream-sizes.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
 import { DormantSweep } from "../../placement/sweep.ts";
@@ -16,6 +16,8 @@ import { Contacts } from "../../routing/contacts.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
+import { leaderOf } from "../group-status.ts";
+import { Newcomer } from "../newcomer.ts";
 import { ReadinessCheck } from "../readiness.ts";
 import { recordFoundingLevel } from "./founding-level.ts";
 import type { Replicating } from "./replicate.ts";
@@ -114,6 +116,8 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
   await recordFoundingLevel(replicating, streams);
   readiness = new ReadinessCheck({
     node,
+    isObserver: cluster.role === "observer",
+    newcomer: newcomerOf(replicating, streams, reconciler),
     meta: () => driver.core.group(metaGroup),
     clock: systemClock,
     logger,
@@ -131,6 +135,24 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
   });
   disposal.defer("streams", () => readiness.stop());
   return { ...replicating, streams, routed, forward, reconciler, sweep, readiness };
+}
+
+function newcomerOf(replicating: Replicating, streams: LocalStreams, reconciler: Reconciler): Newcomer {
+  const { options, node, driver, others, mayServeLeaderless } = replicating;
+  return new Newcomer({
+    node,
+    isNew: !mayServeLeaderless,
+    vote: () => reconciler.vote,
+    catalogue: () => streams.catalogue,
+    async askPlacedEnd() {
+      const meta = driver.core.group(metaGroup);
+      const leader = meta && leaderOf(meta);
+      if (leader === undefined || leader === node) return reconciler.placedEnd;
+      return await others.ask(leader, (transport) => askPlacedEnd(transport, leader));
+    },
+    clock: systemClock,
+    logger: options.logger,
+  });
 }
 
 function startSweep(replicating: Replicating, streams: LocalStreams, routed: ClusterStreams): DormantSweep {

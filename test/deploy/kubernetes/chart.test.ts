@@ -180,6 +180,17 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     assert.deepEqual([status, output.includes("alert: TailraceNoLeader")], [0, true], output);
   });
 
+  test("Prometheus scrapes one port of one Service, with certificates that the chart requests", () => {
+    const manifests = render({ serviceMonitor: { enabled: true }, tls: { certManager: { enabled: true } } });
+    const { selector, endpoints } = only(manifests, "ServiceMonitor").spec;
+    const { port, tlsConfig } = endpoints[0] ?? assert.fail("there is no endpoint");
+    const services = all(manifests, "Service").filter(({ metadata }) => selects(selector.matchLabels, metadata.labels));
+    assert.equal(services.flatMap(({ spec }) => spec.ports.filter(({ name }) => name === port)).length, 1);
+    const certificates = new Map(all(manifests, "Certificate").map(({ spec }) => [spec.secretName, spec]));
+    assert.ok(certificates.get("tailrace-server")?.dnsNames?.includes(tlsConfig.serverName));
+    assert.equal(certificates.get(tlsConfig.cert.secret.name)?.commonName, "prometheus");
+  });
+
   test("Prometheus names each target after its pod, whose address changes", () => {
     const [endpoint] = only(render({ serviceMonitor: { enabled: true } }), "ServiceMonitor").spec.endpoints;
     assert.deepEqual(endpoint?.relabelings, [

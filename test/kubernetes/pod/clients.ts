@@ -51,6 +51,6 @@ function methodOf(body: string | undefined): string {
 }
 
 function checked(status: number, body: string): string {
-  if (status >= 300) throw new Error(`status ${status}: ${body}`);
+  if (status >= 300) throw new Error(`status ${status}: ${JSON.parse(body).message}`);
   return body;
 }

@@ -42,21 +42,22 @@ export class Namespace {
   readonly target: Target;
   /** Commands that undo the test's changes to the cluster. They run at the end, last first, also after Ctrl-C. */
   readonly cleanup: Set<string> = new Set();
+  readonly #deletion = new AbortController();
+  /** Ends all commands and rejects new ones. Once the kubeconfig is gone, kubectl would use a default server. */
   readonly #signal: AbortSignal;
   readonly #shell: Shell;
   /** An interruption doesn't stop the commands of this shell. */
   readonly #steadyShell: Shell;
-  #isDeleted = false;
 
   constructor(target: Target, signal: AbortSignal) {
     this.target = target;
-    this.#signal = signal;
+    this.#signal = AbortSignal.any([signal, this.#deletion.signal]);
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !overridingVariables.test(name)));
     env["KUBECONFIG"] = path.join(this.folder, "kubeconfig");
     env["PATH"] = `${path.join(this.folder, "bin")}${path.delimiter}${env["PATH"]}`;
     this.#shell = new Shell(this.folder, env);
     this.#steadyShell = new Shell(this.folder, env);
-    signal.addEventListener("abort", () => this.#shell.killAll());
+    this.#signal.addEventListener("abort", () => this.#shell.killAll());
   }
 
   async create(): Promise<void> {
@@ -120,8 +121,7 @@ export class Namespace {
   }
 
   async delete(): Promise<void> {
-    this.#isDeleted = true;
-    this.#shell.killAll();
+    this.#deletion.abort();
     const errors: unknown[] = [];
     for (const command of [...this.cleanup].reverse()) {
       await this.#steadyShell.run(command).catch((error) => errors.push(error));
@@ -142,9 +142,9 @@ export class Namespace {
     const followed = new Set<string>();
     createInterface({ input: watch.stdout }).on("line", (line) => {
       const [pod, container] = line.split(" ");
-      if (!container || followed.has(container) || this.#isDeleted) return;
+      if (!container || followed.has(container) || this.#signal.aborted) return;
       followed.add(container);
-      this.#shell.start(`kubectl logs ${pod} --all-containers --follow >> logs/${pod}.log`);
+      this.start(`kubectl logs ${pod} --all-containers --follow >> logs/${pod}.log`);
     });
   }
 }

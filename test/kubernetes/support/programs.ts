@@ -39,7 +39,7 @@ export async function underLoad(namespace: Namespace, change: () => Promise<unkn
   assert.equal(code, 0, output);
   const { acknowledged, slowestMs, failures }: Report = JSON.parse(stdout.slice(stdout.indexOf("{")));
   console.log(`          ${acknowledged} appends, the slowest in ${slowestMs} ms`);
-  assert.equal(failures.length, 0, [`${failures.length} failures:`, ...failures.slice(0, 10)].join("\n"));
+  assert.ok(failures.length === 0, [`${failures.length} failures:`, ...failures.slice(0, 10)].join("\n"));
 }
 
 export async function get(

@@ -78,7 +78,7 @@ export async function assertGreetings(namespace: Namespace, count: number): Prom
 
 export async function assertSucceeds(namespace: Namespace, command: string): Promise<string> {
   const { code, output } = await namespace.attempt(command);
-  assert.equal(code, 0, `${command}\n${output}`);
+  assert.ok(code === 0, `${command}\n${output}`);
   return output;
 }
 

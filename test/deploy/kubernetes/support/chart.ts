@@ -26,15 +26,12 @@ export interface Container {
   readonly env?: readonly {
     name: string;
     value?: string;
-    valueFrom?: { fieldRef?: { fieldPath: string }; configMapKeyRef?: KeyReference & { optional?: boolean } };
   }[];
   readonly envFrom?: readonly { secretRef: { name: string; optional?: boolean } }[];
   readonly ports?: readonly { name: string; containerPort: number }[];
   readonly volumeMounts?: readonly { name: string; mountPath: string; readOnly?: boolean }[];
   readonly securityContext: { readonly readOnlyRootFilesystem: boolean };
   readonly resources: { readonly requests?: Labels; readonly limits?: Labels };
-  readonly startupProbe?: Probe;
-  readonly livenessProbe?: Probe;
   readonly readinessProbe?: Probe;
   readonly lifecycle?: { readonly preStop: { readonly exec: { readonly command: readonly string[] } } };
 }
@@ -155,7 +152,7 @@ export const helmPath: string | undefined = toolPath("helm");
 export const whyNoHelm: string | undefined = helmPath === undefined ? "there is no helm" : undefined;
 /** The release and its namespace in docs/reference/kubernetes.md. */
 export const release = "tailrace";
-export const namespace = "tailrace";
+const namespace = "tailrace";
 
 /** Runs Helm without a Kubernetes cluster. */
 export function helm(args: readonly string[], values: Values = {}): { status: number | null; output: string } {

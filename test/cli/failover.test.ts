@@ -5,8 +5,11 @@ import * as net from "node:net";
 import { after, before, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { connect, text } from "../../src/client/index.ts";
+import { TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 180_000;
@@ -32,8 +35,40 @@ test("commands skip the addresses at which no node responds", { timeout }, async
   const read = await runCli(server, ["read", "listed", "--consistency", "linearizable"]);
   assert.deepEqual([read.code, read.stdout.toString(), read.stderr], [0, "a\n", ""]);
   assert.match((await runCli(server, ["streams", "ls"])).stdout.toString(), /listed/);
-  assert.equal((await runCli(server, ["debug", "log-level"])).code, 3);
+  assert.equal((await runCli(server, ["debug", "log-level"])).code, 0);
   assert.equal((await runCli(`${urls[1]},localhost:8400`, ["streams", "ls"])).code, 2);
+});
+
+test("if no address responds, the error names the first", { timeout }, async () => {
+  const [port] = await freePorts("127.0.0.2", 1);
+  const { code, stderr } = await runCli(`${deadUrl},http://127.0.0.2:${port}`, ["streams", "ls"]);
+  assert.deepEqual([code, stderr.includes(`${deadUrl} refuses`)], [3, true], stderr);
+});
+
+test("commands for diagnosis skip an empty node that can't authorize callers yet", { timeout }, async () => {
+  const folder = temporaryFolder();
+  const authority = await TestAuthority.create(`${folder}/certs`);
+  const { cert, key } = await authority.server();
+  const empty = new ServerProcess([
+    ...[...cliCommand, "serve", "--data", `${folder}/data`, "--listen", "127.0.0.1:0"],
+    ...["--peer-listen", "127.0.0.1:0", "--seeds", new URL(deadUrl).host],
+    ...["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca],
+  ]);
+  try {
+    const url = await empty.until("it listened", () => /Listening at (https:[^,"\s]+)/.exec(empty.output())?.[1]);
+    const ca = ["--ca", authority.ca];
+    assert.match((await runCli(url, ["cluster", "status", ...ca])).stderr, /may not know the access policy/);
+    for (const command of [
+      ["cluster", "status"],
+      ["cluster", "members"],
+      ["debug", "bundle", "--output", `${folder}/bundle.tar.gz`],
+    ]) {
+      const { code, stderr } = await runCli(`${url},${urls[0]}`, [...command, ...ca]);
+      assert.equal(code, 0, stderr);
+    }
+  } finally {
+    await empty.end("SIGKILL");
+  }
 });
 
 for (const what of ["closes", "hangs"]) {

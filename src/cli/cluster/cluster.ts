@@ -10,7 +10,7 @@ import { findingsOf } from "../../cluster/diagnosis/findings.ts";
 import { assemble, namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import type { TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { withCluster } from "../common/cluster-connection.ts";
+import { reachableFirst, withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { sentences } from "../common/failure.ts";
@@ -23,8 +23,9 @@ import { watchCluster } from "./watch.ts";
 
 /** The exit code is `failed` if there is a problem, or with `strict` a warning. */
 export async function clusterStatus(options: ClientOptions & { watch?: boolean; strict?: boolean }): Promise<number> {
-  const { server, json, watch, strict } = options;
+  const { json, watch, strict } = options;
   exitOnSignals();
+  const server = await reachableFirst(options.server);
   const text = (seen: Overview) => (json ? jsonLine(statusJson(seen, Date.now())) : statusText(seen, Date.now()));
   if (watch) return await watchCluster(server, text);
   const seen = await withCluster(server, async ({ cluster }) => overview(await cluster.getServers({ namesMax })));
@@ -34,7 +35,8 @@ export async function clusterStatus(options: ClientOptions & { watch?: boolean; 
 }
 
 export async function clusterMembers(options: ClientOptions): Promise<void> {
-  const response = await withCluster(options.server, ({ cluster }) => cluster.getServers({ namesMax }));
+  const server = await reachableFirst(options.server);
+  const response = await withCluster(server, ({ cluster }) => cluster.getServers({ namesMax }));
   const { servers } = assemble([response], []);
   await printResults(options, servers.map(serverJson), membersText(servers, Date.now()));
 }

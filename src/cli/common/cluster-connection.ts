@@ -64,7 +64,7 @@ export async function withCluster<T>(
 
 /**
  * Moves the first address at which a node responds to the front. This is for calls that the client can't repeat at the
- * next address, such as `AppendStream`.
+ * next address, such as `AppendStream`, and for diagnosis: without a leader, a node with an empty disk rejects all calls.
  */
 export async function reachableFirst(addresses: Addresses): Promise<Addresses> {
   if (addresses.length === 1) return addresses;

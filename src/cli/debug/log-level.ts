@@ -4,6 +4,7 @@
  */
 import { RequestError } from "../../client/index.ts";
 import type { LogLevel } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { reachableFirst } from "../common/cluster-connection.ts";
 import type { CommandClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { exitCodes } from "../common/exit.ts";
@@ -21,7 +22,8 @@ interface LogLevelOptions extends ClientOptions {
 
 /** Runs the command; resolves with the exit code: `failed` unless every node answered. */
 export async function logLevel(level: string | undefined, options: LogLevelOptions): Promise<number> {
-  const found = await discover(options.server[0]);
+  const server = await reachableFirst(options.server);
+  const found = await discover(server[0]);
   const targets = options.node === undefined ? found.targets : [targetNamed(found, options.node)];
   const ask = async ({ debug }: CommandClient, nodeId: string) => {
     const limit = { timeoutMs: callMaxMs };

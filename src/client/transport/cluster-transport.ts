@@ -262,6 +262,8 @@ export class ClusterTransport implements Transport {
     let isWithoutLeader = false;
     /** The latest error of a node that is not ready. It explains more than that another address is down. */
     let notReady: unknown;
+    /** With "configured", later addresses are only fallbacks, and may not even exist. */
+    let firstUnreachable: unknown;
     const tried = new Set<Node>();
     for (let redirects = 0; ; ) {
       const { node, isDirect } = this.#pick(call, tried, redirects < redirectsMax);
@@ -298,7 +300,10 @@ export class ClusterTransport implements Transport {
         const isRepeatable = failure.kind === "unreachable" || (isRead ? isInTime : call && failure.nothingWritten);
         const mayBeElsewhere = this.#failed(node, failure, !isRead) || (isRead && isCopyFailure(failure));
         if (!mayBeElsewhere || !isRepeatable || signal?.aborted) throw error;
-        if (tried.has(this.#anyNode(tried))) throw (!failure.detail && notReady) || error;
+        const prefersFirst = failure.kind === "unreachable" && this.#options.picker === "configured";
+        if (prefersFirst) firstUnreachable ??= error;
+        if (tried.has(this.#anyNode(tried)))
+          throw (!failure.detail && notReady) || (prefersFirst ? firstUnreachable : error);
         if (failure.reason === "NOT_READY") notReady = error;
       }
     }

@@ -3,10 +3,12 @@
  * without a build.
  */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import { test } from "node:test";
 import { otherFiles } from "../../src/cli/doctor/process-limits.ts";
 import { logSettings } from "../../src/log/state/settings.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
 import { flyFile } from "../support/fly-file.ts";
 
 const read = (name: string) => fs.readFileSync(new URL(`../../${name}`, import.meta.url), "utf8");
@@ -86,6 +88,14 @@ test("a machine that crashes is always restarted, and an upgrade begins by start
   );
   const [, upgrade = ""] = read("docs/reference/fly.md").split("\n## Upgrade\n");
   assert.match(upgrade, /^[^#]*fly status .*\n +fly machine start .*\n +tailrace cluster status\n +fly deploy /);
+});
+
+test("a machine in maintenance sleeps instead of running a node", () => {
+  const [, name = "", value] = /--env (\w+)=(\w+) --strategy immediate/.exec(read("docs/reference/fly.md")) ?? [];
+  const bin = temporaryFolder();
+  fs.writeFileSync(`${bin}/sleep`, "#!/bin/sh\necho sleeping\n", { mode: 0o755 });
+  const env = { PATH: `${bin}:/bin`, [name]: value };
+  assert.equal(execFileSync("sh", ["-c", flyFile().text("processes.app")], { env, encoding: "utf8" }), "sleeping\n");
 });
 
 test("the platform's proxy opens no more connections than fit into a limit of 10,240 open files", () => {

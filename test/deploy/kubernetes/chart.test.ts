@@ -28,7 +28,8 @@ const clients = [{ namespaceSelector: { matchLabels: { team: "shop" } } }, { ipB
 const valueSets: Readonly<Record<string, Values>> = {
   defaults: {},
   cloud: readValues("cloud.yaml"),
-  "one node": {
+  "one node in maintenance": {
+    maintenance: true,
     replicas: 1,
     zone: { source: "none" },
     podDisruptionBudget: { enabled: false },
@@ -249,6 +250,7 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
       ["tailrace", "authorities", "bundle.pem"],
       ["check", undefined, undefined],
       ["backup", "authorities", "bundle.pem"],
+      ["test", "authorities", "bundle.pem"],
     ]);
   });
 
@@ -324,6 +326,8 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
   test("invalid values are rejected, and named in the error", { timeout }, () => {
     const cases: [Values, RegExp][] = [
       [{ replicas: 4 }, /replicas/],
+      [{ removedNodes: "tailrace-3" }, /removedNodes/],
+      [{ networkPolicy: { clients: ["shop"] } }, /clients/],
       [{ replica: 5 }, /replica/],
       [{ zone: { source: "node" } }, /source/],
       [{ restore: { ...bucket, from: "/backups" } }, /from/],
@@ -347,6 +351,101 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
       /Cannot run tailrace-4, which is in/,
     );
     assert.match(await renderAgainstFiveNodes("replicas=5,fullnameOverride=log"), /Cannot rename tailrace to log/);
+  });
+
+  test("an installation needs all nodes of the cluster on the kept volumes", { timeout }, async () => {
+    const five = [0, 1, 2, 3, 4];
+    const rejected = /Cannot start without tailrace-3: .* Set replicas=5/;
+    const accepted = /name: tailrace-size\n.*helm.sh\/resource-policy: keep/s;
+    assert.match(await renderAgainstVolumes("replicas=3", five, "5"), rejected);
+    assert.match(await renderAgainstVolumes("replicas=3", [0, 1, 2], "5"), rejected);
+    assert.match(await renderAgainstVolumes("replicas=3", five), rejected);
+    assert.match(await renderAgainstVolumes("replicas=5", five, "5"), accepted);
+    assert.match(await renderAgainstVolumes("replicas=3", five, "3"), accepted);
+    assert.match(await renderAgainstVolumes("replicas=3", [], "5"), accepted);
+    assert.match(await renderAgainstVolumes("replicas=3,removedNodes={tailrace-3,tailrace-4}", five), accepted);
+  });
+
+  test("in maintenance, pods keep their volumes, but have no node, restore, probe or port", () => {
+    const podOf = (maintenance: boolean) =>
+      only(render({ maintenance, restore: { from: backup.to } }), "StatefulSet").spec.template.spec;
+    const [serving, idle] = [podOf(false), podOf(true)];
+    const [container] = idle.containers;
+    assert.deepEqual([container.volumeMounts, idle.initContainers], [serving.containers[0].volumeMounts, undefined]);
+    assert.doesNotMatch(JSON.stringify(container), /tailrace serve|Probe|preStop|containerPort/);
+  });
+
+  test("the administrator's pod can call pods that aren't ready, and outlasts a change of replicas", () => {
+    const podOf = (replicas: number) =>
+      only(render({ replicas, admin: { enabled: true } }), "Deployment").spec.template;
+    const pod = podOf(7);
+    assert.deepEqual(pod.spec.containers[0].env?.find(({ name }) => name === "TAILRACE_SERVER")?.value?.split(","), [
+      "https://tailrace.tailrace.svc.cluster.local:8400",
+      ...Array.from({ length: 7 }, (_, n) => `https://tailrace-${n}.tailrace-peers.tailrace.svc.cluster.local:8400`),
+    ]);
+    assert.deepEqual(podOf(1), pod);
+  });
+
+  test("backups and restores have the service account, and need no secret", () => {
+    const accessOf = (secret: Values) => {
+      const manifests = render({ backup: { ...secret, to: backup.to }, restore: { ...secret, from: backup.to } });
+      const job = only(manifests, "CronJob").spec.jobTemplate.spec.template;
+      return [job, only(manifests, "StatefulSet").spec.template].flatMap(({ spec }) => [
+        spec.serviceAccountName,
+        (spec.initContainers ?? spec.containers)[0]?.envFrom?.[0]?.secretRef.name,
+      ]);
+    };
+    assert.deepEqual(accessOf({}), ["tailrace", undefined, "tailrace", undefined]);
+    assert.deepEqual(accessOf(bucket), ["tailrace", "bucket", "tailrace", "bucket"]);
+  });
+
+  test("--set clears each list with {}, null or nothing, and each other optional value with null", { timeout }, () => {
+    const emptyIn = (values: object, prefix = ""): { name: string; isList: boolean }[] =>
+      Object.entries(values).flatMap(([key, value]) => {
+        const name = prefix + key;
+        if (['""', "[]", "{}"].includes(JSON.stringify(value))) return [{ name, isList: Array.isArray(value) }];
+        return typeof value === "object" ? emptyIn(value, `${name}.`) : [];
+      });
+    const optional = emptyIn(readValues("tailrace/values.yaml"));
+    const lists = optional.filter(({ isList }) => isList);
+    const on = { enabled: true };
+    const values = {
+      tls: { certManager: on },
+      service: { type: "LoadBalancer" },
+      serviceMonitor: on,
+      prometheusRule: on,
+    };
+    const expected = helm(["template", chart], values);
+    assert.ok(expected.status === 0 && lists.length > 10);
+    for (const [cleared, text] of [
+      [lists, "{}"],
+      [lists, ""],
+      [optional, "null"],
+    ] as const) {
+      const flags = cleared.flatMap(({ name }) => ["--set", `${name}=${text}`]);
+      assert.deepEqual(helm(["template", chart, ...flags], values), expected);
+    }
+  });
+
+  test("helm test fails if a node is down, and leaves no stream", { timeout }, async () => {
+    const [, , script, , ...urls] = only(render({}), "Pod").spec.containers[0].command;
+    assert.equal(new Set(urls).size, 4);
+    const [node, stopped] = await Promise.all([
+      startNode({ data: temporaryFolder() }),
+      startNode({ data: temporaryFolder() }),
+    ]);
+    await stopped.end("SIGKILL");
+    const command = `tailrace() { ${cliCommand.map(shellWord).join(" ")} "$@"; }; ${script}`;
+    const outcomeAt = async (url: string) => {
+      const pod = new ServerProcess(["/bin/sh", "-ec", command, "test", url], { env: { TAILRACE_SERVER: node.url } });
+      return [await pod.ended, pod.output().includes("deleted helm-test/")];
+    };
+    const outcomes = await Promise.all([node.url, stopped.url].map(outcomeAt));
+    await node.end("SIGKILL");
+    assert.deepEqual(outcomes, [
+      [0, true],
+      [3, true],
+    ]);
   });
 
   test("accepts YAML booleans for on and off, and rejects a release name that is invalid for a Service", {
@@ -426,6 +525,7 @@ function podsOf(manifests: readonly Manifest[]): PodTemplate[] {
       ({ spec }) => spec.template,
     ),
     ...all(manifests, "CronJob").map(({ spec }) => spec.jobTemplate.spec.template),
+    ...all(manifests, "Pod"),
   ];
 }
 
@@ -435,28 +535,8 @@ function variable(manifests: readonly Manifest[], variableName: string): string 
 }
 
 /** Helm's output when it renders the chart with an API server that has a StatefulSet of five pods. */
-async function renderAgainstFiveNodes(values: string): Promise<string> {
-  const resource = (name: string, kind: string) => ({ name, kind, namespaced: true, verbs: ["get"] });
-  const group = (name: string) => ({ name, versions: [{ groupVersion: `${name}/v1`, version: "v1" }] });
-  const answers: Readonly<Record<string, unknown>> = {
-    "/version": { major: "1", minor: "35", gitVersion: "v1.35.0" },
-    "/api": { versions: ["v1"] },
-    "/api/v1": {
-      groupVersion: "v1",
-      resources: [
-        resource("services", "Service"),
-        resource("pods", "Pod"),
-        resource("secrets", "Secret"),
-        resource("configmaps", "ConfigMap"),
-        resource("serviceaccounts", "ServiceAccount"),
-      ],
-    },
-    "/apis": { groups: [group("apps"), group("cert-manager.io")] },
-    "/apis/cert-manager.io/v1": {
-      groupVersion: "cert-manager.io/v1",
-      resources: [resource("issuers", "Issuer"), resource("certificates", "Certificate")],
-    },
-    "/apis/apps/v1": { groupVersion: "apps/v1", resources: [resource("statefulsets", "StatefulSet")] },
+function renderAgainstFiveNodes(values: string): Promise<string> {
+  return renderAgainst(values, {
     "/apis/apps/v1/namespaces/default/statefulsets": {
       ...{ apiVersion: "apps/v1", kind: "StatefulSetList" },
       items: [
@@ -472,6 +552,44 @@ async function renderAgainstFiveNodes(values: string): Promise<string> {
       kind: "StatefulSet",
       spec: { replicas: 5 },
     },
+  });
+}
+
+/** Helm's output after an uninstallation that left these claims, and the ConfigMap if `size` is given. */
+function renderAgainstVolumes(values: string, ordinals: readonly number[], size?: string): Promise<string> {
+  const folder = "/api/v1/namespaces/default";
+  const claim = { apiVersion: "v1", kind: "PersistentVolumeClaim" };
+  return renderAgainst(values, {
+    ...Object.fromEntries(ordinals.map((n) => [`${folder}/persistentvolumeclaims/data-tailrace-${n}`, claim])),
+    [`${folder}/configmaps/tailrace-size`]: size && { apiVersion: "v1", kind: "ConfigMap", data: { replicas: size } },
+  });
+}
+
+/** @param objects The objects of the API server, by their paths. */
+async function renderAgainst(values: string, objects: Values): Promise<string> {
+  const resource = (name: string, kind: string) => ({ name, kind, namespaced: true, verbs: ["get"] });
+  const group = (name: string) => ({ name, versions: [{ groupVersion: `${name}/v1`, version: "v1" }] });
+  const answers: Readonly<Record<string, unknown>> = {
+    "/version": { major: "1", minor: "35", gitVersion: "v1.35.0" },
+    "/api": { versions: ["v1"] },
+    "/api/v1": {
+      groupVersion: "v1",
+      resources: [
+        resource("services", "Service"),
+        resource("pods", "Pod"),
+        resource("secrets", "Secret"),
+        resource("persistentvolumeclaims", "PersistentVolumeClaim"),
+        resource("configmaps", "ConfigMap"),
+        resource("serviceaccounts", "ServiceAccount"),
+      ],
+    },
+    "/apis": { groups: [group("apps"), group("cert-manager.io")] },
+    "/apis/cert-manager.io/v1": {
+      groupVersion: "cert-manager.io/v1",
+      resources: [resource("issuers", "Issuer"), resource("certificates", "Certificate")],
+    },
+    "/apis/apps/v1": { groupVersion: "apps/v1", resources: [resource("statefulsets", "StatefulSet")] },
+    ...objects,
   };
   const server = http.createServer(({ url = "" }, response) => {
     const answer = answers[url.split("?")[0] ?? ""];

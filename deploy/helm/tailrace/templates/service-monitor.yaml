@@ -6,7 +6,7 @@ metadata:
   name: {{ include "tailrace.name" . }}
   namespace: {{ quote .Release.Namespace }}
   labels:
-    {{- merge (include "tailrace.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
+    {{- merge (include "tailrace.labels" . | fromYaml) (.Values.serviceMonitor.labels | default dict) | toYaml | nindent 4 }}
 spec:
   # Selects only one of the two Services, or each node would be scraped twice.
   selector:

@@ -68,6 +68,7 @@ export interface PodTemplate {
       readonly runAsNonRoot: boolean;
       readonly seccompProfile: object;
     };
+    readonly serviceAccountName?: string;
     readonly automountServiceAccountToken: boolean;
     readonly enableServiceLinks: boolean;
     readonly terminationGracePeriodSeconds?: number;
@@ -98,6 +99,7 @@ export interface Specs {
     template: PodTemplate;
     volumeClaimTemplates: readonly { metadata: { name: string } }[];
   };
+  Pod: PodTemplate["spec"];
   Deployment: { selector: Selector; template: PodTemplate };
   Job: { backoffLimit: number; template: PodTemplate };
   CronJob: { jobTemplate: { spec: { template: PodTemplate } } };

@@ -53,6 +53,7 @@ test("commands for diagnosis skip an empty node that can't authorize callers yet
     ...[...cliCommand, "serve", "--data", `${folder}/data`, "--listen", "127.0.0.1:0"],
     ...["--peer-listen", "127.0.0.1:0", "--seeds", new URL(deadUrl).host],
     ...["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca],
+    ...["--insecure-no-tls", "--insecure-no-authentication"],
   ]);
   try {
     const url = await empty.until("it listened", () => /Listening at (https:[^,"\s]+)/.exec(empty.output())?.[1]);

@@ -35,7 +35,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
 - released accepts --commit COMMIT and --loads appends,reads,cluster,start.
 - lifecycle accepts --seconds N, --cycles N, --streams N and --idle N. --idle accepts
   --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
-- push accepts --seconds N, --loads requests,batches,latency,delayed and --servers standalone,three-nodes.
+- push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
 - archive accepts --megabytes N.
 - soak accepts --minutes N and --runtime bun|node|deno.`;

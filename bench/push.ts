@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- push`: deliveries to a receiver that answers at once, from a standalone node and from three nodes.
+ * `npm run bench -- push`: deliveries to a receiver, from a standalone node and from three nodes.
  * The nodes, the receiver and the client share the machine's cores and disk. Records have a key and a 100-byte value.
  * @module
  */
@@ -20,7 +20,7 @@ import { cpuS } from "./cluster/usage.ts";
 import { withAppends } from "./lifecycle/appends.ts";
 import { machineFacts } from "./peers/machine.ts";
 import { delayedMemory } from "./push/delayed.ts";
-import { type Receiver, startReceiver } from "./push/receiver.ts";
+import { limited, type Receiver, startReceiver } from "./push/receiver.ts";
 
 export interface PushOptions {
   /** Length of each measurement. */
@@ -62,10 +62,12 @@ const loads: Readonly<Record<string, (run: Run) => Promise<void>>> = {
   requests: (run) => throughput(run, "requests a second, one record each", 1, run.goal.requestsPerS),
   batches: (run) => throughput(run, "records a second, batches of 100", 100, run.goal.recordsPerS),
   latency,
+  limited: capacityShare,
   delayed: delayedMemory,
 };
 
 const subscription = { name: "bench", streams: "bench/*", concurrency: 64 };
+const capacityShareGoal = 0.8;
 const streamCount = 8;
 const recordsPerAppend = 1_000;
 const keyCount = 10_000;
@@ -124,6 +126,20 @@ async function throughput(run: Run, what: string, batch: number, goalPerS: numbe
   const cost = `${((1000 * cpuS) / requests).toFixed(2)} ms of the nodes' CPU`;
   const rate = `${perS.toLocaleString("en")} (goal: ${goalPerS.toLocaleString("en")})`;
   say(what, `${rate}; each request: ${(records / requests).toFixed(0)} records, ${cost}`);
+}
+
+/** Measures how much of a limited receiver's capacity a subscription with default settings uses, from its start. */
+async function capacityShare({ client, receiver, seconds, say }: Run): Promise<void> {
+  const capacityPerS = (1000 * limited.slots) / limited.workMs;
+  await fill(client, backlogFactor * capacityPerS * seconds);
+  const { name, streams } = subscription;
+  await client.push.setSubscription({ name, streams, url: receiver.limitedUrl, from: { seconds: 0n } });
+  const sinceMs = performance.now();
+  await sleep(1000 * seconds);
+  const { records, rejections } = await receiver.counts();
+  const share = (1000 * records) / (performance.now() - sinceMs) / capacityPerS;
+  const figures = `${share.toFixed(2)} (goal: ${capacityShareGoal}); ${records} records, ${rejections} rejections`;
+  say(`share of a receiver's ${limited.slots} slots`, figures);
 }
 
 async function fill({ log }: CommandClient, records: number): Promise<void> {

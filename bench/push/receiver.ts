@@ -6,9 +6,13 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 
+/** The limits of `Receiver.limitedUrl`. */
+export const limited = { slots: 10, workMs: 100 };
+
 export interface Counts {
   requests: number;
   records: number;
+  rejections: number;
   /** When the last request arrived, on the receiver's clock. */
   lastMs: number;
 }
@@ -17,6 +21,8 @@ export interface Receiver {
   readonly url: string;
   /** Each request to this URL resolves one call of `announced`. */
   readonly announcingUrl: string;
+  /** Answers 429 while all its slots are busy. */
+  readonly limitedUrl: string;
   announced(): Promise<void>;
   counts(): Promise<Counts>;
   close(): void;
@@ -35,6 +41,7 @@ export async function startReceiver(): Promise<Receiver> {
   return {
     url,
     announcingUrl: `${url}announce`,
+    limitedUrl: `${url}limited`,
     announced: async () => void (await nextLine()),
     counts: async () => JSON.parse(await (await fetch(url)).text()),
     close: () => child.kill(),

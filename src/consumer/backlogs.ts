@@ -73,7 +73,8 @@ export function skipBlocked(group: StoredConsumerGroup, openMax: number): Skippe
   const firsts = firstOfKeys(group.open);
   const isBlocked = (record: OpenRecord) => {
     const first = firsts.get(record.key) ?? record;
-    return first !== record && (isStalled || hasFailed(first));
+    const isBackingOff = first.unreleased === 0 && first.dueMs > group.written.ms;
+    return first !== record && (isStalled || isBackingOff || hasFailed(first));
   };
   const timedKeys = new Set(group.open.filter((record) => record.isTimed && isBlocked(record)).map(({ key }) => key));
   // These keys keep all their records, or a timed one could overtake a skipped one.

@@ -269,8 +269,8 @@ export class ConsumerGroups {
   }
 
   /** Undoes a delivery that reached no worker. Resolves with the offsets that the lease no longer held. */
-  undoDelivery(log: Stream, leased: LeasedRecords): Promise<readonly number[]> {
-    return this.#change(log, leased, (group) => undoDelivery(group, leased.leaseId, leased.offsets));
+  undoDelivery(log: Stream, leased: LeasedRecords, delayMs = 0): Promise<readonly number[]> {
+    return this.#change(log, leased, (group) => undoDelivery(group, leased.leaseId, leased.offsets, delayMs));
   }
 
   /** Makes the records that were released with a delay available at once. */

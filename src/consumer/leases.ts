@@ -247,9 +247,14 @@ function deliveriesMaxOf(group: StoredConsumerGroup, keepsDead = false): number 
   return keepsDead || group.deadLetterStream === "" ? undefined : group.deliveriesMax;
 }
 
-/** Undoes the delivery of records that reached no worker. They may be leased at once. */
-export function undoDelivery(group: StoredConsumerGroup, leaseId: number, offsets: readonly number[]): LeaseUpdate {
-  const dueMs = group.written.ms;
+/** Undoes the delivery of records that reached no worker. They may be leased after `delayMs`. */
+export function undoDelivery(
+  group: StoredConsumerGroup,
+  leaseId: number,
+  offsets: readonly number[],
+  delayMs = 0,
+): LeaseUpdate {
+  const dueMs = group.written.ms + delayMs;
   // Clearing the lease id makes a repeated request a no-op.
   return changeRecords(group, leaseId, offsets, (record) => {
     const unreleased = Math.max(record.unreleased - 1, 0);

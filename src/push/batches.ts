@@ -18,8 +18,9 @@ export interface BatchRules {
   readonly isInOrder: boolean;
   /** The delivery after which a record is dead. It is never shared. Infinity without a dead-letter stream. */
   readonly lastDelivery: number;
-  /** Records below this offset are passed over. */
-  readonly startOffset: number;
+  readonly isPassedOver: (offset: number) => boolean;
+  /** Whether a record needs a request of its own, whatever its deliveries. */
+  readonly isAlone: (offset: number) => boolean;
 }
 
 /** Selects the records of a lease, and divides them into requests. */
@@ -38,8 +39,11 @@ export class Batches implements Selection {
   }
 
   fits(record: OpenRecord): boolean {
-    const { requests, maxBytes, isInOrder, startOffset, reserve } = this.#rules;
-    if (this.#isClosed || (!isInOrder && record.offset < startOffset)) return false;
+    const { requests, maxBytes, isInOrder, isPassedOver, reserve } = this.#rules;
+    if (this.#isClosed || isPassedOver(record.offset)) {
+      this.#isClosed = isInOrder;
+      return false;
+    }
     const isFirst = this.offsets.length === 0;
     const bytes = this.#bytes + record.bytes;
     const batches = this.offsets.length + Number(!this.#joinsLast(record));
@@ -56,17 +60,17 @@ export class Batches implements Selection {
     batch.offsets.splice(batch.offsets.findLastIndex((offset) => offset < record.offset) + 1, 0, record.offset);
     batch.bytes += record.bytes;
     this.#bytes += record.bytes;
-    if (this.#mayShare(record.deliveries)) this.#last = batch;
+    if (this.#mayShare(record)) this.#last = batch;
   }
 
-  #mayShare(failures: number): boolean {
-    return failures < sharedFailuresMax && failures + 1 < this.#rules.lastDelivery;
+  #mayShare({ offset, deliveries: failures }: OpenRecord): boolean {
+    return failures < sharedFailuresMax && failures + 1 < this.#rules.lastDelivery && !this.#rules.isAlone(offset);
   }
 
-  #joinsLast({ deliveries, bytes }: OpenRecord): boolean {
+  #joinsLast(record: OpenRecord): boolean {
     const last = this.#last;
-    if (last === undefined || !this.#mayShare(deliveries)) return false;
-    return last.offsets.length < this.#rules.batchMaxRecords && last.bytes + bytes <= batchMaxBytes;
+    if (last === undefined || !this.#mayShare(record)) return false;
+    return last.offsets.length < this.#rules.batchMaxRecords && last.bytes + record.bytes <= batchMaxBytes;
   }
 }
 

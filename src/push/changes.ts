@@ -29,6 +29,7 @@ export interface SubscriptionSettings {
   readonly events: Subscription["events"] | undefined;
   readonly deadLetterStream: string | undefined;
   readonly deliveriesMax: number | undefined;
+  readonly countUnavailable: boolean | undefined;
   readonly takesOver: boolean;
 }
 
@@ -104,6 +105,7 @@ export function withSettings(
       timeoutMs: given.timeoutMs ?? base.timeoutMs,
       deadLetterStream,
       deliveriesMax: given.deliveriesMax ?? base.deliveriesMax,
+      countUnavailable: given.countUnavailable ?? base.countUnavailable,
       replayed: deadLetterStream === base.deadLetterStream ? base.replayed : undefined,
       moveFailure: "",
     },
@@ -153,6 +155,7 @@ function blankSubscription(given: SubscriptionSettings, { clusterId, nowMicros }
     events: given.events ?? "records",
     deadLetterStream: "",
     deliveriesMax: 30,
+    countUnavailable: false,
     pauseReason: "",
     replayed: undefined,
     deleted: 0,

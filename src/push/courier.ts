@@ -12,9 +12,9 @@ import { fromPosition } from "../wire/position.ts";
 import { fromMicros } from "../wire/timestamp.ts";
 import type { Delivery, GroupWorker } from "./group-worker.ts";
 import { pushRequest } from "./request.ts";
-import { backoffMs, type Outage, outageAfter, requestLimitAfter, type Verdict, verdictOf } from "./retries.ts";
 import type { Subscription } from "./subscriptions.ts";
 import type { PushTarget } from "./target.ts";
+import { Throttle, type Verdict } from "./throttle.ts";
 import type { Obstacle, Outbound, Post, PostOutcome, SenderContext } from "./types.ts";
 
 /** A request ends this long before its lease, so that it can't overlap with the next delivery of its records. */
@@ -58,9 +58,7 @@ export class Courier {
     delivered: 0,
     deadLetters: 0,
   };
-  outage: Outage | undefined;
-  /** Lowers the subscription's concurrency after timeouts. At least 1, and may have a fraction. */
-  requestLimit = Number.POSITIVE_INFINITY;
+  throttle = new Throttle();
   /** The endpoint has answered 410, and the subscription is not paused yet. */
   isGone = false;
   lastError: PushFailure | undefined;
@@ -68,7 +66,6 @@ export class Courier {
   /** Why the last move to the dead-letter stream has failed, and when the next one is due. */
   moveFailure: Obstacle | undefined;
   readonly #context: SenderContext;
-  #resets = 0;
   #posts = 0;
 
   constructor(context: SenderContext) {
@@ -77,9 +74,7 @@ export class Courier {
 
   /** Forgets all failures that hold deliveries back. */
   reset(): void {
-    this.#resets++;
-    this.outage = undefined;
-    this.requestLimit = Number.POSITIVE_INFINITY;
+    this.throttle = new Throttle();
     this.isGone = false;
     this.moveFailure = undefined;
   }
@@ -87,7 +82,7 @@ export class Courier {
   /** Sends one request, and gives its outcome to the worker. */
   send(route: Route, worker: GroupWorker, delivery: Delivery, isProbe: boolean): Started {
     const { clock, nowMicros } = this.#context;
-    const { subscription, endpoint, outbound } = route;
+    const { subscription, endpoint } = route;
     const { records, close, leaseId, leaseEndMs } = delivery;
     const deadlineMs = Math.min(clock.monotonicMs() + subscription.timeoutMs, leaseEndMs - leaseGuardMs);
     if (deadlineMs <= clock.monotonicMs()) {
@@ -105,31 +100,31 @@ export class Courier {
     const sent = { leaseId, records: records.map(({ offset, deliveries }) => ({ offset, deliveries })), isProbe };
     const cancelling = new AbortController();
     const post = { url: endpoint.url, headers, body, deadlineMs, signal: cancelling.signal };
-    return { bytes: body.length, ended: this.#post(outbound, post, worker, sent), cancel: () => cancelling.abort() };
+    return { bytes: body.length, ended: this.#post(route, post, worker, sent), cancel: () => cancelling.abort() };
   }
 
-  async #post(outbound: Outbound, post: Post, worker: GroupWorker, delivery: Sent): Promise<void> {
+  async #post({ outbound, subscription }: Route, post: Post, worker: GroupWorker, delivery: Sent): Promise<void> {
     const { clock, random, nowMicros } = this.#context;
     const { records, isProbe } = delivery;
-    const resets = this.#resets;
+    // After a reset, the URL may have changed, or the endpoint may have been repaired. The new throttle ignores this request.
+    const { throttle } = this;
     const slowAtMs = (clock.monotonicMs() + post.deadlineMs) / 2;
     this.#posts++;
     const outcome = await outbound.post(post);
-    const ended = { outcome, isSlow: clock.monotonicMs() > slowAtMs, inFlight: this.#posts-- };
+    const nowMs = clock.monotonicMs();
+    const inFlight = this.#posts--;
     if (post.signal?.aborted && outcome.kind !== "response") {
       this.#failed(worker, delivery, "the endpoint was slow, and other subscriptions needed the request's memory", 0);
       worker.settle(delivery, { kind: "undone" });
       return;
     }
 
-    const verdict = verdictOf(outcome);
+    const { streamId } = worker;
+    const ended = { streamId, records, outcome, isProbe, isSlow: nowMs > slowAtMs, inFlight, nowMs, jitter: random() };
+    const { verdict, delayMs } = throttle.judge(ended, subscription);
+    const isCurrent = throttle === this.throttle;
     this.counters.requests[verdict]++;
-    // After a reset, the URL may have changed, or the endpoint may have been repaired.
-    if (resets === this.#resets) {
-      this.outage = outageAfter(this.outage, { outcome, isProbe }, clock.monotonicMs(), random());
-      this.requestLimit = requestLimitAfter(this.requestLimit, ended);
-      this.isGone ||= verdict === "gone";
-    }
+    this.isGone ||= isCurrent && verdict === "gone";
     if (verdict === "delivered") {
       this.counters.delivered += records.length;
       this.lastSuccessMicros = nowMicros();
@@ -137,10 +132,9 @@ export class Courier {
       return;
     }
     this.#failed(worker, delivery, describe(outcome), outcome.kind === "response" ? outcome.status : 0);
-    const failures = Math.max(...records.map(({ deliveries }) => deliveries));
-    const delayMs = backoffMs(failures, outcome, random());
     const error = describe(outcome) + (outcome.kind === "response" && outcome.error ? `: ${outcome.error}` : "");
-    worker.settle(delivery, verdict === "failed" ? { kind: "failed", delayMs, error } : { kind: "undone" });
+    if (verdict === "failed") worker.settle(delivery, { kind: "failed", delayMs, error });
+    else worker.settle(delivery, { kind: "undone", delayMs: isCurrent ? delayMs : 0 });
   }
 
   /** A record that can't be moved stays leased, and is moved after that lease. It may then be stored twice. */
@@ -149,6 +143,7 @@ export class Courier {
       const payload = new Uint8Array(bytesOf(stored));
       return { ...record, stored: { ...stored, payload, start: 0, end: payload.length } };
     });
+    this.throttle.forget({ streamId: worker.streamId, records });
     const bytes = deadCopies * records.reduce((sum, { stored }) => sum + stored.end, 0);
     return { bytes, ended: this.#move(subscription, worker, { ...delivery, records }) };
   }

@@ -62,6 +62,8 @@ export class Dispatcher {
   readonly #rounds: Share;
   readonly #workers = new Map<number, GroupWorker>();
   readonly #schedule = new Schedule<GroupWorker>();
+  /** The workers that were found to have only suspects, while those may not be sent. */
+  readonly #parked = new Set<GroupWorker>();
   #subscription: Subscription;
   /** Undefined if the node lacks the key. */
   #route: Route | undefined;
@@ -122,6 +124,7 @@ export class Dispatcher {
   remove(worker: GroupWorker): void {
     worker.stop();
     this.#workers.delete(worker.streamId);
+    this.#parked.delete(worker);
     this.#schedule.remove(worker);
     // A running round gives the open records back when it ends.
     if (!worker.isInRound) this.#open -= worker.progress?.open ?? 0;
@@ -162,6 +165,13 @@ export class Dispatcher {
       const worker = this.#workers.get(id);
       if (worker !== undefined) this.#update(worker);
     }
+    if (this.#parked.size > 0 && !this.#skipsSuspects) {
+      for (const worker of this.#parked) {
+        worker.hasOnlySuspects = false;
+        this.#update(worker);
+      }
+      this.#parked.clear();
+    }
     while (this.#rounds.room > 0) {
       const next = this.#freeRequests > 0 ? schedule.nextLeasing(this.#open < subscriptionOpenMax) : undefined;
       const claim = next && memory.claim(this.#account, memoryOf(Math.max(next.lackedBytes, roundMinBytes), 1));
@@ -172,15 +182,20 @@ export class Dispatcher {
       if (claim !== undefined) schedule.remove(worker);
       void this.#round(worker, claim);
     }
-    const probeAtMs = this.courier.outage?.probeAtMs ?? nowMs;
-    this.#wakeAt(probeAtMs > nowMs ? Math.min(schedule.nextMs, probeAtMs) : schedule.nextMs, nowMs);
+    const { probeAtMs = 0, repeatAtMs = 0 } = this.courier.throttle.outage ?? {};
+    const pauseEndMs = probeAtMs > nowMs ? probeAtMs : repeatAtMs;
+    this.#wakeAt(pauseEndMs > nowMs ? Math.min(schedule.nextMs, pauseEndMs) : schedule.nextMs, nowMs);
+  }
+
+  get #skipsSuspects(): boolean {
+    return this.#context.clock.monotonicMs() < (this.courier.throttle.outage?.repeatAtMs ?? 0);
   }
 
   /** How many more requests may start now. */
   get #freeRequests(): number {
     if (!this.#maySend) return 0;
-    const { outage, requestLimit } = this.courier;
-    const concurrency = Math.min(this.#subscription.concurrency, Math.floor(requestLimit));
+    const { outage, requestLimit } = this.courier.throttle;
+    const concurrency = Math.min(this.#subscription.concurrency, requestLimit);
     const free = Math.max(concurrency - this.#requests, 0);
     if (outage === undefined) return free;
     return this.#isProbing || this.#context.clock.monotonicMs() < outage.probeAtMs ? 0 : Math.min(free, 1);
@@ -197,7 +212,8 @@ export class Dispatcher {
     const { memory } = this.#context;
     const isLeasing = claim !== undefined;
     const subscription = this.#subscription;
-    const isProbe = isLeasing && this.courier.outage !== undefined;
+    const { throttle } = this.courier;
+    const isProbe = isLeasing && throttle.outage !== undefined;
     /** The streams that are waiting divide the free requests. */
     const partOf = (free: number) =>
       isProbe || subscription.ordersStream ? 1 : Math.ceil(free / (this.#schedule.waiting + 1));
@@ -236,6 +252,8 @@ export class Dispatcher {
       wantedRecords,
       maxBytes,
       isProbe,
+      skipsSuspects: isProbe && this.#skipsSuspects,
+      throttle,
       pendingOffset,
       allow,
       reserve: (bytes, requests) => {
@@ -252,6 +270,7 @@ export class Dispatcher {
     this.#open -= held.open;
     if (this.#has(worker)) {
       this.#open += worker.progress?.open ?? 0;
+      if (worker.hasOnlySuspects) this.#parked.add(worker);
       if (superseded !== undefined && worker.progress !== undefined) {
         const { groups, log, failed } = this.#context;
         this.superseded.delete(worker.streamId);
@@ -271,7 +290,7 @@ export class Dispatcher {
     // Anything may have changed while the lease was committed.
     const isAllowed =
       this.#maySend && denialOf(this.#context.owners, this.#subscription, worker.name.stream) === undefined;
-    if (route === undefined || !isAllowed || (courier.outage !== undefined && !isProbe)) {
+    if (route === undefined || !isAllowed || (courier.throttle.outage !== undefined && !isProbe)) {
       if (!delivery.isDead) worker.settle(delivery, { kind: "undone" });
       return;
     }

@@ -20,6 +20,7 @@ import { Batches, type BatchRules, busyUntilMs } from "./batches.ts";
 import { type Close, closeRecord, closeTimeMicros, closeWindow } from "./closes.ts";
 import type { Scheduled } from "./schedule.ts";
 import type { Subscription } from "./subscriptions.ts";
+import type { Throttle } from "./throttle.ts";
 import type { Obstacle, PushedStream, SenderContext } from "./types.ts";
 
 /** A lease outlasts the timeout of its requests by this much, so that their outcomes can be stored. */
@@ -56,7 +57,8 @@ export interface Delivery {
 
 /** The outcome of a delivery. `undone` doesn't count as a delivery. */
 export type Settlement =
-  | { readonly kind: "done" | "undone" }
+  | { readonly kind: "done" }
+  | { readonly kind: "undone"; readonly delayMs?: number }
   | { readonly kind: "failed"; readonly delayMs: number; readonly error: string };
 
 /** The limits of one lease. */
@@ -73,6 +75,9 @@ export interface Round {
   /** Limit on the stored bytes that the round reads, and on those that it leases. */
   readonly maxBytes: number;
   readonly isProbe: boolean;
+  /** The probe must be a record that the endpoint has not rejected. */
+  readonly skipsSuspects: boolean;
+  readonly throttle: Pick<Throttle, "outage" | "suspect">;
   /** A new group begins no later than this. See `Progress.pendingOffset`. */
   readonly pendingOffset: number | undefined;
   /** Called once the records are read, so that a slow stream holds up no other. */
@@ -134,6 +139,8 @@ export class GroupWorker implements Scheduled {
   /** When the next failed record is sent again. */
   retryAtMs = never;
   isInRound = false;
+  /** A round that skipped suspects has found no other record. The stream waits for a new one, or for their turn. */
+  hasOnlySuspects = false;
   /** The size of a record for which the last lease had no memory. The next one waits until it has that much. */
   lackedBytes = 0;
   /** The subscription may have missed the records from here on that were trimmed before the group began. */
@@ -213,6 +220,7 @@ export class GroupWorker implements Scheduled {
     if (setback?.error !== undefined) return setback.untilMs;
     // An outcome may free the next record of a key.
     if (this.#outcomes !== undefined) return 0;
+    if (this.hasOnlySuspects) return never;
     const newAtMs = (this.progress?.windowOffset ?? 0) < this.#leasableEnd ? (setback?.untilMs ?? 0) : never;
     return Math.max(Math.min(newAtMs, this.#dueAtMs), this.#busyUntilMs);
   }
@@ -268,6 +276,7 @@ export class GroupWorker implements Scheduled {
     if (this.#endWithClose > (this.progress?.nextOffset ?? 0) || this.hasOpenRecords) {
       this.#noteAtMs = Math.min(this.#noteAtMs, this.#context.clock.monotonicMs() + noteChangeMs);
     }
+    if (this.#endWithClose > before) this.hasOnlySuspects = false;
     if (this.#endWithClose > before && this.#setback?.error === undefined) this.#setback = undefined;
   }
 
@@ -278,8 +287,9 @@ export class GroupWorker implements Scheduled {
   ): void {
     this.#outcomes ??= [];
     const offsets = records.map(({ offset }) => offset);
-    const canJoin = (other: Outcome) => other.leaseId === leaseId && other.settlement.kind === settlement.kind;
-    const same = settlement.kind === "failed" ? undefined : this.#outcomes.find(canJoin);
+    const canJoin = (other: Outcome) =>
+      other.leaseId === leaseId && other.settlement.kind === settlement.kind && !("delayMs" in other.settlement);
+    const same = "delayMs" in settlement ? undefined : this.#outcomes.find(canJoin);
     if (same === undefined) this.#outcomes.push({ leaseId, offsets, settlement });
     else same.offsets.push(...offsets);
   }
@@ -326,6 +336,7 @@ export class GroupWorker implements Scheduled {
   async #round(round: Round): Promise<readonly Delivery[]> {
     const isLeasing = round.wantedRecords > 0;
     if (isLeasing) this.lackedBytes = 0;
+    this.hasOnlySuspects = false;
     const before = { endOffset: this.#leasableEnd, windowOffset: this.progress?.windowOffset };
     let stream: PushedStream;
     let window: Window;
@@ -347,12 +358,12 @@ export class GroupWorker implements Scheduled {
 
     // A round that lacks memory says nothing about the stream.
     if (isLeasing && offsets.length === 0 && this.lackedBytes > 0) return [];
-    const hasWrapped = round.isProbe && this.#probeOffset > 0 && offsets.length === 0;
-    if (isLeasing) this.#probeOffset = round.isProbe ? (offsets[0]?.[0] ?? -1) + 1 : 0;
+    const hasWrapped = round.isProbe && !round.skipsSuspects && this.#probeOffset > 0 && offsets.length === 0;
+    if (isLeasing && !round.skipsSuspects) this.#probeOffset = round.isProbe ? (offsets[0]?.[0] ?? -1) + 1 : 0;
     const hasNews = this.#leasableEnd > before.endOffset || this.progress?.windowOffset !== before.windowOffset;
     const deliveries = await this.#load(stream, round, { granted, batches: offsets, records: window.records });
     if (isLeasing) this.#arrived = none;
-    if (isLeasing && offsets.length === 0 && !hasWrapped && !hasNews) this.#stall();
+    if (isLeasing && offsets.length === 0 && !hasWrapped && !hasNews) this.#stall(round);
     // Only a lease shows that the cause of a failure is gone.
     else if (isLeasing || this.#setback?.error === undefined) this.#setback = undefined;
     return deliveries;
@@ -389,10 +400,19 @@ export class GroupWorker implements Scheduled {
     this.#setBack(error);
   }
 
-  #stall(): void {
+  #stall({ skipsSuspects, subscription }: Round): void {
+    const { windowOffset = 0, delayed = 0 } = this.progress ?? {};
+    const hasUnread = windowOffset < this.#leasableEnd;
+    // No event announces a due record, or room in a full group.
+    const mayFindOthers = !subscription.ordersStream && (hasUnread || delayed > 0);
+    this.hasOnlySuspects = skipsSuspects && this.hasOpenRecords && !mayFindOthers;
+    if (this.hasOnlySuspects) {
+      this.#setback = undefined;
+      return;
+    }
     const nowMs = this.#context.clock.monotonicMs();
     const isDue = this.#dueAtMs <= nowMs;
-    const hasRecords = isDue || (this.progress?.windowOffset ?? 0) < this.#leasableEnd;
+    const hasRecords = isDue || hasUnread;
     if (!hasRecords || this.#setback?.error !== undefined) this.#setback = undefined;
     if (hasRecords) this.#setBack(undefined);
     if (isDue) this.#dueAtMs = nowMs + roundRetryMinMs;
@@ -496,16 +516,19 @@ export class GroupWorker implements Scheduled {
     { facts }: Window,
     { requests, openMax }: Allowance,
   ): Promise<{ readonly granted: Granted; readonly offsets: readonly (readonly number[])[] }> {
-    const { subscription, maxBytes, isProbe } = round;
+    const { subscription, maxBytes, isProbe, skipsSuspects, throttle } = round;
     const { groups, log, owners, useFeature } = this.#context;
+    const startOffset = isProbe && !subscription.ordersStream ? this.#probeOffset : 0;
     const rules: BatchRules = {
       reserve: (bytes, batches, isFirst) => this.#reserve(round, bytes, batches, isFirst),
       requests,
       maxBytes,
-      batchMaxRecords: isProbe ? 1 : subscription.batch,
+      batchMaxRecords: throttle.outage?.splitsBatches ? 1 : subscription.batch,
       lastDelivery: subscription.deadLetterStream === "" ? never : subscription.deliveriesMax,
       isInOrder: subscription.ordersStream,
-      startOffset: isProbe ? this.#probeOffset : 0,
+      isPassedOver: (offset) =>
+        skipsSuspects ? throttle.suspect(this.streamId, offset) !== undefined : offset < startOffset,
+      isAlone: (offset) => throttle.suspect(this.streamId, offset)?.isAlone === true,
     };
     let offsets: readonly (readonly number[])[] = [];
     const name = { ...this.name, owner: owners.clientOf(subscription.owner) };
@@ -610,7 +633,9 @@ export class GroupWorker implements Scheduled {
       if (settlement.kind === "failed") {
         return groups.release(log, leased, { ...settlement, dead: false }, () => false);
       }
-      return settlement.kind === "done" ? groups.acknowledge(log, leased) : groups.undoDelivery(log, leased);
+      return settlement.kind === "done"
+        ? groups.acknowledge(log, leased)
+        : groups.undoDelivery(log, leased, settlement.delayMs);
     });
     if (endsDelays) writes.push(groups.endDelays(log, this.name));
     return Promise.all(writes);

@@ -76,3 +76,15 @@ test("another subscription, a replay, another stream, other records or a reused 
   const ids = changes.map((change) => pushRequest({ ...delivery, ...change }).headers["webhook-id"]);
   assert.equal(new Set(ids).size, changes.length);
 });
+
+test("long text that escapes would more than double is sent as Base64", () => {
+  const [zeros, quotes] = [Buffer.alloc(1_000_000), '"'.repeat(100)];
+  const headers = [{ name: "h", value: zeros.subarray(0, 66) }];
+  const fields = [{ value: zeros }, { key: Uint8Array.of(0), value: bytes(quotes), headers }];
+  const { body } = pushRequest({ ...delivery, records: fields.map((each, offset) => record(offset, 0, each)) });
+  const time = "1970-01-01T00:00:00Z";
+  assert.deepEqual(JSON.parse(Buffer.from(body).toString()).records, [
+    { offset: "0", time, valueBase64: zeros.toString("base64") },
+    { offset: "1", time, key: "\0", value: quotes, headers: [{ name: "h", valueBase64: "A".repeat(88) }] },
+  ]);
+});

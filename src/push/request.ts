@@ -24,7 +24,7 @@ export interface PushedRecords {
   readonly nowMicros: number;
 }
 
-const style = restStyle("text");
+const style = { ...restStyle("text"), isCompact: true };
 
 export function pushRequest(delivery: PushedRecords): { headers: Record<string, string>; body: Uint8Array } {
   const body = bodyOf(delivery);

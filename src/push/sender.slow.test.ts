@@ -349,7 +349,7 @@ describe("a record that fails", () => {
     assert.deepEqual([world.status("s").state, world.status("s").lag], ["ACTIVE", 0]);
   });
 
-  for (const reply of [500, 502, 400, 302, "hang"] as const) {
+  for (const reply of [500, 400, 302, "hang"] as const) {
     test(`by ${reply} uses up its deliveries`, async () => {
       const world = await World.start();
       await world.streams.getForAppend("dead");
@@ -496,29 +496,23 @@ test("behind a slow link, a subscription sends fewer requests at once, and more 
 });
 
 describe("an outage", () => {
-  for (const [name, reply] of [
-    ["refused connections", refused],
-    ["503", 503],
-    ["429", 429],
-  ] as const) {
-    test(`of an hour with ${name} costs no record a delivery, and is probed by single records in turn`, async () => {
-      const world = await World.start();
-      await world.streams.getForAppend("dead");
-      world.reply = () => reply;
-      await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1, batch: 5 });
-      await world.append("orders/a", ...range(20, "a"));
-      await world.append("orders/b", ...range(20, "b"));
-      const before = world.requests.length;
-      await world.pass(hourMs);
-      assert.deepEqual(sent(world).slice(before), ["a0", "b0", "a1", "b1", "a2", "b2", "a3", "b3", "a4"]);
-      assert.deepEqual([world.status("s").state, world.status("s").lag], ["BACKING_OFF", 40]);
-      world.reply = () => 200;
-      await world.pass(hourMs);
-      assert.deepEqual(sorted(world.delivered), sorted([...range(20, "a"), ...range(20, "b")]));
-      assert.deepEqual(new Set(world.requests.map(({ post }) => post.headers["tailrace-deliveries"])), new Set("1"));
-      assert.deepEqual(await world.records("dead"), []);
-    });
-  }
+  test("of an hour with refused connections costs no record a delivery, and is probed by single records in turn", async () => {
+    const world = await World.start();
+    await world.streams.getForAppend("dead");
+    world.reply = () => refused;
+    await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1, batch: 5 });
+    await world.append("orders/a", ...range(20, "a"));
+    await world.append("orders/b", ...range(20, "b"));
+    const before = world.requests.length;
+    await world.pass(hourMs);
+    assert.deepEqual(sent(world).slice(before), ["a0", "b0", "a1", "b1", "a2", "b2", "a3", "b3", "a4"]);
+    assert.deepEqual([world.status("s").state, world.status("s").lag], ["BACKING_OFF", 40]);
+    world.reply = () => 200;
+    await world.pass(hourMs);
+    assert.deepEqual(sorted(world.delivered), sorted([...range(20, "a"), ...range(20, "b")]));
+    assert.deepEqual(new Set(world.requests.map(({ post }) => post.headers["tailrace-deliveries"])), new Set("1"));
+    assert.deepEqual(await world.records("dead"), []);
+  });
 
   test("that one record causes doesn't stop the others", async () => {
     const world = await World.start();

@@ -46,6 +46,7 @@ export function statusOf(dispatcher: Dispatcher, context: SenderContext): Subscr
     order: subscription.ordersStream ? PushOrder.STREAM : PushOrder.KEY,
     deadLetterStream: subscription.deadLetterStream,
     deliveriesMax: subscription.deliveriesMax,
+    countUnavailable: subscription.countUnavailable,
     owner: subscription.owner.name,
     created: fromMicros(subscription.id),
     from: from > 0 ? fromMicros(from) : undefined,
@@ -112,8 +113,11 @@ function stateOf(
   if (courier.isGone) return paused(pausedByEndpoint);
   const obstacle = whyBlocked(dispatcher, totals, context);
   if (obstacle !== undefined) return { state: SubscriptionState.BLOCKED, ...obstacle };
-  if (courier.outage !== undefined && totals.lag > 0) {
-    return { state: SubscriptionState.BACKING_OFF, retryAtMs: courier.outage.probeAtMs };
+  const { outage } = courier.throttle;
+  if (outage !== undefined && totals.lag > 0) {
+    // If a probe is overdue, there is no untried record.
+    const retryAtMs = outage.probeAtMs > context.clock.monotonicMs() ? outage.probeAtMs : outage.repeatAtMs;
+    return { state: SubscriptionState.BACKING_OFF, retryAtMs };
   }
   if (totals.retrying > 0) return { state: SubscriptionState.RETRYING, retryAtMs: totals.retryAtMs };
   return { state: SubscriptionState.ACTIVE };

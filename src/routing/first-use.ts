@@ -51,6 +51,7 @@ const rows: Partial<Record<StoredFeature, FeatureRow>> = {
   policy: { beforeFirstUse: ({ nodes, action }) => nodes.checkPeerPorts(action) },
   view: { words: ' with the operation "view"' },
   close_reasons: { words: " with a reason" },
+  push_counts: { words: " with count_unavailable" },
   user_rules: { words: " with this kind of permission" },
   [archiveFeature]: {
     beforeEachUse: ({ archive, id, action }) => requireArchive(archive, id, action),

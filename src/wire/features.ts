@@ -31,6 +31,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `forks`: it would serve a fork whose copy is not complete.
  * - `push`: it would send nothing for subscriptions, deliver delayed records early, and drop those that were set aside.
  * - `push_closes`: it would send a subscription's records instead of its closes.
+ * - `push_counts`: it would ignore and drop a subscription's `count_unavailable`.
  * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
  * - `quotas`: it would drop the quotas at its next checkpoint, and enforce none.
  * - `close_reasons`: it would report every close as done, and drop the reason at its next checkpoint.
@@ -45,6 +46,7 @@ const namedFeatures = [
   "forks",
   "push",
   "push_closes",
+  "push_counts",
   "many_streams",
   "quotas",
   "close_reasons",
@@ -79,6 +81,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "forks",
       "push",
       "push_closes",
+      "push_counts",
       "many_streams",
       "quotas",
       "close_reasons",

@@ -29,6 +29,8 @@ export interface JsonStyle {
   readonly formatTime: (time: Timestamp) => string;
   /** Matches the characters to escape besides those that JSON requires. Must have the flag `g`. */
   readonly escapes: RegExp;
+  /** Whether long text is shown as Base64 if escapes would more than double its size. */
+  readonly isCompact?: boolean;
 }
 
 /** Consecutive records of one batch. */
@@ -41,6 +43,9 @@ export interface RecordRun {
 
 /** JSON allows these characters in strings, but they are escaped because Python treats them as line breaks. */
 const otherLineBreaks = /[\u0085\u2028\u2029]/g;
+
+/** Shorter text stays text in a compact style, so that a reader of `value` isn't surprised by a few control characters. */
+const compactMinBytes = 64;
 
 const knownFields = { readUnknownFields: false };
 
@@ -76,7 +81,7 @@ export function jsonMembersOfRecord(
   const rest =
     value === undefined
       ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end), knownFields), appendTime, style)
-      : `"time":"${appendTime}",${member("value", value, style.values)}`;
+      : `"time":"${appendTime}",${member("value", value, style.values, style)}`;
   const quote = style.quotesOffset ? '"' : "";
   return `"offset":${quote}${offset}${quote},${rest.replace(style.escapes, escaped)}`;
 }
@@ -88,19 +93,26 @@ function allMembers({ key, value, headers, time }: Record, appendTime: string, s
     time === undefined
       ? [`"time":"${appendTime}"`]
       : [`"time":"${style.formatTime(time)}"`, `"appendTime":"${appendTime}"`];
-  if (key !== undefined) members.push(member("key", key, otherForm));
-  members.push(member("value", value, form));
-  const objects = headers.map((one) => `{"name":${JSON.stringify(one.name)},${member("value", one.value, otherForm)}}`);
+  if (key !== undefined) members.push(member("key", key, otherForm, style));
+  members.push(member("value", value, form, style));
+  const objects = headers.map(
+    (one) => `{"name":${JSON.stringify(one.name)},${member("value", one.value, otherForm, style)}}`,
+  );
   if (objects.length > 0) members.push(`"headers":[${objects.join(",")}]`);
   return members.join(",");
 }
 
-function member(name: string, bytes: Uint8Array, form: ValueForm): string {
+function member(name: string, bytes: Uint8Array, form: ValueForm, { isCompact }: JsonStyle): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   if (form === "base64") return `"${name}":"${buffer.toString("base64")}"`;
   if (!isUtf8(buffer)) return `"${name}Base64":"${buffer.toString("base64")}"`;
   const text = buffer.toString();
-  if (form === "text") return `"${name}":${JSON.stringify(text)}`;
+  if (form === "text") {
+    const quoted = JSON.stringify(text);
+    const addedBytes = quoted.length - text.length - '""'.length;
+    const isBloated = isCompact && bytes.length >= compactMinBytes && addedBytes > bytes.length;
+    return isBloated ? `"${name}Base64":"${buffer.toString("base64")}"` : `"${name}":${quoted}`;
+  }
   if (!isJson(text)) return `"${name}Text":${JSON.stringify(text)}`;
   // Embed the original text, so that no number is rounded. Line breaks occur only between tokens, so spaces can
   // replace them.

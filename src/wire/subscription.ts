@@ -31,6 +31,8 @@ export interface StoredSubscription {
   /** Empty for none. */
   readonly deadLetterStream: string;
   readonly deliveriesMax: number;
+  /** Whether each of a gateway's errors counts as a failed delivery, even in an outage. */
+  readonly countUnavailable: boolean;
   /** Empty unless it is paused. */
   readonly pauseReason: string;
   /** The dead-letter stream and its end, at the time of its last replay. */
@@ -86,6 +88,7 @@ export function decodeSubscription(value: Uint8Array): StoredSubscription {
     events: pushEventsName(message.events) ?? "records",
     deadLetterStream: message.deadLetterStream,
     deliveriesMax: message.deliveriesMax,
+    countUnavailable: message.countUnavailable,
     pauseReason: message.pauseReason,
     replayed: streamId === 0 ? undefined : { streamId, endOffset },
     deleted: toPosition(message.deleted, "deleted"),

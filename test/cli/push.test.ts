@@ -39,6 +39,35 @@ async function push(...args: string[]) {
 
 const shown = async (name: string) => JSON.parse((await push("show", name, "--json")).stdout);
 
+test("a record that causes a 503 is dead once others succeed, or with --count-unavailable", options, async () => {
+  await using receiver = await startPushReceiver({
+    answer: ({ records }) => (records[0]?.value === "bad" ? 503 : 204),
+  });
+  await using tailrace = connect(url);
+  const append = (stream: string, value: string) =>
+    tailrace.services.log.append({ stream, records: [{ value: Buffer.from(value) }] });
+  const lag = async () => (await tailrace.services.push.getSubscription({ name: "cpu" })).subscription?.lag;
+  await append("cpu-dead", "first");
+  const flags = ["--secret", receiver.secret, "--order", "stream", "--dead-letters", "cpu-dead", "--deliveries", "1"];
+  await push("set", "cpu", "cpu/*", receiver.url, ...flags);
+  await append("cpu/a", "bad");
+  await append("cpu/a", "next");
+  await until(async () => {
+    await append("cpu/b", "good");
+    return receiver.requests.some(({ records }) => records[0]?.value === "next");
+  });
+  await until(async () => (await lag()) === 0n);
+
+  await append("cpu/a", "bad");
+  await until(async () => (await shown("cpu")).state === "backing_off");
+  await push("set", "cpu", "--count-unavailable");
+  await until(async () => (await lag()) === 0n);
+  const counts = async (...args: string[]) =>
+    JSON.parse((await push("set", "cpu", "--json", ...args)).stdout).countUnavailable;
+  assert.deepEqual([await counts("--batch", "2"), await counts("--no-count-unavailable")], [true, undefined]);
+  await push("rm", "cpu");
+});
+
 test("the printed secret verifies binary, non-ASCII and large records, alone and in batches", options, async () => {
   await using receiver = await startPushReceiver();
   await using tailrace = connect(url);

@@ -101,6 +101,7 @@ describe("the console's subscriptions", ifChromium, () => {
 
       await button(page, "Edit").click();
       await field(page, "Batch").fill("50");
+      await page.getByLabel("Count every 502").check();
       await secured.admin(PushService).setSubscription({ name: "mail", concurrency: 3 });
       await submit(page);
       await shows(page, "50 records");
@@ -120,6 +121,7 @@ describe("the console's subscriptions", ifChromium, () => {
       await page.getByLabel("Remove all headers").check();
       await submit(page);
       await until(async () => (await stored("mail"))?.headerNames.length === 0);
+      assert.equal((await stored("mail"))?.countUnavailable, true);
 
       await button(page, "Delete").click();
       await submit(page);

@@ -98,7 +98,7 @@ test("a stream that the cluster closes is reported as abandoned", options, async
   await expectEvents("silent", "abandoned at 0");
 });
 
-test("beside an older node, a subscription can send records but not closes", {
+test("beside an older node, a subscription can send records, but not closes, and can't count every 503", {
   ...options,
   ...needsRelease(thirdReleasedCommit),
 }, async (t) => {
@@ -113,6 +113,8 @@ test("beside an older node, a subscription can send records but not closes", {
   await until(async () => (await client.services.cluster.getServers({})).servers.length === 2);
   await until(() => set("records", PushEvents.RECORDS).then(Boolean, () => false));
   await assert.rejects(set("closes", PushEvents.CLOSES), /these nodes can't: b \(version /);
+  const counting = client.services.push.setSubscription({ name: "records", countUnavailable: true });
+  await assert.rejects(counting, /with count_unavailable.*these nodes can't: b /);
 });
 
 test("unsent closes survive a crash of all nodes, and those before the start stay unsent", options, async () => {

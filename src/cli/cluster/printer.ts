@@ -77,6 +77,7 @@ const blockerWords = new Map([
   ["close_reasons", "a stream was closed as stopped, failed or abandoned"],
   ["key_backlogs", "a group skipped the records of a blocked key"],
   ["lifecycle", "a close, a lifetime, a content type, a writer sequence or defaults for a prefix were used"],
+  ["push_counts", "a subscription was set with --count-unavailable"],
   ["push", "a subscription was set, or a record got a due time"],
 ]);
 

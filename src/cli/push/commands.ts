@@ -136,6 +136,8 @@ function addSet(push: Command): void {
     )
     .option("--header-file <file>", "file with one such header on each line, or - for standard input", parseFile)
     .addOption(new Option("--no-headers", "remove the stored headers").conflicts(["header", "headerFile"]))
+    .option("--count-unavailable", "count every 502, 503 and 504 as a failed delivery, even in an outage")
+    .option("--no-count-unavailable", "count them only while other records succeed (default)")
     .option("--dead-letters <stream>", 'stream for records that fail too often, or "" for none')
     .option(
       "--deliveries <number>",

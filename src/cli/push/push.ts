@@ -34,6 +34,7 @@ interface SetOptions extends ClientOptions, HeaderFlags, SecretFlags {
   readonly order?: "key" | "stream";
   readonly deadLetters?: string;
   readonly deliveries?: number;
+  readonly countUnavailable?: boolean;
   readonly takeOver?: boolean;
 }
 
@@ -47,7 +48,17 @@ const orders = { key: PushOrder.KEY, stream: PushOrder.STREAM };
 
 /** Only a generated secret goes to standard output, for scripts. */
 export async function setSubscription([name = "", ...words]: readonly string[], options: SetOptions): Promise<void> {
-  const { from = "now", batch, concurrency, timeout, events, order, deadLetters, deliveries } = options;
+  const {
+    from = "now",
+    batch,
+    concurrency,
+    timeout,
+    events,
+    order,
+    deadLetters,
+    deliveries,
+    countUnavailable,
+  } = options;
   const target = targetOf(words);
   if (options.secretFile === "-" && options.headerFile === "-") {
     throw new CommandError("only one of --secret-file and --header-file can read standard input.", exitCodes.usage);
@@ -68,6 +79,7 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
     ...(order === undefined ? {} : { order: orders[order] }),
     ...(deadLetters === undefined ? {} : { deadLetterStream: deadLetters }),
     ...(deliveries === undefined ? {} : { deliveriesMax: deliveries }),
+    ...(countUnavailable === undefined ? {} : { countUnavailable }),
   };
   const lostSecret = request.secret === "" ? ` If it was created, get a secret with ${commandFor("rotate", name)}` : "";
   const check = `It may have been set: check with ${commandFor("show", name)}.${lostSecret}`;
@@ -82,6 +94,9 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
   }
   if (events !== undefined && events !== "records" && subscription.events !== pushEvents[events]) {
     notice(`the node is too old for --events, so ${name} sends only records. Remove it, and upgrade the cluster.`);
+  }
+  if (countUnavailable && !subscription.countUnavailable) {
+    notice("the node is too old for --count-unavailable, and has ignored it. Upgrade the cluster.");
   }
   noticePause(name, subscription.state);
   // The state is from before the change, so it says nothing about a new owner.

@@ -29,12 +29,13 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
   const [edits, setEdits] = useState<Texts>(subscription ? {} : { streams });
   const [dropsHeaders, setDropsHeaders] = useState(false);
   const [takeOver, setTakeOver] = useState(false);
+  const [countUnavailable, setCountUnavailable] = useState<boolean>();
   const texts = { ...(subscription && textsOf(subscription)), ...edits };
   async function save(call: RequestOptions): Promise<void> {
     const request = requestOf({ ...edits, ...(subscription && { name: subscription.name }) }, { dropsHeaders });
     const { name } = request;
     if (subscription === undefined) await checkNew(request, may, call);
-    const { secret, headersDropped } = await api.push.setSubscription({ ...request, takeOver }, call);
+    const { secret, headersDropped } = await api.push.setSubscription({ ...request, takeOver, countUnavailable }, call);
     if (secret !== "") onSecret({ name, secret });
     else toast(headersDropped ? `Changed ${name}. The new URL has dropped its headers.` : `Changed ${name}`);
   }
@@ -86,6 +87,9 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
         })}
         {field("deliveriesMax", { placeholder: "30", hint: "Then a record becomes a dead letter." })}
       </div>
+      <Checkbox checked={countUnavailable ?? subscription?.countUnavailable ?? false} onChange={setCountUnavailable}>
+        Count every 502, 503 and 504 as a failure, even in an outage
+      </Checkbox>
       {!dropsHeaders &&
         field("headers", {
           rows: 2,

@@ -169,6 +169,7 @@ function DeadLetters({ subscription }: { readonly subscription: Subscription }):
     <>
       {deadLetterStreamHidden ? <Badge>Hidden</Badge> : <a href={href("streams", stream)}>{stream}</a>}, after{" "}
       {counted(deliveriesMax, "delivery", "deliveries")}
+      {subscription.countUnavailable && ", counting every 502, 503 and 504"}
     </>
   );
 }

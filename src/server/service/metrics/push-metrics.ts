@@ -58,7 +58,7 @@ export function registerPushMetrics(registry: Registry, push: Pick<Push, "report
   );
   gauge("tailrace_subscription_requests_in_flight", "Requests that wait for the endpoint's response", "inFlight");
   const requestsHelp =
-    "Requests by outcome: delivered (2xx), outage (429, 503, no connection), gone (410), or failed (any other, or a timeout)";
+    "Requests by outcome: delivered (2xx), outage (the endpoint is overloaded or down), gone (410), or failed (it counts against the records)";
   counters("tailrace_subscription_requests_total", requestsHelp, ["subscription", "outcome"], () =>
     reports().flatMap(({ status, counters: { requests } }) =>
       Object.entries(requests).map(([outcome, count]) => [{ subscription: status.name, outcome }, count] as const),

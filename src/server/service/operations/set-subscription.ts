@@ -79,24 +79,24 @@ export function settingsOf(request: SetSubscriptionRequest): SubscriptionSetting
     ordersStream: order === PushOrder.UNSPECIFIED ? undefined : order === PushOrder.STREAM,
     deadLetterStream,
     deliveriesMax,
+    countUnavailable: request.countUnavailable,
     takesOver: request.takeOver,
   };
 }
 
 /** Keeps the request from an older leader, and from a cluster in which push is off. */
-export async function prepareSubscription(
-  api: ApiContext,
-  { name, events }: SetSubscriptionRequest,
-  call: Call,
-): Promise<void> {
-  const what = `Cannot set subscription "${name}"`;
+export async function prepareSubscription(api: ApiContext, request: SetSubscriptionRequest, call: Call): Promise<void> {
+  const what = `Cannot set subscription "${request.name}"`;
   asOwner(call.caller, what);
   accessOf(api, what);
-  await call.race(openCluster(api).features.check(featuresFor(events), what));
+  await call.race(openCluster(api).features.check(featuresFor(request), what));
 }
 
-function featuresFor(events: PushEvents): GatedFeature[] {
-  return events === PushEvents.CLOSES || events === PushEvents.BOTH ? ["push", "push_closes"] : ["push"];
+function featuresFor({ events, countUnavailable }: SetSubscriptionRequest): GatedFeature[] {
+  const features: GatedFeature[] = ["push"];
+  if (events === PushEvents.CLOSES || events === PushEvents.BOTH) features.push("push_closes");
+  if (countUnavailable) features.push("push_counts");
+  return features;
 }
 
 export async function setSubscription(
@@ -131,7 +131,7 @@ export async function setSubscription(
   apply(target.known, changeContext(api, what));
   if (given.deadLetterStream) await checkDeadLetterStream(api, given.deadLetterStream, call);
   await call.race(cluster.features.nodes.checkPushKey(keys.fingerprints[0], what));
-  await call.race(cluster.features.use(featuresFor(request.events), what));
+  await call.race(cluster.features.use(featuresFor(request), what));
 
   const context = changeContext(api, what);
   let last: SetResult | undefined;

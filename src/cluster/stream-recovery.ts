@@ -110,6 +110,7 @@ async function resumeStreams(
    * moment to notice that it has lost its majority.
    */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
+  const placedBefore = new Map(found.map(({ stream }) => [stream.id, stream.nodes]));
   const open = new Set(losses.keys());
   /** Streams that were seen to continue. They may have fallen asleep since then. */
   const resumed = new Set<number>();
@@ -119,7 +120,8 @@ async function resumeStreams(
     const { answers, unsure } = await askAll(context, lostNodes);
     // One missed answer must not discard a copy. For a named node, it would even make its current disk count as lost.
     if (running.some((node) => !answers.has(node))) return false;
-    const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
+    const seen = { streams, lostNodes, answers, unsure, placedBefore };
+    const left = new Map(lostMajorities(seen).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) if (!losses.has(id)) losses.set(id, loss);
     obstacle = await decide(context, [...left.values()]);
     await completeDeletions(context, [...left.values()]);

@@ -10,13 +10,13 @@ import { askPlacedEnd, askWhetherReads } from "../../peer/health.ts";
 import { askSizes } from "../../peer/stream-sizes.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
 import { DormantSweep } from "../../placement/sweep.ts";
+import { upstreamOf } from "../../raft/group.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
 import { ClusterStreams } from "../../routing/cluster-streams.ts";
 import { Contacts } from "../../routing/contacts.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
-import { leaderOf } from "../group-status.ts";
 import { Newcomer } from "../newcomer.ts";
 import { ReadinessCheck } from "../readiness.ts";
 import { recordFoundingLevel } from "./founding-level.ts";
@@ -146,8 +146,9 @@ function newcomerOf(replicating: Replicating, streams: LocalStreams, reconciler:
     catalogue: () => streams.catalogue,
     async askPlacedEnd() {
       const meta = driver.core.group(metaGroup);
-      const leader = meta && leaderOf(meta);
-      if (leader === undefined || leader === node) return reconciler.placedEnd;
+      // A voter follows the leader, but `leaderOf` may not know that: a new voter keeps its earlier fetch.
+      const leader = meta && upstreamOf(meta)?.node;
+      if (leader === undefined) return reconciler.placedEnd;
       return await others.ask(leader, (transport) => askPlacedEnd(transport, leader));
     },
     clock: systemClock,

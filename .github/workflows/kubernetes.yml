@@ -26,7 +26,7 @@ jobs:
         with:
           node-version: 24
           package-manager-cache: false
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - name: Choose the address family
         run: |
           echo 'networking: { ipFamily: ${{ matrix.family }} }' >> deploy/helm/kind.yaml
@@ -42,7 +42,7 @@ jobs:
       - run: npm ci
       - run: npm run test:kubernetes -- --context kind-kind --image tailrace:latest
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-${{ matrix.family }}
           path: build/kubernetes

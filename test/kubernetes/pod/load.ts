@@ -29,14 +29,14 @@ const receipts = new Map<string, Map<string, number>>();
 const keptAlive = () => http1Client(origin, { keepAlive: true });
 const writers: readonly Writer[] = [
   // The Service picks a pod for each connection, so it takes several to reach most pods.
-  ...[1, 2, 3].flatMap((number) => [
-    { name: `http1-${number}`, client: keptAlive(), restMs: 100 },
-    { name: `http2-${number}`, client: http2Client(origin), restMs: 100 },
+  ...[100, 300, 700].flatMap((restMs) => [
+    { name: `http1-${restMs}ms`, client: keptAlive(), restMs },
+    { name: `http2-${restMs}ms`, client: http2Client(origin), restMs },
   ]),
   { name: "http1-slow", client: keptAlive(), restMs: 3000 },
   { name: "http2-slow", client: http2Client(origin), restMs: 3000 },
-  { name: "new-connections", client: http1Client(origin, { keepAlive: false }), restMs: 250 },
-  { name: "new-streams", client: keptAlive(), restMs: 1000, createsStreams: true },
+  { name: "new-connections", client: http1Client(origin, { keepAlive: false }), restMs: 500 },
+  { name: "new-streams", client: keptAlive(), restMs: 2000, createsStreams: true },
 ];
 
 let isRunning = true;
@@ -80,7 +80,7 @@ async function pipeToCommand(): Promise<void> {
   let count = 0;
   while (isRunning && child.exitCode === null) {
     child.stdin.write(`${count++}\n`);
-    await sleep(100);
+    await sleep(250);
   }
   child.stdin.end();
   const timer = setTimeout(() => child.kill("SIGKILL"), 60_000);

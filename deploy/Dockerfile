@@ -4,7 +4,7 @@
 #   docker run --read-only --cap-drop ALL --stop-timeout 30 -p 127.0.0.1:8400:8400 -v tailrace:/data tailrace
 #
 # Bun cross-compiles, so this stage needs no emulation.
-FROM --platform=$BUILDPLATFORM oven/bun:1.4.5-slim AS build
+FROM --platform=$BUILDPLATFORM oven/bun:1.5.0-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
 COPY scripts/keep-console-libraries.mjs ./scripts/

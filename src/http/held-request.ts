@@ -2,7 +2,7 @@ import { IncomingMessage } from "node:http";
 
 /**
  * A request that holds its body outside its stream until it has a reader. Most bodies are complete by then, and the
- * stream would take six ticks to deliver, end and destroy them. Only for Bun, whose parser ignores backpressure anyway.
+ * stream would take six ticks to deliver, end and destroy them. Only for Bun, where the exchange pauses the socket.
  */
 export class HeldRequest extends IncomingMessage {
   /** Undefined once the stream has the body. */

@@ -39,6 +39,8 @@ for (const [name, framesOf] of Object.entries(floods)) {
       if (!stranger.ended.has(lastId) && !stranger.isClosed) setImmediate(countTurn);
     };
     stranger.send(flood, headers(lastId, health, Flag.endStream));
+    // The node pings during a long flood, and a write after the end would destroy this socket.
+    stranger.answersPings = false;
     stranger.socket.end();
     countTurn();
     await until(() => stranger.ended.has(lastId));

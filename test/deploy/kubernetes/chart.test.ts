@@ -353,6 +353,41 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     assert.match(await renderAgainstFiveNodes("replicas=5,fullnameOverride=log"), /Cannot rename tailrace to log/);
   });
 
+  describe("a change of tls needs new and ready pods to trust each other", () => {
+    const [enable, both] = ["tls.certManager.enabled=true", "tls.caConfigMapName=both"];
+    const issuer = (name: string) => `${enable},tls.certManager.issuerRef.name=${name}`;
+    const unreadable = `${issuer("vault")},tls.certManager.issuerRef.kind=ClusterIssuer`;
+    const managed = { tls: { certManager: { enabled: true } } };
+    const trustsBoth = { tls: { caConfigMapName: "both" } };
+    const [accepted, rejected] = [/kind: StatefulSet/, /Cannot change tls: tailrace-0 doesn't trust/];
+    const cases: Record<string, [running: Values, values: string, expected: RegExp, ready?: "False"]> = {
+      "enabling cert-manager with a new authority": [trustsBoth, `${both},${enable}`, rejected],
+      "enabling it with the same authority": [{}, issuer("old"), accepted],
+      "disabling it": [managed, "replicas=3", rejected],
+      "disabling it for a stranded pod": [managed, "replicas=3", accepted, "False"],
+      "disabling it in maintenance": [{ ...managed, maintenance: true }, "replicas=3", accepted],
+      "the same issuer": [managed, issuer("new"), accepted],
+      "another issuer": [managed, issuer("old"), rejected],
+      "two steps at once": [{}, `${both},${unreadable}`, rejected],
+      "one step after the other": [trustsBoth, `${both},${unreadable}`, accepted],
+      "ending a move before pods have reloaded": [
+        { tls: { ...managed.tls, ...trustsBoth.tls } },
+        issuer("new"),
+        /Try again in 3 minutes/,
+      ],
+      "dropping the old authority too early": [trustsBoth, issuer("new"), /new pods wouldn't trust/],
+    };
+    for (const [name, [running, values, expected, ready = "True"]] of Object.entries(cases))
+      test(name, { timeout }, async () => assert.match(await renderAgainstPod(values, running, ready), expected));
+  });
+
+  test("tls.caConfigMapName replaces the authority of every secret", () => {
+    const on = { enabled: true };
+    const values = { tls: { caConfigMapName: "both" }, admin: on, serviceMonitor: on, backup };
+    const text = JSON.stringify(render(values));
+    assert.equal(text.match(/"key":"ca.crt"/g)?.length, text.match(/"configMap":{"name":"both"/g)?.length ?? 0);
+  });
+
   test("an installation needs all nodes of the cluster on the kept volumes", { timeout }, async () => {
     const five = [0, 1, 2, 3, 4];
     const rejected = /Cannot start without tailrace-3: .* Set replicas=5/;
@@ -563,6 +598,35 @@ function renderAgainstVolumes(values: string, ordinals: readonly number[], size?
     ...Object.fromEntries(ordinals.map((n) => [`${folder}/persistentvolumeclaims/data-tailrace-${n}`, claim])),
     [`${folder}/configmaps/tailrace-size`]: size && { apiVersion: "v1", kind: "ConfigMap", data: { replicas: size } },
   });
+}
+
+/** Helm's output beside a pod with these values. tailrace-certs has the old authority, and tailrace-peer the new. */
+function renderAgainstPod(values: string, running: Values, ready: string): Promise<string> {
+  const set = only(render(running), "StatefulSet");
+  const pem = (name: string) => `-----BEGIN CERTIFICATE-----\n${name}\n-----END CERTIFICATE-----\n`;
+  const entry = (apiVersion: string, kind: string, name: string, fields: object) => [
+    `/${apiVersion === "v1" ? "api" : "apis"}/${apiVersion}/namespaces/default/${kind.toLowerCase()}s/${name}`,
+    { apiVersion, kind, ...fields },
+  ];
+  const objects = [
+    entry("apps/v1", "StatefulSet", "tailrace", set),
+    entry("v1", "Pod", "tailrace-0", {
+      ...set.spec.template,
+      status: { conditions: [{ type: "Ready", status: ready }] },
+    }),
+    entry("v1", "ConfigMap", "both", { data: { "ca.crt": pem("old") + pem("new") } }),
+    entry("v1", "Secret", "tailrace-certs", { data: { "ca.crt": btoa(pem("old")) } }),
+    entry("v1", "Secret", "tailrace-peer", {
+      metadata: {
+        annotations: { "cert-manager.io/issuer-name": "new" },
+        managedFields: [{ time: new Date().toISOString() }],
+      },
+      data: { "ca.crt": btoa(pem("new")) },
+    }),
+    entry("v1", "Secret", "old", { data: { "tls.crt": btoa(pem("old")) } }),
+    entry("cert-manager.io/v1", "Issuer", "old", { spec: { ca: { secretName: "old" } } }),
+  ];
+  return renderAgainst(values, Object.fromEntries(objects));
 }
 
 /** @param objects The objects of the API server, by their paths. */

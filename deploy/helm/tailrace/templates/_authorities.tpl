@@ -29,6 +29,7 @@ that an unfinished rollout counts, and a stranded pod doesn't block the way back
 {{- range $ordinal := until (int (dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name))) -}}
   {{- $running := dict "pod" (printf "%s-%d" $name $ordinal) "secret" "" "configMap" "" -}}
   {{- $pod := lookup "v1" "Pod" $.Release.Namespace $running.pod -}}
+  {{- $_ := set $running "created" (dig "metadata" "creationTimestamp" "" $pod) -}}
   {{- range dig "spec" "volumes" list $pod -}}
     {{- if eq .name "certs" -}}
       {{- /* The last secret has the peer certificate. */ -}}
@@ -48,7 +49,7 @@ that an unfinished rollout counts, and a stranded pod doesn't block the way back
 {{- end -}}
 {{- end -}}
 
-{{/* Takes (list $ RUNNING): the names of a pod, and of the secret and ConfigMap that it has mounted. */}}
+{{/* Takes (list $ RUNNING): the name and creation time of a pod, and the secret and ConfigMap that it has mounted. */}}
 {{- define "tailrace.checkTrust" -}}
 {{- $root := first . -}}
 {{- $running := last . -}}
@@ -89,6 +90,15 @@ that an unfinished rollout counts, and a stranded pod doesn't block the way back
   {{- range $new }}{{ if and $oldTrusts (not (has . $oldTrusts)) }}{{ $isTrusted = false }}{{ end }}{{ end -}}
   {{- if not $isTrusted -}}
     {{- fail (printf "Cannot change tls: %s doesn't trust the authority of the new certificates. %s" $running.pod $hint) -}}
+  {{- end -}}
+  {{- /* The kubelet updates a mounted secret a minute or two late. Until then, the pod presents its previous certificate. */ -}}
+  {{- if and $running.configMap (ne ($tls.caConfigMapName | default "") $running.configMap) -}}
+    {{- $recently := dateInZone "2006-01-02T15:04:05Z" (now | dateModify "-3m") "UTC" -}}
+    {{- range dig "metadata" "managedFields" list (lookup "v1" "Secret" $namespace $running.secret) -}}
+      {{- if and .time (gt .time $recently) (gt .time $running.created) -}}
+        {{- fail (printf "Cannot change tls: %s may not have loaded its new certificate yet. Try again in 3 minutes." $running.pod) -}}
+      {{- end -}}
+    {{- end -}}
   {{- end -}}
   {{- range $old -}}
     {{- if not (has . $newTrusts) -}}

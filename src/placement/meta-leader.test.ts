@@ -111,7 +111,7 @@ describe("the leader of _meta", () => {
   test("waits for a stream's replication factor before it reports that, but not for ever", async () => {
     const { leader, rounds, apply } = leaderOf(1, ["a"]);
     apply({ kind: "factorMarked", id: 1 });
-    await rounds(5);
+    await rounds(115);
     assert.equal(leader.placedEnd, undefined);
     await rounds(10);
     assert.notEqual(leader.placedEnd, undefined);

@@ -28,15 +28,15 @@ const backOffFactor = 4;
 const pauseMaxMs = 600_000;
 /** The longest pause after a poll that failed. */
 const retryMaxMs = 60_000;
-/** After this many failed polls, a stream has probably lost its majority, and new voters don't wait for it. */
-const awaitedPollsMax = 2;
+/** A stream whose polls fail for this long has probably lost its majority, and new voters don't wait for it. */
+const awaitedMaxMs = 60_000;
 
 interface Polled {
   /** The stream's value in `Catalogue.marks`. */
   readonly mark: number;
   settings: VersionedSettings | undefined;
   pauseMs: number;
-  polls: number;
+  firstFailedAtMs?: number;
 }
 
 export class ReplicationFactors {
@@ -62,8 +62,9 @@ export class ReplicationFactors {
 
   /** Whether the factor of a stream with an id below `end` is unknown, but should be known soon. */
   awaitsAnyBelow(end: number): boolean {
-    for (const [id, { settings, polls }] of this.#polled) {
-      const isAwaited = id < end && settings === undefined && polls < awaitedPollsMax;
+    const nowMs = this.#options.clock.monotonicMs();
+    for (const [id, { settings, firstFailedAtMs = nowMs }] of this.#polled) {
+      const isAwaited = id < end && settings === undefined && nowMs < firstFailedAtMs + awaitedMaxMs;
       if (isAwaited && this.#catalogue?.stream(id)?.isDeleting === false) return true;
     }
     return false;
@@ -93,7 +94,7 @@ export class ReplicationFactors {
     for (const [id, mark] of catalogue.placement.marks) {
       const before = this.#polled.get(id);
       if (before?.mark === mark) continue;
-      this.#polled.set(id, { mark, settings: before?.settings, pauseMs: pollIntervalMs, polls: 0 });
+      this.#polled.set(id, { mark, settings: before?.settings, pauseMs: pollIntervalMs });
       this.#due.set(id, Number.POSITIVE_INFINITY);
       this.#unasked.add(id);
     }
@@ -119,7 +120,7 @@ export class ReplicationFactors {
     this.#asking -= 1;
     // Ignore the response to an outdated request: another node may have led the catalogue in the meantime.
     if (this.#polled.get(stream.id) !== polled) return;
-    polled.polls += 1;
+    if (settings === undefined) polled.firstFailedAtMs ??= clock.monotonicMs();
     if (settings !== undefined && settings.version >= (polled.settings?.version ?? 0)) {
       if (settings.replicationFactor !== polled.settings?.replicationFactor) this.version += 1;
       polled.settings = settings;

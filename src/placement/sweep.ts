@@ -251,7 +251,8 @@ export class DormantSweep {
     const stream = streams.entry(group);
     // The other node's catalogue may be ahead.
     if (stream === undefined) return !streams.isDeleted(group);
-    const holders = stream.nodes.length > 0 ? stream.nodes : (driver.group(group)?.voters.map(nodeOf) ?? []);
+    // A standalone node's stream has no placement, and its first voter has no name. This node may have no replica yet.
+    const holders = stream.nodes.length > 0 ? stream.nodes : (driver.group(group)?.voters.map(nodeOf) ?? [""]);
     // rule ignore-removed-replicas: such a replica gets no more batches, so it may differ for ever
     return this.#holds(stream) === true && (holders.includes(node) || holders.includes(""));
   }

@@ -124,9 +124,6 @@ test("a rollout fails no request, and a piped append goes on", { timeout: 380_00
     const { code, stderr } = await piped.ended;
     assert.equal(code, 0, stderr);
     assert.equal(await read(), `first\n${numbers(counts.get("piped") ?? 0)}`);
-    console.log(
-      counts,
-      cluster.nodes.map((n) => n.output.match(/"stepsMs.*/g)),
-    );
+    assert.match(cluster.node(0).output, /"stepsMs":\{[^}]*"clients":\d+/);
   });
 });

@@ -252,6 +252,17 @@ describe("after its start a node is", () => {
     assert.equal(node.reason, undefined);
   });
 
+  test("ready as an observer that stays far behind, once it has what it missed, or its disk stays full", () => {
+    const observed = { ...led, voters: [b, c] };
+    const start = () => new Node({ 0: observed, 7: { ...observed, lacks: 2000 } }, [stream(7, ["b", "c"])], true);
+    const [slow, full] = [start(), start()];
+    full.isDiskFull = true;
+    for (const node of [slow, full]) assert.match(node.reason ?? "ready", /s7$/);
+    slow.set(7, { ...observed, stored: 2000, lacks: 3000 });
+    full.pass(31_000);
+    assert.deepEqual([slow.reason, full.reason], [undefined, undefined]);
+  });
+
   test("ready after 30 s though a stream has lost its majority", () => {
     const node = new Node({ 0: led, 7: {} }, [stream(7)]);
     node.pass(29_000);

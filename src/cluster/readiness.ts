@@ -75,6 +75,8 @@ export class ReadinessCheck {
   #progressAtMs = 0;
   /** The highest commit index seen in each group that the node has waited for. */
   readonly #commits = new Map<number, number>();
+  /** The commit index of each observed stream when the node first followed it. */
+  readonly #missedEnds = new Map<number, number>();
   /** Whether the node has caught up since startup. */
   #hasCaughtUp = false;
   /** The streams in which the node has yet to catch up. Undefined until it knows its streams. */
@@ -112,6 +114,7 @@ export class ReadinessCheck {
     if (behind !== undefined) return behind;
     this.#hasCaughtUp = true;
     this.#commits.clear();
+    this.#missedEnds.clear();
     this.#becameReady();
     return undefined;
   }
@@ -198,10 +201,18 @@ export class ReadinessCheck {
     const stored = entry(id);
     if (stored === undefined || stored.isDeleting || !this.#holds(stored)) return false;
     const found = group(id);
+    if (!stored.nodes.includes(node) && (isLate || (found && this.#hasObserved(id, found)))) return false;
     if (found && !isLate && stored.nodes.includes(node) && !hasArrived(found, stored)) return true;
     const queue = dormancy?.()?.queue;
     if (queue && (found === undefined || (found.mayBeDormant && !hasUpstreamOrLeads(found)))) return queue.has(id);
     return found === undefined || !this.#isCurrent(found, isLate);
+  }
+
+  /** Whether an observer has the batches that it missed. Its lag doesn't count: on a slow link, that may never shrink. */
+  #hasObserved(id: number, g: Group): boolean {
+    const upstream = upstreamOf(g);
+    if (upstream?.isAccepted && !this.#missedEnds.has(id)) this.#missedEnds.set(id, upstream.initialCommit);
+    return g.log.commit >= (this.#missedEnds.get(id) ?? Number.POSITIVE_INFINITY);
   }
 
   /**

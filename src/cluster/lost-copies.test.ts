@@ -18,7 +18,6 @@ interface Case {
   /** The copy that each responding node reports. Undefined if the node has none. */
   readonly copies: Readonly<Record<string, StreamCopy | undefined>>;
   readonly disks?: Readonly<Record<string, string>>;
-  readonly placedBefore?: readonly string[];
   readonly unsure?: readonly string[];
   /** Undefined if the stream did not lose its majority. */
   readonly expected:
@@ -123,21 +122,15 @@ describe("recovery of a stream with copies on lost disks", () => {
       copies: { a: copy(a, [a, b, d]), b: copy("b/02/1", [a, b, d], { endIndex: 1 }) },
       expected: { best: a },
     },
-    {
-      name: "a stream that had left the lost node may be on any node that is down",
-      nodes: ["a"],
-      copies: { a: { ...blank, voters: [d] } },
-      unsure: ["c"],
-      expected: { missing: ["c"], isPending: true },
-    },
-    {
-      name: "a stream that was on the lost node until this recovery waits for no other node",
-      nodes: ["a"],
-      placedBefore: ["d"],
-      copies: { a: { ...blank, voters: [d] } },
-      unsure: ["c"],
-      expected: {},
-    },
+    ...[d, "d/14/0"].map(
+      (voter): Case => ({
+        name: `a blank copy waits for any node that is down, though its voter ${voter} matches the placement`,
+        nodes: ["d", "e"],
+        copies: { d: { ...blank, replica: "d/14/0", voters: [voter, e] } },
+        unsure: ["c"],
+        expected: { missing: ["c"], isPending: true },
+      }),
+    ),
     { name: "all copies may be lost", nodes: ["d", "e"], copies: {}, expected: {} },
     {
       name: "all copies are lost if only a new replica exists",
@@ -207,8 +200,7 @@ describe("recovery of a stream with copies on lost disks", () => {
         const disk = disks[node] ?? found?.replica.split("/")[1];
         answers.set(node, { disk: `${node}/${disk}`, copies: found ? [found] : [] });
       }
-      const placedBefore = new Map([[stream.id, one.placedBefore ?? nodes]]);
-      const [found] = lostMajorities({ streams: [stream], lostNodes: lost, answers, unsure, placedBefore });
+      const [found] = lostMajorities({ streams: [stream], lostNodes: lost, answers, unsure });
       const actual = found && {
         ...(copyLeft(found) && { best: copyLeft(found)?.replica }),
         ...(found.missing.length > 0 && { missing: found.missing }),

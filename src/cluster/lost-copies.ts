@@ -21,8 +21,6 @@ export interface CopiesSeen {
   readonly answers: ReadonlyMap<NodeId, NodeCopies>;
   /** Nodes that aren't lost, but are down or still starting. They may have copies that are missing from `answers`. */
   readonly unsure: readonly NodeId[];
-  /** The placements by stream id, before this recovery moved streams off the lost nodes. */
-  readonly placedBefore?: ReadonlyMap<number, readonly NodeId[]>;
 }
 
 /** A stream that lost a majority of its copies. */
@@ -121,11 +119,11 @@ function isOnEarlierDisk({ answers }: CopiesSeen, replica: ReplicaId): boolean {
 }
 
 /** The nodes that don't respond, and to which the stream may have moved without `newest` knowing of it. */
-function silentHolders({ id, nodes }: StoredStream, newest: StreamCopy, seen: CopiesSeen): readonly NodeId[] {
-  const placed = seen.placedBefore?.get(id) ?? nodes;
-  const isVoter = newest.voters.includes(newest.replica);
-  const isExpected = (node: NodeId) => placed.includes(node) || (isVoter && seen.lostNodes.includes(node));
-  const isCurrent = newest.voters.map(nodeOf).every(isExpected);
+function silentHolders({ nodes }: StoredStream, newest: StreamCopy, seen: CopiesSeen): readonly NodeId[] {
+  const voting = newest.voters.map(nodeOf);
+  const isPlaced = (node: NodeId) => nodes.includes(node) || seen.lostNodes.includes(node);
+  // A blank copy names the first voters. Even if they match the placement, the stream may have been elsewhere since.
+  const isCurrent = newest.term > 0 && newest.voters.includes(newest.replica) && voting.every(isPlaced);
   const holders = isCurrent ? nodes : [...nodes, ...seen.unsure];
   return holders.filter((node) => !seen.answers.has(node) && !seen.lostNodes.includes(node));
 }

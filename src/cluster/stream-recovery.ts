@@ -110,7 +110,6 @@ async function resumeStreams(
    * moment to notice that it has lost its majority.
    */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
-  const placedBefore = new Map(found.map(({ stream }) => [stream.id, stream.nodes]));
   const open = new Set(losses.keys());
   /** Streams that were seen to continue. They may have fallen asleep since then. */
   const resumed = new Set<number>();
@@ -120,8 +119,7 @@ async function resumeStreams(
     const { answers, unsure } = await askAll(context, lostNodes);
     // One missed answer must not discard a copy. For a named node, it would even make its current disk count as lost.
     if (running.some((node) => !answers.has(node))) return false;
-    const seen = { streams, lostNodes, answers, unsure, placedBefore };
-    const left = new Map(lostMajorities(seen).map((loss) => [loss.stream.id, loss]));
+    const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) if (!losses.has(id)) losses.set(id, loss);
     obstacle = await decide(context, [...left.values()]);
     await completeDeletions(context, [...left.values()]);
@@ -178,7 +176,9 @@ async function askAll(
     lostNodes.includes(node) || (wasDeclaredLost(context, node) && !voters.includes(node));
   const isUnsure = (node: NodeId) => (answers.has(node) ? !started.has(node) : !isLost(node));
   const mayVote = context.members().flatMap(({ id, role }) => (role === "voter" ? id : []));
-  return { answers, unsure: [...new Set([...mayVote, ...voters])].filter(isUnsure) };
+  // Gossip forgets a removed node, which may have stopped before its streams had moved.
+  const { removed } = context.streams.catalogue.facts.chosen;
+  return { answers, unsure: [...new Set([...mayVote, ...voters, ...removed])].filter(isUnsure) };
 }
 
 function wasDeclaredLost(context: AdminContext, node: NodeId): boolean {
@@ -196,7 +196,8 @@ function checkLost(
   for (const node of lostNodes) {
     const ofNode = replicas.filter((replica) => nodeOf(replica) === node);
     const wasLost = wasDeclaredLost(context, node);
-    if (ofNode.length === 0 && !wasLost) context.member(node);
+    const wasRemoved = context.streams.catalogue.facts.chosen.removed.includes(node);
+    if (ofNode.length === 0 && !wasLost && !wasRemoved) context.member(node);
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
       const why = `node "${node}" is running and still has its data`;
       const hint = "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong";
@@ -216,7 +217,10 @@ function checkDisksKnown(
   found: readonly LostMajority[],
 ): void {
   const known = new Set(replicasKnown(context, answers).map(nodeOf));
-  for (const node of lostNodes.filter((named) => !known.has(named) && !wasDeclaredLost(context, named))) {
+  const unknown = lostNodes.filter((named) => !known.has(named) && !wasDeclaredLost(context, named));
+  for (const node of unknown) {
+    // A node that is long gone must be named too, but shouldn't force the deletion of streams that another node lost.
+    if (unknown.length < lostNodes.length && !context.members().some(({ id }) => id === node)) continue;
     const loss = found.find(({ stream, lost }) => !stream.isDeleting && lost.some((one) => nodeOf(one) === node));
     if (loss === undefined) continue;
     throw rejected(

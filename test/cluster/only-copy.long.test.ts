@@ -3,6 +3,7 @@
  * voters.
  */
 import assert from "node:assert/strict";
+import * as fs from "node:fs";
 import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
@@ -64,6 +65,27 @@ test("the only copy of a stream is never abandoned silently", { timeout: 400_000
     await until(async () => (await runCli(left.url, ["cluster", "recover", third.id])).code === 0);
     assert.match(await run(left, ["recover", third.id, "--accept-loss"]), /^single +none .* accepts appends$/m);
     await append(left, 0n);
+  });
+});
+
+test("a blank copy waits until a removed node is named, even one that gossip has forgotten", {
+  timeout: 400_000,
+}, async () => {
+  await withCluster({ nodes: 4, args: ["--voters-wanted", "5"] }, async (cluster) => {
+    const [a, d] = [cluster.node("a"), cluster.node("d")];
+    await until(async () => (await runCli(a.url, ["cluster", "remove", "d"])).code === 0);
+    await runCli(a.url, ["streams", "create", stream, "--replication-factor", "1"]);
+    await append(a, 0n);
+    const left = cluster.others(d);
+    const votes = await Promise.all(left.map((node) => votesIn(node, stream)));
+    const holder = left[votes.indexOf(true)] ?? assert.fail();
+    await cluster.end("SIGKILL");
+    fs.rmSync(holder.data, { recursive: true });
+    for (const node of left) node.start();
+
+    await until(async () => (await runCli(a.url, ["cluster", "recover", holder.id])).stdout.includes("waiting for d"));
+    await until(async () => (await runCli(a.url, ["cluster", "recover", "d", holder.id, "--accept-loss"])).code === 0);
+    await append(a, 0n);
   });
 });
 

@@ -54,6 +54,9 @@ const orRepair =
 const startOrRepair = (nodes: string) => `Start ${nodes} with the same data, and nothing is lost. ${orRepair}`;
 const orRecover = (nodes: string) =>
   `Only if the disks are permanently lost, run "tailrace cluster recover ${nodes}" to see what is lost`;
+const earlierDisk = (node: string, named: string) =>
+  `If ${node} just joined, check again in a minute. Otherwise, go back to those disks, and keep the current ones too. ` +
+  `${orRecover(named)}. Leave ${node} running: it then keeps the copies on the current disks`;
 const metaWithout = (...replacedVoters: string[]) => ({
   leader: "",
   leaderless: 1n,
@@ -182,6 +185,27 @@ const cases: readonly Case[] = [
       "problem: 1 stream has no leader and can't be appended to: single. The only copy may be on a node that was removed and is " +
         "down: d | Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no " +
         `stream. ${orRecover("d")}`,
+    ],
+  },
+  {
+    name: "a removed node comes before the earlier disk that a blank copy names",
+    nodes: { d: { ...dead(5), role: ServerRole.VOTER, isVoter: false } },
+    cluster: {
+      leaderless: 1n,
+      leaderlessStreams: [{ name: "s", voters: ["b"], replacedVoters: ["b"], placement: ["b"] }],
+    },
+    expected: [
+      "problem: 1 stream has no leader and can't be appended to: s. The only copy may be on a node that was removed and is down: d. " +
+        "A majority of its copies needs earlier disks of b | Keep that node's data folder, even if the HOLDS column shows 0. " +
+        `If this persists, start the node with its data, and stop it when it holds no stream. ${earlierDisk("b", "d b")}`,
+    ],
+  },
+  {
+    name: "an earlier disk is named once a recovery has taken the vote of the node that is down",
+    cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: ["a", "b", "d"], replacedVoters: ["b"] }] },
+    expected: [
+      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies needs nodes that are down: d. " +
+        `A majority of its copies needs earlier disks of b | Start d with the same data. ${earlierDisk("b", "d b")}`,
     ],
   },
   {
@@ -387,20 +411,8 @@ const cases: readonly Case[] = [
     name: "a restored stream whose new copy still names the disks of the old cluster",
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: ["a", "b"], replacedVoters: ["a", "b"] }] },
     expected: [
-      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies was on earlier disks of a, b | " +
-        "If these nodes have just joined, check again in a minute. Otherwise, start them on those disks, and keep the current ones too. " +
-        `${orRecover("a b")}. Leave the nodes running: it then keeps the copies that they have now`,
-    ],
-  },
-  {
-    name: "a stream that had replicas on a replaced disk and on a node that is no longer known",
-    cluster: {
-      leaderless: 1n,
-      leaderlessStreams: [{ name: "s", voters: ["a", "c", "x"], replacedVoters: ["c"] }],
-    },
-    expected: [
-      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies needs nodes that " +
-        `are down: x | Start these nodes with their data. ${orRecover("x")}`,
+      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies needs earlier disks of a, b | " +
+        earlierDisk("a, b", "a b"),
     ],
   },
   {

@@ -213,36 +213,54 @@ function leaderless(overview: Overview): Finding[] {
   const what = `${counted(count, "stream")} ${has} no leader and can't be appended to: ${names}`;
   const holders = new Set(blocked.flatMap(({ voters, placement }) => [...voters, ...placement]));
   const down = [...holders].filter((id) => id !== "" && !isRunning(overview, id)).sort();
-  // While a holder is down, no running node is named: the holder may know that their earlier disks no longer matter.
-  if (down.length > 0) {
-    const why = `A majority of ${their} copies needs nodes that are down: ${listed(down)}`;
-    return [problem(`${what}. ${why}`, `Start these nodes with their data. ${lastResort(overview, down)}`)];
-  }
+  // While a voter is down, no running node is named: the voter may know that their earlier disks no longer matter.
+  // A recovery takes its vote, so the streams that still wait afterwards get further advice.
+  const awaitsVoter = down.some((id) => overview.cluster.voters.includes(id));
+  const replaced = awaitsVoter ? [] : [...new Set(blocked.flatMap(({ replacedVoters }) => replacedVoters))].sort();
   // Any removed node that is down may hold a stream's only copy: no other node knows which streams it still holds.
+  const mayBeElsewhere = down.length + replaced.length === 0 || blocked.some((one) => mayHaveMoved(overview, one));
   const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
-    role === ServerRole.VOTER && !isVoter && !isRunning(overview, id) ? id : [],
+    mayBeElsewhere && role === ServerRole.VOTER && !isVoter && !isRunning(overview, id) && !holders.has(id) ? id : [],
   );
-  const inPlace = blocked.filter(
-    ({ voters, placement }) => removed.length === 0 || placement.every((id) => voters.includes(id)),
-  );
-  const replaced = [...new Set(inPlace.flatMap(({ replacedVoters }) => replacedVoters))].sort();
-  if (replaced.length > 0) {
-    const why = `A majority of ${their} copies was on earlier disks of ${listed(replaced)}`;
-    const todo = hasLeader(overview)
-      ? "If these nodes have just joined, check again in a minute. Otherwise, start them on those disks, and keep the current ones too. " +
-        `${lastResort(overview, replaced)}. Leave the nodes running: it then keeps the copies that they have now`
-      : lastResort(overview, replaced);
-    return [problem(`${what}. ${why}`, todo)];
-  }
-  if (removed.length > 0) {
-    const why = `The only copy may be on a node that was removed and is down: ${listed(removed)}`;
-    const todo =
-      "Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no stream";
-    return [problem(`${what}. ${why}`, `${todo}. ${lastResort(overview, removed)}`)];
+  const causes = [
+    {
+      nodes: removed,
+      why: "The only copy may be on a node that was removed and is down:",
+      todo: "Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no stream",
+    },
+    {
+      nodes: down,
+      why: `A majority of ${their} copies needs nodes that are down:`,
+      todo:
+        removed.length + replaced.length > 0
+          ? `Start ${listed(down)} with the same data`
+          : "Start these nodes with their data",
+    },
+    {
+      nodes: replaced,
+      why: `A majority of ${their} copies needs earlier disks of`,
+      todo: `If ${listed(replaced)} just joined, check again in a minute. Otherwise, go back to those disks, and keep the current ones too`,
+    },
+  ].filter(({ nodes }) => nodes.length > 0);
+  if (causes.length > 0) {
+    const reasons = causes.map(({ why, nodes }) => `${why} ${listed(nodes)}`);
+    // Without a leader, waiting doesn't help a new disk, and `quorum` says what does.
+    const steps = causes.filter(({ nodes }) => nodes !== replaced || hasLeader(overview)).map(({ todo }) => todo);
+    steps.push(lastResort(overview, [...removed, ...down, ...replaced]));
+    if (replaced.length > 0 && hasLeader(overview)) {
+      steps.push(`Leave ${listed(replaced)} running: it then keeps the copies on the current disks`);
+    }
+    return [problem([what, ...reasons].join(". "), steps.join(". "))];
   }
   const todo =
     "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other";
   return [problem(what, todo)];
+}
+
+/** Whether no running voter confirms that the stream is where it was placed. */
+function mayHaveMoved(overview: Overview, { voters, replacedVoters, placement }: LeaderlessStream): boolean {
+  const hasVoter = voters.some((id) => isRunning(overview, id) && !replacedVoters.includes(id));
+  return !hasVoter || placement.some((id) => !voters.includes(id));
 }
 
 /** The placement counts too, because all running copies may be too outdated to know the stream's voters. */

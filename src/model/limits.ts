@@ -129,3 +129,6 @@ export const optionalLimits: readonly (keyof Limits)[] = [
 export function limitName(limit: keyof Limits): string {
   return settingName(limit);
 }
+
+/** A stream remembers a producer until this many others have appended, or this much time has passed. */
+export const producerMemory = { producersMax: 10_000, forgetAfterMs: 604_800_000 } as const;

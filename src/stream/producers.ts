@@ -15,6 +15,7 @@
  */
 import { assert, present } from "../base/assert.ts";
 import type { ProducerPosition } from "../model/batch.ts";
+import { producerMemory } from "../model/limits.ts";
 import { isThrowawayId } from "../model/throwaway-id.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
 import { byteString } from "../wire/field-reader.ts";
@@ -41,8 +42,8 @@ export interface ProducerLimits {
 }
 
 export const producerLimits: ProducerLimits = {
-  producersMax: 10_000,
-  forgetAfterMicros: 7 * 86_400 * 1e6,
+  producersMax: producerMemory.producersMax,
+  forgetAfterMicros: producerMemory.forgetAfterMs * 1000,
   recentMax: 64,
   recentMaxAll: 16_384,
 };

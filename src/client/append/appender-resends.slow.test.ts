@@ -218,27 +218,35 @@ describe("an appender that resumes", () => {
       { desc: ErrorDetailSchema, value: create(ErrorDetailSchema, { reason, fate: Fate.NOTHING_WRITTEN }) },
     ]);
 
-  /** Appends the texts one at a time. The node loses its response to one, and forgets its producers after another. */
-  async function appendSlowly({ losesAt = "", forgetsAt = "" }) {
+  /** Each fault names the text at which it happens. When the node forgets its producers, the stream's end moves. */
+  async function appendWith({ losesAt = "", forgetsAt = "", rejectsAt = "", movesBy = 10_000n, maxInFlight = 1 }) {
     let stored = "";
+    let end = 0n;
+    let hasRejected = false;
     const next = new Map<string, bigint>();
     async function* appendStream(requests: AsyncIterable<AppendStreamRequest>) {
       for await (const { producer, batch } of requests) {
         const text = Buffer.from(batch).toString();
+        if (text === rejectsAt && !hasRejected) {
+          hasRejected = true;
+          throw rejection(Code.Unavailable, Reason.NOT_READY);
+        }
         const expected = next.get(`${producer?.id}`) ?? 0n;
         if (producer && producer.sequence > expected) throw rejection(Code.FailedPrecondition, Reason.UNKNOWN_PRODUCER);
         const duplicate = producer !== undefined && producer.sequence < expected;
         if (!duplicate) {
           stored += text;
+          end++;
           next.set(`${producer?.id}`, expected + 1n);
           if (text === forgetsAt) next.clear();
           if (text === losesAt) throw lost();
         }
-        yield { appended: { streamId: 2n, startOffset: 0n, nextOffset: 1n, duplicate } };
+        yield { appended: { streamId: 2n, startOffset: end - 1n, nextOffset: end, duplicate } };
+        if (text === forgetsAt) end += movesBy;
       }
     }
     const client = createClient(createRouterTransport((router) => router.service(LogService, { appendStream })));
-    const { failure } = await appendTo({ client }, { producer: undefined, resumes: true, maxInFlight: 1 });
+    const { failure } = await appendTo({ client }, { producer: undefined, resumes: true, maxInFlight });
     return [stored, failure && (failure.nothingWritten ? "rejected" : "unknown")];
   }
 
@@ -246,8 +254,29 @@ describe("an appender that resumes", () => {
     ["stores a batch once if its response is lost", { losesAt: "c" }, ["abcde", undefined]],
     ["does not resend a first batch that may be stored", { losesAt: "a" }, ["a", "unknown"]],
     ["goes on if the stream forgets its producer", { forgetsAt: "c" }, ["abcde", undefined]],
+    ["stops if the stream was rewound", { forgetsAt: "c", movesBy: -3n }, ["abcd", "unknown"]],
+    ["stops if others have refilled a rewound stream", { forgetsAt: "c", movesBy: 50n }, ["abcd", "unknown"]],
+    ["stops if only its first batch was lost", { forgetsAt: "a", movesBy: -1n }, ["ab", "unknown"]],
+    ["resends a first batch that was rejected", { rejectsAt: "a" }, ["abcde", undefined]],
+    ["resends batches from before the first response", { losesAt: "b", maxInFlight: 32 }, ["abcde", undefined]],
     ["stops if a forgotten batch may be stored", { losesAt: "c", forgetsAt: "c" }, ["abc", "unknown"]],
   ] as const) {
-    test(name, async () => assert.deepEqual(await appendSlowly(faults), expected));
+    test(name, async () => assert.deepEqual(await appendWith(faults), expected));
+  }
+
+  for (const idleMs of [0, 60_000]) {
+    test(`uses its only retry if the node dies ${idleMs} ms into the wait for a first batch`, async (t) => {
+      let nowMs = Date.now();
+      t.mock.method(Date, "now", () => nowMs);
+      const appendStream = () => {
+        nowMs += idleMs;
+        throw lost();
+      };
+      const client = createClient(createRouterTransport((router) => router.service(LogService, { appendStream })));
+      const onDisconnected = () => appender.close();
+      const appender: Appender = new Appender(client, { stream: "s", resumes: true, triesMax: 2, onDisconnected });
+      await appender.ended;
+      await assert.doesNotReject(appender.finish());
+    });
   }
 });

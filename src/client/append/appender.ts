@@ -9,7 +9,7 @@
  *   ones. The node has stored none of them.
  * - With a producer, the appender reconnects and resends all unacknowledged batches in order, with the same sequence
  *   numbers. The stream stores each of them once.
- * - With `resumes`, it does the same with a throwaway producer, from its first acknowledgement on.
+ * - With `resumes`, it does the same with a throwaway producer, from its second batch on.
  * @module
  */
 
@@ -18,8 +18,10 @@ import { Code } from "@connectrpc/connect";
 import { RequestQueue } from "../../base/request-queue.ts";
 import { Waker } from "../../base/waker.ts";
 import type { GivenCloseReason } from "../../model/close-reason.ts";
+import { producerMemory } from "../../model/limits.ts";
 import { newThrowawayId } from "../../model/throwaway-id.ts";
 import { unlessDone } from "../../wire/close-reason.ts";
+import { ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import {
   type AppendResponse,
   type AppendStreamRequest,
@@ -30,7 +32,7 @@ import { fromPosition } from "../../wire/position.ts";
 import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
 import { hasTooManyOpen, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
-import { backoffMs, defaultTriesMax, pause, silenceMaxMs, Watchdog } from "../common/retry.ts";
+import { backoffMs, defaultTriesMax, firstContactMaxMs, pause, silenceMaxMs, Watchdog } from "../common/retry.ts";
 import type { NewStreamSettings } from "./append.ts";
 import { acknowledged, checkDuplicate, type Producer, producerMessage, tryMaxMs } from "./append.ts";
 
@@ -59,8 +61,8 @@ export interface AppenderOptions<B extends AppendBatch> {
   /** The producer. Its batches are numbered from `sequence`, which defaults to 0. */
   readonly producer?: (Producer & { readonly sequence?: number | undefined }) | undefined;
   /**
-   * Without `producer`: reconnect and resend all the same, once a batch was acknowledged. Later batches get a throwaway
-   * producer. So a single append fails promptly, and leaves no producer for the stream to remember.
+   * Without `producer`: reconnect and resend all the same, unless the first batch may be stored. Only later batches get
+   * a throwaway producer, so that a single append leaves none for the stream to remember.
    */
   readonly resumes?: boolean | undefined;
   /** Append only if the stream has this fence token. Without a token, append only if the stream has none. */
@@ -161,6 +163,10 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #producer: Producer | undefined;
   #sequence: number;
   #acknowledged = 0;
+  /** With a throwaway producer: if the next batch lands below this offset, the stream has lost records of this run. */
+  #offsetMin = 0n;
+  /** When the caller passed the last acknowledged batch to `send`. */
+  #lastBatchAtMs = 0;
   /** Tries since the last response. */
   #failedTries = 0;
   /**
@@ -218,6 +224,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
       mayBeStored: false,
       isSent: false,
     });
+    if (this.#options.resumes && this.#producer === undefined) this.#useThrowawayProducer([]);
     if (this.#options.hasNewCredential?.()) this.#endCall();
     this.#sendMore();
   }
@@ -255,12 +262,16 @@ export class Appender<B extends AppendBatch = AppendBatch> {
         continue;
       }
       if (this.#isForgotten(failure)) {
+        // A stream that was rewound doesn't know the producer either. The offset of one more batch tells which it is.
+        const hasExpired = Date.now() - this.#lastBatchAtMs >= producerMemory.forgetAfterMs;
+        if (!hasExpired) this.#offsetMin += BigInt(producerMemory.producersMax);
+        this.#sentMax = 1;
         this.#useThrowawayProducer(this.#inFlight);
         continue;
       }
       // An idle call gets no response, so only its age shows that it had reached a node.
       const wasIdle = this.#inFlight.length === 0 && Date.now() - startMs > silenceMaxMs;
-      if (wasIdle) this.#failedTries = 1;
+      if (wasIdle && failure.kind !== "unreachable") this.#failedTries = 0;
       const isRenewed = this.#isRenewable(failure);
       const isThrottled = failure.isThrottled || (this.#failedTries > 0 && hasTooManyOpen(failure));
       if (!isRenewed && !isThrottled && !this.#shouldRetry(failure)) return this.#fail(failure);
@@ -315,10 +326,11 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   }
 
   #shouldRetry(failure: RequestError): boolean {
-    const { resumes, triesMax = defaultTriesMax } = this.#options;
-    // The node may stop before a slow source has produced its first batch.
-    const isWaiting = this.#failedTries > 0 || (this.#inFlight.length === 0 && failure.reason === "NOT_READY");
-    if (this.#producer === undefined && !(resumes && isWaiting)) return false;
+    const { producer, resumes, triesMax = defaultTriesMax } = this.#options;
+    // A short input that no node accepts fails promptly.
+    const isShort = this.#isFinished && this.#streamId === undefined;
+    const isOverdue = isShort && Date.now() - (this.#inFlight[0]?.sinceMs ?? 0) >= firstContactMaxMs;
+    if (producer === undefined && (!resumes || isOverdue)) return false;
     if (!this.#canResend(failure) || this.#abort.signal.aborted || this.#failedTries + 1 >= triesMax) return false;
     // Don't retry if the node was never reached: a wrong address is more likely than a restarting node.
     const wasNeverReached = failure.kind === "unreachable" && this.#failedTries === 0 && this.#streamId === undefined;
@@ -395,12 +407,13 @@ export class Appender<B extends AppendBatch = AppendBatch> {
       throw new RequestError("lost", Code.Internal, "the node sent a response that matches no batch");
     }
     checkDuplicate({ records: first.batch.records, sequence: first.sequence }, acknowledged(appended));
+    if (this.#options.resumes && this.#options.producer === undefined) this.#checkNotRewound(appended);
     this.#inFlight.shift();
     this.#sent--;
     this.#sentMax++;
     this.#acknowledged += first.batch.records;
     this.#streamId = appended.streamId;
-    if (this.#options.resumes && this.#producer === undefined) this.#useThrowawayProducer([]);
+    this.#lastBatchAtMs = first.sinceMs;
     if (this.#failedTries > 0) this.#options.onReconnected?.();
     this.#failedTries = 0;
     this.#wasRenewed = false;
@@ -410,6 +423,16 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#watch();
     this.#sendMore();
     this.#sender.wake();
+  }
+
+  #checkNotRewound({ startOffset, nextOffset }: AppendResponse): void {
+    // An old duplicate has no receipt.
+    if (startOffset === undefined || nextOffset === undefined) return;
+    if (startOffset < this.#offsetMin) {
+      const detail = create(ErrorDetailSchema, { reason: Reason.SEQUENCE_GAP, fate: Fate.UNKNOWN });
+      throw new RequestError("refused", Code.FailedPrecondition, "the stream has lost acknowledged records", detail);
+    }
+    this.#offsetMin = nextOffset;
   }
 
   #fail(failure: RequestError): void {

@@ -39,6 +39,30 @@ test("commands skip the addresses at which no node responds", { timeout }, async
   assert.equal((await runCli(`${urls[1]},localhost:8400`, ["streams", "ls"])).code, 2);
 });
 
+test("addresses that hang are probed together", { timeout }, async () => {
+  const open = new Set<net.Socket>();
+  let wereAllOpen = false;
+  const hang = (socket: net.Socket) => {
+    open.add(
+      socket
+        .resume()
+        .on("error", () => {})
+        .on("close", () => open.delete(socket)),
+    );
+    wereAllOpen ||= open.size === ports.length;
+    if (wereAllOpen) for (const one of open) one.resetAndDestroy();
+  };
+  const ports = await freePorts("127.0.0.1", 3);
+  const servers = ports.map((port) => net.createServer(hang).listen(port, "127.0.0.1"));
+  try {
+    const addresses = [...ports.map((port) => `http://127.0.0.1:${port}`), urls[0]];
+    const { code, stderr } = await runCli(addresses.join(), ["cluster", "members"]);
+    assert.deepEqual([code, wereAllOpen], [0, true], stderr);
+  } finally {
+    for (const server of servers) server.close();
+  }
+});
+
 test("if no address responds, the error names the first", { timeout }, async () => {
   const [port] = await freePorts("127.0.0.2", 1);
   const { code, stderr } = await runCli(`${deadUrl},http://127.0.0.2:${port}`, ["streams", "ls"]);

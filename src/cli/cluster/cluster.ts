@@ -28,15 +28,15 @@ export async function clusterStatus(options: ClientOptions & { watch?: boolean; 
   const server = await reachableFirst(options.server);
   const text = (seen: Overview) => (json ? jsonLine(statusJson(seen, Date.now())) : statusText(seen, Date.now()));
   if (watch) return await watchCluster(server, text);
-  const seen = await withCluster(server, async ({ cluster }) => overview(await cluster.getServers({ namesMax })));
+  const seen = await withCluster([server[0]], async ({ cluster }) => overview(await cluster.getServers({ namesMax })));
   await standardOutput().write(text(seen));
   const hasFailed = findingsOf(seen, Date.now()).some(({ severity }) => strict || severity === "problem");
   return hasFailed ? exitCodes.failed : exitCodes.ok;
 }
 
 export async function clusterMembers(options: ClientOptions): Promise<void> {
-  const server = await reachableFirst(options.server);
-  const response = await withCluster(server, ({ cluster }) => cluster.getServers({ namesMax }));
+  const [server] = await reachableFirst(options.server);
+  const response = await withCluster([server], ({ cluster }) => cluster.getServers({ namesMax }));
   const { servers } = assemble([response], []);
   await printResults(options, servers.map(serverJson), membersText(servers, Date.now()));
 }

@@ -21,6 +21,9 @@ import { type Connection, closingAfter, NodeTransports, withClient } from "./con
 import { givenCredentials } from "./credentials.ts";
 import type { Addresses } from "./options.ts";
 
+/** The first address usually responds within this time. After it, all others are probed together. */
+const headStartMs = 250;
+
 interface ClusterOptions {
   /** Whether to discover the other nodes. That needs the permission `observe`, and isn't worth it for a few calls. */
   readonly discovers: boolean;
@@ -69,16 +72,38 @@ export async function withCluster<T>(
 export async function reachableFirst(addresses: Addresses): Promise<Addresses> {
   if (addresses.length === 1) return addresses;
   checkAddresses(addresses);
-  for (const address of addresses) {
-    try {
-      await withClient(address, ({ cluster }) => cluster.getServers({ namesMax: 1 }, { timeoutMs: checkMaxMs }));
-    } catch (error) {
-      if (!(error instanceof RequestError)) throw error;
-      if (error.isPassing || error.kind === "unreachable") continue;
-    }
-    return [address, ...addresses.filter((other) => other !== address)];
+  const chosen = new AbortController();
+  const probes = addresses.map((address, at) => ({
+    address,
+    result: probe(address, at === 0 ? 0 : headStartMs, chosen.signal),
+  }));
+  let best: string | undefined;
+  for (const { address, result } of probes) {
+    const state = await result;
+    if (state === "unready") best ??= address;
+    if (state !== "responds") continue;
+    best = address;
+    break;
   }
-  return addresses;
+  chosen.abort();
+  return best === undefined ? addresses : [best, ...addresses.filter((other) => other !== best)];
+}
+
+/** A permanent error counts as a response: the command's own call then reports it. */
+async function probe(
+  address: string,
+  delayMs: number,
+  signal: AbortSignal,
+): Promise<"responds" | "unready" | "silent"> {
+  await pause(delayMs, signal);
+  if (signal.aborted) return "silent";
+  try {
+    await withClient(address, ({ cluster }) => cluster.getServers({ namesMax: 1 }, { timeoutMs: checkMaxMs, signal }));
+    return "responds";
+  } catch (error) {
+    if (!(error instanceof RequestError && (error.isPassing || error.kind === "unreachable"))) return "responds";
+    return error.detail ? "unready" : "silent";
+  }
 }
 
 function checkAddresses(addresses: Addresses): void {

@@ -41,7 +41,12 @@ export const recovery: Scenario = {
     },
 
     "the steps for a lost majority keep the survivor's records": async (namespace) => {
-      for (const text of ["maintenance=true", "--alone --dry-run", "delete pvc data-tailrace-0", "maintenance=false"]) {
+      for (const text of [
+        "maintenance=true",
+        "--alone --dry-run",
+        "delete pvc --field-selector",
+        "maintenance=false",
+      ]) {
         await namespace.run(blockWith(text));
       }
       await untilHealthy(namespace);

@@ -60,8 +60,11 @@ export function replicaSomewhere(node: NodeId): ReplicaId {
  * never received data.
  */
 export function copyLeft({ best, stream }: LostMajority): StreamCopy | undefined {
-  const isNew = best?.term === 0 && best.endOffset === stream.creation.startOffset;
-  return isNew ? undefined : best;
+  return best && isBlank(best, stream) ? undefined : best;
+}
+
+function isBlank({ term, endOffset }: StreamCopy, { creation }: StoredStream): boolean {
+  return term === 0 && endOffset === creation.startOffset;
 }
 
 /** The streams that can no longer elect a leader, ordered by name. */
@@ -119,11 +122,12 @@ function isOnEarlierDisk({ answers }: CopiesSeen, replica: ReplicaId): boolean {
 }
 
 /** The nodes that don't respond, and to which the stream may have moved without `newest` knowing of it. */
-function silentHolders({ nodes }: StoredStream, newest: StreamCopy, seen: CopiesSeen): readonly NodeId[] {
+function silentHolders(stream: StoredStream, newest: StreamCopy, seen: CopiesSeen): readonly NodeId[] {
+  const { nodes } = stream;
   const voting = newest.voters.map(nodeOf);
   const isPlaced = (node: NodeId) => nodes.includes(node) || seen.lostNodes.includes(node);
   // A blank copy names the first voters. Even if they match the placement, the stream may have been elsewhere since.
-  const isCurrent = newest.term > 0 && newest.voters.includes(newest.replica) && voting.every(isPlaced);
+  const isCurrent = !isBlank(newest, stream) && newest.voters.includes(newest.replica) && voting.every(isPlaced);
   const holders = isCurrent ? nodes : [...nodes, ...seen.unsure];
   return holders.filter((node) => !seen.answers.has(node) && !seen.lostNodes.includes(node));
 }

@@ -383,9 +383,11 @@ describe("a cluster of three", () => {
     const { leaderless, leader } = await viewAt("c");
     const first = [
       { name: "_meta", voters: founders, replaced: [] },
-      { name: "orders", voters: founders, replaced: [] },
+      { name: "orders", voters: founders, replaced: [], placement: founders },
     ];
-    assert.deepEqual({ leader, leaderless }, { leader: undefined, leaderless: { count: 4, first } });
+    // The end of each log depends on how many elections there were.
+    const reported = leaderless.first.map(({ last: _, ...stream }) => stream);
+    assert.deepEqual([leader, leaderless.count, reported], [undefined, 4, first]);
     const [a, b] = [await server("c", "a"), await server("c", "b")];
     assert.equal(a.state, "dead");
     assert.ok(Math.abs(Date.now() - (a.stateSinceMicros ?? 0) / 1000) < 20_000);
@@ -402,8 +404,8 @@ describe("a cluster of three", () => {
     assert.deepEqual((await viewAt("c")).leaderless, {
       count: 2,
       first: [
-        { name: "", voters: ["c"], replaced: ["c"] },
-        { name: "", voters: ["d"], replaced: [] },
+        { name: "", voters: ["c"], replaced: ["c"], placement: ["c"], last: { term: 0, end: 1 } },
+        { name: "", voters: ["d"], replaced: [], placement: ["d"] },
       ],
     });
     catalogue.become("d", "suspect");

@@ -108,7 +108,7 @@ export class Courier {
     const { records, isProbe } = delivery;
     // After a reset, the URL may have changed, or the endpoint may have been repaired. The new throttle ignores this request.
     const { throttle } = this;
-    const slowAtMs = (clock.monotonicMs() + post.deadlineMs) / 2;
+    const sentAtMs = clock.monotonicMs();
     this.#posts++;
     const outcome = await outbound.post(post);
     const nowMs = clock.monotonicMs();
@@ -120,7 +120,8 @@ export class Courier {
     }
 
     const { streamId } = worker;
-    const ended = { streamId, records, outcome, isProbe, isSlow: nowMs > slowAtMs, inFlight, nowMs, jitter: random() };
+    const isSlow = nowMs > (sentAtMs + post.deadlineMs) / 2;
+    const ended = { streamId, records, outcome, isProbe, isSlow, inFlight, sentAtMs, nowMs, jitter: random() };
     const { verdict, delayMs } = throttle.judge(ended, subscription);
     const isCurrent = throttle === this.throttle;
     this.counters.requests[verdict]++;

@@ -401,10 +401,9 @@ export class GroupWorker implements Scheduled {
   }
 
   #stall({ skipsSuspects, subscription }: Round): void {
-    const { windowOffset = 0, delayed = 0 } = this.progress ?? {};
-    const hasUnread = windowOffset < this.#leasableEnd;
-    // No event announces a due record, or room in a full group.
-    const mayFindOthers = !subscription.ordersStream && (hasUnread || delayed > 0);
+    const hasUnread = (this.progress?.windowOffset ?? 0) < this.#leasableEnd;
+    // A full group may make room by the next try. A record that becomes due waits for the suspects' turn.
+    const mayFindOthers = !subscription.ordersStream && hasUnread && this.#setback === undefined;
     this.hasOnlySuspects = skipsSuspects && this.hasOpenRecords && !mayFindOthers;
     if (this.hasOnlySuspects) {
       this.#setback = undefined;

@@ -107,6 +107,42 @@ test("Retry-After holds back new records too, although other requests succeed", 
   assert.deepEqual([world.requests.length, world.status("s").state], [2, "BACKING_OFF"]);
 });
 
+test("occasional 429s with Retry-After don't keep the concurrency low", options, async () => {
+  let count = 0;
+  const world = await start(() => ++count % 50 === 0 && response(429, 1_000), { concurrency: 8 });
+  await world.append("orders/a", ...range(900));
+  await world.pass(50_000);
+  assert.equal(world.delivered.length, 900);
+});
+
+describe("an outage", () => {
+  test("charges no record while earlier requests still succeed", options, async () => {
+    const world = await start(() => false);
+    world.reply = ({ values: [value] }) =>
+      value === "late" ? 503 : new Promise((end) => world.clock.after(2_000 * (Number(value) + 1), () => end(200)));
+    await world.append("orders/a", ...range(12));
+    await world.pass(1_950);
+    await world.append("orders/a", "late");
+    await world.pass(60_000);
+    assert.deepEqual([world.delivered.length, await dead(world)], [12, []]);
+  });
+
+  test("charges no record for its earlier 429s", options, async () => {
+    const world = await start((request) => (request.atMs < 20_000 ? badRecords(429)(request) : 502));
+    await world.append("orders/a", "bad");
+    await trickle(world, 19);
+    await world.pass(60_000);
+    assert.deepEqual([world.delivered.length, await dead(world)], [19, []]);
+  });
+
+  test("polls no stream that has a delayed record", options, async () => {
+    const world = await start(() => 503);
+    await world.append("orders/a", "1", `2@${168 * hourMs}`);
+    await world.pass(600_000);
+    assert.ok(world.lookups < 5 * world.requests.length, `${world.lookups} rounds`);
+  });
+});
+
 describe("all good records arrive", () => {
   const cases: Record<string, Model> = {
     "through a gateway that flaps": ({ atMs }) => atMs % 7_000 > 3_000 && 502,
@@ -126,19 +162,19 @@ describe("all good records arrive", () => {
   }
 
   for (const [status, hours] of [
-    [502, 24],
+    [502, 6],
     [503, 1],
     [522, 1],
     [429, 1],
   ] as const) {
-    test(`after ${hours} h of ${status}, with few requests and a new sender`, options, async () => {
+    test(`a minute after ${hours} h of ${status}, with few requests and a new sender`, options, async () => {
       const world = await start(({ atMs }) => atMs < hours * hourMs && status);
       await world.append("orders/a", ...range(100));
       await world.pass(30_000);
-      assert.ok(world.requests.length < 60, `${world.requests.length} requests`);
+      assert.ok(world.requests.length < 80, `${world.requests.length} requests`);
       assert.equal(world.status("s").state, "BACKING_OFF");
       await world.takeOver();
-      await world.pass((hours + 1.1) * hourMs);
+      await world.pass(hours * hourMs + 40_000);
       assert.deepEqual([world.delivered.length, await dead(world)], [100, []]);
     });
   }
@@ -146,7 +182,7 @@ describe("all good records arrive", () => {
 
 describe("bad records become dead letters while others succeed", () => {
   const cases: readonly [name: string, Model, values: string[], seconds: number, Partial<SubscriptionSettings>?][] = [
-    ["one", badRecords(), ["bad"], 8],
+    ["one", badRecords(), ["bad"], 15],
     ["with Retry-After", badRecords(response(503, 1_000)), ["bad"], 30],
     ["20 at the head", badRecords(502), [...range(20, "bad"), ...range(100)], 30],
     [
@@ -173,12 +209,39 @@ describe("bad records become dead letters while others succeed", () => {
 });
 
 describe("a bad record", () => {
+  test("with Retry-After stops pausing another stream's backlog, and is charged", options, async () => {
+    const world = await start(badRecords(response(503, 30_000)), { concurrency: 2 });
+    const { reply } = world;
+    world.reply = (request) =>
+      request.values[0] === "bad" ? reply(request) : new Promise((end) => world.clock.after(2_000, () => end(200)));
+    await world.append("orders/b", ...range(300));
+    await world.append("orders/a", "bad");
+    await world.pass(240_000);
+    assert.deepEqual(await dead(world), ["bad"]);
+    assert.ok(world.delivered.length > 80, `${world.delivered.length} records`);
+  });
+
+  test("in a run of 100 holds up the good ones for at most a second", options, async () => {
+    const world = await start(badRecords());
+    await world.append("orders/a", ...range(100, "bad"), ...range(10));
+    await world.pass(100_000);
+    assert.equal(world.delivered.length, 10);
+  });
+
+  test("that was charged once uses up its deliveries without further successes", options, async () => {
+    const world = await start(badRecords(), { deliveriesMax: 5 });
+    await world.append("orders/a", "bad");
+    await trickle(world, 8);
+    await world.pass(120_000);
+    assert.deepEqual([await dead(world), world.status("s").state], [["bad"], "ACTIVE"]);
+  });
+
   test("that is left alone is an outage, which polls nothing and holds up no new record", options, async () => {
     const world = await start(badRecords());
     await world.append("orders/a", "bad");
-    await world.pass(5 * hourMs);
+    await world.pass(hourMs);
     assert.deepEqual([world.status("s").state, await dead(world)], ["BACKING_OFF", []]);
-    assert.ok(world.lookups < 100, `${world.lookups} rounds`);
+    assert.ok(world.lookups < 300, `${world.lookups} rounds`);
     await trickle(world, 1);
     assert.deepEqual(world.delivered, ["new0"]);
   });

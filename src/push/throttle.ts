@@ -5,8 +5,9 @@
  * A *rejection* (429, or a gateway's error) may mean overload, an outage or a bad record. The other records tell which:
  * - It lowers the limit on requests by one, and successes raise it. So the limit stays near the endpoint's capacity.
  * - If no other request is in flight, it begins an outage, in which single probes follow growing pauses.
- * - Its records become *suspects*. A suspect gets a *strike* if the next untried record succeeds. Its deliveries count
- *   once it has more strikes than the share of rejected untried records can explain.
+ * - Its records become *suspects*. After a gateway's error, a suspect gets a *strike* if the next untried record that is
+ *   sent succeeds. It is *bad* once it has more strikes than the share of rejected untried records can explain.
+ * - Its `Retry-After` pauses the subscription, unless a suspect has caused it outside a probe.
  * @module
  */
 import type { PostOutcome } from "./types.ts";
@@ -19,7 +20,10 @@ const jitterMax = 0.1;
 const pauseMinMs = 10;
 /** A success keeps this part of the pause level, so that a rate limit is not searched from the start each time. */
 const levelKept = 0.75;
-const levelKeptMax = 20;
+/** Limits the pause to a second, which is the cost of each record in a run of bad ones. */
+const levelMax = 10;
+/** Limit on the pause between probes with suspects. */
+const repeatPauseMaxMs = 60_000;
 /** The delay of a suspect doubles between these. */
 const suspectDelayMinMs = 100;
 const suspectDelayMaxMs = 15_000;
@@ -65,6 +69,7 @@ export interface EndedRequest {
   readonly isSlow: boolean;
   /** The requests in flight, with this one. */
   readonly inFlight: number;
+  readonly sentAtMs: number;
   readonly nowMs: number;
   /** From 0 to 1. */
   readonly jitter: number;
@@ -96,6 +101,8 @@ export interface Suspect {
   strikes: number;
   /** Its last rejection has become a strike. */
   isStruck: boolean;
+  /** Its deliveries count. That needs no further successes, which a group full of suspects could not supply. */
+  isBad: boolean;
   /** It shares no request with other records. */
   isAlone: boolean;
 }
@@ -111,8 +118,8 @@ export class Throttle {
   /** A moving average over the requests with untried records. */
   #rejectedShare = 0;
   readonly #suspects = new Map<string, Suspect>();
-  /** The suspects whose last rejection waits for the outcome of an untried record. */
-  readonly #undecided = new Set<Suspect>();
+  /** The suspects that wait for the outcome of an untried record, and since when. */
+  readonly #undecided = new Map<Suspect, number>();
 
   /** Lowers the subscription's concurrency. At least 1. */
   get requestLimit(): number {
@@ -146,7 +153,7 @@ export class Throttle {
       if (status === 429) return this.#onRejection(request, false);
       if (!isUnavailable(status)) this.#grow(request);
       else if (countUnavailable) this.#shrink();
-      else return this.#onRejection(request, true);
+      else if (!this.#isBad(request)) return this.#onRejection(request, true);
     } else if (isSlow && inFlight > 1) {
       // Requests that share a slow link may all time out, although each would succeed alone.
       this.#limit = Math.min(this.#limit, inFlight / 2);
@@ -165,18 +172,27 @@ export class Throttle {
   }
 
   #onSuccess(request: EndedRequest): Judgement {
-    if (!this.forget(request)) {
-      this.#rejectedShare *= 1 - shareWeight;
-      for (const suspect of this.#undecided) {
-        suspect.strikes++;
-        suspect.isStruck = true;
-      }
+    const isUntried = !this.forget(request);
+    if (isUntried) this.#rejectedShare *= 1 - shareWeight;
+    for (const [suspect, sinceMs] of this.#undecided) {
+      // An endpoint that shuts down still finishes its earlier requests.
+      if (request.sentAtMs < sinceMs) break;
+      suspect.strikes += Number(isUntried);
+      suspect.isStruck = isUntried;
+      this.#undecided.delete(suspect);
     }
-    this.#undecided.clear();
-    this.#pauseLevel = Math.min(this.#pauseLevel * levelKept, levelKeptMax);
+    this.#pauseLevel *= levelKept;
     this.#endOutage(request);
     this.#grow(request);
     return { verdict: "delivered", delayMs: 0 };
+  }
+
+  #isBad({ streamId, records: [record, ...others] }: EndedRequest): boolean {
+    const suspect = record && this.#suspects.get(keyOf(streamId, record.offset));
+    if (suspect === undefined || others.length > 0) return false;
+    const chance = Math.max(this.#rejectedShare, shareWeight) ** suspect.strikes;
+    suspect.isBad ||= suspect.isStruck && this.#outage === undefined && chance < mistakeChance;
+    return suspect.isBad;
   }
 
   /** @param mayCount Whether a record can be the cause. */
@@ -197,15 +213,15 @@ export class Throttle {
       this.#rejectedShare += (1 - this.#rejectedShare) * shareWeight;
       this.#undecided.clear();
     }
-    // A success after a `Retry-After` is no evidence, unless the suspect has failed after such a pause.
-    if (single !== undefined && (askedMs === 0 || isProbe || strikes > 0)) this.#undecided.add(single);
-    const isBad = Math.max(this.#rejectedShare, shareWeight) ** strikes < mistakeChance;
-    if (isBad && mayCount && this.#outage === undefined) return failure(request);
-
-    if (askedMs > 0) {
+    if (askedMs > 0 && (isUntried || isProbe)) {
+      // A hold that has not prevented this outage ends.
+      const holdMs = nowMs < this.#growsAtMs ? 0 : Math.min(askedMs * holdFactor, holdMaxMs);
+      if (this.#outage === undefined) this.#growsAtMs = nowMs + holdMs;
       extend(this.#beginOutage(), nowMs + askedMs);
-      this.#growsAtMs = nowMs + Math.min(askedMs * holdFactor, holdMaxMs);
     }
+    // A success after a `Retry-After` is no evidence, unless the suspect has failed after such a pause.
+    const isComparable = mayCount && (isProbe || nowMs >= (this.#outage?.lastsUntilMs ?? 0));
+    if (single !== undefined && isComparable && !this.#undecided.has(single)) this.#undecided.set(single, nowMs);
     if (isProbe || (inFlight === 1 && strikes === 0)) this.#pause(request, { isUntried, mayCount });
     if (isProbe) return { verdict: "outage", delayMs: 0 };
 
@@ -214,17 +230,19 @@ export class Throttle {
     // Bad records give back what they took, or many of them would keep the limit at 1.
     else if (strikes === loadRejectionsMax) this.#limit += loadRejectionsMax;
     const delayMs = Math.min(suspectDelayMinMs * 2 ** (rejections - 1), suspectDelayMaxMs);
-    return { verdict: "outage", delayMs: jittered(delayMs, jitter) };
+    return { verdict: "outage", delayMs: Math.max(jittered(delayMs, jitter), askedMs) };
   }
 
   #pause({ nowMs, jitter }: EndedRequest, { isUntried, mayCount }: { isUntried: boolean; mayCount: boolean }): void {
     const outage = this.#beginOutage();
     // After a suspect that may be bad, an untried record follows at once, so that it meets the same conditions.
     if (isUntried || !mayCount) {
-      this.#pauseLevel++;
+      this.#pauseLevel = Math.min(this.#pauseLevel + 1, levelMax);
       outage.probeAtMs = Math.max(outage.probeAtMs, nowMs + jittered(pauseMinMs * this.#pauseLevel ** 2, jitter));
     }
-    if (!isUntried) outage.repeatAtMs = nowMs + jittered(pauseMinMs * 2 ** ++outage.repeats, jitter);
+    if (!isUntried) {
+      outage.repeatAtMs = nowMs + jittered(Math.min(pauseMinMs * 2 ** ++outage.repeats, repeatPauseMaxMs), jitter);
+    }
     outage.splitsBatches = mayCount && outage.repeats >= sharedProbesMax;
   }
 
@@ -256,7 +274,13 @@ export class Throttle {
   }
 
   #remember(key: string): Suspect {
-    const suspect = this.#suspects.get(key) ?? { rejections: 0, strikes: 0, isStruck: false, isAlone: false };
+    const suspect = this.#suspects.get(key) ?? {
+      rejections: 0,
+      strikes: 0,
+      isStruck: false,
+      isBad: false,
+      isAlone: false,
+    };
     this.#suspects.set(key, suspect);
     if (this.#suspects.size > suspectsMax) {
       const [oldest = key] = this.#suspects.keys();

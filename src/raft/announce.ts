@@ -10,6 +10,11 @@ import { anyReplicaOn, nodeOf, type ReplicaId } from "./types.ts";
 /** Proposes the first batch of the term, if that hasn't happened yet. Nothing else can be committed before it. */
 export function proposeLeaderChange(g: Group, role: LeaderRole, context: StepContext): void {
   if (role.leaderChange !== "none") return;
+  if (role.transfer?.isRequested) {
+    // The target is campaigning without this batch, so the voters that had it would reject the target.
+    role.transfer.defersLeaderChange = true;
+    return;
+  }
   role.leaderChange = "proposed";
   const { group, term } = g;
   context.effect({ kind: "append", group, term, batch: { kind: "leaderChange", term } });

@@ -38,7 +38,8 @@ export function campaign(g: Group, context: StepContext): void {
   // rule new-leader-new-term: every campaign must win a new term, even if this replica led before a restart
   const countsUntilMs = context.nowMs + responseHeartbeats * context.settings.heartbeatMs;
   const retryAtMs = context.nowMs + electionTimeout(context);
-  g.role = { kind: "prospective", upstream: upstreamOf(g), granted: new Set([g.self]), countsUntilMs, retryAtMs };
+  const granted = new Set([g.self]);
+  g.role = { kind: "prospective", upstream: upstreamOf(g), granted, votes: votesOf(g), countsUntilMs, retryAtMs };
   emitEvent(g, context, "requested pre-votes");
   // rule ask-before-new-term: without pre-votes, a replica that can't win would raise the term and depose the leader
   if (isMajority(g.log.voters, (voter) => voter === g.self)) startElection(g, context);
@@ -126,8 +127,8 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
       role.granted.add(response.from);
       // rule majority-of-pre-votes: an election that a majority of the voters doesn't back would only disrupt the group
       if (isMajority(g.log.voters, (voter) => role.granted.has(voter))) startElection(g, context);
-    } else if (!response.pre && role.kind === "candidate") {
-      role.granted.add(response.from);
+    } else if (!response.pre) {
+      votesOf(g)?.add(response.from);
       countVotes(g, context);
     }
     return;
@@ -183,11 +184,19 @@ function yieldTo(g: Group, first: ReplicaId, context: StepContext): void {
 
 /** Makes a candidate the leader if a majority has voted for it. Returns whether it has won. */
 export function countVotes(g: Group, context: StepContext): boolean {
-  const { role } = g;
-  // rule majority-of-voters: count only voters, because `granted` may contain observers
-  const isWon = role.kind === "candidate" && isMajority(g.log.voters, (voter) => role.granted.has(voter));
+  const votes = votesOf(g);
+  // rule majority-of-voters: count only voters, because `votes` may contain observers
+  const isWon = votes !== undefined && isMajority(g.log.voters, (voter) => votes.has(voter));
   if (isWon) becomeLeader(g, context);
   return isWon;
+}
+
+/** The votes for this replica in the current term, as long as it may win that term. */
+function votesOf(g: Group): Set<ReplicaId> | undefined {
+  const { role } = g;
+  if (role.kind === "candidate") return role.granted;
+  // If saving the votes takes longer than the timeout, each further election would time out as well.
+  return role.kind === "prospective" && mayCampaign(g) ? role.votes : undefined;
 }
 
 export function requestVotes(g: Group, pre: boolean, context: StepContext): void {

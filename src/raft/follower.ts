@@ -45,6 +45,8 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext, { car
   // The session may never open.
   if (isOnDemand(g, context)) unpark(g, context.nowMs + electionTimeout(context));
   unfetch(g, context);
+  // The votes were for the log as it is now.
+  if (role.kind === "prospective") role.votes = undefined;
   role.upstream = {
     node,
     replica: from,
@@ -119,7 +121,9 @@ function isUseful(g: Group, upstream: Upstream, { nowMs, settings }: StepContext
 /** Whether the replica's fetch may still be on its way to or from a far node. If not, the session will time out. */
 export function awaitsFarNode(g: Group, context: StepContext): boolean {
   const upstream = upstreamOf(g);
-  return upstream !== undefined && isUnanswered(upstream) && (context.upstreams.slackMs(upstream.node) ?? 0) > 0;
+  // A first voter that is still starting seems far, and holds one fetch after another without a timeout of the session.
+  if (upstream === undefined || upstream.carriesVote) return false;
+  return isUnanswered(upstream) && (context.upstreams.slackMs(upstream.node) ?? 0) > 0;
 }
 
 /**

@@ -147,6 +147,8 @@ export type Role =
       readonly kind: "prospective";
       upstream: Upstream | undefined;
       readonly granted: Set<ReplicaId>;
+      /** The votes of this term's election, if it timed out. Late votes may still complete a majority. */
+      votes: Set<ReplicaId> | undefined;
       /**
        * The time at which the group stops counting toward `campaigningMaxGroups`. It counts only briefly, because the
        * other voters may be down and never respond. Set to Infinity once that time has passed.
@@ -169,6 +171,15 @@ export interface FirstElection {
 
 /** How the votes of term 1 reach a new group's first voter: in fetches, or on request while a node may be older. */
 export type FirstVotes = "unasked" | "asked";
+
+interface Transfer {
+  readonly to: ReplicaId;
+  readonly untilMs: number;
+  /** The target was told to campaign. */
+  isRequested: boolean;
+  /** The term's first batch is needed if the transfer fails. */
+  defersLeaderChange?: true;
+}
 
 export interface LeaderRole {
   readonly kind: "leader";
@@ -195,7 +206,7 @@ export interface LeaderRole {
   /** A replica with `hasLostData` is up to date again. The leader starts a new term, in which that replica counts. */
   needsNewTerm: boolean;
   readonly reads: WaitingRead[];
-  transfer: { readonly to: ReplicaId; readonly untilMs: number; isRequested: boolean } | undefined;
+  transfer: Transfer | undefined;
   /** The requested change of voters. It may still be waiting for the first commit of this term. */
   change: VotersChange | undefined;
 }

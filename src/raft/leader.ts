@@ -114,7 +114,9 @@ export function onLeaderTime(g: Group, role: LeaderRole, context: StepContext): 
   }
   if (nowMs >= role.announceAtMs) announce(g, role, context);
   if (role.transfer && nowMs >= role.transfer.untilMs) {
+    const { defersLeaderChange } = role.transfer;
     role.transfer = undefined;
+    if (defersLeaderChange) proposeLeaderChange(g, role, context);
     failTransfer(g, "no new leader was elected in time", context);
     continueChange(g, role, context);
   }

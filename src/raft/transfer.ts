@@ -33,6 +33,8 @@ export function onTransfer(g: Group, to: ReplicaId | undefined, context: StepCon
 export function continueTransfer(g: Group, role: LeaderRole, context: StepContext): void {
   const { transfer } = role;
   if (!transfer || transfer.isRequested || durableEndOf(g, role, transfer.to) < g.log.end) return;
+  // The log is about to grow.
+  if (role.leaderChange === "proposed") return;
   transfer.isRequested = true;
   sendCall(g, context, { kind: "stepUp", group: g.group, term: g.term, from: g.self, to: transfer.to });
 }

@@ -176,7 +176,7 @@ export const cluster: Mutants = {
     {
       broken: "an observer's vote counts",
       rule: "majority-of-voters",
-      instead: 'const isWon = role.kind === "candidate" && 2 * role.granted.size > g.log.voters.length;',
+      instead: "const isWon = votes !== undefined && 2 * votes.size > g.log.voters.length;",
       also: [
         {
           rule: "majority-of-pre-votes",

@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { until } from "../../test/support/until.ts";
+import { sleep } from "../base/sleep.ts";
 import { TailraceError } from "../model/errors.ts";
 import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import { streamNotFound } from "../stream/stream-errors.ts";
@@ -19,6 +20,7 @@ interface Fixture {
   readonly group: ScriptedGroup;
   readonly answers: Responses;
   elapsedMs(): number;
+  pass(ms: number): Promise<void>;
   lead(options?: {
     repeats?: boolean;
     isRead?: boolean;
@@ -36,6 +38,7 @@ function setUp(holders: readonly string[] = [], isHeld = true): Fixture {
     group,
     answers,
     elapsedMs: () => context.clock.monotonicMs(),
+    pass: (ms) => sleep(context.clock, ms),
     lead: ({ repeats = true, isRead = false, routing = "pass_on", here = notHere } = {}) =>
       new LeaderRoute(context, group, { address: "", routing }).lead({
         label: { ...label, isRead },
@@ -178,6 +181,17 @@ describe("a request for a leader", () => {
       facts: { fate: "nothing_written", stream: "s", retryAfterMs: 200 },
     });
     assert.ok(elapsedMs() >= quickLimits.leaderMaxWaitMs);
+  });
+
+  test("goes to a leader that was elected while an unreachable one used up the time", async () => {
+    const { group, answers, lead, pass } = setUp();
+    group.follow("a");
+    answers.of("b", say("done by b")).of("a", async () => {
+      group.follow("b");
+      await pass(quickLimits.leaderMaxWaitMs);
+      throw new UnreachableError("no answer");
+    });
+    assert.equal(await lead({ repeats: false }), "done by b");
   });
 
   test("fails with the leader's rejection", async () => {

@@ -243,6 +243,7 @@ export class LeaderRoute {
     let mayBeDone = false;
     let corruption: TailraceError | undefined;
     let hinted: string | undefined;
+    let isLastAttempt = false;
     for (let attempt = 0; ; attempt++) {
       const node = hinted ?? this.#known() ?? (await this.#find(endMs, attempt, work.repeats));
       hinted = undefined;
@@ -263,7 +264,11 @@ export class LeaderRoute {
           hinted = isStale || this.#isDown(failure.leader) ? undefined : failure.leader;
         }
       }
-      if (clock.monotonicMs() >= endMs || waits.isEnded) break;
+      if (isLastAttempt || waits.isEnded) break;
+      isLastAttempt = clock.monotonicMs() >= endMs;
+      // A node that has vanished may have used up the time, while another one was elected.
+      const hasNewLeader = (hinted ?? this.#known() ?? node) !== node;
+      if (isLastAttempt && !(hasNewLeader && this.#leaderWaitMs > 0)) break;
       // Follow the first leader hint at once, but pause before later attempts: if nodes redirect to each other, they
       // don't know the leader yet.
       if (hinted === undefined || attempt > 0) await this.#backOff(node, attempt);

@@ -21,6 +21,7 @@ const command = new Command("npm run test:kubernetes --")
   .addArgument(new Argument("[scenario...]", "all by default").choices(Object.keys(scenarios)))
   .requiredOption("--context <name>", "context of a cluster for tests; the current one is never assumed", parseContext)
   .requiredOption("--image <name:tag>", "image from deploy/Dockerfile that the cluster has, or can pull", parseImage)
+  .option("--previous-image <name:tag>", "image of an earlier release, from which rollout upgrades", parseImage)
   .option("--logs <folder>", "folder for the logs of failed scenarios", path.join(root, "build/kubernetes"))
   .showHelpAfterError()
   .parse();

@@ -12,6 +12,8 @@ export interface Report {
   acknowledged: number;
   slowestMs: number;
   readonly failures: string[];
+  /** Streams that lack an acknowledged record, have one twice, or can't be read. */
+  readonly violations: string[];
 }
 
 interface Writer {
@@ -23,7 +25,7 @@ interface Writer {
 
 const origin = process.argv[2] ?? "";
 const prefix = `load-${Date.now()}`;
-const report: Report = { acknowledged: 0, slowestMs: 0, failures: [] };
+const report: Report = { acknowledged: 0, slowestMs: 0, failures: [], violations: [] };
 /** For each stream, the offset of each acknowledged value. */
 const receipts = new Map<string, Map<string, number>>();
 const keptAlive = () => http1Client(origin, { keepAlive: true });
@@ -53,7 +55,9 @@ await text(process.stdin);
 isRunning = false;
 await Promise.all([piped, ...loops]);
 const reader = keptAlive();
-for (const [stream, offsets] of receipts) await verify(stream, offsets).catch((error) => fail(stream, error));
+for (const [stream, offsets] of receipts) {
+  await verify(stream, offsets).catch((error) => report.violations.push(`${stream}: ${error}`));
+}
 process.stdout.write(JSON.stringify(report), () => process.exit(0));
 
 async function append({ name, client, createsStreams }: Writer, number: number): Promise<void> {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
+import { shellWord } from "../../../src/base/shell-word.ts";
 import { blockWith, commandWith } from "../../deploy/kubernetes/support/page.ts";
-import type { Namespace, Scenario } from "../support/namespace.ts";
+import type { Image, Namespace, Scenario } from "../support/namespace.ts";
 import { get, underLoad } from "../support/programs.ts";
 import {
   assertRejected,
@@ -18,11 +19,20 @@ const service = "https://tailrace.tailrace.svc.cluster.local:8400";
 export const rollout: Scenario = {
   steps: {
     "C108: a fresh install forms a cluster, whose nodes have the names and zones of their pods": async (namespace) => {
-      await install(namespace);
+      const { previousImage } = namespace.target;
+      await install(namespace, previousImage && imageFlags(previousImage));
       for (const { id, region, apiUrl } of (await untilHealthy(namespace)).servers) {
         assert.equal(region, await regionOf(namespace, `pod/${id}`));
         assert.equal(apiUrl, `https://${id}.tailrace-peers.${namespace.name}.svc.cluster.local:8400`);
       }
+    },
+
+    "C108: an upgrade loses no append": (namespace) => {
+      const { image, previousImage } = namespace.target;
+      const flags = previousImage ? imageFlags(image) : "--set settings.retention-age=60d";
+      // The nodes of an earlier release may fail requests when they stop.
+      const mayFail = previousImage !== undefined;
+      return roll(namespace, blockWith("image.tag=2").replace("--set-string image.tag=2", flags), { mayFail });
     },
 
     "helm test passes": async (namespace) => {
@@ -48,9 +58,8 @@ export const rollout: Scenario = {
       await namespace.eventually(async () => assert.match((await scrape()).body, /^tailrace_exposures 0$/m));
     },
 
-    // The test has only one image, so it changes a setting instead.
-    "C108: an upgrade fails no append": (namespace) =>
-      roll(namespace, blockWith("image.tag=2").replace("image.tag=2", "settings.retention-age=30d")),
+    "a change of a setting fails no append": (namespace) =>
+      roll(namespace, `${upgrade} --set settings.retention-age=30d`),
 
     "a rollback fails no append": (namespace) => roll(namespace, "helm rollback tailrace"),
 
@@ -93,17 +102,19 @@ export const rollout: Scenario = {
   },
 };
 
+function imageFlags({ repository, tag }: Image): string {
+  return `--set-string ${shellWord(`image.repository=${repository},image.tag=${tag}`)}`;
+}
+
 /** Checks that the command replaces all pods, one at a time, and that the preStop hook announces the stop. */
-async function roll(namespace: Namespace, command: string): Promise<void> {
+async function roll(namespace: Namespace, command: string, options?: { mayFail: boolean }): Promise<void> {
   const uids = async () =>
     (await field(namespace, `pod ${nodeNames(3).join(" ")}`, ".items[*].metadata.uid")).split(" ");
   const before = await uids();
   const watch = namespace.start("kubectl get statefulset tailrace --watch -o jsonpath='{.status.availableReplicas} '");
   const log = namespace.start("kubectl logs tailrace-0 --follow");
-  await underLoad(namespace, async () => {
-    await namespace.run(command);
-    await untilHealthy(namespace);
-  }).finally(watch.kill);
+  const change = () => namespace.run(command).then(() => untilHealthy(namespace));
+  await underLoad(namespace, change, options).finally(watch.kill);
   assert.deepEqual(
     (await uids()).filter((uid) => before.includes(uid)),
     [],

@@ -22,6 +22,7 @@ export interface Image {
 export interface Target {
   readonly context: string;
   readonly image: Image;
+  readonly previousImage?: Image;
 }
 
 export interface Scenario {

@@ -25,8 +25,15 @@ export async function startBucket(namespace: Namespace): Promise<void> {
   await startPod(namespace, { name: "bucket", programs: ["bucket"], secretName: "bucket-tls", command });
 }
 
-/** Makes a change while clients append through the Service. Each append must succeed, and be stored once. */
-export async function underLoad(namespace: Namespace, change: () => Promise<unknown>): Promise<void> {
+/**
+ * Makes a change while clients append through the Service. Each append must succeed, and be stored once.
+ * @param options.mayFail Tolerates failed requests, but no lost or repeated record.
+ */
+export async function underLoad(
+  namespace: Namespace,
+  change: () => Promise<unknown>,
+  { mayFail = false } = {},
+): Promise<void> {
   const service = "https://tailrace.tailrace.svc.cluster.local:8400";
   const load = namespace.start(`kubectl exec -i client -- ${bun} /programs/load.js ${service}`);
   try {
@@ -37,9 +44,10 @@ export async function underLoad(namespace: Namespace, change: () => Promise<unkn
   }
   const { code, stdout, output } = await load.ended;
   assert.equal(code, 0, output);
-  const { acknowledged, slowestMs, failures }: Report = JSON.parse(stdout.slice(stdout.indexOf("{")));
-  console.log(`          ${acknowledged} appends, the slowest in ${slowestMs} ms`);
-  assert.ok(failures.length === 0, [`${failures.length} failures:`, ...failures.slice(0, 10)].join("\n"));
+  const { acknowledged, slowestMs, failures, violations }: Report = JSON.parse(stdout.slice(stdout.indexOf("{")));
+  console.log(`          ${acknowledged} appends, the slowest in ${slowestMs} ms, ${failures.length} failures`);
+  assert.deepEqual(violations, []);
+  assert.ok(mayFail || failures.length === 0, [`${failures.length} failures:`, ...failures.slice(0, 10)].join("\n"));
 }
 
 export async function get(

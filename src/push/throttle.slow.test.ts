@@ -228,6 +228,17 @@ describe("a bad record", () => {
     assert.equal(world.delivered.length, 10);
   });
 
+  const count = 300;
+  for (const every of [2, count]) {
+    test(`among every ${every} is charged while the backlog lasts`, options, async () => {
+      const world = await start(badRecords());
+      await world.append("orders/a", ...range(count).map((value, at) => (at % every ? value : `bad${at}`)));
+      await world.pass(120_000);
+      assert.equal(world.delivered.length, count - count / every);
+      assert.notDeepEqual(await dead(world), []);
+    });
+  }
+
   test("that was charged once uses up its deliveries without further successes", options, async () => {
     const world = await start(badRecords(), { deliveriesMax: 5 });
     await world.append("orders/a", "bad");

@@ -27,6 +27,8 @@ const repeatPauseMaxMs = 60_000;
 /** The delay of a suspect doubles between these. */
 const suspectDelayMinMs = 100;
 const suspectDelayMaxMs = 15_000;
+/** A strike undoes this many doublings of the delay. */
+const doublingsPerStrike = 4;
 /** Limit on the remembered suspects. The oldest becomes an untried record again. */
 const suspectsMax = 10_000;
 /** A record's first rejections lower the limit. Later ones say more about the record than about the load. */
@@ -229,7 +231,9 @@ export class Throttle {
     if (rejections <= loadRejectionsMax) this.#shrink(askedMs > 0 ? this.#outage?.limitMin : 1);
     // Bad records give back what they took, or many of them would keep the limit at 1.
     else if (strikes === loadRejectionsMax) this.#limit += loadRejectionsMax;
-    const delayMs = Math.min(suspectDelayMinMs * 2 ** (rejections - 1), suspectDelayMaxMs);
+    // Retries that yield strikes stay quick, so that bad records are charged before they fill their group.
+    const doublings = Math.max(rejections - 1 - doublingsPerStrike * (single?.strikes ?? 0), 0);
+    const delayMs = Math.min(suspectDelayMinMs * 2 ** doublings, suspectDelayMaxMs);
     return { verdict: "outage", delayMs: Math.max(jittered(delayMs, jitter), askedMs) };
   }
 

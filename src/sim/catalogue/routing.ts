@@ -20,7 +20,7 @@ import { itself } from "../../routing/peers.ts";
 import { hasReason } from "../../routing/rejections.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { Placement } from "../../wire/catalogue.ts";
-import { Consistency, ReadRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { Consistency, ReadRequestSchema, type ReadResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { payloadOf } from "../cluster/payload.ts";
 import { count } from "../cluster/world.ts";
 import { must } from "../must.ts";
@@ -320,10 +320,14 @@ class Episode {
   async #endAt(process: CatalogueProcess, question: (typeof questions)[number]): Promise<End> {
     const router = routerOf(this.#world, process);
     const consistency = question === "read" ? Consistency.UNSPECIFIED : Consistency.LINEARIZABLE;
+    // A response may stop early, and only one that reaches the end reports the close.
+    const readToEnd = async (from?: bigint): Promise<ReadResponse> => {
+      const start = from === undefined ? undefined : ({ at: { case: "offset", value: from } } as const);
+      const page = await router.read(create(ReadRequestSchema, { stream: this.#name, consistency, start }), itself);
+      return page.nextOffset > (from ?? 0n) && page.nextOffset < page.highWatermark ? readToEnd(page.nextOffset) : page;
+    };
     const { highWatermark, closed } =
-      question === "description"
-        ? await describe(await router.streams.find(this.#name))
-        : await router.read(create(ReadRequestSchema, { stream: this.#name, consistency }), itself);
+      question === "description" ? await describe(await router.streams.find(this.#name)) : await readToEnd();
     return { offset: Number(highWatermark), isClosed: closed };
   }
 

@@ -11,7 +11,7 @@ import { type Group, isLeaderOn, isMajority, upstreamOf } from "./group.ts";
 import { becomeLeader } from "./leader.ts";
 import { rankHash } from "./rank-hash.ts";
 import { between, electionTimeout, emitEvent, type StepContext, save, sendCall } from "./step-context.ts";
-import { adoptTerm, raiseTerm } from "./step-down.ts";
+import { adoptTerm, raiseTerm, unfetch } from "./step-down.ts";
 import { endsBefore, type LogEnd, nodeOf, type RaftCall, type ReplicaId } from "./types.ts";
 
 type VoteRequest = Extract<RaftCall, { kind: "vote" }>;
@@ -187,8 +187,10 @@ export function countVotes(g: Group, context: StepContext): boolean {
   const votes = votesOf(g);
   // rule majority-of-voters: count only voters, because `votes` may contain observers
   const isWon = votes !== undefined && isMajority(g.log.voters, (voter) => votes.has(voter));
-  if (isWon) becomeLeader(g, context);
-  return isWon;
+  if (!isWon) return false;
+  unfetch(g, context);
+  becomeLeader(g, context);
+  return true;
 }
 
 /** The votes for this replica in the current term, as long as it may win that term. */

@@ -45,8 +45,6 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext, { car
   // The session may never open.
   if (isOnDemand(g, context)) unpark(g, context.nowMs + electionTimeout(context));
   unfetch(g, context);
-  // The votes were for the log as it is now.
-  if (role.kind === "prospective") role.votes = undefined;
   role.upstream = {
     node,
     replica: from,
@@ -276,6 +274,8 @@ export function onDiverged(g: Group, upstream: Upstream, message: Of<"diverged">
     stop(g, "stopped: asked to truncate committed batches", context);
     return;
   }
+  // The votes were for the longer log.
+  if (g.role.kind === "prospective") g.role.votes = undefined;
   g.log.truncate(end);
   emitEvent(g, context, "truncated its log");
   truncateStoredLog(g, context);

@@ -16,6 +16,9 @@ import { isoOf, shortTime } from "../common/iso-of.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { columns } from "../common/table.ts";
 
+const uncountedHint =
+  "this status counts as an outage, so the record is retried without limit. If the record causes it, set --count-unavailable and a dead-letter stream";
+
 /** A table, then a line for each subscription that is paused or blocked: a reason is too long for a column. */
 export function subscriptionsTable(subscriptions: readonly Subscription[]): string {
   const head = ["NAME", "STREAMS", "ENDPOINT", "STATE", "LAG", "DELETED", "NEXT ATTEMPT", "LAST ERROR"];
@@ -55,6 +58,7 @@ export function subscriptionText(subscription: Subscription): string {
     ["requests in flight", `${subscription.inFlight}`],
     ["last success", shortTime(subscription.lastSuccess)],
     ["last error", lastError === undefined ? "-" : failureText(lastError)],
+    ...(mayRetryForever(subscription) ? [["hint", uncountedHint]] : []),
     ["next attempt", shortTime(subscription.nextAttempt)],
     ["from", from === undefined ? "earliest" : shortTime(from)],
     ["events", pushEventsName(subscription.events) ?? "records"],
@@ -69,6 +73,12 @@ export function subscriptionText(subscription: Subscription): string {
     ["owner", subscription.owner],
     ["created", shortTime(subscription.created)],
   ]);
+}
+
+function mayRetryForever({ state, countUnavailable, lastError }: Subscription): boolean {
+  return (
+    state === SubscriptionState.BACKING_OFF && !countUnavailable && [502, 503, 504].includes(lastError?.status ?? 0)
+  );
 }
 
 function deletedText({ deleted, uncountedLosses }: Subscription): string {

@@ -131,6 +131,12 @@ describe("recovery of a stream with copies on lost disks", () => {
         expected: { missing: ["c"], isPending: true },
       }),
     ),
+    {
+      name: "a stream is not emptied unless the node whose earlier disk had it is named",
+      nodes: ["a"],
+      copies: { a: { ...blank, voters: ["a/00/0"] } },
+      expected: { missing: ["a"], isPending: true },
+    },
     { name: "all copies may be lost", nodes: ["d", "e"], copies: {}, expected: {} },
     {
       name: "all copies are lost if only a new replica exists",

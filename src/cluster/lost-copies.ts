@@ -105,7 +105,8 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
     if (chosen.endIndex === soleVoter.endIndex) return { stream, best: chosen, lost, missing: [], isPending: true };
   }
   if (hasMajority) {
-    const missing = [...new Set([...seen.unsure, ...silentHolders(stream, newest, seen)])];
+    // The stream may never have left the earlier disk of a node that the operator hasn't named.
+    const missing = [...new Set([...replaced.map(nodeOf), ...seen.unsure, ...silentHolders(stream, newest, seen)])];
     return { stream, best: newest, lost, missing, isPending: missing.length > 0 };
   }
   // An earlier disk has no further records if the log already names the replica that took its place.
@@ -135,7 +136,7 @@ function silentHolders(stream: StoredStream, newest: StreamCopy, seen: CopiesSee
 /**
  * Whether every reported copy is a new replica that found no other replica to fetch the log from. Its list of voters
  * is then outdated: it names replicas that the stream no longer has. None of the current voters was reported, so they
- * must be on nodes that don't respond.
+ * must be on earlier disks, or on nodes that don't respond.
  */
 function isStranded({ nodes }: StoredStream, copies: readonly StreamCopy[], voters: readonly ReplicaId[]): boolean {
   if (copies.some(({ replica, voters: own }) => own.includes(replica))) return false;

@@ -19,9 +19,10 @@ test("a node reports the push keys that it lacks, but not a rotation", () => {
   assert.deepEqual(noticed({ pushKeys: ["old", "new"] }, others), []);
 });
 
-test("a node reports the nodes with another archive", () => {
+test("a node reports the nodes with another archive, unless most nodes have its own", () => {
   const others = { b: { archiveLocation: "/one" }, c: { archiveLocation: "/two" }, d: {} };
-  assert.deepEqual(noticed({ archiveLocation: "/one" }, others), ["--archive differs from that of node c"]);
+  assert.deepEqual(noticed({ archiveLocation: "/one" }, others), []);
+  assert.deepEqual(noticed({ archiveLocation: "/three" }, others), ["--archive differs from that of nodes b, c"]);
   assert.deepEqual(noticed({}, others), []);
 });
 

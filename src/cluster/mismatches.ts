@@ -35,8 +35,13 @@ export function mismatchNotices(
   }
   const elsewhere = nodesWith((other) => (other.archiveLocation ?? archiveLocation) !== archiveLocation);
   const isUsed = features.includes(archiveFeature);
+  // If most nodes agree, only the others report the difference.
+  const locations = [archiveLocation, ...[...others.values()].map((other) => other.archiveLocation)].flatMap(
+    (location) => location ?? [],
+  );
+  const isInMajority = 2 * locations.filter((location) => location === archiveLocation).length > locations.length;
   // Once the archive is used, a node without one has a notice of its own.
-  if (elsewhere !== undefined && !(isUsed && archiveLocation === undefined)) {
+  if (elsewhere !== undefined && !isInMajority && !(isUsed && archiveLocation === undefined)) {
     notices.push({
       kind: "archive_differs",
       severity: "warning",

@@ -121,9 +121,7 @@ const cases: readonly Case[] = [
   {
     name: "one node refuses connections, and gossip has not noticed",
     unreached: [refusing("c")],
-    expected: [
-      "warning: Voter c is down: no answer | Start it again. If its disk is lost, start it with an empty data folder",
-    ],
+    expected: ["warning: Voter c is down: no answer | Start it again, and keep its data: streams may depend on it"],
   },
   {
     name: "a suspect node that answers is up",
@@ -215,6 +213,23 @@ const cases: readonly Case[] = [
     expected: [
       "problem: 2 streams have no leader and can't be appended to: s1, s2. A majority of their copies needs nodes that " +
         `are down: c | Start these nodes with their data. ${orRecover("c")}`,
+      "warning: Voter c is down: dead for 5.0 s | Start it again, and keep its data: streams depend on it",
+    ],
+  },
+  {
+    name: "while a voter is down, an earlier disk is mentioned, but not given up",
+    nodes: { c: dead(5) },
+    cluster: {
+      leaderless: 2n,
+      leaderlessStreams: [
+        { name: "s1", voters: ["c"] },
+        { name: "s2", voters: ["b"], replacedVoters: ["b"] },
+      ],
+    },
+    expected: [
+      "problem: 2 streams have no leader and can't be appended to: s1, s2. A majority of their copies needs nodes that " +
+        "are down: c. Instead or in addition, s2 may need earlier disks of b | " +
+        `Start these nodes with their data. ${orRecover("c")}. Keep the earlier and the current disks of b`,
       "warning: Voter c is down: dead for 5.0 s | Start it again, and keep its data: streams depend on it",
     ],
   },

@@ -85,8 +85,11 @@ export function isUp({ answered, unreached }: Overview, { id, state, health: kno
 
 /** Describes a node's state according to gossip and to the direct request. */
 export function observedState(overview: Overview, server: Server, nowMs: number): string {
-  const isUpByGossip = server.state === ServerState.ALIVE || server.state === ServerState.SUSPECT;
-  return isUpByGossip && !isUp(overview, server) ? "no answer" : gossipState(server, nowMs);
+  return isUpByGossip(server) && !isUp(overview, server) ? "no answer" : gossipState(server, nowMs);
+}
+
+function isUpByGossip({ state }: Server): boolean {
+  return state === ServerState.ALIVE || state === ServerState.SUSPECT;
 }
 
 /** Describes a node's state according to gossip, with its duration: `dead for 5 min`. */
@@ -213,10 +216,11 @@ function leaderless(overview: Overview): Finding[] {
   const what = `${counted(count, "stream")} ${has} no leader and can't be appended to: ${names}`;
   const holders = new Set(blocked.flatMap(({ voters, placement }) => [...voters, ...placement]));
   const down = [...holders].filter((id) => id !== "" && !isRunning(overview, id)).sort();
-  // While a voter is down, no running node is named: the voter may know that their earlier disks no longer matter.
+  // While a voter is down, the command names no running node: the voter may know that earlier disks no longer matter.
   // A recovery takes its vote, so the streams that still wait afterwards get further advice.
   const awaitsVoter = down.some((id) => overview.cluster.voters.includes(id));
-  const replaced = awaitsVoter ? [] : [...new Set(blocked.flatMap(({ replacedVoters }) => replacedVoters))].sort();
+  const onNewDisks = [...new Set(blocked.flatMap(({ replacedVoters }) => replacedVoters))].sort();
+  const replaced = awaitsVoter ? [] : onNewDisks;
   // Any removed node that is down may hold a stream's only copy: no other node knows which streams it still holds.
   const mayBeElsewhere = down.length + replaced.length === 0 || blocked.some((one) => mayHaveMoved(overview, one));
   const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
@@ -249,6 +253,11 @@ function leaderless(overview: Overview): Finding[] {
     steps.push(lastResort(overview, [...removed, ...down, ...replaced]));
     if (replaced.length > 0 && hasLeader(overview)) {
       steps.push(`Leave ${listed(replaced)} running: it then keeps the copies on the current disks`);
+    }
+    if (awaitsVoter && onNewDisks.length > 0) {
+      const affected = blocked.flatMap(({ name, replacedVoters }) => (replacedVoters.length > 0 ? name : []));
+      reasons.push(`Instead or in addition, ${listed(affected)} may need earlier disks of ${listed(onNewDisks)}`);
+      steps.push(`Keep the earlier and the current disks of ${listed(onNewDisks)}`);
     }
     return [problem([what, ...reasons].join(". "), steps.join(". "))];
   }
@@ -300,6 +309,9 @@ function startAgain(overview: Overview, id: string, downMs = 0): string {
   const waits = (stream: LeaderlessStream) =>
     [...stream.voters, ...stream.placement].includes(id) && lacksMajority(overview, stream);
   if (count > streams.length || streams.some(waits)) return "Start it again, and keep its data: streams depend on it";
+  // The nodes may not report the streams that wait for it until gossip has noticed the failure.
+  const server = serverNamed(overview, id);
+  if (server && isUpByGossip(server)) return "Start it again, and keep its data: streams may depend on it";
   if (downMs < deadLongMs) return "Start it again. If its disk is lost, start it with an empty data folder";
   return `Start it again. If it is permanently gone, run "tailrace cluster remove ${id}" and add another node`;
 }

@@ -650,6 +650,26 @@ test("clients that ignore their idle connections don't hold up a stopping port",
   await withClient(readAll, body, clock);
 });
 
+test("a stopping port serves a pool that turns to its idle connection", async () => {
+  const clock = new ManualClock();
+  const body = async ({ url }: Http2Socket, port: Port) => {
+    const connect = () => net.connect(Number(new URL(url).port), "127.0.0.1");
+    const get = (socket: net.Socket) =>
+      new Promise((resolve) => socket.once("data", resolve).once("close", resolve).write("GET / HTTP/1.1\r\n\r\n"));
+    const [busy, idle] = [connect(), connect()];
+    await get(idle);
+    await clock.pass(1_000);
+    await get(busy);
+    void port.dismissClients(20_000, true);
+    await clock.pass(100);
+    await get(busy);
+    await clock.pass(100);
+    assert.equal(idle.destroyed, false);
+    assert.match(String(await get(idle)), /^HTTP\/1.1 200/);
+  };
+  await withClient(readAll, body, clock);
+});
+
 test("a closing port gives HTTP/2 clients time to read their responses", async () => {
   const clock = new ManualClock();
   const port = new Port({

@@ -257,16 +257,24 @@ export class Port {
     const closed = this.#closeServers();
     const endMs = this.#clock.monotonicMs() + Math.min(maxMs, closeMaxMs);
     const patienceMs = awaitsRequests ? closeMaxMs : flushMs;
+    const pooled = [...this.#connections].flatMap(({ http1, pace }) =>
+      http1 ? [{ from: http1.remoteAddress, pace }] : [],
+    );
     this.askAllToReconnect();
     while (!(await settlesWithin(this.#clock, closed, flushMs))) {
       // After a stall, timers run before the requests that arrived meanwhile are read.
       const nowMs = this.#clock.monotonicMs();
       await new Promise((resolve) => setImmediate(resolve));
       const isOver = nowMs >= endMs;
+      // A pool turns to its idle connections once its busy ones have been closed.
+      const busyPools = new Set(
+        pooled.filter(({ pace }) => pace.expectsRequest(nowMs, patienceMs)).map(({ from }) => from),
+      );
       for (const { calls, http1, http2, pace, bytesRead, destroy } of this.#connections) {
         if (calls > 0 || http2?.hasCalls || http1?.writableLength) continue;
         const hasPartialHead = http1?.writable && http1.bytesRead > bytesRead;
-        if (!isOver && (hasPartialHead || pace.expectsRequest(nowMs, patienceMs))) continue;
+        const isSpare = http1?.writable && busyPools.has(http1.remoteAddress);
+        if (!isOver && (hasPartialHead || isSpare || pace.expectsRequest(nowMs, patienceMs))) continue;
         // Many pools don't watch their idle connections, so they would never answer a FIN or a GOAWAY.
         if (http2 === undefined || (isOver && http2.isAbandoned)) destroy();
         else http2.close();

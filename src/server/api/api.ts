@@ -239,6 +239,7 @@ export function createApi(options: ApiOptions): Api {
     acceptsCalls: () => !drain.isDraining && options.state().kind === "serving" && permissions.knowledge === "current",
     rewindConsumers: (ends) => rewindAtLeader(api, ends),
     async listen({ host, port: number }) {
+      pipeline.beginStartWait();
       const address = await port.listen(host, number);
       origins.listening(address.addresses, address.port);
       return address;

@@ -16,11 +16,12 @@ import { type Arrival, isPlainlyAnonymous } from "./auth/callers.ts";
 import { runAuthorized } from "./authorized-run.ts";
 import { Call } from "./call/call.ts";
 import type { Channel } from "./call/channel.ts";
-import { type Endpoint, permissionOf } from "./call/endpoint.ts";
+import { type Endpoint, isAboutStreams, permissionOf } from "./call/endpoint.ts";
 import type { CallReports } from "./call-reports.ts";
 import { type ApiContext, stopping } from "./context.ts";
 import type { Protocol } from "./metrics/api-metrics.ts";
 import type { Operation } from "./operation.ts";
+import { startWait } from "./start-wait.ts";
 
 /** One protocol's side of a call. */
 export interface Front<C extends Channel> {
@@ -49,6 +50,8 @@ export class Pipeline {
   /** Call ids begin with the start time, so that they are unique across restarts. */
   readonly #idPrefix: string;
   #count = 0;
+  /** Defined while data requests wait for the node to start. */
+  #started: Promise<void> | undefined;
 
   constructor({ api, mapError, reports }: PipelineOptions) {
     this.#api = api;
@@ -57,8 +60,25 @@ export class Pipeline {
     this.#idPrefix = Math.floor(api.clock.nowMicros() / 1000).toString(36);
   }
 
-  /** Admits a request, lets its front serve it, and reports the outcome. Synchronous unless a token must be verified. */
+  /** Call it when the port opens. */
+  beginStartWait(): void {
+    this.#started = startWait(this.#api)?.then(() => {
+      this.#started = undefined;
+    });
+  }
+
+  /**
+   * Admits a request, lets its front serve it, and reports the outcome. Synchronous unless a token must be verified, or
+   * the node is starting.
+   */
   serve<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>): void {
+    // A forwarding node retries, and may find a better target meanwhile.
+    if (this.#started !== undefined && isAboutStreams(endpoint) && !channel.isForwarded) {
+      this.#api.clients.postpone(channel, this.#started, () => this.#admit(endpoint, channel, front));
+    } else this.#admit(endpoint, channel, front);
+  }
+
+  #admit<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>): void {
     const { clients, drain } = this.#api;
     const admitted = () => {
       if (drain.admits(channel) || endpoint.isQuiet) this.#serveAdmitted(endpoint, channel, front);

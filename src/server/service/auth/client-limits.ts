@@ -63,7 +63,7 @@ export class ClientLimits {
   readonly #networks = new RecentValues<string>(clientsMax);
   readonly #callsMaxBytes: number;
   #callsBytes = 0;
-  /** The part of `#callsBytes` that waits for the check of a token: in total, and by network. */
+  /** The part of `#callsBytes` that waits for the check of a token or the node's start: in total, and by network. */
   #uncheckedBytes = 0;
   readonly #unchecked = new Map<string, number>();
 
@@ -124,6 +124,17 @@ export class ClientLimits {
     const error = channel.isExcess ? this.#error("clientConnectionsMax", retryAfterMs) : this.#begin(channel);
     if (error === undefined) serve();
     else reject(error);
+  }
+
+  /** Calls `proceed` after `wait`, or as soon as the request no longer fits the memory for unchecked requests. */
+  postpone(channel: Arrival, wait: Promise<void>, proceed: () => void): void {
+    const network = this.#networkOf(channel.clientAddress);
+    if (channel.isExcess || channel.hasBypassedProxies || !this.#mayWait(channel, network)) {
+      proceed();
+      return;
+    }
+    const release = this.#holdUnchecked(channel, network, proceed);
+    void wait.then(() => release(proceed));
   }
 
   /**
@@ -244,6 +255,16 @@ export class ClientLimits {
    * the request in memory even if its client disconnects.
    */
   #checkToken(channel: Arrival, network: string, serve: () => void, reject: (error: unknown) => void): void {
+    const release = this.#holdUnchecked(channel, network, () => reject(this.#noMemory()));
+    this.#callers.admit(
+      channel,
+      () => release(serve),
+      (error) => release(() => reject(error)),
+    );
+  }
+
+  /** Counts a request until the returned function is called. That runs `outcome`, unless `overflowed` has run. */
+  #holdUnchecked(channel: Arrival, network: string, overflowed: () => void): (outcome: () => void) => void {
     let heldBytes = 0;
     const hold = (bytes: number) => {
       heldBytes += bytes;
@@ -254,24 +275,20 @@ export class ClientLimits {
       else this.#unchecked.set(network, networkBytes);
     };
     const decide = (outcome: () => void) => {
-      if (channel.onUnread === undefined) return;
+      if (channel.onUnread !== onUnread) return;
       channel.onUnread = undefined;
       outcome();
     };
-    const checked = (outcome: () => void) => {
+    hold(callBytes + channel.headBytes + channel.unreadBytes);
+    const onUnread = (bytes: number) => {
+      hold(bytes);
+      if (!this.#mayWait(channel, network)) decide(overflowed);
+    };
+    channel.onUnread = onUnread;
+    return (outcome) => {
       hold(-heldBytes);
       decide(outcome);
     };
-    hold(callBytes + channel.headBytes + channel.unreadBytes);
-    channel.onUnread = (bytes) => {
-      hold(bytes);
-      if (!this.#mayWait(channel, network)) decide(() => reject(this.#noMemory()));
-    };
-    this.#callers.admit(
-      channel,
-      () => checked(serve),
-      (error) => checked(() => reject(error)),
-    );
   }
 
   /**

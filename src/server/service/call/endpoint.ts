@@ -32,6 +32,11 @@ export interface CallerNeeds {
   readonly of: "caller" | "admission" | "identity" | "address" | "nothing";
 }
 
+/** False for probes, pages, and calls about the cluster or the caller. */
+export function isAboutStreams({ needs }: Endpoint): boolean {
+  return needs.of === "request" || needs.of === "response" || needs.of === "subscription";
+}
+
 /** The permission's name in the audit log, which has one name for all reads and one for all appends. Empty for none. */
 export function permissionOf(needs: Endpoint["needs"]): string {
   if (!("operation" in needs)) return "";

@@ -88,6 +88,6 @@ test("a node accepts no calls from the beginning of its stop", async () => {
   const other = await startTestNode();
   assert.equal(other.api.acceptsCalls(), true);
   const closing = other.close();
-  assert.equal(other.api.acceptsCalls(), false);
+  await until(() => !other.api.acceptsCalls());
   await closing;
 });

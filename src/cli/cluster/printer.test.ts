@@ -8,6 +8,7 @@ import {
   ServerHealth,
   ServerRole,
   ServerSchema,
+  ServerState,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { statusText } from "./printer.ts";
 
@@ -25,6 +26,21 @@ test("status doesn't show a node as up to date if no node can report its lag", (
     rows.map((row) => row.split(" ").at(-1)),
     ["-", "-", "unknown", "unknown"],
   );
+});
+
+test("the table tells a survivor from a voter on a new disk, and lists a voter that gossip doesn't know", () => {
+  const voters = ["a", "b", "c"];
+  const response = create(GetServersResponseSchema, {
+    cluster: { voters, leaderless: 1n, leaderlessStreams: [{ name: "_meta", voters, replacedVoters: ["b"] }] },
+    servers: ["a", "b"].map((id) => ({ id, state: ServerState.ALIVE, holds: 16n })),
+  });
+  const text = statusText(assemble([response], []), 0);
+  assert.match(text, /3 nodes, 3 voters/);
+  assert.deepEqual(text.trim().split("\n").slice(-3), [
+    "a   -       voter  alive             0      16       -",
+    "b   -       voter  alive (new disk)  0      unknown  unknown",
+    "c   -       voter  not heard of      -      unknown  unknown",
+  ]);
 });
 
 function downgradeLines(blockedBy: string[] | undefined): readonly string[] {

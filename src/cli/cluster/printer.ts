@@ -5,7 +5,7 @@
 
 import { counted, formatCount } from "../../base/units.ts";
 import { findingsOf, gossipState, observedState, stateName } from "../../cluster/diagnosis/findings.ts";
-import type { Overview } from "../../cluster/diagnosis/overview.ts";
+import { type Overview, unlistedVoters } from "../../cluster/diagnosis/overview.ts";
 import {
   holdsWords,
   lagReasonName,
@@ -16,7 +16,7 @@ import {
 } from "../../cluster/diagnosis/words.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import { currentLevel } from "../../wire/features.ts";
-import { type Downgrade, type Server, ServerHealth } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { type Downgrade, type Server, ServerHealth, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toPosition } from "../../wire/position.ts";
 import { sentences } from "../common/failure.ts";
@@ -28,9 +28,10 @@ import { columns } from "../common/table.ts";
 export function statusText(overview: Overview, nowMs: number): string {
   const { cluster, servers } = overview;
   const findings = findingsOf(overview, nowMs);
+  const unlisted = unlistedVoters(overview);
   const head = [
     `cluster ${cluster.id}`,
-    counted(servers.length, "node"),
+    counted(servers.length + unlisted.length, "node"),
     counted(cluster.voters.length, "voter"),
     `leader ${cluster.leader || "none"}`,
     streamsWords(cluster),
@@ -45,6 +46,8 @@ export function statusText(overview: Overview, nowMs: number): string {
     holdsWords(overview, server),
     lagWords(overview, server),
   ]);
+  for (const id of unlisted)
+    rows.push([id, "-", "voter", stateName(ServerState.UNSPECIFIED), "-", "unknown", "unknown"]);
   const table = columns([["ID", "REGION", "ROLE", "STATE", "LEADS", "HOLDS", "BEHIND"], ...rows]);
   const lines = [head, ...(findingLines.length === 0 ? ["nothing is wrong"] : findingLines), "", table];
   const isStandalone = servers.every(({ peerAddress }) => peerAddress === "");

@@ -48,6 +48,10 @@ const lag = (reason: LagReason, ms: number, batches: number, streams = 1): Serve
 const refusing = (id: string): Unreached => {
   return { id, url: `http://${id}:8400`, why: `http://${id}:8400 refuses connections`, isRefused: true };
 };
+const timingOut = (id: string): Unreached => ({ id, url: `http://${id}:8400`, why: "timed out", isRefused: false });
+const timedOut = (id: string) =>
+  `warning: Node ${id} does not answer at http://${id}:8400: timed out | Check again in a few seconds. If this persists, ` +
+  "set its --advertise-api to a URL that works from here. The streams that it leads were not checked";
 const orRepair =
   'Only if a majority of the disks is permanently lost, stop all nodes, copy their folders, and run "tailrace repair DIR --alone" on the most ' +
   'complete one (still intact: a). Records that this folder lacks are lost: see "A majority is lost" in docs/reference/cluster-recovery.md';
@@ -446,6 +450,37 @@ const cases: readonly Case[] = [
         "c (runs on a new disk) | A new disk can't vote until a majority admits it, so waiting doesn't help. " +
         `Start b, c with the earlier data, and nothing is lost. ${orRepair}`,
     ],
+  },
+  {
+    name: "without a majority, no finding advises waiting for the new disks",
+    cluster: metaWithout("b", "c"),
+    nodes: { b: { health: ServerHealth.STARTING, healthReason: "waiting for a leader" }, c: { holds: 0n } },
+    unreached: [timingOut("c")],
+    expected: [
+      "problem: The cluster has no majority: 1 of 3 voters is up with its data, and 2 are needed. Missing: b (runs on a new disk), " +
+        "c (runs on a new disk) | A new disk can't vote until a majority admits it, so waiting doesn't help. " +
+        `Start b, c with the earlier data, and nothing is lost. ${orRepair}`,
+      "warning: Node b is starting: waiting for a leader | The cluster needs a majority first",
+    ],
+  },
+  {
+    name: "the only node that answers knows no leader",
+    cluster: { leader: "" },
+    answered: ["a"],
+    unreached: ["b", "c"].map(timingOut),
+    expected: [
+      "problem: The cluster may have no leader: no node that answered knows one, and b, c did not answer | " +
+        "Check again in a few seconds. If this persists, ask another voter with --server",
+      ...["b", "c"].map(timedOut),
+    ],
+  },
+  {
+    name: "only an observer answers, which need not know the leader",
+    cluster: { leader: "" },
+    nodes: { d: { role: ServerRole.OBSERVER } },
+    answered: ["d"],
+    unreached: ["a", "b", "c"].map(timingOut),
+    expected: ["a", "b", "c"].map(timedOut),
   },
   {
     name: "one voter runs on a new disk, and another is down",

@@ -19,7 +19,7 @@ import {
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { metaName, type Overview } from "./overview.ts";
+import { isOnNewDisk, metaName, type Overview, unlistedVoters } from "./overview.ts";
 import { isStuck } from "./words.ts";
 
 /** A `problem` affects clients now; a `warning` may do so later. The texts contain no control characters. */
@@ -41,6 +41,8 @@ const startMaxMs = 2 * 60_000;
 const streamsWarningShare = 0.9;
 /** Maximum number of streams or nodes that are named in one sentence. */
 const namesMax = 5;
+/** Replaces the advice to wait while the cluster has no majority. */
+const majorityFirst = "The cluster needs a majority first";
 
 /**
  * Returns all findings, problems first.
@@ -50,7 +52,7 @@ export function findingsOf(overview: Overview, nowMs: number): readonly Finding[
   const found = [
     ...quorum(overview, nowMs),
     ...leaderless(overview),
-    ...overview.servers.flatMap((server) => health(server, nowMs)),
+    ...overview.servers.flatMap((server) => health(overview, server, nowMs)),
     ...overview.servers.flatMap((server) => dead(overview, server, nowMs)),
     ...unknownVoters(overview),
     ...overview.servers.flatMap((server) => lagging(overview, server)),
@@ -85,6 +87,7 @@ export function isUp({ answered, unreached }: Overview, { id, state, health: kno
 
 /** Describes a node's state according to gossip and to the direct request. */
 export function observedState(overview: Overview, server: Server, nowMs: number): string {
+  if (isUp(overview, server) && isOnNewDisk(overview, server.id)) return `${gossipState(server, nowMs)} (new disk)`;
   return isUpByGossip(server) && !isUp(overview, server) ? "no answer" : gossipState(server, nowMs);
 }
 
@@ -124,12 +127,22 @@ export function stateName(state: ServerState): string {
 function quorum(overview: Overview, nowMs: number): Finding[] {
   const { voters } = overview.cluster;
   if (!hasMajority(overview)) return [noMajority(overview, nowMs)];
-  if (hasLeader(overview)) return [];
+  if (hasLeader(overview)) return unconfirmedLeader(overview);
   const up = voters.length - missingVoters(overview).length;
   const what = `The cluster has no leader, though ${up} of ${voters.length} voters are up`;
   return [
     problem(what, "Check again in a few seconds. If this persists, the voters can't reach each other's peer ports"),
   ];
+}
+
+/** A node that fetches from a follower reports neither a leader nor the lack of one, so the voters must tell. */
+function unconfirmedLeader({ cluster, servers, answered, unreached }: Overview): Finding[] {
+  const silent = cluster.voters.filter((id) => unreached.some((node) => node.id === id));
+  // A client in an observer's region may have no route to the voters of a healthy cluster.
+  const onlyObserversAnswered = servers.every(({ id, role }) => !answered.has(id) || role === ServerRole.OBSERVER);
+  if (cluster.leader !== "" || silent.length === 0 || onlyObserversAnswered) return [];
+  const what = `The cluster may have no leader: no node that answered knows one, and ${listed(silent)} did not answer`;
+  return [problem(what, "Check again in a few seconds. If this persists, ask another voter with --server")];
 }
 
 function noMajority(overview: Overview, nowMs: number): Finding {
@@ -181,9 +194,7 @@ function spareServers(overview: Overview): Server[] {
 
 /** The voters that are down, or run without the disk that has their vote. */
 function missingVoters(overview: Overview): readonly string[] {
-  const { voters, leaderlessStreams } = overview.cluster;
-  const replaced = leaderlessStreams.find(({ name }) => name === metaName)?.replacedVoters ?? [];
-  return voters.filter((id) => !isRunning(overview, id) || replaced.includes(id));
+  return overview.cluster.voters.filter((id) => !isRunning(overview, id) || isOnNewDisk(overview, id));
 }
 
 function hasMajority(overview: Overview): boolean {
@@ -263,7 +274,7 @@ function leaderless(overview: Overview): Finding[] {
   }
   const todo =
     "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other";
-  return [problem(what, todo)];
+  return [problem(what, hasMajority(overview) ? todo : majorityFirst)];
 }
 
 /** Whether no running voter confirms that the stream is where it was placed. */
@@ -286,14 +297,15 @@ function lastResort(overview: Overview, nodes: readonly string[]): string {
   return `Only if the disks are permanently lost, run "tailrace cluster recover ${nodes.join(" ")}" to see what is lost`;
 }
 
-function health(server: Server, nowMs: number): Finding[] {
+function health(overview: Overview, server: Server, nowMs: number): Finding[] {
   const { id, healthReason: why } = server;
   switch (server.health) {
     case ServerHealth.DEGRADED:
       return [problem(`Node ${id} is degraded: ${why}`, "See the log of that node")];
     case ServerHealth.STARTING: {
       const isLate = msInState(server, nowMs) > startMaxMs;
-      const todo = isLate ? "See the log of that node" : "Check again in a few seconds";
+      const usualTodo = isLate ? "See the log of that node" : "Check again in a few seconds";
+      const todo = hasMajority(overview) ? usualTodo : majorityFirst;
       return [{ severity: isLate ? "problem" : "warning", what: `Node ${id} is starting: ${why}`, todo }];
     }
     case ServerHealth.STOPPING:
@@ -339,8 +351,7 @@ function dead(overview: Overview, server: Server, nowMs: number): Finding[] {
 function unknownVoters(overview: Overview): Finding[] {
   // Without a majority, `quorum` has already named them.
   if (!hasMajority(overview)) return [];
-  const unknown = overview.cluster.voters.filter((id) => serverNamed(overview, id) === undefined);
-  return unknown.map((id) =>
+  return unlistedVoters(overview).map((id) =>
     warning(`Voter ${id} is down: no running node has any information about it`, startAgain(overview, id)),
   );
 }
@@ -437,6 +448,7 @@ function votingObservers(overview: Overview): Finding[] {
 }
 
 function idle(overview: Overview, server: Server): Finding[] {
+  if (!hasMajority(overview)) return [];
   const isIdle = server.isVoter && isUp(overview, server) && server.holds === 0n;
   const enough = BigInt(overview.cluster.voters.length);
   if (!isIdle || overview.cluster.streamsUnknown || overview.cluster.streams < enough || enough === 1n) return [];
@@ -457,6 +469,8 @@ function unreached(overview: Overview): Finding[] {
     const server = serverNamed(overview, id);
     // A node that is starting, stopping or degraded has its own finding.
     if (!server || !isUp(overview, server) || isKnownUnhealthy(server)) return [];
+    // A node on a new disk rejects calls until there is a majority, and `quorum` has already named it.
+    if (isOnNewDisk(overview, id) && !hasMajority(overview)) return [];
     const isServing = server.health === ServerHealth.SERVING;
     const what = `Node ${id} ${isServing ? "is up, but " : ""}does not answer at ${url}: ${why}`;
     const unchecked = "The streams that it leads were not checked";

@@ -79,6 +79,16 @@ export function assembleReports(reports: readonly NodeReport[]): Overview {
   );
 }
 
+/** Whether a voter runs without the disk that has its vote. Nodes report this only while the cluster has no leader. */
+export function isOnNewDisk({ cluster }: Overview, id: string): boolean {
+  return cluster.leaderlessStreams.some(({ name, replacedVoters }) => name === metaName && replacedVoters.includes(id));
+}
+
+/** The voters that no running node has heard of. They are missing from `servers`. */
+export function unlistedVoters({ cluster, servers }: Overview): readonly string[] {
+  return cluster.voters.filter((id) => !servers.some((server) => server.id === id));
+}
+
 /**
  * Takes the voters from the node that knows the newest leader, since that node's list is the most recent. The
  * numbers of streams come from the newest answer that knows them. A stream counts as having a leader if any node claims

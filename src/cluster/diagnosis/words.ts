@@ -5,7 +5,7 @@
 
 import { counted, formatCount, formatDuration } from "../../base/units.ts";
 import { LagReason, type Server, ServerHealth, ServerRole } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import type { Overview } from "./overview.ts";
+import { isOnNewDisk, type Overview } from "./overview.ts";
 
 export function roleWords(server: Server): string {
   if (server.isLeader) return "leader";
@@ -35,8 +35,9 @@ export function streamsWords({ streams, systemStreams, streamsUnknown }: StreamC
   return counted(streams, "stream") + (systemStreams > 0 ? ` + ${formatCount(systemStreams)} system` : "");
 }
 
-export function holdsWords({ cluster }: Overview, { holds }: Server): string {
-  return cluster.streamsUnknown ? "unknown" : formatCount(holds);
+/** `holds` counts the streams that are placed on a node, which a new disk may not have. */
+export function holdsWords(overview: Overview, { id, holds }: Server): string {
+  return overview.cluster.streamsUnknown || isOnNewDisk(overview, id) ? "unknown" : formatCount(holds);
 }
 
 export function lagReasonName(reason: LagReason): string {
@@ -61,6 +62,8 @@ export function lagWords(overview: Overview, server: Server): string {
 }
 
 /** A node that is starting may not fetch yet, and only an observer itself knows which streams it doesn't fetch. */
-export function isLagUnknown({ answered }: Overview, { id, lag, role, health }: Server): boolean {
-  return lag === undefined && (health === ServerHealth.STARTING || (role === ServerRole.OBSERVER && !answered.has(id)));
+export function isLagUnknown(overview: Overview, { id, lag, role, health }: Server): boolean {
+  if (lag !== undefined) return false;
+  const isSilentObserver = role === ServerRole.OBSERVER && !overview.answered.has(id);
+  return health === ServerHealth.STARTING || isOnNewDisk(overview, id) || isSilentObserver;
 }

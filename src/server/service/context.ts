@@ -97,7 +97,10 @@ function serving({ state, drain }: ApiContext): Extract<NodeState, { kind: "serv
     case "serving":
       return now;
     case "recovering":
-      throw notReady(`the node is starting (${now.progress})`, "Try again when /readyz returns 200");
+      throw notReady(
+        `the node is starting (${now.progress})`,
+        "Try again when /readyz returns 200, or call another node",
+      );
     case "failed":
       throw notReady(now.why, "See the node's log");
   }

@@ -410,6 +410,11 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     assert.doesNotMatch(JSON.stringify(container), /tailrace serve|Probe|preStop|containerPort/);
   });
 
+  test("the administrator's pod overrides the image's public address, of which doctor would warn", () => {
+    const [{ env }] = only(render({ admin: { enabled: true } }), "Deployment").spec.template.spec.containers;
+    assert.equal(env?.find(({ name }) => name === "TAILRACE_LISTEN")?.value, "127.0.0.1:8400");
+  });
+
   test("the administrator's pod can call pods that aren't ready, and outlasts a change of replicas", () => {
     const podOf = (replicas: number) =>
       only(render({ replicas, admin: { enabled: true } }), "Deployment").spec.template;

@@ -115,6 +115,8 @@ env:
   - { name: TAILRACE_CA, value: /certs/ca.crt }
   - { name: TAILRACE_CERT, value: /certs/tls.crt }
   - { name: TAILRACE_KEY, value: /certs/tls.key }
+  # No node runs here. With the image's address, doctor would warn of an open port.
+  - { name: TAILRACE_LISTEN, value: "127.0.0.1:8400" }
   {{- include "tailrace.extraCaVariable" . | nindent 2 }}
 volumeMounts:
   - { name: certs, mountPath: /certs, readOnly: true }

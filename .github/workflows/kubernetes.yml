@@ -29,7 +29,7 @@ jobs:
       - uses: azure/setup-helm@v5
       - name: Choose the address family
         run: |
-          echo 'networking: { ipFamily: ${{ matrix.family }} }' >> deploy/helm/kind.yaml
+          echo 'networking: { ipFamily: ${{ matrix.family }}, dnsSearch: [] }' >> deploy/helm/kind.yaml
       - uses: helm/kind-action@v1
         with:
           cluster_name: kind

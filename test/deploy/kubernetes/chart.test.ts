@@ -70,7 +70,7 @@ const valueSets: Readonly<Record<string, Values>> = {
     extraVolumeMounts: [{ name: "keys", mountPath: "/keys" }],
   },
 };
-/** Kubernetes has no schemas for these custom resources. The cluster tests use them as their controllers would. */
+/** Kubernetes has no schemas for these custom resources. */
 const customKinds = ["Certificate", "Issuer", "ServiceMonitor"];
 
 describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "") }, () => {
@@ -134,6 +134,16 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
         );
       }
     }
+  });
+
+  test("pods start together, find each other before they are ready, and keep their volumes", () => {
+    const manifests = render({});
+    const { spec } = only(manifests, "StatefulSet");
+    const peers = all(manifests, "Service").find(({ metadata }) => metadata.name === spec.serviceName);
+    assert.deepEqual(
+      [spec.podManagementPolicy, peers?.spec.publishNotReadyAddresses, spec.persistentVolumeClaimRetentionPolicy],
+      ["Parallel", true, { whenDeleted: "Retain", whenScaled: "Retain" }],
+    );
   });
 
   test("only nodes reach the peer port, and only the release's pods and listed clients reach the API port", () => {

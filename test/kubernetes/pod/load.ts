@@ -90,7 +90,11 @@ async function pipeToCommand(): Promise<void> {
   const timer = setTimeout(() => child.kill("SIGKILL"), 60_000);
   const [[code, signal], errors] = await ended;
   clearTimeout(timer);
-  if (code !== 0 || isRunning) return fail("tailrace append", `ended with ${code ?? signal}: ${errors}`);
+  if (code !== 0 || isRunning) {
+    // The stream must still have no duplicate.
+    receipts.set(stream, new Map());
+    return fail("tailrace append", `ended with ${code ?? signal}: ${errors}`);
+  }
   for (let offset = 0; offset < count; offset++) acknowledge(stream, String(offset), offset);
 }
 

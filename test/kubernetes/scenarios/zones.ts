@@ -12,6 +12,7 @@ export const zones: Scenario = {
       for (const { id, region } of (await untilHealthy(namespace)).servers) {
         const machine = await field(namespace, `pod/${id}`, ".spec.nodeName");
         assert.equal(region, await regionOf(namespace, `node/${machine}`));
+        assert.notEqual(region, "default", `Give the Kubernetes node ${machine} the label topology.kubernetes.io/zone`);
       }
       await assertSucceeds(
         namespace,

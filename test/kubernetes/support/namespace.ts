@@ -133,7 +133,7 @@ export class Namespace {
 
   /** Replaces the page's namespace, `tailrace`. */
   #localized(command: string): string {
-    return command.replace(/(?<=namespace )tailrace(?!\S)|(?<=\.)tailrace(?=\.svc)/g, this.name);
+    return command.replace(/(?<=namespace[ =]| -n )tailrace(?!\S)|(?<=\.)tailrace(?=\.svc)/g, this.name);
   }
 
   /** Kubernetes drops the log of a deleted pod, so each container's log is copied while it runs. */

@@ -47,6 +47,7 @@ export async function underLoad(
   const { acknowledged, slowestMs, failures, violations }: Report = JSON.parse(stdout.slice(stdout.indexOf("{")));
   console.log(`          ${acknowledged} appends, the slowest in ${slowestMs} ms, ${failures.length} failures`);
   assert.deepEqual(violations, []);
+  assert.ok(acknowledged > failures.length, `Most appends failed: ${failures[0]}`);
   assert.ok(mayFail || failures.length === 0, [`${failures.length} failures:`, ...failures.slice(0, 10)].join("\n"));
 }
 

@@ -15,9 +15,6 @@ export type Labels = Readonly<Record<string, string>>;
 
 export interface Probe {
   readonly httpGet: { readonly path: string; readonly port: string; readonly scheme: string };
-  readonly periodSeconds: number;
-  readonly timeoutSeconds: number;
-  readonly failureThreshold: number;
 }
 
 export interface Container {
@@ -43,14 +40,12 @@ export interface Projection {
 
 export interface Volume {
   readonly name: string;
-  readonly emptyDir?: object;
   readonly secret?: { readonly secretName: string; readonly defaultMode: number };
   readonly projected?: {
     readonly defaultMode?: number;
     readonly sources: readonly {
       secret?: Projection;
       configMap?: Projection;
-      serviceAccountToken?: { path: string };
     }[];
   };
 }
@@ -118,10 +113,7 @@ export interface Specs {
   Certificate: {
     secretName: string;
     commonName: string;
-    isCA?: boolean;
     dnsNames?: readonly string[];
-    uris?: readonly string[];
-    usages?: readonly string[];
     issuerRef: { name: string };
   };
   ServiceMonitor: {

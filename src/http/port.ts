@@ -9,13 +9,14 @@ import type * as net from "node:net";
 import { assert } from "../base/assert.ts";
 import { every } from "../base/every.ts";
 import { writeHostPort } from "../base/host-port.ts";
-import { settlesWithin, sleep } from "../base/sleep.ts";
+import { sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
 import { stalledAfterMs } from "../model/client-share.ts";
 import { type Authorities, authoritiesOf } from "./authorities.ts";
 import { ConnectionBuffers } from "./connection-buffers.ts";
+import { dismiss } from "./dismissal.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
 import { HeldRequest } from "./held-request.ts";
 import { restartParser, startParser, unreadWithoutUpgrade } from "./http1-upgrade.ts";
@@ -249,38 +250,19 @@ export class Port {
   }
 
   /**
-   * Serves the remaining clients until they have left, but for at most `maxMs` and `closeMaxMs`. Only connections with
-   * open calls or unread responses outlast that.
+   * Serves the remaining clients until they have left, but for at most `maxMs` and `closeMaxMs`.
    * @param awaitsRequests Whether a connection in regular use stays open for its next request.
    */
   async dismissClients(maxMs: number, awaitsRequests: boolean): Promise<void> {
     const closed = this.#closeServers();
-    const endMs = this.#clock.monotonicMs() + Math.min(maxMs, closeMaxMs);
-    const patienceMs = awaitsRequests ? closeMaxMs : flushMs;
-    const pooled = [...this.#connections].flatMap(({ http1, pace }) =>
-      http1 ? [{ from: http1.remoteAddress, pace }] : [],
-    );
     this.askAllToReconnect();
-    while (!(await settlesWithin(this.#clock, closed, flushMs))) {
-      // After a stall, timers run before the requests that arrived meanwhile are read.
-      const nowMs = this.#clock.monotonicMs();
-      await new Promise((resolve) => setImmediate(resolve));
-      const isOver = nowMs >= endMs;
-      // A pool turns to its idle connections once its busy ones have been closed.
-      const busyPools = new Set(
-        pooled.filter(({ pace }) => pace.expectsRequest(nowMs, patienceMs)).map(({ from }) => from),
-      );
-      for (const { calls, http1, http2, pace, bytesRead, destroy } of this.#connections) {
-        if (calls > 0 || http2?.hasCalls || http1?.writableLength) continue;
-        const hasPartialHead = http1?.writable && http1.bytesRead > bytesRead;
-        const isSpare = http1?.writable && busyPools.has(http1.remoteAddress);
-        if (!isOver && (hasPartialHead || isSpare || pace.expectsRequest(nowMs, patienceMs))) continue;
-        // Many pools don't watch their idle connections, so they would never answer a FIN or a GOAWAY.
-        if (http2 === undefined || (isOver && http2.isAbandoned)) destroy();
-        else http2.close();
-      }
-      if (isOver) return;
-    }
+    await dismiss(this.#connections, {
+      clock: this.#clock,
+      closed,
+      maxMs: Math.min(maxMs, closeMaxMs),
+      patienceMs: awaitsRequests ? closeMaxMs : flushMs,
+      checkIntervalMs: flushMs,
+    });
   }
 
   #closeServers(): Promise<unknown> {

@@ -21,7 +21,7 @@ import type { CallReports } from "./call-reports.ts";
 import { type ApiContext, stopping } from "./context.ts";
 import type { Protocol } from "./metrics/api-metrics.ts";
 import type { Operation } from "./operation.ts";
-import { startWait } from "./start-wait.ts";
+import { type StartWait, startWait } from "./start-wait.ts";
 
 /** One protocol's side of a call. */
 export interface Front<C extends Channel> {
@@ -51,7 +51,7 @@ export class Pipeline {
   readonly #idPrefix: string;
   #count = 0;
   /** Defined while data requests wait for the node to start. */
-  #started: Promise<void> | undefined;
+  #startWait: StartWait | undefined;
 
   constructor({ api, mapError, reports }: PipelineOptions) {
     this.#api = api;
@@ -62,9 +62,7 @@ export class Pipeline {
 
   /** Call it when the port opens. */
   beginStartWait(): void {
-    this.#started = startWait(this.#api)?.then(() => {
-      this.#started = undefined;
-    });
+    this.#startWait = startWait(this.#api);
   }
 
   /**
@@ -73,9 +71,15 @@ export class Pipeline {
    */
   serve<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>): void {
     // A forwarding node retries, and may find a better target meanwhile.
-    if (this.#started !== undefined && isAboutStreams(endpoint) && !channel.isForwarded) {
-      this.#api.clients.postpone(channel, this.#started, () => this.#admit(endpoint, channel, front));
-    } else this.#admit(endpoint, channel, front);
+    if (this.#startWait !== undefined && isAboutStreams(endpoint) && !channel.isForwarded) {
+      const started = this.#startWait();
+      if (started !== undefined) {
+        this.#api.clients.postpone(channel, started, () => this.#admit(endpoint, channel, front));
+        return;
+      }
+      this.#startWait = undefined;
+    }
+    this.#admit(endpoint, channel, front);
   }
 
   #admit<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>): void {

@@ -10,16 +10,25 @@ import type { ApiContext } from "./context.ts";
 const startWaitMaxMs = 3_000;
 const pollIntervalMs = 20;
 
-/** Resolves when requests should wait no longer. Undefined if the node has started already. */
-export function startWait({ state, permissions, drain, clock }: ApiContext): Promise<void> | undefined {
+/** Resolves when a request should wait no longer. Undefined once the wait is over. */
+export type StartWait = () => Promise<void> | undefined;
+
+/** Sets no timer until a request waits. */
+export function startWait({ state, permissions, drain, clock }: ApiContext): StartWait {
   const endMs = clock.monotonicMs() + startWaitMaxMs;
   const isOver = () => {
     const { kind } = state();
     const hasStarted = kind === "serving" && permissions.knowledge === "current";
     return hasStarted || kind === "failed" || drain.isDraining || clock.monotonicMs() >= endMs;
   };
+  let polling: Promise<void> | undefined;
   const poll = async () => {
-    while (!isOver()) await sleep(clock, pollIntervalMs);
+    do await sleep(clock, pollIntervalMs);
+    while (!isOver());
+    polling = undefined;
   };
-  return isOver() ? undefined : poll();
+  return () => {
+    if (!isOver()) polling ??= poll();
+    return polling;
+  };
 }

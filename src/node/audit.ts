@@ -35,7 +35,7 @@ export function openAudit({ logger, registry, status, disposal }: NodeContext): 
     node: () => status.nodeId,
     store: (entry) => stream.add(entry),
   });
-  disposal.defer("audit", async (limits) => {
+  disposal.defer("auditLog", async (limits) => {
     log.close();
     await stream.close(limits.auditMaxMs());
   });

@@ -41,5 +41,5 @@ export function startPush(
     },
   });
   context.disposal.defer("push", (limits) => push.drain(limits.pushMaxMs()));
-  context.disposal.defer("audit", () => push.stop());
+  context.disposal.defer("auditLog", () => push.stop());
 }

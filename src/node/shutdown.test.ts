@@ -23,7 +23,7 @@ describe("DisposalStack", () => {
     const stack = new DisposalStack();
     const closed: string[] = [];
     stack.defer("calls", () => Promise.reject(new Error("first")));
-    stack.defer("audit", () => assert.fail("second"));
+    stack.defer("auditLog", () => assert.fail("second"));
     stack.defer("storage", () => void closed.push("folder"));
     await assert.rejects(stack.dispose(failedStartLimits()), /first/);
     assert.deepEqual(closed, ["folder"]);

@@ -21,7 +21,7 @@ const steps = [
   "archive",
   "calls",
   // After the last call, and while streams still accept appends.
-  "audit",
+  "auditLog",
   "streams",
   // Replication goes on while the node announces that it is leaving.
   "membership",

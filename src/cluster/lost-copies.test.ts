@@ -137,6 +137,13 @@ describe("recovery of a stream with copies on lost disks", () => {
       copies: { a: { ...blank, voters: ["a/00/0"] } },
       expected: { missing: ["a"], isPending: true },
     },
+    {
+      name: "a stream without any copy waits for a node that it may not have left",
+      nodes: ["d"],
+      copies: {},
+      unsure: ["c"],
+      expected: { missing: ["c"], isPending: true },
+    },
     { name: "all copies may be lost", nodes: ["d", "e"], copies: {}, expected: {} },
     {
       name: "all copies are lost if only a new replica exists",

@@ -159,12 +159,14 @@ function unseen({ answers }: CopiesSeen, replicas: readonly ReplicaId[]): Pick<L
  * lost and none of them answers. If at least half of them were declared lost and another one doesn't answer, the result
  * is pending, because that node may still have a copy.
  */
-function withoutCopies(stream: StoredStream, { lostNodes, answers }: CopiesSeen): LostMajority | undefined {
+function withoutCopies(stream: StoredStream, { lostNodes, answers, unsure }: CopiesSeen): LostMajority | undefined {
   const { nodes } = stream;
   const lost = nodes.filter((node) => lostNodes.includes(node));
-  const missing = nodes.filter((node) => !lostNodes.includes(node) && !answers.has(node));
-  const isLost = missing.length > 0 ? 2 * lost.length >= nodes.length : !nodes.some((node) => answers.has(node));
+  const isSilent = (node: NodeId) => !lostNodes.includes(node) && !answers.has(node);
+  const isLost = nodes.some(isSilent) ? 2 * lost.length >= nodes.length : !nodes.some((node) => answers.has(node));
   if (lost.length === 0 || !isLost) return undefined;
+  // The stream may never have arrived at its placement.
+  const missing = [...new Set(stream.isDeleting ? nodes : [...nodes, ...unsure])].filter(isSilent);
   return { stream, best: undefined, lost: lost.map(replicaSomewhere), missing, isPending: missing.length > 0 };
 }
 

@@ -120,7 +120,7 @@ async function resumeStreams(
     // One missed answer must not discard a copy. For a named node, it would even make its current disk count as lost.
     if (running.some((node) => !answers.has(node))) return false;
     const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
-    for (const [id, loss] of left) if (!losses.has(id)) losses.set(id, loss);
+    for (const [id, loss] of left) losses.set(id, { ...(losses.get(id) ?? loss), missing: loss.missing });
     obstacle = await decide(context, [...left.values()]);
     await completeDeletions(context, [...left.values()]);
     const led = new Set(

@@ -130,7 +130,10 @@ test("docs/reference/cluster-recovery.md: replicas on lost disks are given up", 
 
   run("reference/runbook.md", "tailrace cluster recover", { NODE: "d" });
   run("reference/cluster.md", "tailrace cluster recover", { "NODE...": "d" });
-  assert.match(run("reference/cluster-recovery.md", "tailrace cluster recover d e"), /single-/);
+  assert.match(run("reference/cluster-recovery.md", "tailrace cluster recover d e"), /single-.*waiting for c/);
+  // The cluster can't tell whether the removed node c took a stream with it.
+  shell.sh("tailrace cluster recover d e --accept-loss", [1]);
+  shell.sh("tailrace cluster recover c d e --accept-loss");
   run("reference/cluster-recovery.md", "tailrace cluster recover d e --accept-loss");
   for (const stream of streams) shell.sh(`echo again | tailrace append ${stream}`);
 });

@@ -454,7 +454,10 @@ const cases: readonly Case[] = [
   {
     name: "without a majority, no finding advises waiting for the new disks",
     cluster: metaWithout("b", "c"),
-    nodes: { b: { health: ServerHealth.STARTING, healthReason: "waiting for a leader" }, c: { holds: 0n } },
+    nodes: {
+      b: { health: ServerHealth.STARTING, healthReason: "waiting for a leader" },
+      c: { holds: 0n, ...lag(LagReason.NOT_FOLLOWING, 100, 2, 1) },
+    },
     unreached: [timingOut("c")],
     expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up with its data, and 2 are needed. Missing: b (runs on a new disk), " +

@@ -357,7 +357,7 @@ function unknownVoters(overview: Overview): Finding[] {
 }
 
 function lagging(overview: Overview, { id, lag }: Server): Finding[] {
-  if (lag === undefined) return [];
+  if (lag === undefined || (isOnNewDisk(overview, id) && !hasMajority(overview))) return [];
   const server = serverNamed(overview, id);
   // A node that is down or blocked has its own finding.
   if (server && (!isUp(overview, server) || server.blockedSerialNumber !== "")) return [];

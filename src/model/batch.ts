@@ -21,6 +21,8 @@ export const BatchKind = {
   final: 8,
   /** Replaces the list of the stream's archived pieces. */
   archived: 9,
+  /** The application's state for an offset: see `snapshot.ts`. */
+  snapshot: 10,
 } as const;
 export type BatchKind = (typeof BatchKind)[keyof typeof BatchKind];
 

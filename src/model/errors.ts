@@ -16,6 +16,7 @@ export type Reason =
   | "stream_replaced"
   | "group_not_found"
   | "subscription_not_found"
+  | "snapshot_not_found"
   | "stream_exists"
   | "below_log_start"
   | "past_end"
@@ -30,6 +31,8 @@ export type Reason =
   | "fenced"
   | "stream_closed"
   | "stale_writer_sequence"
+  | "stale_snapshot"
+  | "trim_past_snapshot"
   | "stale_epoch"
   | "sequence_gap"
   | "unknown_producer"
@@ -60,6 +63,7 @@ const codes: Record<Reason, ErrorCode> = {
   stream_replaced: "not_found",
   group_not_found: "not_found",
   subscription_not_found: "not_found",
+  snapshot_not_found: "not_found",
   stream_exists: "already_exists",
   below_log_start: "out_of_range",
   past_end: "out_of_range",
@@ -74,6 +78,8 @@ const codes: Record<Reason, ErrorCode> = {
   fenced: "failed_precondition",
   stream_closed: "failed_precondition",
   stale_writer_sequence: "failed_precondition",
+  stale_snapshot: "failed_precondition",
+  trim_past_snapshot: "failed_precondition",
   stale_epoch: "failed_precondition",
   sequence_gap: "failed_precondition",
   unknown_producer: "failed_precondition",

@@ -153,7 +153,8 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
     const changes = batch.kind === BatchKind.voters ? batch.voters : undefined;
     const trace = driver.options.traces?.take(group, batch.index);
     // Elections and trims are control batches, and the catalogue has the deletions. Without them a full disk stays full.
-    const freesSpace = batch.verified.batch.recordCount === 0 || group === metaGroup;
+    const { recordCount, kind } = batch.verified.batch;
+    const freesSpace = (recordCount === 0 && kind !== BatchKind.snapshot) || group === metaGroup;
     const options = changes ? { note: encodeVoters(changes.map(replicaOf)), trace, freesSpace } : { trace, freesSpace };
     log.appendStored(batch.verified, options).catch((error: unknown) => {
       batchRejected(replica, error, { kind: "writeRejected", generation });

@@ -20,6 +20,7 @@ import {
 } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { givenSettings, settingsMessage } from "../wire/settings.ts";
+import { snapshotMessage } from "../wire/snapshot.ts";
 import { fromMicros } from "../wire/timestamp.ts";
 import { pathOf } from "./peers.ts";
 import { behindCatalogue, nodeLags } from "./rejections.ts";
@@ -110,6 +111,7 @@ export function streamMessage(stream: StreamDescription): StreamMessage {
     fence: stream.fence,
     ...closedFields(stream.closeReason),
     keptUntil: stream.keptUntilMicros === undefined ? undefined : fromMicros(stream.keptUntilMicros),
+    snapshot: stream.snapshot && snapshotMessage(stream.snapshot),
     archive: archive && {
       bytes: fromPosition(archive.bytes),
       endOffset: fromPosition(archive.endOffset),

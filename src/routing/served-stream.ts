@@ -16,7 +16,18 @@ import { pathOf, type UnaryMethod } from "./peers.ts";
 export interface ServedStream
   extends Omit<
     Stream,
-    "fence" | "keepAlive" | "change" | "trim" | "update" | "describe" | "extent" | "readLog" | "readPage"
+    | "fence"
+    | "keepAlive"
+    | "change"
+    | "trim"
+    | "update"
+    | "describe"
+    | "extent"
+    | "readLog"
+    | "readPage"
+    | "snapshotPointer"
+    | "setSnapshot"
+    | "readSnapshot"
   > {
   /** The end that this node has seen in other copies than its current one. Absent on a standalone node. */
   readonly seenOffset?: number;

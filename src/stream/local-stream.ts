@@ -11,6 +11,7 @@ import type { StoredBatch } from "../model/batch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { keptUntilOf } from "../model/lifetime.ts";
+import type { NewSnapshot, Snapshot, SnapshotPointer } from "../model/snapshot.ts";
 import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import { controlKinds, type StateChange } from "../wire/control-kinds.ts";
@@ -18,6 +19,7 @@ import { appendRecords } from "./append-records.ts";
 import { ArchivedLog, type ArchiveReads, archivedPartOf, checkBaseExplained } from "./archived-log.ts";
 import type { RetainedStream } from "./retention-schedule.ts";
 import { readSlices } from "./slices.ts";
+import { readSnapshot } from "./snapshots.ts";
 import { StreamChanges } from "./stream-changes.ts";
 import { belowLogStart, HistoryUnknownError, notStored, pastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
@@ -34,6 +36,7 @@ import type {
   Start,
   Stream,
   StreamDescription,
+  TrimOptions,
   Watcher,
 } from "./types.ts";
 
@@ -139,8 +142,20 @@ export class LocalStream implements Stream, RetainedStream {
     return this.changes.change(kind, value);
   }
 
-  trim(offset: number, options?: { readonly bySystem?: true }): Promise<number> {
+  trim(offset: number, options?: TrimOptions): Promise<number> {
     return this.changes.trim(offset, options);
+  }
+
+  get snapshotPointer(): SnapshotPointer | undefined {
+    return this.log.snapshotPointer;
+  }
+
+  setSnapshot(snapshot: NewSnapshot): Promise<SnapshotPointer> {
+    return this.changes.setSnapshot(snapshot);
+  }
+
+  readSnapshot(): Promise<Snapshot | undefined> {
+    return readSnapshot(this);
   }
 
   update(given: Partial<StreamSettings>, expectedVersion?: number): Promise<void> {
@@ -244,7 +259,7 @@ export class LocalStream implements Stream, RetainedStream {
     const { log } = this;
     await log.ready();
     const committed = (await log.replica?.commitPosition()) ?? emptyPosition;
-    const { logStart, highWatermark, closeReason } = this;
+    const { logStart, highWatermark, closeReason, snapshotPointer: snapshot } = this;
     const storedBytes = log.replica?.storedBytes ?? 0;
     let times: Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros"> = {};
     if (highWatermark > logStart) {
@@ -280,6 +295,7 @@ export class LocalStream implements Stream, RetainedStream {
       closeReason,
       ...(keptUntilMicros === undefined ? {} : { keptUntilMicros }),
       ...(archive && { archive }),
+      ...(snapshot && { snapshot }),
     };
   }
 
@@ -310,6 +326,8 @@ export class LocalStream implements Stream, RetainedStream {
 
   async readLog({ startIndex, endIndex, maxBytes }: BatchRange): Promise<readonly StoredBatch[]> {
     await this.log.ready();
+    // The state machine learns of a commit before `commit` has moved.
+    if (endIndex > (this.log.replica?.commit.index ?? 0)) await this.log.replica?.commitApplied();
     if (endIndex > (this.log.replica?.commit.index ?? 0)) await this.confirm();
     const { replica } = this.log;
     if (replica === undefined) return [];

@@ -1,12 +1,15 @@
 /**
- * Applies one stream's control batches: trims, retention, evictions, settings changes and fences. They run one at a time,
- * in the order of the calls, so that each sees the result of the one before it. None waits for the archive.
+ * Applies one stream's control batches: trims, retention, evictions, settings changes, fences and snapshots. They run one
+ * at a time, in the order of the calls, so that each sees the result of the one before it. None waits for the archive.
  * @module
  */
 
+import { present } from "../base/assert.ts";
+import { systemHash } from "../host/hash.ts";
 import { type ArchiveList, endOf } from "../model/archive-list.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
+import type { NewSnapshot, SnapshotPointer } from "../model/snapshot.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
@@ -14,14 +17,18 @@ import { controlKinds, type StateChange, type StoredTrim } from "../wire/control
 import { featuresOf } from "../wire/features.ts";
 import { consumersName } from "./consumer-settings.ts";
 import { changeSettings, sameSettings } from "./settings.ts";
+import { admitSnapshot, checkSnapshotOffset, isStored, trimKeepingSnapshot } from "./snapshots.ts";
 import { explainNoSpace, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
+import type { TrimOptions } from "./types.ts";
 
 /**
  * A trim of all records also removes the active segment if it has at least this size. A smaller segment is kept,
  * because starting a new one costs as much as ten trims, unless it counts against a quota.
  */
 const emptiedSegmentMinBytes = 1 << 20;
+/** A snapshot begins a new segment if the active one has this size, so that a later trim can remove that one. */
+const snapshotSegmentMinBytes = 1 << 20;
 /** An emptied log has a checkpoint and two trims. */
 const emptiedLogBatches = 3;
 /** Changes of settings and small trims may lead to free space, but each one grows the log. */
@@ -37,9 +44,14 @@ export class StreamChanges {
   }
 
   /** Trims the stream. Resolves with the new log start, after the trimmed files are removed. */
-  async trim(offset: number, { bySystem }: { readonly bySystem?: true } = {}): Promise<number> {
+  async trim(offset: number, { bySystem, dropSnapshot = false }: TrimOptions = {}): Promise<number> {
     if (!bySystem) this.#checkNotSystem(controlKinds.trim);
-    return await this.#serialized(() => this.#trim(offset));
+    return await this.#serialized(() => this.#trim(offset, dropSnapshot));
+  }
+
+  async setSnapshot(snapshot: NewSnapshot): Promise<SnapshotPointer> {
+    this.#checkNotSystem(controlKinds.snapshot);
+    return await this.#serialized(() => this.#setSnapshot(snapshot));
   }
 
   async update(given: Partial<StreamSettings>, expectedVersion: number | undefined): Promise<void> {
@@ -150,12 +162,29 @@ export class StreamChanges {
     await this.#createAndAppend(controlKinds.settings, { ...settings, version: now.version + 1 });
   }
 
-  async #trim(offset: number): Promise<number> {
+  async #setSnapshot({ offset, contentType, value }: NewSnapshot): Promise<SnapshotPointer> {
+    const log = this.#log;
+    checkSnapshotOffset(log, offset);
+    const replica = log.ensureReplica();
+    const snapshot = { offset, contentType, value, hash: new Uint8Array(32) };
+    systemHash.sha256Into([value], snapshot.hash, 0);
+    const current = log.snapshotPointer;
+    if (current && (await isStored(log, current, snapshot))) return current;
+    await admitSnapshot(log, value.length, () => {
+      const startsSegment = (replica.segmentSizes().at(-1)?.sizeBytes ?? 0) >= snapshotSegmentMinBytes;
+      return this.#append(replica, controlKinds.snapshot, snapshot, { startsSegment, freesSpace: false });
+    });
+    // The batch has no effect if another node has led the stream meanwhile, and has saved or trimmed.
+    if (log.snapshotPointer?.offset !== offset) checkSnapshotOffset(log, offset);
+    return present(log.snapshotPointer, "a committed snapshot has taken effect");
+  }
+
+  async #trim(offset: number, dropSnapshot: boolean): Promise<number> {
     const log = this.#log;
     const { name, logStart: before, highWatermark, replica } = log;
     if (offset > highWatermark) throw trimPastEnd(name, offset, { logStart: before, nextOffset: highWatermark });
     if (replica === undefined) return before;
-    const logStart = Math.max(offset, before);
+    const logStart = Math.max(dropSnapshot ? offset : trimKeepingSnapshot(log, offset), before);
     const active = replica.segmentSizes().at(-1);
     const minBytes = log.context.quotas.boundsOf(name).limitsBytes ? 0 : emptiedSegmentMinBytes;
     if (logStart === highWatermark && active !== undefined && active.sizeBytes >= minBytes) {
@@ -239,7 +268,7 @@ export class StreamChanges {
     replica: Replica,
     kind: StateChange<Value>,
     value: Value,
-    options: Pick<Proposal, "startsSegment"> = {},
+    options: Pick<Proposal, "startsSegment" | "freesSpace"> = {},
   ): Promise<AppendedBatch> {
     const log = this.#log;
     for (const feature of featuresOf([kind])) await log.context.useFeature(feature, this.#cannot(kind));

@@ -13,6 +13,7 @@ import type { CloseReason } from "../model/close-reason.ts";
 import type { TailraceError } from "../model/errors.ts";
 import { isOver } from "../model/lifetime.ts";
 import type { Limits } from "../model/limits.ts";
+import type { SnapshotPointer } from "../model/snapshot.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { createdStateOf } from "../replica/checkpoints.ts";
@@ -135,6 +136,12 @@ export class StreamLog implements GroupMachine, CountedLog {
     const { logStart } = this.machine.facts;
     const baseOffset = this.#replica?.base.offset ?? 0;
     return baseOffset > logStart && isBaseLogStart(this) ? baseOffset : logStart;
+  }
+
+  /** The committed snapshot: an election could remove a later one. */
+  get snapshotPointer(): SnapshotPointer | undefined {
+    const { snapshot } = this.machine.facts;
+    return snapshot && snapshot.offset > this.logStart ? snapshot : undefined;
   }
 
   /** First offset that is not committed yet. */

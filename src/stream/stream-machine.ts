@@ -174,7 +174,7 @@ export class StreamMachine {
     } else if (kind === BatchKind.checkpoint) {
       this.#producers?.checkpointed(index, this.#checkpointTimeMicros);
     } else {
-      const after = controlKindOf(kind)?.apply?.(this.#latest, payload) ?? this.#latest;
+      const after = controlKindOf(kind)?.apply?.(this.#latest, payload, batch) ?? this.#latest;
       if (after !== this.#latest) this.#change(index, after);
     }
   }

@@ -12,6 +12,7 @@ import type { ArchiveList, ArchivePage } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import type { Fork } from "../model/fork.ts";
+import type { NewSnapshot, Snapshot, SnapshotPointer } from "../model/snapshot.ts";
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Span, WriteTrace } from "../model/trace.ts";
 import type { SegmentSize } from "../replica/types.ts";
@@ -146,6 +147,14 @@ export interface StreamDescription {
   readonly keptUntilMicros?: number;
   /** Absent if the stream was never archived. */
   readonly archive?: ArchivedPart;
+  readonly snapshot?: SnapshotPointer;
+}
+
+export interface TrimOptions {
+  /** Set by the node itself. Only such trims may change system streams. */
+  readonly bySystem?: true;
+  /** Without it, a trim to the snapshot's offset keeps one more record, and a trim beyond it fails. */
+  readonly dropSnapshot?: boolean;
 }
 
 /** See `tailrace.v1.StreamArchive`. */
@@ -200,10 +209,15 @@ export interface Stream {
   change<Value>(kind: StateChange<Value>, value: Value): Promise<number>;
   /**
    * Removes the records below `offset`, and the files that contain only such records; resolves with the log start. The
-   * log start never decreases, so a lower offset changes nothing. Throws `past_end`.
-   * @param options.bySystem Set by the node itself. Only such trims may change system streams.
+   * log start never decreases, so a lower offset changes nothing. Throws `past_end` and `trim_past_snapshot`.
    */
-  trim(offset: number, options?: { readonly bySystem?: true }): Promise<number>;
+  trim(offset: number, options?: TrimOptions): Promise<number>;
+  /** The committed snapshot, without its value. Valid like `settings`. */
+  readonly snapshotPointer: SnapshotPointer | undefined;
+  /** Resolves when the snapshot is committed. Throws `stale_snapshot`, `below_log_start`, `past_end` and `limit`. */
+  setSnapshot(snapshot: NewSnapshot): Promise<SnapshotPointer>;
+  /** Reads the committed snapshot, which may be in the archive. Throws `damaged` if its batch is lost. */
+  readSnapshot(): Promise<Snapshot | undefined>;
   /**
    * Changes the given settings; resolves when they apply to all later appends. Throws `invalid_field`, and
    * `settings_changed` if the version is not the expected one.

@@ -53,7 +53,7 @@ export class Usage {
    * @param verb Completes `Cannot ... stream "NAME"` in the error.
    * @throws {TailraceError} `limit`.
    */
-  check(payloadBytes: number, verb: "append to" | "create", stream: string): void {
+  check(payloadBytes: number, verb: string, stream: string): void {
     const { maxBytes } = this.#options;
     if (maxBytes === 0 || this.usedBytes + batchHeaderBytes + payloadBytes <= maxBytes) return;
     const limit = { name: limitName("storedMaxBytes"), value: maxBytes };

@@ -16,7 +16,8 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import type { ArchiveList } from "../model/archive-list.ts";
-import { BatchKind } from "../model/batch.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import type { SnapshotPointer, StoredSnapshot } from "../model/snapshot.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { fromStoredList, toStoredList } from "./archive-list.ts";
 import {
@@ -26,11 +27,13 @@ import {
   FenceSchema,
   LeaderChangeSchema,
   SettingsSchema,
+  SnapshotSchema,
   TrimSchema,
   VotersSchema,
 } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 import { fromStoredSettings, toStoredSettings } from "./settings.ts";
+import { fromStoredPointer, toStoredPointer } from "./snapshot.ts";
 
 /** The state that control batches set. A checkpoint has a field of the same name for each part. */
 export interface StreamFacts {
@@ -41,14 +44,16 @@ export interface StreamFacts {
   readonly fence: Uint8Array;
   /** Absent if the stream was never archived. */
   readonly archive?: ArchiveList;
+  /** Absent if the stream has no snapshot. Its offset is above `logStart`. */
+  readonly snapshot?: SnapshotPointer;
 }
 
 /** The state of a new stream, apart from its settings. */
 export const initialFacts: Omit<StreamFacts, "settings"> = { logStart: 0, fence: new Uint8Array(0) };
 
 /** Omits the other parts of a checkpoint's state, so that they aren't retained. */
-export function factsIn({ settings, logStart, fence, archive }: StreamFacts): StreamFacts {
-  return { settings, logStart, fence, ...(archive && { archive }) };
+export function factsIn({ settings, logStart, fence, archive, snapshot }: StreamFacts): StreamFacts {
+  return { settings, logStart, fence, ...(archive && { archive }), ...(snapshot && { snapshot }) };
 }
 
 export function toStoredFacts(facts: StreamFacts): Required<Pick<Checkpoint, keyof StreamFacts>> {
@@ -57,6 +62,7 @@ export function toStoredFacts(facts: StreamFacts): Required<Pick<Checkpoint, key
     logStart: fromPosition(facts.logStart),
     fence: facts.fence,
     archive: facts.archive && toStoredList(facts.archive),
+    snapshot: facts.snapshot && toStoredPointer(facts.snapshot),
   };
 }
 
@@ -67,8 +73,11 @@ export function fromStoredFacts(stored: Checkpoint): StreamFacts {
     // A copy, because a view would retain the whole read buffer.
     fence: stored.fence.length === 0 ? initialFacts.fence : new Uint8Array(stored.fence),
     ...(stored.archive && { archive: fromStoredList(stored.archive) }),
+    ...(stored.snapshot && { snapshot: fromStoredPointer(stored.snapshot) }),
   };
 }
+
+type BatchPlace = Pick<BatchHeader, "index" | "appendTimeMicros">;
 
 export interface ControlKind {
   readonly number: BatchKind;
@@ -77,7 +86,7 @@ export interface ControlKind {
   /** An older node rejects a batch of an unknown kind. So none is appended until all nodes support this feature. */
   readonly feature?: string;
   /** Returns the state after a batch: `facts` itself if nothing changes. Absent if the kind changes no fact. */
-  apply?(facts: StreamFacts, payload: Uint8Array): StreamFacts;
+  apply?(facts: StreamFacts, payload: Uint8Array, batch: BatchPlace): StreamFacts;
 }
 
 /** A kind of batch that changes the state of a stream. Its payload holds a `Value`. */
@@ -121,7 +130,11 @@ export const controlKinds = {
       logStart: toPosition(logStart, "log_start"),
       baseIndex: toPosition(baseIndex, "base_index"),
     }),
-    change: (facts, { logStart }) => ({ ...facts, logStart: Math.max(logStart, facts.logStart) }),
+    change: ({ snapshot, ...facts }, { logStart }) => ({
+      ...facts,
+      logStart: Math.max(logStart, facts.logStart),
+      ...(snapshot && snapshot.offset > logStart && { snapshot }),
+    }),
   }),
   fence: stateChange({
     number: BatchKind.fence,
@@ -145,6 +158,25 @@ export const controlKinds = {
       return archive.version === (facts.archive?.version ?? 0) + 1 ? { ...facts, archive } : facts;
     },
   }),
+  snapshot: stateChange({
+    number: BatchKind.snapshot,
+    message: SnapshotSchema,
+    feature: "snapshots",
+    words: { verb: "save a snapshot of", participle: "given a snapshot" },
+    toMessage: ({ offset, contentType, hash, value }: StoredSnapshot) => ({
+      offset: fromPosition(offset),
+      contentType,
+      hash,
+      value,
+    }),
+    fromMessage: ({ offset, contentType, hash, value }) => ({
+      offset: toPosition(offset, "offset"),
+      contentType,
+      hash,
+      value,
+    }),
+    change: withSnapshot,
+  }),
 } as const satisfies Record<Exclude<keyof typeof BatchKind, "records">, ControlKind>;
 
 const byNumber = new Map<BatchKind, ControlKind>(Object.values(controlKinds).map((kind) => [kind.number, kind]));
@@ -154,12 +186,28 @@ export function controlKindOf(number: BatchKind): ControlKind | undefined {
   return byNumber.get(number);
 }
 
+function withSnapshot(
+  facts: StreamFacts,
+  stored: StoredSnapshot,
+  { index, appendTimeMicros }: BatchPlace,
+): StreamFacts {
+  const { offset, contentType, value } = stored;
+  const current = facts.snapshot ?? { offset: 0, previousOffset: 0 };
+  // Another leader may have saved or trimmed since this snapshot was checked.
+  if (offset < current.offset || offset <= facts.logStart) return facts;
+  const previousOffset = offset === current.offset ? current.previousOffset : current.offset;
+  // A copy, because a view would retain the value.
+  const hash = new Uint8Array(stored.hash);
+  const snapshot = { offset, contentType, hash, sizeBytes: value.length, index, appendTimeMicros, previousOffset };
+  return { ...facts, snapshot };
+}
+
 interface StateChangeRow<Message extends DescMessage, Value>
   extends Pick<StateChange<Value>, "number" | "feature" | "words"> {
   readonly message: Message;
   toMessage(value: Value): MessageInitShape<Message>;
   fromMessage(message: MessageShape<Message>): Value;
-  change(facts: StreamFacts, value: Value): StreamFacts;
+  change(facts: StreamFacts, value: Value, batch: BatchPlace): StreamFacts;
 }
 
 function stateChange<Message extends DescMessage, Value>(row: StateChangeRow<Message, Value>): StateChange<Value> {
@@ -170,6 +218,6 @@ function stateChange<Message extends DescMessage, Value>(row: StateChangeRow<Mes
     ...kind,
     encode: (value) => toBinary(message, create(message, toMessage(value))),
     decode,
-    apply: (facts, payload) => change(facts, decode(payload)),
+    apply: (facts, payload, batch) => change(facts, decode(payload), batch),
   };
 }

@@ -92,6 +92,7 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "event_digests",
       "short_lived_streams",
       "unasked_votes",
+      "snapshots",
     ],
   ],
 ]);
@@ -134,6 +135,8 @@ export const writerTimeouts: GatedFeature = present(featuresOf([streamSettings.w
 
 /** Local retention, and the lists of archived pieces. */
 export const archiveFeature: GatedFeature = present(featuresOf([controlKinds.archived])[0], "a row names it");
+
+export const snapshotsFeature: GatedFeature = present(featuresOf([controlKinds.snapshot])[0], "a row names it");
 
 /**
  * Must precede each write that an older node would misread. Records the first use of the feature, or rejects it unless

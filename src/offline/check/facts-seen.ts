@@ -9,9 +9,10 @@ export class FactsSeen {
   facts: StreamFacts | undefined;
 
   /** The batches must be visited in order. Throws if a payload can't be decoded. */
-  visit({ kind, payload }: StoredBatch): void {
+  visit(batch: StoredBatch): void {
+    const { kind, payload } = batch;
     if (kind === BatchKind.checkpoint) this.facts = factsIn(decodeCheckpoint(payload.subarray(checkpointPrefixBytes)));
-    else this.facts &&= controlKindOf(kind)?.apply?.(this.facts, payload) ?? this.facts;
+    else this.facts &&= controlKindOf(kind)?.apply?.(this.facts, payload, batch) ?? this.facts;
   }
 
   /** Undefined if the stream was never archived. */

@@ -14,7 +14,7 @@ import type { ServedStream } from "../../../routing/served-stream.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
 import type { Requester } from "../../../stream/types.ts";
-import { featuresOf, type GatedFeature } from "../../../wire/features.ts";
+import { featuresOf, type GatedFeature, snapshotsFeature } from "../../../wire/features.ts";
 import { AppendRequestSchema, AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import {
   type CloseStreamRequest,
@@ -60,6 +60,7 @@ import { keepAlive } from "./keep-alive.ts";
 import { getQuotaUsage, listQuotas, listQuotaUsage, setQuota } from "./quotas.ts";
 import { readLog } from "./read-log.ts";
 import { conditionsOf, requestedStreamId } from "./requests.ts";
+import { getSnapshot, setSnapshot } from "./snapshots.ts";
 import { viewablePage } from "./stream-page.ts";
 import { watch } from "./watch.ts";
 
@@ -222,6 +223,10 @@ export const streamService = operationsOf(StreamService, {
           description: "The first offset to keep",
           ifMissing: "Add ?before=OFFSET to delete the records below that offset. To delete the stream, omit /records",
         },
+        drop_snapshot: {
+          field: "dropSnapshot",
+          description: "Delete the snapshot too, if the trim reaches its offset",
+        },
         stream_id: streamIdParameter,
       },
     },
@@ -230,11 +235,23 @@ export const streamService = operationsOf(StreamService, {
     repeats: true,
     check: ({ logStart }) => toPosition(logStart, "log_start"),
     async run(stream, request) {
-      const logStart = await stream.trim(Number(request.logStart));
+      const logStart = await stream.trim(Number(request.logStart), { dropSnapshot: request.dropSnapshot });
       return create(TrimStreamResponseSchema, { streamId: fromPosition(stream.id), logStart: fromPosition(logStart) });
     },
     withoutView: ({ streamId }, { logStart }) => create(TrimStreamResponseSchema, { streamId, logStart }),
   },
+  // With `append` alone, one member of a chat could rewrite the history that newcomers see.
+  setSnapshot: {
+    needs: {
+      of: "request",
+      operation: "configure",
+      field: "name",
+      verb: "save a snapshot of",
+      features: () => [snapshotsFeature],
+    },
+    run: setSnapshot,
+  },
+  getSnapshot: { needs: { of: "request", operation: "view", field: "name" }, run: getSnapshot },
   closeStream: {
     needs: { of: "request", operation: "append", field: "name", verb: "close" },
     run: closeStream,

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/stream.proto.
  */
 export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIrIFCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBARIdChB3cml0ZXJfdGltZW91dF9zGBUgASgESAuIAQFCFAoSX3NlZ21lbnRfbWF4X2J5dGVzQhQKEl9zZWdtZW50X21heF9hZ2Vfc0ISChBfcmV0ZW50aW9uX2J5dGVzQhIKEF9yZXRlbnRpb25fYWdlX3NCEwoRX3JlY29yZF9tYXhfYnl0ZXNCEgoQX2JhdGNoX21heF9ieXRlc0IVChNfcmVwbGljYXRpb25fZmFjdG9yQg8KDV9jb250ZW50X3R5cGVCDQoLX2lkbGVfdHRsX3NCGAoWX2xvY2FsX3JldGVudGlvbl9ieXRlc0IYChZfbG9jYWxfcmV0ZW50aW9uX2FnZV9zQhMKEV93cml0ZXJfdGltZW91dF9zIrIFCgZTdHJlYW0SDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIrCgdjcmVhdGVkGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBItCghzZXR0aW5ncxgEIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEhEKCWxvZ19zdGFydBgFIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgGIAEoBBI1ChFmaXJzdF9hcHBlbmRfdGltZRgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASNAoQbGFzdF9hcHBlbmRfdGltZRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMc3RvcmVkX2J5dGVzGAkgASgEEg4KBmRpZ2VzdBgKIAEoDBISCgpuZXh0X2luZGV4GAsgASgEEicKBXN0YXRlGAwgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtU3RhdGUSGAoQc2V0dGluZ3NfdmVyc2lvbhgNIAEoBBINCgVmZW5jZRgOIAEoDBIOCgZjbG9zZWQYDyABKAgSLgoKa2VwdF91bnRpbBgQIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoLZm9ya2VkX2Zyb20YESABKAsyFy50YWlscmFjZS52MS5Gb3JrT3JpZ2luEi0KCHJlcGxpY2FzGBIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtUmVwbGljYXMSKwoHYXJjaGl2ZRgTIAEoCzIaLnRhaWxyYWNlLnYxLlN0cmVhbUFyY2hpdmUSMwoMY2xvc2VfcmVhc29uGBQgASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBAUIPCg1fY2xvc2VfcmVhc29uInEKDVN0cmVhbUFyY2hpdmUSDQoFYnl0ZXMYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBBITCgtsb2NhbF9zdGFydBgDIAEoBBITCgtzdGFydF9pbmRleBgEIAEoBBITCgt0b3RhbF9ieXRlcxgFIAEoBCIwCg5TdHJlYW1SZXBsaWNhcxIOCgZ2b3RlcnMYASADKAkSDgoGbGVhZGVyGAIgASgJIloKCkZvcmtPcmlnaW4SDgoGc291cmNlGAEgASgJEhEKCXNvdXJjZV9pZBgCIAEoBBISCgplbmRfb2Zmc2V0GAMgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBCABKA0iUgoTQ3JlYXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiTAoUQ3JlYXRlU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEg8KB2NyZWF0ZWQYAiABKAgixQEKEUZvcmtTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSDgoGc291cmNlGAIgASgJEhYKCXNvdXJjZV9pZBgDIAEoBEgAiAEBEhcKCmVuZF9vZmZzZXQYBCABKARIAYgBARIVCg1wYXJ0aWFsX2J5dGVzGAUgASgNEi0KCHNldHRpbmdzGAYgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3NCDAoKX3NvdXJjZV9pZEINCgtfZW5kX29mZnNldCJeChJGb3JrU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEg8KB2NyZWF0ZWQYAiABKAgSEgoKZW5kX29mZnNldBgDIAEoBCK+AQoTVXBkYXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEi0KCHNldHRpbmdzGAMgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSJgoZZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbhgEIAEoBEgBiAEBQgwKCl9zdHJlYW1faWRCHAoaX2V4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24iOwoUVXBkYXRlU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtIiAKEEdldFN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCSJWChFHZXRTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SEgoFc3RhbGUYAiABKAhIAIgBAUIICgZfc3RhbGUimQEKEkxpc3RTdHJlYW1zUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkSDAoEZm9sZBgEIAEoCBIVCg1uYW1lX2NvbnRhaW5zGAUgASgJEicKBW9yZGVyGAYgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtT3JkZXIiyAEKE0xpc3RTdHJlYW1zUmVzcG9uc2USJAoHc3RyZWFtcxgBIAMoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSKwoIcHJlZml4ZXMYAyADKAsyGS50YWlscmFjZS52MS5TdHJlYW1QcmVmaXgSEgoFc3RhbGUYBCABKAhIAIgBARInCgVvcmRlchgFIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbU9yZGVyQggKBl9zdGFsZSIvCgxTdHJlYW1QcmVmaXgSDgoGcHJlZml4GAEgASgJEg8KB3N0cmVhbXMYAiABKAQiNAoMV2F0Y2hSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIUCgxoZWFydGJlYXRfbXMYAiABKA0ibAoNV2F0Y2hSZXNwb25zZRIqCgdjaGFuZ2VzGAEgAygLMhkudGFpbHJhY2UudjEuU3RyZWFtQ2hhbmdlEhEKCWNhdWdodF91cBgCIAEoCBISCgVzdGFsZRgDIAEoCEgAiAEBQggKBl9zdGFsZSI5CgxTdHJlYW1DaGFuZ2USDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIPCgdkZWxldGVkGAMgASgIIkkKE0RlbGV0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBAUIMCgpfc3RyZWFtX2lkIikKFERlbGV0ZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBCJaChFUcmltU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhEKCWxvZ19zdGFydBgDIAEoBEIMCgpfc3RyZWFtX2lkIjoKElRyaW1TdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEQoJbG9nX3N0YXJ0GAIgASgEIt4BChJDbG9zZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIcCg9leHBlY3RlZF9vZmZzZXQYAyABKARIAYgBARISCgVmZW5jZRgEIAEoDEgCiAEBEjMKDGNsb3NlX3JlYXNvbhgFIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSAOIAQFCDAoKX3N0cmVhbV9pZEISChBfZXhwZWN0ZWRfb2Zmc2V0QggKBl9mZW5jZUIPCg1fY2xvc2VfcmVhc29uIpYBChNDbG9zZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBITCgtuZXh0X29mZnNldBgCIAEoBBIRCglkdXBsaWNhdGUYAyABKAgSMwoMY2xvc2VfcmVhc29uGAQgASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBAUIPCg1fY2xvc2VfcmVhc29uIowBChBLZWVwQWxpdmVSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDwoHd2FpdF9tcxgDIAEoDRIVCg1hbGxvd19taXNzaW5nGAQgASgIEhIKBWZlbmNlGAUgASgMSAGIAQFCDAoKX3N0cmVhbV9pZEIICgZfZmVuY2UiQAoRS2VlcEFsaXZlUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhgKEHdyaXRlcl90aW1lb3V0X3MYAiABKA0iTwoOUHJlZml4RGVmYXVsdHMSDgoGcHJlZml4GAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiUwoSU2V0RGVmYXVsdHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkQKE1NldERlZmF1bHRzUmVzcG9uc2USLQoIZGVmYXVsdHMYASABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cyIVChNMaXN0RGVmYXVsdHNSZXF1ZXN0IkUKFExpc3REZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMigAEKDlJlYWRMb2dSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEwoLc3RhcnRfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEEhIKCnBhZ2VfbGV2ZWwYBSABKA1CDAoKX3N0cmVhbV9pZCKbAgoPUmVhZExvZ1Jlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIPCgdiYXRjaGVzGAIgASgMEhIKCmJhc2VfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEEg4KBmRpZ2VzdBgFIAEoDBIYCgtuZXh0X29mZnNldBgGIAEoBEgAiAEBEhkKDHN0b3JlZF9ieXRlcxgHIAEoBEgBiAEBEhcKD3NlZ21lbnRfaW5kZXhlcxgIIAMoBBIaChJsYXN0X3NlZ21lbnRfYnl0ZXMYCSABKAQSFAoMYXJjaGl2ZV9saXN0GAogASgMEgwKBHBhZ2UYCyABKAxCDgoMX25leHRfb2Zmc2V0Qg8KDV9zdG9yZWRfYnl0ZXMikQEKBVF1b3RhEg4KBnByZWZpeBgBIAEoCRITCgttYXhfc3RyZWFtcxgCIAEoBBIRCgltYXhfYnl0ZXMYAyABKAQSFgoObWF4X2xpZmV0aW1lX3MYBCABKAQSGwoTbWF4X3JldGVudGlvbl9hZ2VfcxgFIAEoBBIbChNtYXhfcmV0ZW50aW9uX2J5dGVzGAYgASgEImYKClF1b3RhVXNhZ2USDgoGcHJlZml4GAEgASgJEg8KB3N0cmVhbXMYAiABKAQSFAoMc3RvcmVkX2J5dGVzGAMgASgEEiEKBXF1b3RhGAQgASgLMhIudGFpbHJhY2UudjEuUXVvdGEiNAoPU2V0UXVvdGFSZXF1ZXN0EiEKBXF1b3RhGAEgASgLMhIudGFpbHJhY2UudjEuUXVvdGEiRgoQU2V0UXVvdGFSZXNwb25zZRIhCgVxdW90YRgBIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhEg8KB2V4aXN0ZWQYAiABKAgiEwoRTGlzdFF1b3Rhc1JlcXVlc3QiOAoSTGlzdFF1b3Rhc1Jlc3BvbnNlEiIKBnF1b3RhcxgBIAMoCzISLnRhaWxyYWNlLnYxLlF1b3RhIjUKFUxpc3RRdW90YVVzYWdlUmVxdWVzdBINCgVxdW90YRgBIAEoCRINCgVsaW1pdBgCIAEoDSJPChZMaXN0UXVvdGFVc2FnZVJlc3BvbnNlEiYKBXVzYWdlGAEgAygLMhcudGFpbHJhY2UudjEuUXVvdGFVc2FnZRINCgV0b3RhbBgCIAEoDSImChRHZXRRdW90YVVzYWdlUmVxdWVzdBIOCgZwcmVmaXgYASABKAkiPwoVR2V0UXVvdGFVc2FnZVJlc3BvbnNlEiYKBXVzYWdlGAEgAygLMhcudGFpbHJhY2UudjEuUXVvdGFVc2FnZSqAAQoLU3RyZWFtU3RhdGUSHAoYU1RSRUFNX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWU1RSRUFNX1NUQVRFX1JFQURfT05MWRABEhkKFVNUUkVBTV9TVEFURV9ERUxFVElORxACEhwKGFNUUkVBTV9TVEFURV9VTkFWQUlMQUJMRRADKlsKC1N0cmVhbU9yZGVyEhwKGFNUUkVBTV9PUkRFUl9VTlNQRUNJRklFRBAAEhUKEVNUUkVBTV9PUkRFUl9OQU1FEAESFwoTU1RSRUFNX09SREVSX05FV0VTVBACKpEBCgtDbG9zZVJlYXNvbhIcChhDTE9TRV9SRUFTT05fVU5TUEVDSUZJRUQQABIVChFDTE9TRV9SRUFTT05fRE9ORRABEhgKFENMT1NFX1JFQVNPTl9TVE9QUEVEEAISFwoTQ0xPU0VfUkVBU09OX0ZBSUxFRBADEhoKFkNMT1NFX1JFQVNPTl9BQkFORE9ORUQQBDKFCwoNU3RyZWFtU2VydmljZRJTCgxDcmVhdGVTdHJlYW0SIC50YWlscmFjZS52MS5DcmVhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVzcG9uc2USTQoKRm9ya1N0cmVhbRIeLnRhaWxyYWNlLnYxLkZvcmtTdHJlYW1SZXF1ZXN0Gh8udGFpbHJhY2UudjEuRm9ya1N0cmVhbVJlc3BvbnNlElMKDFVwZGF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXNwb25zZRJPCglHZXRTdHJlYW0SHS50YWlscmFjZS52MS5HZXRTdHJlYW1SZXF1ZXN0Gh4udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVzcG9uc2UiA5ACARJVCgtMaXN0U3RyZWFtcxIfLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVxdWVzdBogLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVzcG9uc2UiA5ACARJACgVXYXRjaBIZLnRhaWxyYWNlLnYxLldhdGNoUmVxdWVzdBoaLnRhaWxyYWNlLnYxLldhdGNoUmVzcG9uc2UwARJTCgxEZWxldGVTdHJlYW0SIC50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVzcG9uc2USTQoKVHJpbVN0cmVhbRIeLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXF1ZXN0Gh8udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlc3BvbnNlElAKC0Nsb3NlU3RyZWFtEh8udGFpbHJhY2UudjEuQ2xvc2VTdHJlYW1SZXF1ZXN0GiAudGFpbHJhY2UudjEuQ2xvc2VTdHJlYW1SZXNwb25zZRJKCglLZWVwQWxpdmUSHS50YWlscmFjZS52MS5LZWVwQWxpdmVSZXF1ZXN0Gh4udGFpbHJhY2UudjEuS2VlcEFsaXZlUmVzcG9uc2USUAoLU2V0RGVmYXVsdHMSHy50YWlscmFjZS52MS5TZXREZWZhdWx0c1JlcXVlc3QaIC50YWlscmFjZS52MS5TZXREZWZhdWx0c1Jlc3BvbnNlElgKDExpc3REZWZhdWx0cxIgLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1JlcXVlc3QaIS50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXNwb25zZSIDkAIBEkcKCFNldFF1b3RhEhwudGFpbHJhY2UudjEuU2V0UXVvdGFSZXF1ZXN0Gh0udGFpbHJhY2UudjEuU2V0UXVvdGFSZXNwb25zZRJSCgpMaXN0UXVvdGFzEh4udGFpbHJhY2UudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy50YWlscmFjZS52MS5MaXN0UXVvdGFzUmVzcG9uc2UiA5ACARJeCg5MaXN0UXVvdGFVc2FnZRIiLnRhaWxyYWNlLnYxLkxpc3RRdW90YVVzYWdlUmVxdWVzdBojLnRhaWxyYWNlLnYxLkxpc3RRdW90YVVzYWdlUmVzcG9uc2UiA5ACARJbCg1HZXRRdW90YVVzYWdlEiEudGFpbHJhY2UudjEuR2V0UXVvdGFVc2FnZVJlcXVlc3QaIi50YWlscmFjZS52MS5HZXRRdW90YVVzYWdlUmVzcG9uc2UiA5ACARJJCgdSZWFkTG9nEhsudGFpbHJhY2UudjEuUmVhZExvZ1JlcXVlc3QaHC50YWlscmFjZS52MS5SZWFkTG9nUmVzcG9uc2UiA5ACAUI4Cg9jb20udGFpbHJhY2UudjFCC1N0cmVhbVByb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIrIFCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBARIdChB3cml0ZXJfdGltZW91dF9zGBUgASgESAuIAQFCFAoSX3NlZ21lbnRfbWF4X2J5dGVzQhQKEl9zZWdtZW50X21heF9hZ2Vfc0ISChBfcmV0ZW50aW9uX2J5dGVzQhIKEF9yZXRlbnRpb25fYWdlX3NCEwoRX3JlY29yZF9tYXhfYnl0ZXNCEgoQX2JhdGNoX21heF9ieXRlc0IVChNfcmVwbGljYXRpb25fZmFjdG9yQg8KDV9jb250ZW50X3R5cGVCDQoLX2lkbGVfdHRsX3NCGAoWX2xvY2FsX3JldGVudGlvbl9ieXRlc0IYChZfbG9jYWxfcmV0ZW50aW9uX2FnZV9zQhMKEV93cml0ZXJfdGltZW91dF9zItsFCgZTdHJlYW0SDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIrCgdjcmVhdGVkGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBItCghzZXR0aW5ncxgEIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEhEKCWxvZ19zdGFydBgFIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgGIAEoBBI1ChFmaXJzdF9hcHBlbmRfdGltZRgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASNAoQbGFzdF9hcHBlbmRfdGltZRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMc3RvcmVkX2J5dGVzGAkgASgEEg4KBmRpZ2VzdBgKIAEoDBISCgpuZXh0X2luZGV4GAsgASgEEicKBXN0YXRlGAwgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtU3RhdGUSGAoQc2V0dGluZ3NfdmVyc2lvbhgNIAEoBBINCgVmZW5jZRgOIAEoDBIOCgZjbG9zZWQYDyABKAgSLgoKa2VwdF91bnRpbBgQIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoLZm9ya2VkX2Zyb20YESABKAsyFy50YWlscmFjZS52MS5Gb3JrT3JpZ2luEi0KCHJlcGxpY2FzGBIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtUmVwbGljYXMSKwoHYXJjaGl2ZRgTIAEoCzIaLnRhaWxyYWNlLnYxLlN0cmVhbUFyY2hpdmUSMwoMY2xvc2VfcmVhc29uGBQgASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBARInCghzbmFwc2hvdBgVIAEoCzIVLnRhaWxyYWNlLnYxLlNuYXBzaG90Qg8KDV9jbG9zZV9yZWFzb24iZwoIU25hcHNob3QSDgoGb2Zmc2V0GAEgASgEEhIKCnNpemVfYnl0ZXMYAiABKAQSKQoFc2F2ZWQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEgwKBGhhc2gYBCABKAwicQoNU3RyZWFtQXJjaGl2ZRINCgVieXRlcxgBIAEoBBISCgplbmRfb2Zmc2V0GAIgASgEEhMKC2xvY2FsX3N0YXJ0GAMgASgEEhMKC3N0YXJ0X2luZGV4GAQgASgEEhMKC3RvdGFsX2J5dGVzGAUgASgEIjAKDlN0cmVhbVJlcGxpY2FzEg4KBnZvdGVycxgBIAMoCRIOCgZsZWFkZXIYAiABKAkiWgoKRm9ya09yaWdpbhIOCgZzb3VyY2UYASABKAkSEQoJc291cmNlX2lkGAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQSFQoNcGFydGlhbF9ieXRlcxgEIAEoDSJSChNDcmVhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJMChRDcmVhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCCLFAQoRRm9ya1N0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIOCgZzb3VyY2UYAiABKAkSFgoJc291cmNlX2lkGAMgASgESACIAQESFwoKZW5kX29mZnNldBgEIAEoBEgBiAEBEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SLQoIc2V0dGluZ3MYBiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5nc0IMCgpfc291cmNlX2lkQg0KC19lbmRfb2Zmc2V0Il4KEkZvcmtTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCBISCgplbmRfb2Zmc2V0GAMgASgEIr4BChNVcGRhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESLQoIc2V0dGluZ3MYAyABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxImChlleHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uGAQgASgESAGIAQFCDAoKX3N0cmVhbV9pZEIcChpfZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbiI7ChRVcGRhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0iIAoQR2V0U3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJIlYKEUdldFN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRISCgVzdGFsZRgCIAEoCEgAiAEBQggKBl9zdGFsZSKZAQoSTGlzdFN0cmVhbXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIMCgRmb2xkGAQgASgIEhUKDW5hbWVfY29udGFpbnMYBSABKAkSJwoFb3JkZXIYBiABKA4yGC50YWlscmFjZS52MS5TdHJlYW1PcmRlciLIAQoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIrCghwcmVmaXhlcxgDIAMoCzIZLnRhaWxyYWNlLnYxLlN0cmVhbVByZWZpeBISCgVzdGFsZRgEIAEoCEgAiAEBEicKBW9yZGVyGAUgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtT3JkZXJCCAoGX3N0YWxlIi8KDFN0cmVhbVByZWZpeBIOCgZwcmVmaXgYASABKAkSDwoHc3RyZWFtcxgCIAEoBCI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJsCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIEhIKBXN0YWxlGAMgASgISACIAQFCCAoGX3N0YWxlIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEInEKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEEhUKDWRyb3Bfc25hcHNob3QYBCABKAhCDAoKX3N0cmVhbV9pZCI6ChJUcmltU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhEKCWxvZ19zdGFydBgCIAEoBCKvAQoSU2V0U25hcHNob3RSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDgoGb2Zmc2V0GAMgASgEEhwKD3ByZXZpb3VzX2RpZ2VzdBgEIAEoDEgBiAEBEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRINCgV2YWx1ZRgGIAEoDEIMCgpfc3RyZWFtX2lkQhIKEF9wcmV2aW91c19kaWdlc3QiagoTU2V0U25hcHNob3RSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSJwoIc25hcHNob3QYAiABKAsyFS50YWlscmFjZS52MS5TbmFwc2hvdBIXCg9wcmV2aW91c19vZmZzZXQYAyABKAQipAEKEkdldFNuYXBzaG90UmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhQKDGxpbmVhcml6YWJsZRgDIAEoCBIcCg9hdF9sZWFzdF9vZmZzZXQYBCABKARIAYgBARISCgpvbWl0X3ZhbHVlGAUgASgIQgwKCl9zdHJlYW1faWRCEgoQX2F0X2xlYXN0X29mZnNldCLPAQoTR2V0U25hcHNob3RSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSJwoIc25hcHNob3QYAiABKAsyFS50YWlscmFjZS52MS5TbmFwc2hvdBIUCgxjb250ZW50X3R5cGUYAyABKAkSDQoFdmFsdWUYBCABKAwSDgoGZGlnZXN0GAUgASgMEhEKCWxvZ19zdGFydBgGIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgHIAEoBBISCgVzdGFsZRgIIAEoCEgAiAEBQggKBl9zdGFsZSLeAQoSQ2xvc2VTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAMgASgESAGIAQESEgoFZmVuY2UYBCABKAxIAogBARIzCgxjbG9zZV9yZWFzb24YBSABKA4yGC50YWlscmFjZS52MS5DbG9zZVJlYXNvbkgDiAEBQgwKCl9zdHJlYW1faWRCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2VCDwoNX2Nsb3NlX3JlYXNvbiKWAQoTQ2xvc2VTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIEjMKDGNsb3NlX3JlYXNvbhgEIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSACIAQFCDwoNX2Nsb3NlX3JlYXNvbiKMAQoQS2VlcEFsaXZlUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEg8KB3dhaXRfbXMYAyABKA0SFQoNYWxsb3dfbWlzc2luZxgEIAEoCBISCgVmZW5jZRgFIAEoDEgBiAEBQgwKCl9zdHJlYW1faWRCCAoGX2ZlbmNlIkAKEUtlZXBBbGl2ZVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIYChB3cml0ZXJfdGltZW91dF9zGAIgASgNIk8KDlByZWZpeERlZmF1bHRzEg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIlMKElNldERlZmF1bHRzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJEChNTZXREZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMiFQoTTGlzdERlZmF1bHRzUmVxdWVzdCJFChRMaXN0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIoABCg5SZWFkTG9nUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhMKC3N0YXJ0X2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBBISCgpwYWdlX2xldmVsGAUgASgNQgwKCl9zdHJlYW1faWQimwIKD1JlYWRMb2dSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSDwoHYmF0Y2hlcxgCIAEoDBISCgpiYXNlX2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBBIOCgZkaWdlc3QYBSABKAwSGAoLbmV4dF9vZmZzZXQYBiABKARIAIgBARIZCgxzdG9yZWRfYnl0ZXMYByABKARIAYgBARIXCg9zZWdtZW50X2luZGV4ZXMYCCADKAQSGgoSbGFzdF9zZWdtZW50X2J5dGVzGAkgASgEEhQKDGFyY2hpdmVfbGlzdBgKIAEoDBIMCgRwYWdlGAsgASgMQg4KDF9uZXh0X29mZnNldEIPCg1fc3RvcmVkX2J5dGVzIpEBCgVRdW90YRIOCgZwcmVmaXgYASABKAkSEwoLbWF4X3N0cmVhbXMYAiABKAQSEQoJbWF4X2J5dGVzGAMgASgEEhYKDm1heF9saWZldGltZV9zGAQgASgEEhsKE21heF9yZXRlbnRpb25fYWdlX3MYBSABKAQSGwoTbWF4X3JldGVudGlvbl9ieXRlcxgGIAEoBCJmCgpRdW90YVVzYWdlEg4KBnByZWZpeBgBIAEoCRIPCgdzdHJlYW1zGAIgASgEEhQKDHN0b3JlZF9ieXRlcxgDIAEoBBIhCgVxdW90YRgEIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhIjQKD1NldFF1b3RhUmVxdWVzdBIhCgVxdW90YRgBIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhIkYKEFNldFF1b3RhUmVzcG9uc2USIQoFcXVvdGEYASABKAsyEi50YWlscmFjZS52MS5RdW90YRIPCgdleGlzdGVkGAIgASgIIhMKEUxpc3RRdW90YXNSZXF1ZXN0IjgKEkxpc3RRdW90YXNSZXNwb25zZRIiCgZxdW90YXMYASADKAsyEi50YWlscmFjZS52MS5RdW90YSI1ChVMaXN0UXVvdGFVc2FnZVJlcXVlc3QSDQoFcXVvdGEYASABKAkSDQoFbGltaXQYAiABKA0iTwoWTGlzdFF1b3RhVXNhZ2VSZXNwb25zZRImCgV1c2FnZRgBIAMoCzIXLnRhaWxyYWNlLnYxLlF1b3RhVXNhZ2USDQoFdG90YWwYAiABKA0iJgoUR2V0UXVvdGFVc2FnZVJlcXVlc3QSDgoGcHJlZml4GAEgASgJIj8KFUdldFF1b3RhVXNhZ2VSZXNwb25zZRImCgV1c2FnZRgBIAMoCzIXLnRhaWxyYWNlLnYxLlF1b3RhVXNhZ2UqgAEKC1N0cmVhbVN0YXRlEhwKGFNUUkVBTV9TVEFURV9VTlNQRUNJRklFRBAAEhoKFlNUUkVBTV9TVEFURV9SRUFEX09OTFkQARIZChVTVFJFQU1fU1RBVEVfREVMRVRJTkcQAhIcChhTVFJFQU1fU1RBVEVfVU5BVkFJTEFCTEUQAypbCgtTdHJlYW1PcmRlchIcChhTVFJFQU1fT1JERVJfVU5TUEVDSUZJRUQQABIVChFTVFJFQU1fT1JERVJfTkFNRRABEhcKE1NUUkVBTV9PUkRFUl9ORVdFU1QQAiqRAQoLQ2xvc2VSZWFzb24SHAoYQ0xPU0VfUkVBU09OX1VOU1BFQ0lGSUVEEAASFQoRQ0xPU0VfUkVBU09OX0RPTkUQARIYChRDTE9TRV9SRUFTT05fU1RPUFBFRBACEhcKE0NMT1NFX1JFQVNPTl9GQUlMRUQQAxIaChZDTE9TRV9SRUFTT05fQUJBTkRPTkVEEAQyrgwKDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlEk0KCkZvcmtTdHJlYW0SHi50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLkZvcmtTdHJlYW1SZXNwb25zZRJTCgxVcGRhdGVTdHJlYW0SIC50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVzcG9uc2USTwoJR2V0U3RyZWFtEh0udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlc3BvbnNlIgOQAgESVQoLTGlzdFN0cmVhbXMSHy50YWlscmFjZS52MS5MaXN0U3RyZWFtc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0U3RyZWFtc1Jlc3BvbnNlIgOQAgESQAoFV2F0Y2gSGS50YWlscmFjZS52MS5XYXRjaFJlcXVlc3QaGi50YWlscmFjZS52MS5XYXRjaFJlc3BvbnNlMAESUwoMRGVsZXRlU3RyZWFtEiAudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlc3BvbnNlEk0KClRyaW1TdHJlYW0SHi50YWlscmFjZS52MS5UcmltU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXNwb25zZRJQCgtTZXRTbmFwc2hvdBIfLnRhaWxyYWNlLnYxLlNldFNuYXBzaG90UmVxdWVzdBogLnRhaWxyYWNlLnYxLlNldFNuYXBzaG90UmVzcG9uc2USVQoLR2V0U25hcHNob3QSHy50YWlscmFjZS52MS5HZXRTbmFwc2hvdFJlcXVlc3QaIC50YWlscmFjZS52MS5HZXRTbmFwc2hvdFJlc3BvbnNlIgOQAgESUAoLQ2xvc2VTdHJlYW0SHy50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlcXVlc3QaIC50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlc3BvbnNlEkoKCUtlZXBBbGl2ZRIdLnRhaWxyYWNlLnYxLktlZXBBbGl2ZVJlcXVlc3QaHi50YWlscmFjZS52MS5LZWVwQWxpdmVSZXNwb25zZRJQCgtTZXREZWZhdWx0cxIfLnRhaWxyYWNlLnYxLlNldERlZmF1bHRzUmVxdWVzdBogLnRhaWxyYWNlLnYxLlNldERlZmF1bHRzUmVzcG9uc2USWAoMTGlzdERlZmF1bHRzEiAudGFpbHJhY2UudjEuTGlzdERlZmF1bHRzUmVxdWVzdBohLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1Jlc3BvbnNlIgOQAgESRwoIU2V0UXVvdGESHC50YWlscmFjZS52MS5TZXRRdW90YVJlcXVlc3QaHS50YWlscmFjZS52MS5TZXRRdW90YVJlc3BvbnNlElIKCkxpc3RRdW90YXMSHi50YWlscmFjZS52MS5MaXN0UXVvdGFzUmVxdWVzdBofLnRhaWxyYWNlLnYxLkxpc3RRdW90YXNSZXNwb25zZSIDkAIBEl4KDkxpc3RRdW90YVVzYWdlEiIudGFpbHJhY2UudjEuTGlzdFF1b3RhVXNhZ2VSZXF1ZXN0GiMudGFpbHJhY2UudjEuTGlzdFF1b3RhVXNhZ2VSZXNwb25zZSIDkAIBElsKDUdldFF1b3RhVXNhZ2USIS50YWlscmFjZS52MS5HZXRRdW90YVVzYWdlUmVxdWVzdBoiLnRhaWxyYWNlLnYxLkdldFF1b3RhVXNhZ2VSZXNwb25zZSIDkAIBEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
  * Settings of a stream. At creation, an absent field gets the default of the name's prefix (see SetDefaults) or of
@@ -281,6 +281,13 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
    * @generated from field: optional tailrace.v1.CloseReason close_reason = 20;
    */
   closeReason?: CloseReason | undefined;
+
+  /**
+   * Absent if the stream has none.
+   *
+   * @generated from field: tailrace.v1.Snapshot snapshot = 21;
+   */
+  snapshot?: Snapshot | undefined;
 };
 
 /**
@@ -289,6 +296,48 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
  */
 export const StreamSchema: GenMessage<Stream> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_stream, 1);
+
+/**
+ * Describes a snapshot. It exists as long as the record before its offset does.
+ *
+ * @generated from message tailrace.v1.Snapshot
+ */
+export type Snapshot = Message<"tailrace.v1.Snapshot"> & {
+  /**
+   * The value stands for the records below this offset.
+   *
+   * @generated from field: uint64 offset = 1;
+   */
+  offset: bigint;
+
+  /**
+   * Size of the value.
+   *
+   * @generated from field: uint64 size_bytes = 2;
+   */
+  sizeBytes: bigint;
+
+  /**
+   * When it was saved.
+   *
+   * @generated from field: google.protobuf.Timestamp saved = 3;
+   */
+  saved?: Timestamp | undefined;
+
+  /**
+   * SHA-256 of the value.
+   *
+   * @generated from field: bytes hash = 4;
+   */
+  hash: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.v1.Snapshot.
+ * Use `create(SnapshotSchema)` to create a new message.
+ */
+export const SnapshotSchema: GenMessage<Snapshot> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 2);
 
 /**
  * The archived part of a stream.
@@ -337,7 +386,7 @@ export type StreamArchive = Message<"tailrace.v1.StreamArchive"> & {
  * Use `create(StreamArchiveSchema)` to create a new message.
  */
 export const StreamArchiveSchema: GenMessage<StreamArchive> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 2);
+  messageDesc(file_tailrace_v1_stream, 3);
 
 /**
  * The nodes that replicate a stream, as far as the responding node knows.
@@ -365,7 +414,7 @@ export type StreamReplicas = Message<"tailrace.v1.StreamReplicas"> & {
  * Use `create(StreamReplicasSchema)` to create a new message.
  */
 export const StreamReplicasSchema: GenMessage<StreamReplicas> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 3);
+  messageDesc(file_tailrace_v1_stream, 4);
 
 /**
  * Where a stream was forked.
@@ -407,7 +456,7 @@ export type ForkOrigin = Message<"tailrace.v1.ForkOrigin"> & {
  * Use `create(ForkOriginSchema)` to create a new message.
  */
 export const ForkOriginSchema: GenMessage<ForkOrigin> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 4);
+  messageDesc(file_tailrace_v1_stream, 5);
 
 /**
  * Parameters of CreateStream.
@@ -435,7 +484,7 @@ export type CreateStreamRequest = Message<"tailrace.v1.CreateStreamRequest"> & {
  * Use `create(CreateStreamRequestSchema)` to create a new message.
  */
 export const CreateStreamRequestSchema: GenMessage<CreateStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 5);
+  messageDesc(file_tailrace_v1_stream, 6);
 
 /**
  * The new or existing stream.
@@ -463,7 +512,7 @@ export type CreateStreamResponse = Message<"tailrace.v1.CreateStreamResponse"> &
  * Use `create(CreateStreamResponseSchema)` to create a new message.
  */
 export const CreateStreamResponseSchema: GenMessage<CreateStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 6);
+  messageDesc(file_tailrace_v1_stream, 7);
 
 /**
  * Parameters of ForkStream.
@@ -521,7 +570,7 @@ export type ForkStreamRequest = Message<"tailrace.v1.ForkStreamRequest"> & {
  * Use `create(ForkStreamRequestSchema)` to create a new message.
  */
 export const ForkStreamRequestSchema: GenMessage<ForkStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 7);
+  messageDesc(file_tailrace_v1_stream, 8);
 
 /**
  * The new or existing fork.
@@ -556,7 +605,7 @@ export type ForkStreamResponse = Message<"tailrace.v1.ForkStreamResponse"> & {
  * Use `create(ForkStreamResponseSchema)` to create a new message.
  */
 export const ForkStreamResponseSchema: GenMessage<ForkStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 8);
+  messageDesc(file_tailrace_v1_stream, 9);
 
 /**
  * Parameters of UpdateStream.
@@ -598,7 +647,7 @@ export type UpdateStreamRequest = Message<"tailrace.v1.UpdateStreamRequest"> & {
  * Use `create(UpdateStreamRequestSchema)` to create a new message.
  */
 export const UpdateStreamRequestSchema: GenMessage<UpdateStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 9);
+  messageDesc(file_tailrace_v1_stream, 10);
 
 /**
  * The changed stream.
@@ -619,7 +668,7 @@ export type UpdateStreamResponse = Message<"tailrace.v1.UpdateStreamResponse"> &
  * Use `create(UpdateStreamResponseSchema)` to create a new message.
  */
 export const UpdateStreamResponseSchema: GenMessage<UpdateStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 10);
+  messageDesc(file_tailrace_v1_stream, 11);
 
 /**
  * Parameters of GetStream.
@@ -640,7 +689,7 @@ export type GetStreamRequest = Message<"tailrace.v1.GetStreamRequest"> & {
  * Use `create(GetStreamRequestSchema)` to create a new message.
  */
 export const GetStreamRequestSchema: GenMessage<GetStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 11);
+  messageDesc(file_tailrace_v1_stream, 12);
 
 /**
  * A stream.
@@ -668,7 +717,7 @@ export type GetStreamResponse = Message<"tailrace.v1.GetStreamResponse"> & {
  * Use `create(GetStreamResponseSchema)` to create a new message.
  */
 export const GetStreamResponseSchema: GenMessage<GetStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 12);
+  messageDesc(file_tailrace_v1_stream, 13);
 
 /**
  * Parameters of ListStreams.
@@ -726,7 +775,7 @@ export type ListStreamsRequest = Message<"tailrace.v1.ListStreamsRequest"> & {
  * Use `create(ListStreamsRequestSchema)` to create a new message.
  */
 export const ListStreamsRequestSchema: GenMessage<ListStreamsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 13);
+  messageDesc(file_tailrace_v1_stream, 14);
 
 /**
  * A page of streams.
@@ -776,7 +825,7 @@ export type ListStreamsResponse = Message<"tailrace.v1.ListStreamsResponse"> & {
  * Use `create(ListStreamsResponseSchema)` to create a new message.
  */
 export const ListStreamsResponseSchema: GenMessage<ListStreamsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 14);
+  messageDesc(file_tailrace_v1_stream, 15);
 
 /**
  * The streams below a prefix.
@@ -804,7 +853,7 @@ export type StreamPrefix = Message<"tailrace.v1.StreamPrefix"> & {
  * Use `create(StreamPrefixSchema)` to create a new message.
  */
 export const StreamPrefixSchema: GenMessage<StreamPrefix> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 15);
+  messageDesc(file_tailrace_v1_stream, 16);
 
 /**
  * Parameters of Watch.
@@ -832,7 +881,7 @@ export type WatchRequest = Message<"tailrace.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 16);
+  messageDesc(file_tailrace_v1_stream, 17);
 
 /**
  * One frame of a watch. A frame without changes is a heartbeat.
@@ -869,7 +918,7 @@ export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 17);
+  messageDesc(file_tailrace_v1_stream, 18);
 
 /**
  * The creation or deletion of a stream. GetStream returns the details.
@@ -904,7 +953,7 @@ export type StreamChange = Message<"tailrace.v1.StreamChange"> & {
  * Use `create(StreamChangeSchema)` to create a new message.
  */
 export const StreamChangeSchema: GenMessage<StreamChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 18);
+  messageDesc(file_tailrace_v1_stream, 19);
 
 /**
  * Parameters of DeleteStream.
@@ -932,7 +981,7 @@ export type DeleteStreamRequest = Message<"tailrace.v1.DeleteStreamRequest"> & {
  * Use `create(DeleteStreamRequestSchema)` to create a new message.
  */
 export const DeleteStreamRequestSchema: GenMessage<DeleteStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 19);
+  messageDesc(file_tailrace_v1_stream, 20);
 
 /**
  * Result of DeleteStream.
@@ -953,7 +1002,7 @@ export type DeleteStreamResponse = Message<"tailrace.v1.DeleteStreamResponse"> &
  * Use `create(DeleteStreamResponseSchema)` to create a new message.
  */
 export const DeleteStreamResponseSchema: GenMessage<DeleteStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 20);
+  messageDesc(file_tailrace_v1_stream, 21);
 
 /**
  * Parameters of TrimStream.
@@ -982,6 +1031,14 @@ export type TrimStreamRequest = Message<"tailrace.v1.TrimStreamRequest"> & {
    * @generated from field: uint64 log_start = 3;
    */
   logStart: bigint;
+
+  /**
+   * Lets a trim to the snapshot's offset or beyond delete the snapshot. Without it, a trim to that offset keeps one more
+   * record, and a trim beyond it fails with reason TRIM_PAST_SNAPSHOT.
+   *
+   * @generated from field: bool drop_snapshot = 4;
+   */
+  dropSnapshot: boolean;
 };
 
 /**
@@ -989,7 +1046,7 @@ export type TrimStreamRequest = Message<"tailrace.v1.TrimStreamRequest"> & {
  * Use `create(TrimStreamRequestSchema)` to create a new message.
  */
 export const TrimStreamRequestSchema: GenMessage<TrimStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 21);
+  messageDesc(file_tailrace_v1_stream, 22);
 
 /**
  * Result of TrimStream. The trim is durable.
@@ -1005,8 +1062,8 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
   streamId: bigint;
 
   /**
-   * The current log start, which may be higher than requested. Callers without the right to `view` the stream always
-   * get the requested offset.
+   * The current log start, which may be higher than requested, or one lower at a snapshot. Callers without the right
+   * to `view` the stream always get the requested offset.
    *
    * @generated from field: uint64 log_start = 2;
    */
@@ -1018,7 +1075,218 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
  * Use `create(TrimStreamResponseSchema)` to create a new message.
  */
 export const TrimStreamResponseSchema: GenMessage<TrimStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 22);
+  messageDesc(file_tailrace_v1_stream, 23);
+
+/**
+ * Parameters of SetSnapshot.
+ *
+ * @generated from message tailrace.v1.SetSnapshotRequest
+ */
+export type SetSnapshotRequest = Message<"tailrace.v1.SetSnapshotRequest"> & {
+  /**
+   * Name of the stream.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Save only if the stream still has this id. Absent: any stream of this name.
+   *
+   * @generated from field: optional uint64 stream_id = 2;
+   */
+  streamId?: bigint | undefined;
+
+  /**
+   * The offset after the last record that the value includes. It must be above the log start (BELOW_LOG_START), at most
+   * the high watermark (PAST_END), and at least the offset of the current snapshot (STALE_SNAPSHOT).
+   *
+   * @generated from field: uint64 offset = 3;
+   */
+  offset: bigint;
+
+  /**
+   * The digest that came with `offset`, as in ReadRequest. With another history, the call fails with HISTORY_CHANGED.
+   *
+   * @generated from field: optional bytes previous_digest = 4;
+   */
+  previousDigest?: Uint8Array | undefined;
+
+  /**
+   * Media type of the value. Empty: any bytes.
+   *
+   * @generated from field: string content_type = 5;
+   */
+  contentType: string;
+
+  /**
+   * The state: at most `batch_max_bytes`.
+   *
+   * @generated from field: bytes value = 6;
+   */
+  value: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.v1.SetSnapshotRequest.
+ * Use `create(SetSnapshotRequestSchema)` to create a new message.
+ */
+export const SetSnapshotRequestSchema: GenMessage<SetSnapshotRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 24);
+
+/**
+ * Result of SetSnapshot. The snapshot is durable.
+ *
+ * @generated from message tailrace.v1.SetSnapshotResponse
+ */
+export type SetSnapshotResponse = Message<"tailrace.v1.SetSnapshotResponse"> & {
+  /**
+   * Id of the stream.
+   *
+   * @generated from field: uint64 stream_id = 1;
+   */
+  streamId: bigint;
+
+  /**
+   * The new snapshot. It has no time if the caller may not `view` the stream.
+   *
+   * @generated from field: tailrace.v1.Snapshot snapshot = 2;
+   */
+  snapshot?: Snapshot | undefined;
+
+  /**
+   * The offset of the last snapshot below this one. 0 if there was none, or if the caller may not `view` the stream.
+   *
+   * @generated from field: uint64 previous_offset = 3;
+   */
+  previousOffset: bigint;
+};
+
+/**
+ * Describes the message tailrace.v1.SetSnapshotResponse.
+ * Use `create(SetSnapshotResponseSchema)` to create a new message.
+ */
+export const SetSnapshotResponseSchema: GenMessage<SetSnapshotResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 25);
+
+/**
+ * Parameters of GetSnapshot.
+ *
+ * @generated from message tailrace.v1.GetSnapshotRequest
+ */
+export type GetSnapshotRequest = Message<"tailrace.v1.GetSnapshotRequest"> & {
+  /**
+   * Name of the stream.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Fail unless the stream still has this id. Absent: any stream of this name.
+   *
+   * @generated from field: optional uint64 stream_id = 2;
+   */
+  streamId?: bigint | undefined;
+
+  /**
+   * Like CONSISTENCY_LINEARIZABLE in a read. Otherwise a lagging node may return an earlier snapshot, or none.
+   *
+   * @generated from field: bool linearizable = 3;
+   */
+  linearizable: boolean;
+
+  /**
+   * Makes the call linearizable unless the node has a snapshot at this offset or a higher one.
+   *
+   * @generated from field: optional uint64 at_least_offset = 4;
+   */
+  atLeastOffset?: bigint | undefined;
+
+  /**
+   * Return everything but the value.
+   *
+   * @generated from field: bool omit_value = 5;
+   */
+  omitValue: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.GetSnapshotRequest.
+ * Use `create(GetSnapshotRequestSchema)` to create a new message.
+ */
+export const GetSnapshotRequestSchema: GenMessage<GetSnapshotRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 26);
+
+/**
+ * Result of GetSnapshot.
+ *
+ * @generated from message tailrace.v1.GetSnapshotResponse
+ */
+export type GetSnapshotResponse = Message<"tailrace.v1.GetSnapshotResponse"> & {
+  /**
+   * Id of the stream.
+   *
+   * @generated from field: uint64 stream_id = 1;
+   */
+  streamId: bigint;
+
+  /**
+   * Absent if the stream has none.
+   *
+   * @generated from field: tailrace.v1.Snapshot snapshot = 2;
+   */
+  snapshot?: Snapshot | undefined;
+
+  /**
+   * Media type of the value. Empty: any bytes.
+   *
+   * @generated from field: string content_type = 3;
+   */
+  contentType: string;
+
+  /**
+   * The state.
+   *
+   * @generated from field: bytes value = 4;
+   */
+  value: Uint8Array;
+
+  /**
+   * The `previous_digest` for a read from the snapshot's offset. Empty if it is not known.
+   *
+   * @generated from field: bytes digest = 5;
+   */
+  digest: Uint8Array;
+
+  /**
+   * Offset of the first retained record.
+   *
+   * @generated from field: uint64 log_start = 6;
+   */
+  logStart: bigint;
+
+  /**
+   * First offset not yet committed, as the answering node knows it.
+   *
+   * @generated from field: uint64 high_watermark = 7;
+   */
+  highWatermark: bigint;
+
+  /**
+   * As in ReadResponse: the stream may have a later snapshot.
+   *
+   * @generated from field: optional bool stale = 8;
+   */
+  stale?: boolean | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.GetSnapshotResponse.
+ * Use `create(GetSnapshotResponseSchema)` to create a new message.
+ */
+export const GetSnapshotResponseSchema: GenMessage<GetSnapshotResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 27);
 
 /**
  * Parameters of CloseStream.
@@ -1067,7 +1335,7 @@ export type CloseStreamRequest = Message<"tailrace.v1.CloseStreamRequest"> & {
  * Use `create(CloseStreamRequestSchema)` to create a new message.
  */
 export const CloseStreamRequestSchema: GenMessage<CloseStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 23);
+  messageDesc(file_tailrace_v1_stream, 28);
 
 /**
  * Result of CloseStream. The close is durable.
@@ -1109,7 +1377,7 @@ export type CloseStreamResponse = Message<"tailrace.v1.CloseStreamResponse"> & {
  * Use `create(CloseStreamResponseSchema)` to create a new message.
  */
 export const CloseStreamResponseSchema: GenMessage<CloseStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 24);
+  messageDesc(file_tailrace_v1_stream, 29);
 
 /**
  * Parameters of KeepAlive.
@@ -1160,7 +1428,7 @@ export type KeepAliveRequest = Message<"tailrace.v1.KeepAliveRequest"> & {
  * Use `create(KeepAliveRequestSchema)` to create a new message.
  */
 export const KeepAliveRequestSchema: GenMessage<KeepAliveRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 25);
+  messageDesc(file_tailrace_v1_stream, 30);
 
 /**
  * Result of KeepAlive.
@@ -1188,7 +1456,7 @@ export type KeepAliveResponse = Message<"tailrace.v1.KeepAliveResponse"> & {
  * Use `create(KeepAliveResponseSchema)` to create a new message.
  */
 export const KeepAliveResponseSchema: GenMessage<KeepAliveResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 26);
+  messageDesc(file_tailrace_v1_stream, 31);
 
 /**
  * Settings for new streams whose names begin with a prefix. If several prefixes match a name, each setting comes from
@@ -1217,7 +1485,7 @@ export type PrefixDefaults = Message<"tailrace.v1.PrefixDefaults"> & {
  * Use `create(PrefixDefaultsSchema)` to create a new message.
  */
 export const PrefixDefaultsSchema: GenMessage<PrefixDefaults> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 27);
+  messageDesc(file_tailrace_v1_stream, 32);
 
 /**
  * Parameters of SetDefaults.
@@ -1245,7 +1513,7 @@ export type SetDefaultsRequest = Message<"tailrace.v1.SetDefaultsRequest"> & {
  * Use `create(SetDefaultsRequestSchema)` to create a new message.
  */
 export const SetDefaultsRequestSchema: GenMessage<SetDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 28);
+  messageDesc(file_tailrace_v1_stream, 33);
 
 /**
  * Result of SetDefaults. The defaults apply to every later creation.
@@ -1266,7 +1534,7 @@ export type SetDefaultsResponse = Message<"tailrace.v1.SetDefaultsResponse"> & {
  * Use `create(SetDefaultsResponseSchema)` to create a new message.
  */
 export const SetDefaultsResponseSchema: GenMessage<SetDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 29);
+  messageDesc(file_tailrace_v1_stream, 34);
 
 /**
  * Parameters of ListDefaults.
@@ -1281,7 +1549,7 @@ export type ListDefaultsRequest = Message<"tailrace.v1.ListDefaultsRequest"> & {
  * Use `create(ListDefaultsRequestSchema)` to create a new message.
  */
 export const ListDefaultsRequestSchema: GenMessage<ListDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 30);
+  messageDesc(file_tailrace_v1_stream, 35);
 
 /**
  * Result of ListDefaults.
@@ -1302,7 +1570,7 @@ export type ListDefaultsResponse = Message<"tailrace.v1.ListDefaultsResponse"> &
  * Use `create(ListDefaultsResponseSchema)` to create a new message.
  */
 export const ListDefaultsResponseSchema: GenMessage<ListDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 31);
+  messageDesc(file_tailrace_v1_stream, 36);
 
 /**
  * Parameters of ReadLog.
@@ -1351,7 +1619,7 @@ export type ReadLogRequest = Message<"tailrace.v1.ReadLogRequest"> & {
  * Use `create(ReadLogRequestSchema)` to create a new message.
  */
 export const ReadLogRequestSchema: GenMessage<ReadLogRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 32);
+  messageDesc(file_tailrace_v1_stream, 37);
 
 /**
  * Result of ReadLog.
@@ -1445,7 +1713,7 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
  * Use `create(ReadLogResponseSchema)` to create a new message.
  */
 export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 33);
+  messageDesc(file_tailrace_v1_stream, 38);
 
 /**
  * Limits for the streams whose names have a prefix. In each limit, 0 means none. All quotas that match a name apply.
@@ -1502,7 +1770,7 @@ export type Quota = Message<"tailrace.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 34);
+  messageDesc(file_tailrace_v1_stream, 39);
 
 /**
  * The streams that share the limits of a quota.
@@ -1544,7 +1812,7 @@ export type QuotaUsage = Message<"tailrace.v1.QuotaUsage"> & {
  * Use `create(QuotaUsageSchema)` to create a new message.
  */
 export const QuotaUsageSchema: GenMessage<QuotaUsage> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 35);
+  messageDesc(file_tailrace_v1_stream, 40);
 
 /**
  * Parameters of SetQuota.
@@ -1565,7 +1833,7 @@ export type SetQuotaRequest = Message<"tailrace.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 36);
+  messageDesc(file_tailrace_v1_stream, 41);
 
 /**
  * Result of SetQuota.
@@ -1593,7 +1861,7 @@ export type SetQuotaResponse = Message<"tailrace.v1.SetQuotaResponse"> & {
  * Use `create(SetQuotaResponseSchema)` to create a new message.
  */
 export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 37);
+  messageDesc(file_tailrace_v1_stream, 42);
 
 /**
  * Parameters of ListQuotas.
@@ -1608,7 +1876,7 @@ export type ListQuotasRequest = Message<"tailrace.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 38);
+  messageDesc(file_tailrace_v1_stream, 43);
 
 /**
  * Result of ListQuotas.
@@ -1629,7 +1897,7 @@ export type ListQuotasResponse = Message<"tailrace.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 39);
+  messageDesc(file_tailrace_v1_stream, 44);
 
 /**
  * Parameters of ListQuotaUsage.
@@ -1657,7 +1925,7 @@ export type ListQuotaUsageRequest = Message<"tailrace.v1.ListQuotaUsageRequest">
  * Use `create(ListQuotaUsageRequestSchema)` to create a new message.
  */
 export const ListQuotaUsageRequestSchema: GenMessage<ListQuotaUsageRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 40);
+  messageDesc(file_tailrace_v1_stream, 45);
 
 /**
  * Result of ListQuotaUsage.
@@ -1685,7 +1953,7 @@ export type ListQuotaUsageResponse = Message<"tailrace.v1.ListQuotaUsageResponse
  * Use `create(ListQuotaUsageResponseSchema)` to create a new message.
  */
 export const ListQuotaUsageResponseSchema: GenMessage<ListQuotaUsageResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 41);
+  messageDesc(file_tailrace_v1_stream, 46);
 
 /**
  * Parameters of GetQuotaUsage.
@@ -1706,7 +1974,7 @@ export type GetQuotaUsageRequest = Message<"tailrace.v1.GetQuotaUsageRequest"> &
  * Use `create(GetQuotaUsageRequestSchema)` to create a new message.
  */
 export const GetQuotaUsageRequestSchema: GenMessage<GetQuotaUsageRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 42);
+  messageDesc(file_tailrace_v1_stream, 47);
 
 /**
  * Result of GetQuotaUsage.
@@ -1727,7 +1995,7 @@ export type GetQuotaUsageResponse = Message<"tailrace.v1.GetQuotaUsageResponse">
  * Use `create(GetQuotaUsageResponseSchema)` to create a new message.
  */
 export const GetQuotaUsageResponseSchema: GenMessage<GetQuotaUsageResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 43);
+  messageDesc(file_tailrace_v1_stream, 48);
 
 /**
  * Which requests a stream accepts.
@@ -1973,6 +2241,27 @@ export const StreamService: GenService<{
     methodKind: "unary";
     input: typeof TrimStreamRequestSchema;
     output: typeof TrimStreamResponseSchema;
+  },
+  /**
+   * Replaces the stream's snapshot: the application's state after the records below an offset. It deletes no records,
+   * and a closed stream accepts it. Safe to repeat.
+   *
+   * @generated from rpc tailrace.v1.StreamService.SetSnapshot
+   */
+  setSnapshot: {
+    methodKind: "unary";
+    input: typeof SetSnapshotRequestSchema;
+    output: typeof SetSnapshotResponseSchema;
+  },
+  /**
+   * Returns the stream's snapshot, if it has one.
+   *
+   * @generated from rpc tailrace.v1.StreamService.GetSnapshot
+   */
+  getSnapshot: {
+    methodKind: "unary";
+    input: typeof GetSnapshotRequestSchema;
+    output: typeof GetSnapshotResponseSchema;
   },
   /**
    * Closes a stream permanently: it keeps its records, and accepts no more. Readers are told when they reach the end.

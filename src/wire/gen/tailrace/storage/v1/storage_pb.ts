@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/storage/v1/storage.proto.
  */
 export const file_tailrace_storage_v1_storage: GenFile = /*@__PURE__*/
-  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKEAwoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBBIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYDCABKAQSHQoVbG9jYWxfcmV0ZW50aW9uX2FnZV9zGA0gASgEEhgKEHdyaXRlcl90aW1lb3V0X3MYDiABKAQi2QQKCkNoZWNrcG9pbnQSDAoEbmFtZRgBIAEoCRIsCgZ2b3RlcnMYAiADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2ESLwoIc2V0dGluZ3MYAyABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLlNldHRpbmdzEhEKCWxvZ19zdGFydBgEIAEoBBIzCgt0ZXJtX3N0YXJ0cxgFIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuVGVybVN0YXJ0EjUKCXByb2R1Y2VycxgGIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZRINCgVmZW5jZRgHIAEoDBIxCgljYXRhbG9ndWUYCCABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLkNhdGFsb2d1ZRI6ChJleHRlbmRlZF9jYXRhbG9ndWUYCSABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLkNhdGFsb2d1ZRIOCgZjbG9zZWQYCiABKAgSFwoPd3JpdGVyX3NlcXVlbmNlGAsgASgMEj8KE2Rpc3BsYWNlZF9wcm9kdWNlcnMYDCADKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlByb2R1Y2VyU3RhdGUSMQoHYXJjaGl2ZRgNIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZUxpc3QSMwoMY2xvc2VfcmVhc29uGA4gASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBAUIPCg1fY2xvc2VfcmVhc29uIoABCgtBcmNoaXZlTGlzdBIPCgd2ZXJzaW9uGAEgASgEEi4KBHJvb3QYAiABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQYWdlEjAKBWZpcnN0GAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRmlyc3QidgoLQXJjaGl2ZVBhZ2USMwoFc3RhcnQYASABKAsyJC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQb3NpdGlvbhIyCgdlbnRyaWVzGAIgAygLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRW50cnkiXgoMQXJjaGl2ZUVudHJ5EjEKA2VuZBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg0KBWxldmVsGAIgASgNEgwKBGhhc2gYAyABKAwingEKDEFyY2hpdmVGaXJzdBIzCgVzdGFydBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEjEKA2VuZBgCIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg4KBm9mZnNldBgDIAEoBBIWCg5hcHBlbmRfdGltZV91cxgEIAEoBCJ1Cg9BcmNoaXZlUG9zaXRpb24SDQoFaW5kZXgYASABKAQSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDgoGZGlnZXN0GAQgASgMEhYKDmFwcGVuZF90aW1lX3VzGAUgASgEEg0KBWJ5dGVzGAYgASgEIigKCVRlcm1TdGFydBIMCgR0ZXJtGAEgASgEEg0KBWluZGV4GAIgASgEIp8BCg1Qcm9kdWNlclN0YXRlEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgNEhAKCHNlcXVlbmNlGAMgASgEEg0KBWluZGV4GAQgASgEEhQKDHN0YXJ0X29mZnNldBgFIAEoBBIUCgxyZWNvcmRfY291bnQYBiABKA0SFgoOYXBwZW5kX3RpbWVfdXMYByABKAQSDgoGZGlnZXN0GAggASgMIugDCglDYXRhbG9ndWUSEgoKY2x1c3Rlcl9pZBgBIAEoDBIxCgdzdHJlYW1zGAIgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1FbnRyeRIxCgZjaG9zZW4YAyABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbhIxCgZwb2xpY3kYBCABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeRINCgVuZWVkcxgFIAMoCRIwCgZ0b2tlbnMYBiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuEi0KCGRlZmF1bHRzGAcgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMSPAoPY29tcGFjdF9zdHJlYW1zGAggASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5Db21wYWN0U3RyZWFtcxISCgphcmNoaXZlX2lkGAkgASgMEhUKDWNyZWF0b3JfbGV2ZWwYCiABKAkSGAoQYXJjaGl2ZV9jbGFpbV9pZBgLIAEoCRIXCg9zaG9ydGVuZWRfaW5kZXgYDCABKAQSIgoGcXVvdGFzGA0gAygLMhIudGFpbHJhY2UudjEuUXVvdGEiUAoOQ29tcGFjdFN0cmVhbXMSDgoGdm90ZXJzGAEgAygMEg4KBnN0YXRlcxgCIAMoDBINCgVub2RlcxgDIAMoCRIPCgdlbnRyaWVzGAQgASgMIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCLLAQoMVG9rZW5DcmVhdG9yEgwKBG5hbWUYASABKAkSDQoFcm9sZXMYAiADKAkSFQoNYWRtaW5pc3RyYXRvchgDIAEoCBIVCg1zZXJpYWxfbnVtYmVyGAQgASgJEg8KB3NpZ25lcnMYBSADKAkSLgoFc2NvcGUYBiABKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuU2NvcGUSLwoGY2xhaW1zGAcgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNsYWltIkMKClRva2VuU2NvcGUSNQoHZW50cmllcxgBIAMoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5TY29wZUVudHJ5IjYKD1Rva2VuU2NvcGVFbnRyeRISCgpvcGVyYXRpb25zGAEgAygJEg8KB3N0cmVhbXMYAiADKAkiLgoKVG9rZW5DbGFpbRIMCgRuYW1lGAEgASgJEhIKCnZhbHVlX2pzb24YAiABKAkiLQoMQWNjZXNzUG9saWN5Eg8KB3ZlcnNpb24YASABKAQSDAoEdGV4dBgCIAEoCSKVAgoLU3RyZWFtRW50cnkSCgoCaWQYASABKAQSEgoKY3JlYXRlZF91cxgCIAEoBBI0CghjcmVhdGlvbhgDIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZBIQCghub2RlX2lkcxgEIAMoCRIQCghkZWxldGluZxgFIAEoCBIyCgpzb2xlX3ZvdGVyGAYgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXISLwoIbGlmZXRpbWUYByABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lEicKBGZvcmsYCCABKAsyGS50YWlscmFjZS5zdG9yYWdlLnYxLkZvcmsijAEKBEZvcmsSEQoJYW5jZXN0b3JzGAEgAygJEhEKCXNvdXJjZV9pZBgCIAEoBBIUCgxzdGFydF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAUgASgNEg4KBmF0X2VuZBgGIAEoCBINCgVkcmFmdBgHIAEoCCJaCghMaWZldGltZRIVCg1leHBpcmVzX2F0X3VzGAEgASgEEhIKCmlkbGVfdHRsX3MYAiABKAQSEgoKcmVuZXdlZF91cxgDIAEoBBIPCgdleHBpcmVkGAQgASgIIj8KCVNvbGVWb3RlchIPCgdyZXBsaWNhGAEgASgJEhEKCWVuZF9pbmRleBgCIAEoBBIOCgZudW1iZXIYAyABKAQiPAoMTGVhZGVyQ2hhbmdlEiwKBmxlYWRlchgBIAEoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYSI2CgZWb3RlcnMSLAoGdm90ZXJzGAEgAygLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIi0KBFRyaW0SEQoJbG9nX3N0YXJ0GAEgASgEEhIKCmJhc2VfaW5kZXgYAiABKAQiFgoFRmVuY2USDQoFdG9rZW4YASABKAwi2gYKCk1ldGFDaGFuZ2USPAoOc3RyZWFtX2NyZWF0ZWQYASABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbUNyZWF0ZWRIABI8Cg5zdHJlYW1fZGVsZXRlZBgCIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRlZEgAEj4KD3N0cmVhbV9kZWxldGluZxgDIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRpbmdIABI8Cg5zdHJlYW1zX3BsYWNlZBgEIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1BsYWNlZEgAEjoKDXZvdGVyc19jaG9zZW4YBSABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbkgAEhYKDGZlYXR1cmVfdXNlZBgQIAEoCUgAEjcKCnBvbGljeV9zZXQYBiABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeUgAEjkKDXRva2VuX2NyZWF0ZWQYByABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuSAASFwoNdG9rZW5fcmV2b2tlZBgIIAEoCUgAEj4KD3N0cmVhbXNfcmVuZXdlZBgJIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1JlbmV3ZWRIABI+Cg9zdHJlYW1zX2V4cGlyZWQYCiABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbXNFeHBpcmVkSAASMwoMZGVmYXVsdHNfc2V0GAsgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHNIABI8Cg5mb3JrX2NvbXBsZXRlZBgMIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9ya0NvbXBsZXRlZEgAEhgKDmZvcmtfYWJhbmRvbmVkGA0gASgESAASFwoNZmFjdG9yX21hcmtlZBgOIAEoBEgAEicKCXF1b3RhX3NldBgSIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhSAASGAoQYXJjaGl2ZV9jbGFpbV9pZBgRIAEoCUIICgZjaGFuZ2UiswEKDVN0cmVhbUNyZWF0ZWQSDAoEbmFtZRgBIAEoCRIUCgxzdGFydF9vZmZzZXQYAiABKAQSEgoKY2hlY2twb2ludBgDIAEoDBIQCghub2RlX2lkcxgEIAMoCRIvCghsaWZldGltZRgFIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgGIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayJMCg1Gb3JrQ29tcGxldGVkEgoKAmlkGAEgASgEEi8KCGxpZmV0aW1lGAIgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCKHAQoNU3RyZWFtRGVsZXRlZBIKCgJpZBgBIAEoBBIMCgRuYW1lGAIgASgJEhIKCmNyZWF0ZWRfdXMYAyABKAQSFAoMc3RhcnRfb2Zmc2V0GAQgASgEEhIKCmVuZF9vZmZzZXQYBSABKAQSEwoGY2xvc2VkGAYgASgISACIAQFCCQoHX2Nsb3NlZCIcCg5TdHJlYW1EZWxldGluZxIKCgJpZBgBIAEoBCJDCg1TdHJlYW1zUGxhY2VkEjIKCnBsYWNlbWVudHMYASADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlBsYWNlbWVudCJdCglQbGFjZW1lbnQSCgoCaWQYASABKAQSEAoIbm9kZV9pZHMYAiADKAkSMgoKc29sZV92b3RlchgDIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuU29sZVZvdGVyIlQKDFZvdGVyc0Nob3NlbhIWCg5hZGRlZF9ub2RlX2lkcxgBIAMoCRIYChByZW1vdmVkX25vZGVfaWRzGAIgAygJEhIKCmxvc3RfZGlza3MYAyADKAkiZgoGQ3Vyc29yEg4KBnN0cmVhbRgBIAEoCRIOCgZvZmZzZXQYAiABKAQSDQoFb3duZXIYCCABKAYSFAoMY29tbWl0dGVkX3VzGAMgASgEEhcKD3ByZXZpb3VzX2RpZ2VzdBgEIAEoDCKYBQoFR3JvdXASDgoGc3RyZWFtGAEgASgJEhAKCGxlYXNlX21zGAIgASgNEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgDIAEoCRIWCg5kZWxpdmVyaWVzX21heBgEIAEoDRITCgtuZXh0X29mZnNldBgFIAEoBBIVCg1sYXN0X2xlYXNlX2lkGAYgASgEEg8KB2RlbGV0ZWQYByABKAQSEAoIY2xvY2tfaWQYCCABKAQSEgoKd3JpdHRlbl9tcxgJIAEoBBIUCgxvZmZzZXRfc3RlcHMYCiADKAQSDAoEa2V5cxgLIAMoBhINCgVieXRlcxgMIAMoDRISCgpkZWxpdmVyaWVzGA0gAygNEhMKC2xlYXNlX3N0ZXBzGA4gAygEEhEKCWR1ZV9zdGVwcxgPIAMoEhINCgVvd25lchgQIAEoBhIwCgZzZXR0ZXIYESABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLlJvdXRlU2V0dGVyEgoKAmlkGBIgASgEEhIKCnVucmVsZWFzZWQYEyADKA0SFAoMZGVhZF9vZmZzZXRzGBQgAygEEjEKCGJhY2tsb2dzGBUgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5LZXlCYWNrbG9nEg8KB2RlbGF5ZWQYFiABKAQSGwoTZGVsYXllZF9tYXhfcmVhY2hlZBgXIAEoCBIQCghwYWdlc19pZBgYIAEoBBIVCg1wYWdlc192ZXJzaW9uGBkgASgEEhQKDHRpbWVkX29mZnNldBgaIAEoBBIVCg10aW1lZF9pbmRleGVzGBsgAygNEhIKCmVuZF9vZmZzZXQYHCABKAQSDgoGZXJyb3JzGB0gAygJEhUKDWVycm9yX251bWJlcnMYHiADKA0iPgoKUGFnZXNPd25lchINCgVvd25lchgQIAEoBhIPCgdkZWxheWVkGBYgASgEEhAKCHBhZ2VzX2lkGBggASgEIjgKCktleUJhY2tsb2cSCwoDa2V5GAEgASgGEg4KBm9mZnNldBgCIAEoBBINCgVjb3VudBgDIAEoBCKDAQoLUm91dGVTZXR0ZXISMQoGaG9sZGVyGAEgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISEAoIdG9rZW5faWQYAiABKAkSGAoQdG9rZW5fZXhwaXJlc191cxgDIAEoBBIVCg10b2tlbl9yZXZva2VkGAQgASgIIooFCgxTdWJzY3JpcHRpb24SCgoCaWQYASABKAQSEgoKZ2VuZXJhdGlvbhgCIAEoDRISCgpjbHVzdGVyX2lkGAMgASgJEg8KB3N0cmVhbXMYBCABKAkSDwoHZnJvbV91cxgFIAEoBBIwCgVvd25lchgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEg4KBnNlYWxlZBgHIAEoDBIOCgZvcmlnaW4YCCABKAkSFAoMaGVhZGVyX25hbWVzGAkgAygJEiAKGHByZXZpb3VzX3NlY3JldF91bnRpbF91cxgKIAEoBBINCgViYXRjaBgLIAEoDRITCgtjb25jdXJyZW5jeRgMIAEoDRISCgp0aW1lb3V0X21zGA0gASgNEhUKDW9yZGVyc19zdHJlYW0YDiABKAgSGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGA8gASgJEhYKDmRlbGl2ZXJpZXNfbWF4GBAgASgNEhQKDHBhdXNlX3JlYXNvbhgRIAEoCRIaChJyZXBsYXllZF9zdHJlYW1faWQYEiABKAQSGwoTcmVwbGF5ZWRfZW5kX29mZnNldBgTIAEoBBIPCgdkZWxldGVkGBQgASgEEiwKCmxhc3RfZXJyb3IYFSABKAsyGC50YWlscmFjZS52MS5QdXNoRmFpbHVyZRIVCg1jb3VudGVkX2luZGV4GBYgASgEEhgKEHVuY291bnRlZF9sb3NzZXMYFyABKA0SFAoMbW92ZV9mYWlsdXJlGBggASgJEicKBmV2ZW50cxgZIAEoDjIXLnRhaWxyYWNlLnYxLlB1c2hFdmVudHMSGQoRY291bnRfdW5hdmFpbGFibGUYGiABKAgibgoMUHVzaEVuZHBvaW50EgsKA3VybBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcudGFpbHJhY2UudjEuUHVzaEhlYWRlchIOCgZzZWNyZXQYAyABKAwSFwoPcHJldmlvdXNfc2VjcmV0GAQgASgMQkgKF2NvbS50YWlscmFjZS5zdG9yYWdlLnYxQgxTdG9yYWdlUHJvdG9QAVoddGFpbHJhY2Uvc3RvcmFnZS92MTtzdG9yYWdldjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
+  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKEAwoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBBIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYDCABKAQSHQoVbG9jYWxfcmV0ZW50aW9uX2FnZV9zGA0gASgEEhgKEHdyaXRlcl90aW1lb3V0X3MYDiABKAQikQUKCkNoZWNrcG9pbnQSDAoEbmFtZRgBIAEoCRIsCgZ2b3RlcnMYAiADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2ESLwoIc2V0dGluZ3MYAyABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLlNldHRpbmdzEhEKCWxvZ19zdGFydBgEIAEoBBIzCgt0ZXJtX3N0YXJ0cxgFIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuVGVybVN0YXJ0EjUKCXByb2R1Y2VycxgGIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZRINCgVmZW5jZRgHIAEoDBIxCgljYXRhbG9ndWUYCCABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLkNhdGFsb2d1ZRI6ChJleHRlbmRlZF9jYXRhbG9ndWUYCSABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLkNhdGFsb2d1ZRIOCgZjbG9zZWQYCiABKAgSFwoPd3JpdGVyX3NlcXVlbmNlGAsgASgMEj8KE2Rpc3BsYWNlZF9wcm9kdWNlcnMYDCADKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlByb2R1Y2VyU3RhdGUSMQoHYXJjaGl2ZRgNIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZUxpc3QSMwoMY2xvc2VfcmVhc29uGA4gASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBARI2CghzbmFwc2hvdBgPIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuU25hcHNob3RQb2ludGVyQg8KDV9jbG9zZV9yZWFzb24iTQoIU25hcHNob3QSDgoGb2Zmc2V0GAEgASgEEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIMCgRoYXNoGAMgASgMEg0KBXZhbHVlGAQgASgMIpkBCg9TbmFwc2hvdFBvaW50ZXISDgoGb2Zmc2V0GAEgASgEEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIMCgRoYXNoGAMgASgMEhIKCnNpemVfYnl0ZXMYBCABKAQSDQoFaW5kZXgYBSABKAQSFgoOYXBwZW5kX3RpbWVfdXMYBiABKAQSFwoPcHJldmlvdXNfb2Zmc2V0GAcgASgEIoABCgtBcmNoaXZlTGlzdBIPCgd2ZXJzaW9uGAEgASgEEi4KBHJvb3QYAiABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQYWdlEjAKBWZpcnN0GAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRmlyc3QidgoLQXJjaGl2ZVBhZ2USMwoFc3RhcnQYASABKAsyJC50YWlscmFjZS5zdG9yYWdlLnYxLkFyY2hpdmVQb3NpdGlvbhIyCgdlbnRyaWVzGAIgAygLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BcmNoaXZlRW50cnkiXgoMQXJjaGl2ZUVudHJ5EjEKA2VuZBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg0KBWxldmVsGAIgASgNEgwKBGhhc2gYAyABKAwingEKDEFyY2hpdmVGaXJzdBIzCgVzdGFydBgBIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEjEKA2VuZBgCIAEoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuQXJjaGl2ZVBvc2l0aW9uEg4KBm9mZnNldBgDIAEoBBIWCg5hcHBlbmRfdGltZV91cxgEIAEoBCJ1Cg9BcmNoaXZlUG9zaXRpb24SDQoFaW5kZXgYASABKAQSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDgoGZGlnZXN0GAQgASgMEhYKDmFwcGVuZF90aW1lX3VzGAUgASgEEg0KBWJ5dGVzGAYgASgEIigKCVRlcm1TdGFydBIMCgR0ZXJtGAEgASgEEg0KBWluZGV4GAIgASgEIp8BCg1Qcm9kdWNlclN0YXRlEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgNEhAKCHNlcXVlbmNlGAMgASgEEg0KBWluZGV4GAQgASgEEhQKDHN0YXJ0X29mZnNldBgFIAEoBBIUCgxyZWNvcmRfY291bnQYBiABKA0SFgoOYXBwZW5kX3RpbWVfdXMYByABKAQSDgoGZGlnZXN0GAggASgMIugDCglDYXRhbG9ndWUSEgoKY2x1c3Rlcl9pZBgBIAEoDBIxCgdzdHJlYW1zGAIgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1FbnRyeRIxCgZjaG9zZW4YAyABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbhIxCgZwb2xpY3kYBCABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeRINCgVuZWVkcxgFIAMoCRIwCgZ0b2tlbnMYBiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuEi0KCGRlZmF1bHRzGAcgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMSPAoPY29tcGFjdF9zdHJlYW1zGAggASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5Db21wYWN0U3RyZWFtcxISCgphcmNoaXZlX2lkGAkgASgMEhUKDWNyZWF0b3JfbGV2ZWwYCiABKAkSGAoQYXJjaGl2ZV9jbGFpbV9pZBgLIAEoCRIXCg9zaG9ydGVuZWRfaW5kZXgYDCABKAQSIgoGcXVvdGFzGA0gAygLMhIudGFpbHJhY2UudjEuUXVvdGEiUAoOQ29tcGFjdFN0cmVhbXMSDgoGdm90ZXJzGAEgAygMEg4KBnN0YXRlcxgCIAMoDBINCgVub2RlcxgDIAMoCRIPCgdlbnRyaWVzGAQgASgMIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCLLAQoMVG9rZW5DcmVhdG9yEgwKBG5hbWUYASABKAkSDQoFcm9sZXMYAiADKAkSFQoNYWRtaW5pc3RyYXRvchgDIAEoCBIVCg1zZXJpYWxfbnVtYmVyGAQgASgJEg8KB3NpZ25lcnMYBSADKAkSLgoFc2NvcGUYBiABKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuU2NvcGUSLwoGY2xhaW1zGAcgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNsYWltIkMKClRva2VuU2NvcGUSNQoHZW50cmllcxgBIAMoCzIkLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5TY29wZUVudHJ5IjYKD1Rva2VuU2NvcGVFbnRyeRISCgpvcGVyYXRpb25zGAEgAygJEg8KB3N0cmVhbXMYAiADKAkiLgoKVG9rZW5DbGFpbRIMCgRuYW1lGAEgASgJEhIKCnZhbHVlX2pzb24YAiABKAkiLQoMQWNjZXNzUG9saWN5Eg8KB3ZlcnNpb24YASABKAQSDAoEdGV4dBgCIAEoCSKVAgoLU3RyZWFtRW50cnkSCgoCaWQYASABKAQSEgoKY3JlYXRlZF91cxgCIAEoBBI0CghjcmVhdGlvbhgDIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZBIQCghub2RlX2lkcxgEIAMoCRIQCghkZWxldGluZxgFIAEoCBIyCgpzb2xlX3ZvdGVyGAYgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXISLwoIbGlmZXRpbWUYByABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lEicKBGZvcmsYCCABKAsyGS50YWlscmFjZS5zdG9yYWdlLnYxLkZvcmsijAEKBEZvcmsSEQoJYW5jZXN0b3JzGAEgAygJEhEKCXNvdXJjZV9pZBgCIAEoBBIUCgxzdGFydF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAUgASgNEg4KBmF0X2VuZBgGIAEoCBINCgVkcmFmdBgHIAEoCCJaCghMaWZldGltZRIVCg1leHBpcmVzX2F0X3VzGAEgASgEEhIKCmlkbGVfdHRsX3MYAiABKAQSEgoKcmVuZXdlZF91cxgDIAEoBBIPCgdleHBpcmVkGAQgASgIIj8KCVNvbGVWb3RlchIPCgdyZXBsaWNhGAEgASgJEhEKCWVuZF9pbmRleBgCIAEoBBIOCgZudW1iZXIYAyABKAQiPAoMTGVhZGVyQ2hhbmdlEiwKBmxlYWRlchgBIAEoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYSI2CgZWb3RlcnMSLAoGdm90ZXJzGAEgAygLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIi0KBFRyaW0SEQoJbG9nX3N0YXJ0GAEgASgEEhIKCmJhc2VfaW5kZXgYAiABKAQiFgoFRmVuY2USDQoFdG9rZW4YASABKAwi2gYKCk1ldGFDaGFuZ2USPAoOc3RyZWFtX2NyZWF0ZWQYASABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbUNyZWF0ZWRIABI8Cg5zdHJlYW1fZGVsZXRlZBgCIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRlZEgAEj4KD3N0cmVhbV9kZWxldGluZxgDIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRGVsZXRpbmdIABI8Cg5zdHJlYW1zX3BsYWNlZBgEIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1BsYWNlZEgAEjoKDXZvdGVyc19jaG9zZW4YBSABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbkgAEhYKDGZlYXR1cmVfdXNlZBgQIAEoCUgAEjcKCnBvbGljeV9zZXQYBiABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeUgAEjkKDXRva2VuX2NyZWF0ZWQYByABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuSAASFwoNdG9rZW5fcmV2b2tlZBgIIAEoCUgAEj4KD3N0cmVhbXNfcmVuZXdlZBgJIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc1JlbmV3ZWRIABI+Cg9zdHJlYW1zX2V4cGlyZWQYCiABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbXNFeHBpcmVkSAASMwoMZGVmYXVsdHNfc2V0GAsgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHNIABI8Cg5mb3JrX2NvbXBsZXRlZBgMIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9ya0NvbXBsZXRlZEgAEhgKDmZvcmtfYWJhbmRvbmVkGA0gASgESAASFwoNZmFjdG9yX21hcmtlZBgOIAEoBEgAEicKCXF1b3RhX3NldBgSIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhSAASGAoQYXJjaGl2ZV9jbGFpbV9pZBgRIAEoCUIICgZjaGFuZ2UiswEKDVN0cmVhbUNyZWF0ZWQSDAoEbmFtZRgBIAEoCRIUCgxzdGFydF9vZmZzZXQYAiABKAQSEgoKY2hlY2twb2ludBgDIAEoDBIQCghub2RlX2lkcxgEIAMoCRIvCghsaWZldGltZRgFIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgGIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayJMCg1Gb3JrQ29tcGxldGVkEgoKAmlkGAEgASgEEi8KCGxpZmV0aW1lGAIgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCKHAQoNU3RyZWFtRGVsZXRlZBIKCgJpZBgBIAEoBBIMCgRuYW1lGAIgASgJEhIKCmNyZWF0ZWRfdXMYAyABKAQSFAoMc3RhcnRfb2Zmc2V0GAQgASgEEhIKCmVuZF9vZmZzZXQYBSABKAQSEwoGY2xvc2VkGAYgASgISACIAQFCCQoHX2Nsb3NlZCIcCg5TdHJlYW1EZWxldGluZxIKCgJpZBgBIAEoBCJDCg1TdHJlYW1zUGxhY2VkEjIKCnBsYWNlbWVudHMYASADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlBsYWNlbWVudCJdCglQbGFjZW1lbnQSCgoCaWQYASABKAQSEAoIbm9kZV9pZHMYAiADKAkSMgoKc29sZV92b3RlchgDIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuU29sZVZvdGVyIlQKDFZvdGVyc0Nob3NlbhIWCg5hZGRlZF9ub2RlX2lkcxgBIAMoCRIYChByZW1vdmVkX25vZGVfaWRzGAIgAygJEhIKCmxvc3RfZGlza3MYAyADKAkiZgoGQ3Vyc29yEg4KBnN0cmVhbRgBIAEoCRIOCgZvZmZzZXQYAiABKAQSDQoFb3duZXIYCCABKAYSFAoMY29tbWl0dGVkX3VzGAMgASgEEhcKD3ByZXZpb3VzX2RpZ2VzdBgEIAEoDCKYBQoFR3JvdXASDgoGc3RyZWFtGAEgASgJEhAKCGxlYXNlX21zGAIgASgNEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgDIAEoCRIWCg5kZWxpdmVyaWVzX21heBgEIAEoDRITCgtuZXh0X29mZnNldBgFIAEoBBIVCg1sYXN0X2xlYXNlX2lkGAYgASgEEg8KB2RlbGV0ZWQYByABKAQSEAoIY2xvY2tfaWQYCCABKAQSEgoKd3JpdHRlbl9tcxgJIAEoBBIUCgxvZmZzZXRfc3RlcHMYCiADKAQSDAoEa2V5cxgLIAMoBhINCgVieXRlcxgMIAMoDRISCgpkZWxpdmVyaWVzGA0gAygNEhMKC2xlYXNlX3N0ZXBzGA4gAygEEhEKCWR1ZV9zdGVwcxgPIAMoEhINCgVvd25lchgQIAEoBhIwCgZzZXR0ZXIYESABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLlJvdXRlU2V0dGVyEgoKAmlkGBIgASgEEhIKCnVucmVsZWFzZWQYEyADKA0SFAoMZGVhZF9vZmZzZXRzGBQgAygEEjEKCGJhY2tsb2dzGBUgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5LZXlCYWNrbG9nEg8KB2RlbGF5ZWQYFiABKAQSGwoTZGVsYXllZF9tYXhfcmVhY2hlZBgXIAEoCBIQCghwYWdlc19pZBgYIAEoBBIVCg1wYWdlc192ZXJzaW9uGBkgASgEEhQKDHRpbWVkX29mZnNldBgaIAEoBBIVCg10aW1lZF9pbmRleGVzGBsgAygNEhIKCmVuZF9vZmZzZXQYHCABKAQSDgoGZXJyb3JzGB0gAygJEhUKDWVycm9yX251bWJlcnMYHiADKA0iPgoKUGFnZXNPd25lchINCgVvd25lchgQIAEoBhIPCgdkZWxheWVkGBYgASgEEhAKCHBhZ2VzX2lkGBggASgEIjgKCktleUJhY2tsb2cSCwoDa2V5GAEgASgGEg4KBm9mZnNldBgCIAEoBBINCgVjb3VudBgDIAEoBCKDAQoLUm91dGVTZXR0ZXISMQoGaG9sZGVyGAEgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISEAoIdG9rZW5faWQYAiABKAkSGAoQdG9rZW5fZXhwaXJlc191cxgDIAEoBBIVCg10b2tlbl9yZXZva2VkGAQgASgIIooFCgxTdWJzY3JpcHRpb24SCgoCaWQYASABKAQSEgoKZ2VuZXJhdGlvbhgCIAEoDRISCgpjbHVzdGVyX2lkGAMgASgJEg8KB3N0cmVhbXMYBCABKAkSDwoHZnJvbV91cxgFIAEoBBIwCgVvd25lchgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEg4KBnNlYWxlZBgHIAEoDBIOCgZvcmlnaW4YCCABKAkSFAoMaGVhZGVyX25hbWVzGAkgAygJEiAKGHByZXZpb3VzX3NlY3JldF91bnRpbF91cxgKIAEoBBINCgViYXRjaBgLIAEoDRITCgtjb25jdXJyZW5jeRgMIAEoDRISCgp0aW1lb3V0X21zGA0gASgNEhUKDW9yZGVyc19zdHJlYW0YDiABKAgSGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGA8gASgJEhYKDmRlbGl2ZXJpZXNfbWF4GBAgASgNEhQKDHBhdXNlX3JlYXNvbhgRIAEoCRIaChJyZXBsYXllZF9zdHJlYW1faWQYEiABKAQSGwoTcmVwbGF5ZWRfZW5kX29mZnNldBgTIAEoBBIPCgdkZWxldGVkGBQgASgEEiwKCmxhc3RfZXJyb3IYFSABKAsyGC50YWlscmFjZS52MS5QdXNoRmFpbHVyZRIVCg1jb3VudGVkX2luZGV4GBYgASgEEhgKEHVuY291bnRlZF9sb3NzZXMYFyABKA0SFAoMbW92ZV9mYWlsdXJlGBggASgJEicKBmV2ZW50cxgZIAEoDjIXLnRhaWxyYWNlLnYxLlB1c2hFdmVudHMSGQoRY291bnRfdW5hdmFpbGFibGUYGiABKAgibgoMUHVzaEVuZHBvaW50EgsKA3VybBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcudGFpbHJhY2UudjEuUHVzaEhlYWRlchIOCgZzZWNyZXQYAyABKAwSFwoPcHJldmlvdXNfc2VjcmV0GAQgASgMQkgKF2NvbS50YWlscmFjZS5zdG9yYWdlLnYxQgxTdG9yYWdlUHJvdG9QAVoddGFpbHJhY2Uvc3RvcmFnZS92MTtzdG9yYWdldjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
 
 /**
  * A copy of a stream's log on one disk. A different disk, or a new generation on the same disk, is a different replica.
@@ -278,6 +278,13 @@ export type Checkpoint = Message<"tailrace.storage.v1.Checkpoint"> & {
    * @generated from field: optional tailrace.v1.CloseReason close_reason = 14;
    */
   closeReason?: CloseReason | undefined;
+
+  /**
+   * Absent if the stream has no snapshot. Needs "snapshots".
+   *
+   * @generated from field: tailrace.storage.v1.SnapshotPointer snapshot = 15;
+   */
+  snapshot?: SnapshotPointer | undefined;
 };
 
 /**
@@ -286,6 +293,112 @@ export type Checkpoint = Message<"tailrace.storage.v1.Checkpoint"> & {
  */
 export const CheckpointSchema: GenMessage<Checkpoint> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 2);
+
+/**
+ * Payload of a snapshot batch. It takes effect if its offset is above the log start, and not below that of the current
+ * snapshot. It ends when the log start reaches its offset.
+ *
+ * @generated from message tailrace.storage.v1.Snapshot
+ */
+export type Snapshot = Message<"tailrace.storage.v1.Snapshot"> & {
+  /**
+   * The value stands for the records below this offset.
+   *
+   * @generated from field: uint64 offset = 1;
+   */
+  offset: bigint;
+
+  /**
+   * Media type of the value. Empty: any bytes.
+   *
+   * @generated from field: string content_type = 2;
+   */
+  contentType: string;
+
+  /**
+   * SHA-256 of the value.
+   *
+   * @generated from field: bytes hash = 3;
+   */
+  hash: Uint8Array;
+
+  /**
+   * The application's state.
+   *
+   * @generated from field: bytes value = 4;
+   */
+  value: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.Snapshot.
+ * Use `create(SnapshotSchema)` to create a new message.
+ */
+export const SnapshotSchema: GenMessage<Snapshot> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 3);
+
+/**
+ * The current snapshot, without its value.
+ *
+ * @generated from message tailrace.storage.v1.SnapshotPointer
+ */
+export type SnapshotPointer = Message<"tailrace.storage.v1.SnapshotPointer"> & {
+  /**
+   * As in `Snapshot`.
+   *
+   * @generated from field: uint64 offset = 1;
+   */
+  offset: bigint;
+
+  /**
+   * As in `Snapshot`.
+   *
+   * @generated from field: string content_type = 2;
+   */
+  contentType: string;
+
+  /**
+   * As in `Snapshot`.
+   *
+   * @generated from field: bytes hash = 3;
+   */
+  hash: Uint8Array;
+
+  /**
+   * Size of the value.
+   *
+   * @generated from field: uint64 size_bytes = 4;
+   */
+  sizeBytes: bigint;
+
+  /**
+   * Index of its batch.
+   *
+   * @generated from field: uint64 index = 5;
+   */
+  index: bigint;
+
+  /**
+   * Append time of that batch, in microseconds since 1970.
+   *
+   * @generated from field: uint64 append_time_us = 6;
+   */
+  appendTimeUs: bigint;
+
+  /**
+   * Offset of the last snapshot that was replaced by one with a higher offset. 0: none.
+   *
+   * @generated from field: uint64 previous_offset = 7;
+   */
+  previousOffset: bigint;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.SnapshotPointer.
+ * Use `create(SnapshotPointerSchema)` to create a new message.
+ */
+export const SnapshotPointerSchema: GenMessage<SnapshotPointer> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 4);
 
 /**
  * The list of a stream's archived pieces, in a checkpoint or as the payload of an archived batch.
@@ -320,7 +433,7 @@ export type ArchiveList = Message<"tailrace.storage.v1.ArchiveList"> & {
  * Use `create(ArchiveListSchema)` to create a new message.
  */
 export const ArchiveListSchema: GenMessage<ArchiveList> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 3);
+  messageDesc(file_tailrace_storage_v1_storage, 5);
 
 /**
  * Consecutive entries of a list. It is also the content of a page object.
@@ -348,7 +461,7 @@ export type ArchivePage = Message<"tailrace.storage.v1.ArchivePage"> & {
  * Use `create(ArchivePageSchema)` to create a new message.
  */
 export const ArchivePageSchema: GenMessage<ArchivePage> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 4);
+  messageDesc(file_tailrace_storage_v1_storage, 6);
 
 /**
  * A piece or a page.
@@ -383,7 +496,7 @@ export type ArchiveEntry = Message<"tailrace.storage.v1.ArchiveEntry"> & {
  * Use `create(ArchiveEntrySchema)` to create a new message.
  */
 export const ArchiveEntrySchema: GenMessage<ArchiveEntry> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 5);
+  messageDesc(file_tailrace_storage_v1_storage, 7);
 
 /**
  * The first piece that is kept.
@@ -425,7 +538,7 @@ export type ArchiveFirst = Message<"tailrace.storage.v1.ArchiveFirst"> & {
  * Use `create(ArchiveFirstSchema)` to create a new message.
  */
 export const ArchiveFirstSchema: GenMessage<ArchiveFirst> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 6);
+  messageDesc(file_tailrace_storage_v1_storage, 8);
 
 /**
  * A position between two batches of a log.
@@ -481,7 +594,7 @@ export type ArchivePosition = Message<"tailrace.storage.v1.ArchivePosition"> & {
  * Use `create(ArchivePositionSchema)` to create a new message.
  */
 export const ArchivePositionSchema: GenMessage<ArchivePosition> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 7);
+  messageDesc(file_tailrace_storage_v1_storage, 9);
 
 /**
  * The start of a term.
@@ -509,7 +622,7 @@ export type TermStart = Message<"tailrace.storage.v1.TermStart"> & {
  * Use `create(TermStartSchema)` to create a new message.
  */
 export const TermStartSchema: GenMessage<TermStart> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 8);
+  messageDesc(file_tailrace_storage_v1_storage, 10);
 
 /**
  * The last batch of a producer.
@@ -579,7 +692,7 @@ export type ProducerState = Message<"tailrace.storage.v1.ProducerState"> & {
  * Use `create(ProducerStateSchema)` to create a new message.
  */
 export const ProducerStateSchema: GenMessage<ProducerState> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 9);
+  messageDesc(file_tailrace_storage_v1_storage, 11);
 
 /**
  * State of `_meta`.
@@ -686,7 +799,7 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
  * Use `create(CatalogueSchema)` to create a new message.
  */
 export const CatalogueSchema: GenMessage<Catalogue> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 10);
+  messageDesc(file_tailrace_storage_v1_storage, 12);
 
 /**
  * The entries of the catalogue, with the values that they have in common stored once.
@@ -728,7 +841,7 @@ export type CompactStreams = Message<"tailrace.storage.v1.CompactStreams"> & {
  * Use `create(CompactStreamsSchema)` to create a new message.
  */
 export const CompactStreamsSchema: GenMessage<CompactStreams> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 11);
+  messageDesc(file_tailrace_storage_v1_storage, 13);
 
 /**
  * An access token, without its secret.
@@ -789,7 +902,7 @@ export type AccessToken = Message<"tailrace.storage.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 12);
+  messageDesc(file_tailrace_storage_v1_storage, 14);
 
 /**
  * The creator of a token, as identified by its credential.
@@ -854,7 +967,7 @@ export type TokenCreator = Message<"tailrace.storage.v1.TokenCreator"> & {
  * Use `create(TokenCreatorSchema)` to create a new message.
  */
 export const TokenCreatorSchema: GenMessage<TokenCreator> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 13);
+  messageDesc(file_tailrace_storage_v1_storage, 15);
 
 /**
  * An upper bound for the rights of a JWT.
@@ -875,7 +988,7 @@ export type TokenScope = Message<"tailrace.storage.v1.TokenScope"> & {
  * Use `create(TokenScopeSchema)` to create a new message.
  */
 export const TokenScopeSchema: GenMessage<TokenScope> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 14);
+  messageDesc(file_tailrace_storage_v1_storage, 16);
 
 /**
  * Operations that a scope permits on some streams.
@@ -903,7 +1016,7 @@ export type TokenScopeEntry = Message<"tailrace.storage.v1.TokenScopeEntry"> & {
  * Use `create(TokenScopeEntrySchema)` to create a new message.
  */
 export const TokenScopeEntrySchema: GenMessage<TokenScopeEntry> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 15);
+  messageDesc(file_tailrace_storage_v1_storage, 17);
 
 /**
  * A string claim of a JWT.
@@ -931,7 +1044,7 @@ export type TokenClaim = Message<"tailrace.storage.v1.TokenClaim"> & {
  * Use `create(TokenClaimSchema)` to create a new message.
  */
 export const TokenClaimSchema: GenMessage<TokenClaim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 16);
+  messageDesc(file_tailrace_storage_v1_storage, 18);
 
 /**
  * The access policy (docs/reference/access.md).
@@ -959,7 +1072,7 @@ export type AccessPolicy = Message<"tailrace.storage.v1.AccessPolicy"> & {
  * Use `create(AccessPolicySchema)` to create a new message.
  */
 export const AccessPolicySchema: GenMessage<AccessPolicy> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 17);
+  messageDesc(file_tailrace_storage_v1_storage, 19);
 
 /**
  * One stream of the catalogue.
@@ -1029,7 +1142,7 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
  * Use `create(StreamEntrySchema)` to create a new message.
  */
 export const StreamEntrySchema: GenMessage<StreamEntry> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 18);
+  messageDesc(file_tailrace_storage_v1_storage, 20);
 
 /**
  * The origin of a stream that began as a copy of another. Needs "forks".
@@ -1093,7 +1206,7 @@ export type Fork = Message<"tailrace.storage.v1.Fork"> & {
  * Use `create(ForkSchema)` to create a new message.
  */
 export const ForkSchema: GenMessage<Fork> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 19);
+  messageDesc(file_tailrace_storage_v1_storage, 21);
 
 /**
  * When a stream expires. Times are microseconds since 1970, by the clock on which the voters agree. Needs "lifecycle".
@@ -1135,7 +1248,7 @@ export type Lifetime = Message<"tailrace.storage.v1.Lifetime"> & {
  * Use `create(LifetimeSchema)` to create a new message.
  */
 export const LifetimeSchema: GenMessage<Lifetime> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 20);
+  messageDesc(file_tailrace_storage_v1_storage, 22);
 
 /**
  * Recovers a stream that has permanently lost a majority of its replicas. One replica becomes the only voter, and other
@@ -1172,7 +1285,7 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
  * Use `create(SoleVoterSchema)` to create a new message.
  */
 export const SoleVoterSchema: GenMessage<SoleVoter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 21);
+  messageDesc(file_tailrace_storage_v1_storage, 23);
 
 /**
  * Payload of a leader change batch: the first of a term.
@@ -1193,7 +1306,7 @@ export type LeaderChange = Message<"tailrace.storage.v1.LeaderChange"> & {
  * Use `create(LeaderChangeSchema)` to create a new message.
  */
 export const LeaderChangeSchema: GenMessage<LeaderChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 22);
+  messageDesc(file_tailrace_storage_v1_storage, 24);
 
 /**
  * Payload of a voters batch.
@@ -1214,7 +1327,7 @@ export type Voters = Message<"tailrace.storage.v1.Voters"> & {
  * Use `create(VotersSchema)` to create a new message.
  */
 export const VotersSchema: GenMessage<Voters> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 23);
+  messageDesc(file_tailrace_storage_v1_storage, 25);
 
 /**
  * Payload of a trim batch.
@@ -1242,7 +1355,7 @@ export type Trim = Message<"tailrace.storage.v1.Trim"> & {
  * Use `create(TrimSchema)` to create a new message.
  */
 export const TrimSchema: GenMessage<Trim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 24);
+  messageDesc(file_tailrace_storage_v1_storage, 26);
 
 /**
  * Payload of a fence batch.
@@ -1263,7 +1376,7 @@ export type Fence = Message<"tailrace.storage.v1.Fence"> & {
  * Use `create(FenceSchema)` to create a new message.
  */
 export const FenceSchema: GenMessage<Fence> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 25);
+  messageDesc(file_tailrace_storage_v1_storage, 27);
 
 /**
  * Value of a record of `_meta`: one change of the catalogue. A batch holds one.
@@ -1419,7 +1532,7 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
  * Use `create(MetaChangeSchema)` to create a new message.
  */
 export const MetaChangeSchema: GenMessage<MetaChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 26);
+  messageDesc(file_tailrace_storage_v1_storage, 28);
 
 /**
  * Everything a replica needs to build batch 0 of a new group, byte for byte. The batch's header is derived from these
@@ -1476,7 +1589,7 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
  * Use `create(StreamCreatedSchema)` to create a new message.
  */
 export const StreamCreatedSchema: GenMessage<StreamCreated> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 27);
+  messageDesc(file_tailrace_storage_v1_storage, 29);
 
 /**
  * Makes a draft visible to clients. It has no effect on any other stream, or on a draft that is being deleted.
@@ -1504,7 +1617,7 @@ export type ForkCompleted = Message<"tailrace.storage.v1.ForkCompleted"> & {
  * Use `create(ForkCompletedSchema)` to create a new message.
  */
 export const ForkCompletedSchema: GenMessage<ForkCompleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 28);
+  messageDesc(file_tailrace_storage_v1_storage, 30);
 
 /**
  * Renews streams. It has no effect on a stream that is being deleted.
@@ -1532,7 +1645,7 @@ export type StreamsRenewed = Message<"tailrace.storage.v1.StreamsRenewed"> & {
  * Use `create(StreamsRenewedSchema)` to create a new message.
  */
 export const StreamsRenewedSchema: GenMessage<StreamsRenewed> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 29);
+  messageDesc(file_tailrace_storage_v1_storage, 31);
 
 /**
  * Starts the deletion of streams that have expired.
@@ -1560,7 +1673,7 @@ export type StreamsExpired = Message<"tailrace.storage.v1.StreamsExpired"> & {
  * Use `create(StreamsExpiredSchema)` to create a new message.
  */
 export const StreamsExpiredSchema: GenMessage<StreamsExpired> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 30);
+  messageDesc(file_tailrace_storage_v1_storage, 32);
 
 /**
  * Completes the deletion of a stream.
@@ -1617,7 +1730,7 @@ export type StreamDeleted = Message<"tailrace.storage.v1.StreamDeleted"> & {
  * Use `create(StreamDeletedSchema)` to create a new message.
  */
 export const StreamDeletedSchema: GenMessage<StreamDeleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 31);
+  messageDesc(file_tailrace_storage_v1_storage, 33);
 
 /**
  * Starts the deletion of a stream.
@@ -1638,7 +1751,7 @@ export type StreamDeleting = Message<"tailrace.storage.v1.StreamDeleting"> & {
  * Use `create(StreamDeletingSchema)` to create a new message.
  */
 export const StreamDeletingSchema: GenMessage<StreamDeleting> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 32);
+  messageDesc(file_tailrace_storage_v1_storage, 34);
 
 /**
  * New placements of streams.
@@ -1659,7 +1772,7 @@ export type StreamsPlaced = Message<"tailrace.storage.v1.StreamsPlaced"> & {
  * Use `create(StreamsPlacedSchema)` to create a new message.
  */
 export const StreamsPlacedSchema: GenMessage<StreamsPlaced> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 33);
+  messageDesc(file_tailrace_storage_v1_storage, 35);
 
 /**
  * The nodes of one stream.
@@ -1694,7 +1807,7 @@ export type Placement = Message<"tailrace.storage.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 34);
+  messageDesc(file_tailrace_storage_v1_storage, 36);
 
 /**
  * The nodes that an operator explicitly added to or removed from the voters, regardless of `voters_wanted`. Replaces
@@ -1730,7 +1843,7 @@ export type VotersChosen = Message<"tailrace.storage.v1.VotersChosen"> & {
  * Use `create(VotersChosenSchema)` to create a new message.
  */
 export const VotersChosenSchema: GenMessage<VotersChosen> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 35);
+  messageDesc(file_tailrace_storage_v1_storage, 37);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/cursor/NAME`.
@@ -1779,7 +1892,7 @@ export type Cursor = Message<"tailrace.storage.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 36);
+  messageDesc(file_tailrace_storage_v1_storage, 38);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/group/NAME`.
@@ -2008,7 +2121,7 @@ export type Group = Message<"tailrace.storage.v1.Group"> & {
  * Use `create(GroupSchema)` to create a new message.
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 37);
+  messageDesc(file_tailrace_storage_v1_storage, 39);
 
 /**
  * The fields of `Group` that decide about its pages. A value of `Group` is much cheaper to read as this message.
@@ -2037,7 +2150,7 @@ export type PagesOwner = Message<"tailrace.storage.v1.PagesOwner"> & {
  * Use `create(PagesOwnerSchema)` to create a new message.
  */
 export const PagesOwnerSchema: GenMessage<PagesOwner> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 38);
+  messageDesc(file_tailrace_storage_v1_storage, 40);
 
 /**
  * All records of one key from `offset` up to the group's `next_offset`. They were never leased.
@@ -2072,7 +2185,7 @@ export type KeyBacklog = Message<"tailrace.storage.v1.KeyBacklog"> & {
  * Use `create(KeyBacklogSchema)` to create a new message.
  */
 export const KeyBacklogSchema: GenMessage<KeyBacklog> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 39);
+  messageDesc(file_tailrace_storage_v1_storage, 41);
 
 /**
  * The caller that set the dead-letter stream of a group.
@@ -2114,7 +2227,7 @@ export type RouteSetter = Message<"tailrace.storage.v1.RouteSetter"> & {
  * Use `create(RouteSetterSchema)` to create a new message.
  */
 export const RouteSetterSchema: GenMessage<RouteSetter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 40);
+  messageDesc(file_tailrace_storage_v1_storage, 42);
 
 /**
  * Value of a record in `_consumers` with the key `0/subscription/NAME`. Needs "push".
@@ -2310,7 +2423,7 @@ export type Subscription = Message<"tailrace.storage.v1.Subscription"> & {
  * Use `create(SubscriptionSchema)` to create a new message.
  */
 export const SubscriptionSchema: GenMessage<Subscription> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 41);
+  messageDesc(file_tailrace_storage_v1_storage, 43);
 
 /**
  * The secret part of a subscription.
@@ -2352,5 +2465,5 @@ export type PushEndpoint = Message<"tailrace.storage.v1.PushEndpoint"> & {
  * Use `create(PushEndpointSchema)` to create a new message.
  */
 export const PushEndpointSchema: GenMessage<PushEndpoint> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 42);
+  messageDesc(file_tailrace_storage_v1_storage, 44);
 

@@ -1,0 +1,142 @@
+/**
+ * The operations SetSnapshot and GetSnapshot.
+ * @module
+ */
+
+import { create } from "@bufbuild/protobuf";
+import { forwarded, type ServedStream } from "../../../routing/served-stream.ts";
+import { checkSnapshotOffset, snapshotTooLarge } from "../../../stream/snapshots.ts";
+import type { Stream } from "../../../stream/types.ts";
+import {
+  type GetSnapshotRequest,
+  type GetSnapshotResponse,
+  GetSnapshotResponseSchema,
+  type SetSnapshotRequest,
+  type SetSnapshotResponse,
+  SetSnapshotResponseSchema,
+  StreamService,
+} from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import { fromPosition, toPosition } from "../../../wire/position.ts";
+import { snapshotMessage } from "../../../wire/snapshot.ts";
+import type { Call } from "../call/call.ts";
+import type { ApiContext } from "../context.ts";
+import { noDigest, previousDigestOf } from "../history.ts";
+import { withStream } from "../stream-by-name.ts";
+import { asUse } from "./as-use.ts";
+import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
+import { readWithinMemory } from "./read-memory.ts";
+import { requestedStreamId } from "./requests.ts";
+
+export async function setSnapshot(
+  api: ApiContext,
+  request: SetSnapshotRequest,
+  call: Call,
+): Promise<SetSnapshotResponse> {
+  const { name, contentType, value } = request;
+  const offset = toPosition(request.offset, "offset");
+  const digest = previousDigestOf(request.previousDigest, true, "previous_digest") ?? noDigest;
+  if (value.length > api.limits.batchMaxBytes) throw snapshotTooLarge(name, api.limits.batchMaxBytes, value.length);
+  api.clients.appending(call, value.length);
+  const here = async (stream: Stream) => {
+    if (digest.length > 0) {
+      await stream.confirm();
+      checkSnapshotOffset(stream, offset);
+      await api.history.check(stream, offset, digest);
+    }
+    const saved = await stream.setSnapshot({ offset, contentType, value });
+    return create(SetSnapshotResponseSchema, {
+      streamId: fromPosition(stream.id),
+      snapshot: snapshotMessage(saved),
+      previousOffset: fromPosition(saved.previousOffset),
+    });
+  };
+  const there = forwarded(StreamService.method.setSnapshot, request);
+  const response = await withStream(api, { name, streamId: requestedStreamId(request) }, call, async (stream) => {
+    const saving = stream.atLeader({ verb: "save a snapshot of stream", here, there, repeats: true });
+    // The value stays in memory even if its caller leaves.
+    call.body?.keepUntil(saving);
+    const saved = await call.race(saving).finally(stream.hold());
+    // The caller's next read on this node finds the snapshot. If this wait fails, it has still been saved.
+    if (call.routing !== "forwarded") await call.race(stream.confirm()).catch(() => {});
+    return saved;
+  });
+  if (api.permissions.allows(call, "view", name)) return response;
+  return { ...response, previousOffset: 0n, snapshot: response.snapshot && { ...response.snapshot, saved: undefined } };
+}
+
+export async function getSnapshot(
+  api: ApiContext,
+  request: GetSnapshotRequest,
+  call: Call,
+): Promise<GetSnapshotResponse> {
+  const load = async (stream: ServedStream) => {
+    const first = await loadSnapshot(api, stream, request, call);
+    return isTooOld(first, request) ? await loadSnapshot(api, stream, { ...request, linearizable: true }, call) : first;
+  };
+  const named = { name: request.name, streamId: requestedStreamId(request) };
+  const response = await withStream(api, named, call, (stream) => asUse(stream, load(stream)));
+  const bytes = response.value.length;
+  countEncoded(api, bytes);
+  api.metrics.read(call, 0, bytes);
+  await takeTurn(api, call, bytes);
+  call.authorize();
+  return response;
+}
+
+/** Asks for the pointer first. So the size is known, and no memory is reserved during a wait for a leader. */
+async function loadSnapshot(
+  api: ApiContext,
+  stream: ServedStream,
+  request: GetSnapshotRequest,
+  call: Call,
+): Promise<GetSnapshotResponse> {
+  const described = await call.race(ask(api, stream, { ...request, omitValue: true }));
+  const { snapshot } = described;
+  if (snapshot === undefined || request.omitValue || isTooOld(described, request)) return described;
+  return await readWithinMemory(api, call, {
+    read: () => ask(api, stream, request),
+    boundBytes: memoryPerByte * Number(snapshot.sizeBytes),
+    bytesOf: ({ value }) => memoryPerByte * value.length,
+    patienceMs: () => stream.readPatienceMs(Number(snapshot.offset) - 1),
+  });
+}
+
+function isTooOld(
+  { snapshot }: GetSnapshotResponse,
+  { linearizable, atLeastOffset = 0n }: GetSnapshotRequest,
+): boolean {
+  return !linearizable && (snapshot?.offset ?? 0n) < atLeastOffset;
+}
+
+async function ask(api: ApiContext, stream: ServedStream, request: GetSnapshotRequest): Promise<GetSnapshotResponse> {
+  const routed = {
+    verb: "read the snapshot of stream",
+    here: (local: Stream) => localSnapshot(api, local, request),
+    there: forwarded(StreamService.method.getSnapshot, { ...request, atLeastOffset: undefined }),
+  };
+  // A snapshot takes no offset, so the end of another copy doesn't show whether it has the latest one.
+  if (request.linearizable) return await stream.atLeader({ ...routed, repeats: true, isRead: true });
+  const response = await stream.atHolder(routed);
+  return stream.isStale?.() ? { ...response, stale: true } : response;
+}
+
+async function localSnapshot(
+  api: ApiContext,
+  stream: Stream,
+  request: GetSnapshotRequest,
+): Promise<GetSnapshotResponse> {
+  await (request.linearizable ? stream.confirm() : stream.ready());
+  const whole = request.omitValue ? undefined : await stream.readSnapshot();
+  const pointer = request.omitValue ? stream.snapshotPointer : whole;
+  return create(GetSnapshotResponseSchema, {
+    streamId: fromPosition(stream.id),
+    logStart: fromPosition(stream.logStart),
+    highWatermark: fromPosition(stream.highWatermark),
+    ...(whole && { value: whole.value }),
+    ...(pointer && {
+      snapshot: snapshotMessage(pointer),
+      contentType: pointer.contentType,
+      digest: (await api.history.check(stream, pointer.offset, noDigest)).digest,
+    }),
+  });
+}

@@ -250,7 +250,8 @@ export class JournaledLog implements GroupLog {
     return this.#read(({ reader }) => {
       const brokenAt = this.#brokenAt;
       if (brokenAt === undefined) return reader.read(request);
-      return reader.read(request).then((batches) => this.#before(brokenAt, batches));
+      // The chain may break at a control batch.
+      return reader.read({ ...request, skipsControls: false }).then((batches) => this.#before(brokenAt, batches));
     });
   }
 

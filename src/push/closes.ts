@@ -14,7 +14,7 @@ export interface Close {
   readonly endOffset: number;
 }
 
-/** Limit on the read that looks for the closing batch. */
+/** Limit on each read that looks for the closing batch. */
 const searchMaxBytes = 1 << 20;
 
 export function closeJson({ reason, endOffset }: Close): string {
@@ -45,11 +45,17 @@ export async function closeTimeMicros(
   { endOffset }: Close,
   logStart: number,
 ): Promise<number | undefined> {
-  // A close is a batch of its own, or a flag on the last records.
-  for (const startOffset of endOffset > logStart ? [endOffset, endOffset - 1] : [endOffset]) {
-    const { batches } = await stream.read({ startOffset, maxBytes: searchMaxBytes, controlBatches: true });
+  // A close is a batch of its own, which may follow any number of snapshots, or a flag on the last records.
+  const atEnd = { startOffset: endOffset, maxBytes: searchMaxBytes, controlBatches: true };
+  for (let startIndex: number | undefined; ; ) {
+    const { batches } = await stream.read({ ...atEnd, startIndex });
     const closing = batches.find(({ batch }) => isFinal(batch));
     if (closing !== undefined) return closing.batch.appendTimeMicros;
+    const last = batches.at(-1);
+    if (last === undefined) break;
+    startIndex = last.batch.index + 1;
   }
-  return undefined;
+  if (endOffset <= logStart) return undefined;
+  const { batches } = await stream.read({ startOffset: endOffset - 1, maxBytes: 1, controlBatches: false });
+  return batches.find(({ batch }) => isFinal(batch))?.batch.appendTimeMicros;
 }

@@ -20,10 +20,11 @@ export async function readSlices(replica: Pick<Replica, "commit" | "read">, requ
   if (isOver || recordsLeft === 0) return { batches, nextOffset };
 
   let from: { index: number } | { offset: number } =
-    startIndex === undefined ? { offset: startOffset } : { index: startIndex };
+    startIndex === undefined || !controlBatches ? { offset: startOffset } : { index: startIndex };
   while (batches.length === 0 && ("offset" in from || from.index < belowIndex)) {
-    const stored = await replica.read({ from, belowIndex, maxBytes });
+    const stored = await replica.read({ from, belowIndex, maxBytes, skipsControls: !controlBatches });
     for (const batch of stored) {
+      if (batch.index < (startIndex ?? 0)) continue;
       if (batch.recordCount === 0) {
         if (endOffset !== undefined && batch.baseOffset >= endOffset) return { batches, nextOffset };
         if (controlBatches) batches.push({ batch, skip: 0, take: 0 });
@@ -40,8 +41,8 @@ export async function readSlices(replica: Pick<Replica, "commit" | "read">, requ
     }
     const last = stored.at(-1);
     if (last === undefined) break;
-    // If this read found only control batches that were not requested, the loop looks for records after them.
-    from = { index: last.index + 1 };
+    // If this read found only batches that were not requested, the loop looks for records after them.
+    from = { index: Math.max(last.index + 1, startIndex ?? 0) };
   }
   return { batches, nextOffset };
 }

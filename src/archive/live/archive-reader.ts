@@ -32,7 +32,10 @@ export class ArchiveReader {
     this.#cache = cache;
   }
 
-  async read(stream: ListedStream, { from, belowIndex, maxBytes }: LogReadRequest): Promise<StoredBatch[]> {
+  async read(
+    stream: ListedStream,
+    { from, belowIndex, maxBytes, skipsControls }: LogReadRequest,
+  ): Promise<StoredBatch[]> {
     const deadlineMs = this.#deadlineMs;
     const isPast: IsPast = ({ index, offset }) => ("index" in from ? index > from.index : offset > from.offset);
     const object = await this.#find(stream, isPast, deadlineMs);
@@ -40,7 +43,9 @@ export class ArchiveReader {
     this.#readAhead(stream, object);
     const piece = await loading;
     const first = firstBatch(stream.id, piece, ({ index, baseOffset, recordCount }) =>
-      "index" in from ? index >= from.index : baseOffset >= from.offset || baseOffset + recordCount > from.offset,
+      "index" in from
+        ? index >= from.index
+        : (!skipsControls && baseOffset >= from.offset) || baseOffset + recordCount > from.offset,
     );
     const last = Math.min(belowIndex, object.end.index) - object.start.index;
     const batches = copiesOf(stream.id, piece, { first, last, maxBytes });

@@ -10,6 +10,7 @@ import { SimDisk } from "../../sim/disk.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { passTime, SimClock, Timeline } from "../../sim/timeline.ts";
 import { openDataFolder } from "../data-folder.ts";
+import { skippedMinBytes } from "../segments/segment.ts";
 import type { LogOptions } from "../state/settings.ts";
 import type { DataFolder, GroupLog } from "../state/types.ts";
 
@@ -46,11 +47,21 @@ class World {
   }
 
   /** Opens the data folder. Also returns its disk, so that a test can change the files directly. */
-  async open(): Promise<{ folder: DataFolder; disk: ReturnType<SimDisk["attach"]> }> {
+  async open(changed: LogOptions = {}): Promise<{ folder: DataFolder; disk: ReturnType<SimDisk["attach"]> }> {
     const disk = this.#disk.attach();
     const clock = new SimClock(this.timeline, () => true);
     const random = new SimRandom(1);
-    return { disk, folder: await openDataFolder({ path: "/data", disk, clock, hash: systemHash, random, settings }) };
+    return {
+      disk,
+      folder: await openDataFolder({
+        path: "/data",
+        disk,
+        clock,
+        hash: systemHash,
+        random,
+        settings: { ...settings, ...changed },
+      }),
+    };
   }
 
   pass(ms: number): Promise<void> {
@@ -238,4 +249,42 @@ describe("reading a log", () => {
       await again.close();
     });
   });
+});
+
+test("a read that skips control batches returns each record once, and no large control batch", {
+  timeout: 120_000,
+}, async () => {
+  const mixed = fc.record({ bytes: fc.constantFrom(10, 10, 700, 5_000, 33_000), records: fc.constantFrom(0, 0, 1, 3) });
+  const sizes = fc.constantFrom(1, 6_000, 50_000, 1 << 20);
+  const property = fc.asyncProperty(
+    fc.array(mixed, { maxLength: 40, size: "max" }),
+    sizes,
+    sizes,
+    fc.nat(),
+    async (drawn, maxBytes, segmentBytes, seed) => {
+      const world = new World(seed);
+      await world.run(async () => {
+        const journal = { journalFileBytes: 512 * kibibyte, unflushedMaxBytes: 100 * kibibyte };
+        const { folder } = await world.open(journal);
+        const log = make(folder);
+        log.setSegmentLimits({ maxBytes: segmentBytes, maxAgeMicros: 1e12 });
+        for (const { bytes, records: recordCount } of drawn) {
+          const kind = recordCount === 0 ? BatchKind.trim : BatchKind.records;
+          await log.append({ kind, payload: new Uint8Array(bytes), recordCount });
+        }
+        const belowIndex = log.durableEnd.index - (seed % 3);
+        const records = (await all(log)).filter(({ index, recordCount }) => recordCount > 0 && index < belowIndex);
+        for (const [at, { index, baseOffset, recordCount }] of records.entries()) {
+          const from = { offset: baseOffset + (seed % recordCount) };
+          const read = await log.read({ from, belowIndex, maxBytes, skipsControls: true });
+          const found = read.filter((batch) => batch.recordCount > 0).map((batch) => batch.index);
+          const expected = records.slice(at, maxBytes === 1 << 20 ? undefined : at + found.length);
+          assert.deepEqual([read[0]?.index, found], [index, expected.map((batch) => batch.index)]);
+          assert.ok(read.every((batch) => batch.recordCount > 0 || batch.payloadBytes < skippedMinBytes));
+        }
+        await folder.close();
+      });
+    },
+  );
+  await fc.assert(property, { numRuns: runsOf(40) });
 });

@@ -11,8 +11,8 @@ import type { TailraceError } from "../../model/errors.ts";
 import { batchBytes, batchIn, readBatch, readHeader } from "../format/batch-reader.ts";
 import type { Journal } from "../journal/journal.ts";
 import { readRing } from "../journal/ring-reader.ts";
-import type { ReadLimit } from "../segments/segment.ts";
-import type { Segments, Wanted } from "../segments/segments.ts";
+import { type ReadLimit, searchEnd, skippedMinBytes, type Wanted } from "../segments/segment.ts";
+import type { Segments } from "../segments/segments.ts";
 import { corruptAt, isCorruption, lostByDisk, missingIn } from "../state/corruption-errors.ts";
 import type { LogState } from "../state/log-state.ts";
 import type { LogSettings } from "../state/settings.ts";
@@ -23,6 +23,8 @@ import type { UnflushedBatch } from "../state/unflushed.ts";
 const headerScanBytes = 256 << 10;
 /** After a batch of at least this size, a read stops if another batch of the same size would exceed its limit. */
 export const largeBatchBytes = 32 << 10;
+/** Each gap in a read counts as this many bytes, because the batches after it retain a buffer of their own. */
+const gapBytes = 8 << 10;
 
 /**
  * Provides the batches from `fromIndex` on that are not durable yet, in order. A batch's memory may be reused once the
@@ -61,7 +63,7 @@ export class LogReader {
     const batches: StoredBatch[] = [];
     const durableBelow = () => Math.min(request.belowIndex, this.#log.durable.index);
     let belowIndex = durableBelow();
-    let wanted = wantedFrom(request.from);
+    let wanted = wantedFrom(request.from, request.skipsControls);
     // A leader reads each new batch for its followers.
     if (request.unsynced && wanted.key === "index" && wanted.value >= this.#log.durable.index) {
       const limit = { belowIndex: request.belowIndex, maxBytes: request.maxBytes, isFirst: true };
@@ -88,6 +90,7 @@ export class LogReader {
       }
       const last = more.at(-1);
       if (!last) break;
+      const followsGap = last.index - more.length > (batches.at(-1)?.index ?? last.index);
       for (const batch of more) {
         // The limit is soft: the first batch may exceed it.
         if (batches.length > 0 && bytes + batchBytes(batch) > request.maxBytes) return batches;
@@ -96,7 +99,10 @@ export class LogReader {
       }
       // Stop early: the next batch is probably just as large, and would be read and checked only to be dropped.
       if (batchBytes(last) >= largeBatchBytes && bytes + batchBytes(last) > request.maxBytes) break;
-      wanted = wantedFrom({ index: last.index + 1 });
+      if (followsGap) bytes += gapBytes;
+      const [index, offset] = [last.index + 1, last.baseOffset + last.recordCount];
+      if (wanted.skipsControls && (index >= belowIndex || offset >= this.#log.durable.offset)) break;
+      wanted = wanted.skipsControls ? wantedFrom({ offset }, true) : wantedFrom({ index });
     }
     return batches;
   }
@@ -241,7 +247,9 @@ export class LogReader {
     const { unflushed } = this.#log;
     for (;;) {
       const { startIndex } = unflushed;
-      const isUnflushed = wanted.key === "index" && wanted.value >= startIndex;
+      const isUnflushed = wanted.skipsControls
+        ? unflushed.count > 0 && wanted.value >= unflushed.entry(startIndex).baseOffset
+        : wanted.key === "index" && wanted.value >= startIndex;
       if (!isUnflushed && startIndex > this.#log.base.index) {
         const found = await this.#readSegments(wanted, limit);
         if (!found) continue;
@@ -279,6 +287,8 @@ export class LogReader {
       if (index < unflushed.startIndex) return batches.length > 0 ? batches : undefined;
       const entry = unflushed.entry(index);
       if (batches.length > 0 && bytes + entry.bytes > limit.maxBytes) return batches;
+      const maySkip = wanted.skipsControls && batches.length > 0 && entry.bytes >= skippedMinBytes;
+      if (maySkip && unflushed.controls.includes(index)) return batches;
       const stored = await this.#readJournal(entry.ringPosition, entry.bytes);
       const batch = readBatch(stored, group, hash);
       if (!batch || batch.index !== index) {
@@ -355,12 +365,12 @@ export class LogReader {
         return unflushed.firstAtTime(wanted.value);
       case "baseOffset":
         // Step back by one batch, because the offset may be in the middle of the previous batch.
-        return Math.max(unflushed.firstAtOffset(wanted.value) - 1, unflushed.startIndex);
+        return Math.max(unflushed.firstAtOffset(searchEnd(wanted)) - 1, unflushed.startIndex);
     }
   }
 }
 
-function wantedFrom(from: LogReadRequest["from"]): Wanted {
+function wantedFrom(from: LogReadRequest["from"], skipsControls = false): Wanted {
   if ("index" in from) {
     const { index } = from;
     return { key: "index", value: index, wanted: (batch) => batch.index >= index };
@@ -369,7 +379,9 @@ function wantedFrom(from: LogReadRequest["from"]): Wanted {
   return {
     key: "baseOffset",
     value: offset,
-    wanted: ({ baseOffset, recordCount }) => baseOffset >= offset || baseOffset + recordCount > offset,
+    skipsControls,
+    wanted: ({ baseOffset, recordCount }) =>
+      (!skipsControls && baseOffset >= offset) || baseOffset + recordCount > offset,
   };
 }
 

@@ -108,14 +108,32 @@ export class SegmentIndex {
 
   /** The last entry whose `key` is below `value`. A search continues from there. */
   lastBelow(key: IndexKey, value: number): IndexEntry | undefined {
-    let low = 0;
-    let high = this.#count;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#read(middle, key) < value) low = middle + 1;
-      else high = middle;
+    return this.#entry(this.#countBelow(key, value) - 1);
+  }
+
+  /**
+   * Position of the first entry in a range whose batches have at least `minBytes` and include a control batch. All
+   * batches of an entry begin within 4 KiB of it.
+   */
+  nearLargeControl(
+    { fromIndex, belowPosition, sizeBytes }: { fromIndex: number; belowPosition: number; sizeBytes: number },
+    minBytes: number,
+  ): number | undefined {
+    const controls = this.#controls;
+    for (let index = fromIndex; ; ) {
+      const control = controls[countWhile(controls.length, (i) => (controls[i] ?? index) < index)];
+      if (control === undefined) return undefined;
+      const next = this.#countBelow("index", control + 1);
+      const position = this.#read(next - 1, "position");
+      if (position >= belowPosition) return undefined;
+      if (next === this.#count) return sizeBytes - position >= minBytes ? position : undefined;
+      if (this.#read(next, "position") - position >= minBytes) return position;
+      index = this.#read(next, "index");
     }
-    return this.#entry(low - 1);
+  }
+
+  #countBelow(key: IndexKey, value: number): number {
+    return countWhile(this.#count, (entry) => this.#read(entry, key) < value);
   }
 
   /** Whether this index is a prefix of `all`, the complete index of the segment. */
@@ -189,4 +207,16 @@ export class SegmentIndex {
   #read(entry: number, key: IndexKey): number {
     return getU64(this.#view, entry * at.entryBytes + keyAt[key]);
   }
+}
+
+/** A binary search for the length of the prefix in which `holds` is true. */
+function countWhile(length: number, holds: (at: number) => boolean): number {
+  let low = 0;
+  let high = length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (holds(middle)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }

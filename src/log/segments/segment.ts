@@ -28,6 +28,26 @@ export interface SegmentContext {
   readonly indexes: IndexMemory;
 }
 
+/** A search for the first batch that `wanted` accepts. In all earlier batches, the field `key` is below `value`. */
+export interface Wanted {
+  readonly key: Exclude<IndexKey, "position">;
+  readonly value: number;
+  readonly wanted: (batch: BatchHeader) => boolean;
+  /**
+   * For a search by offset: passes over the control batches at that offset too. The read then ends before the next
+   * control batch of `skippedMinBytes`.
+   */
+  readonly skipsControls?: boolean;
+}
+
+/** A search begins at the last batch whose key is below this value. */
+export function searchEnd({ value, skipsControls }: Wanted): number {
+  return skipsControls ? value + 1 : value;
+}
+
+/** Reading a smaller control batch costs less than a second read after it. */
+export const skippedMinBytes = 32 << 10;
+
 /** `maxBytes` is a soft limit: the first batch may exceed it. */
 export interface ReadLimit {
   readonly belowIndex: number;
@@ -135,22 +155,17 @@ export class Segment {
   }
 
   /**
-   * Reads batches in order, from the first one that `wanted` accepts, up to the first corrupt one. Returns `end` if the
+   * Reads batches in order, from the first one that `from` accepts, up to the first corrupt one. Returns `end` if the
    * read reached the end of the segment.
-   * @param from Where to start the search. In all batches before the wanted one, the field `key` is below `value`.
    * @throws {TailraceError} `damaged`: the first batch is corrupt, or belongs to another log.
    */
-  async read(
-    from: { key: IndexKey; value: number },
-    wanted: (header: BatchHeader) => boolean,
-    limit: ReadLimit,
-  ): Promise<{ batches: StoredBatch[]; end?: SegmentEnd }> {
+  async read(from: Wanted, limit: ReadLimit): Promise<{ batches: StoredBatch[]; end?: SegmentEnd }> {
     return await this.#scanFrom(
       (index) => readStart(index, from),
       async (start) => {
         const batches: StoredBatch[] = [];
         try {
-          const end = await this.#withFile((file) => this.#readInto(batches, file, start, { ...limit, wanted }));
+          const end = await this.#withFile((file) => this.#readInto(batches, file, start, from, limit));
           return end ? { batches, end } : { batches };
         } catch (error) {
           if (batches.length === 0 || !isCorruption(error)) throw error;
@@ -184,13 +199,17 @@ export class Segment {
     batches: StoredBatch[],
     file: DiskFile,
     start: ScanStart,
-    limit: ReadLimit & { wanted: (header: BatchHeader) => boolean },
+    { wanted, skipsControls }: Wanted,
+    limit: ReadLimit,
   ): Promise<SegmentEnd | undefined> {
     let { position, index: nextIndex } = start;
     let bytes = 0;
     while (position < this.#sizeBytes) {
       const wantedBytes = Math.min(limit.maxBytes - bytes, scanBytes * 4) + 2 * indexFile.interval;
-      const chunk = await this.#chunk(file, position, wantedBytes);
+      const chunkBytes = skipsControls
+        ? this.#beforeLargeControl({ position, index: nextIndex }, wantedBytes)
+        : wantedBytes;
+      const chunk = await this.#chunk(file, position, chunkBytes);
       let at = 0;
       while (at < chunk.length) {
         const rest = chunk.subarray(at);
@@ -198,7 +217,9 @@ export class Segment {
         const header = this.#headerIn(rest, { position: position + at, index: nextIndex });
         if (header.index >= limit.belowIndex) return undefined;
         const length = batchBytes(header);
-        const take = batches.length > 0 || limit.wanted(header);
+        if (skipsControls && batches.length > 0 && header.recordCount === 0 && length >= skippedMinBytes)
+          return undefined;
+        const take = batches.length > 0 || wanted(header);
         if (take && batches.length > 0 && bytes + length > limit.maxBytes) return undefined;
         if (take) {
           if (rest.length < length) break;
@@ -222,6 +243,13 @@ export class Segment {
       nextIndex = header.index + 1;
     }
     return { position, nextIndex };
+  }
+
+  /** Shortens a read of `bytes`, so that it ends soon after the header of a large control batch. */
+  #beforeLargeControl({ position, index }: ScanStart, bytes: number): number {
+    const range = { fromIndex: index, belowPosition: position + bytes, sizeBytes: this.#sizeBytes };
+    const near = this.#index?.nearLargeControl(range, skippedMinBytes);
+    return near === undefined ? bytes : Math.min(bytes, near + indexFile.interval + batchHeader.bytes - position);
   }
 
   /**
@@ -288,7 +316,7 @@ export class Segment {
     return this.#withFile(async (file) => {
       let { position, index } = start;
       while (position < this.#sizeBytes) {
-        const chunk = await this.#chunk(file, position, chunkBytes);
+        const chunk = await this.#chunk(file, position, this.#beforeLargeControl({ position, index }, chunkBytes));
         let at = 0;
         for (let endsChunk = false; !endsChunk; index++) {
           const header = this.#headerIn(chunk.subarray(at), { position: position + at, index });
@@ -439,8 +467,9 @@ export class Segment {
     let next = last?.index ?? this.firstIndex;
     let fits = true;
     await this.#withFile(async (file) => {
-      while (position < this.#sizeBytes && fits) {
-        const chunk = await this.#chunk(file, position, scanBytes);
+      // If the index is complete, the first chunk has all remaining headers, however large the last batch is.
+      for (let bytes = 2 * indexFile.interval; position < this.#sizeBytes && fits; bytes = scanBytes) {
+        const chunk = await this.#chunk(file, position, bytes);
         let at = 0;
         while (at + batchHeader.bytes <= chunk.length) {
           const header = readHeader(chunk.subarray(at), this.group, this.#context.hash);
@@ -513,8 +542,8 @@ export class Segment {
  * equals `value` and no batch lies between the two, the read begins at that entry, which avoids reading an unwanted
  * batch.
  */
-function readStart(index: SegmentIndex, { key, value }: { key: IndexKey; value: number }): ScanStart | undefined {
+function readStart(index: SegmentIndex, { key, value, skipsControls }: Wanted): ScanStart | undefined {
   const before = index.lastBelow(key, value);
   const at = index.lastBelow(key, value + 1);
-  return before !== undefined && at?.index === before.index + 1 ? at : before;
+  return skipsControls || (before !== undefined && at?.index === before.index + 1) ? at : before;
 }

@@ -9,15 +9,7 @@ import type { BatchHeader, StoredBatch } from "../../model/batch.ts";
 import { isCorruption, missingIn } from "../state/corruption-errors.ts";
 import type { LogState } from "../state/log-state.ts";
 import type { SegmentSize } from "../state/types.ts";
-import { type ReadLimit, Segment, type SegmentContext } from "./segment.ts";
-import type { IndexKey } from "./segment-index.ts";
-
-/** A search for the first batch that `wanted` accepts. In all earlier batches, the field `key` is below `value`. */
-export interface Wanted {
-  readonly key: Exclude<IndexKey, "position">;
-  readonly value: number;
-  readonly wanted: (batch: BatchHeader) => boolean;
-}
+import { type ReadLimit, Segment, type SegmentContext, searchEnd, type Wanted } from "./segment.ts";
 
 /** All segments of a log, in order. */
 export class Segments {
@@ -134,11 +126,14 @@ export class Segments {
   async read(from: Wanted, limit: ReadLimit): Promise<StoredBatch[]> {
     // Removing segments replaces the array, so this reference keeps all its segments during the read.
     const segments = this.#segments;
-    for (let at = await lastBelow(segments, from); at < countNonEmpty(segments); ) {
+    for (
+      let at = await lastBelow(segments, { key: from.key, value: searchEnd(from) });
+      at < countNonEmpty(segments);
+    ) {
       const segment = present(segments[at], "the segment found by the search is missing");
       const next = segments[at + 1];
       try {
-        const { batches, end } = await segment.read(from, from.wanted, limit);
+        const { batches, end } = await segment.read(from, limit);
         if (batches.length > 0 || !end) return batches;
         // The segment has grown, and may even have been sealed, since the read reached its end. Read it again.
         if (end.position < segment.sizeBytes) continue;

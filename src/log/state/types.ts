@@ -135,6 +135,11 @@ export interface LogReadRequest {
    * leader sends these to its followers, so that all replicas write at the same time.
    */
   readonly unsynced?: boolean;
+  /**
+   * For a read of durable batches by offset: the caller needs only records. The read may then omit any control batch,
+   * and doesn't fetch large ones.
+   */
+  readonly skipsControls?: boolean;
 }
 
 /** The first batch of a term. */

@@ -46,19 +46,20 @@ export async function readWithinMemory<T>(api: ApiContext, call: Call, sized: Si
 
 /**
  * Upper bound for the batches of a read from `offset`. A first batch is read whole, whatever `maxBytes` says.
- * @param copies Of each byte in the response. Counting them keeps down the number of results that find no room.
+ * @param options.copies Of each byte in the response. Counting them keeps down the number of results that find no room.
+ * @param options.controlBatches The read returns them, so it may find a snapshot after the last record.
  */
 export function readBoundBytes(
   { limits }: ApiContext,
   stream: ServedStream,
   offset: number,
   maxBytes: number,
-  copies = 1,
+  { copies = 1, controlBatches = false } = {},
 ): number {
   const storedBytes = stream.localBytesFrom(offset);
   // Only the node that has the batches knows their size. It also bounds the reads that it serves.
   if (storedBytes === undefined) return Math.max(copies * maxBytes, limits.batchMaxBytes / 4);
-  if (offset >= stream.highWatermark) return smallMaxBytes;
+  if (offset >= stream.highWatermark && !controlBatches) return smallMaxBytes;
   return Math.max(copies * Math.min(storedBytes, maxBytes), Math.min(storedBytes, limits.batchMaxBytes));
 }
 

@@ -74,10 +74,13 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
   const copies = sending === "encoded" ? memoryPerByte : 1;
   const maxBytes = Math.min(query.maxBytes, fits);
-  const boundBytes = shared ? copies * shared.bytes : readBoundBytes(api, stream, startOffset, maxBytes, copies);
+  const controlBatches = query.form === "stored";
+  const boundBytes = shared
+    ? copies * shared.bytes
+    : readBoundBytes(api, stream, startOffset, maxBytes, { copies, controlBatches });
   const bytesOf = (read: ReadOutput) => Math.max(sizeOf(read), retainedBytes(read)) + (copies - 1) * sizeOf(read);
   const readNow = () => readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query);
-  const controls = { startIndex: query.startIndex, controlBatches: query.form === "stored" };
+  const controls = { startIndex: query.startIndex, controlBatches };
   const patienceMs = () => (shared ? undefined : stream.readPatienceMs(startOffset, controls));
   const answer = await asUse(stream, readWithinMemory(api, call, { read: readNow, boundBytes, bytesOf, patienceMs }));
   const bytes = sizeOf(answer);

@@ -457,12 +457,13 @@ class FollowedStream implements FeedReader {
     const { api, query, memory } = this.#tail;
     const { endOffset } = this.#request;
     if (endOffset !== undefined && this.#nextOffset >= endOffset) return false;
-    if (query.form !== "stored" && this.#nextOffset >= this.stream.highWatermark) return false;
+    const controlBatches = query.form === "stored";
+    if (!controlBatches && this.#nextOffset >= this.stream.highWatermark) return false;
     if (this.#late === "waiting") return false;
     const offeredBytes = this.#offer && memoryPerByte * this.#offer.bytes;
     const hasMemory = memory.take(
       this,
-      offeredBytes ?? readBoundBytes(api, this.stream, this.#nextOffset, bulkReadMaxBytes),
+      offeredBytes ?? readBoundBytes(api, this.stream, this.#nextOffset, bulkReadMaxBytes, { controlBatches }),
     );
     if (!hasMemory) void this.#takeLate();
     return hasMemory;

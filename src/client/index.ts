@@ -33,6 +33,10 @@ export {
 } from "./common/errors.ts";
 export type { TokenRequest, TokenSource } from "./common/token.ts";
 export { connect, type ForkOptions, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
+export type { Fold, FoldOptions } from "./fold/fold.ts";
+export { type LatestByKeyOptions, latestByKey } from "./fold/latest-by-key.ts";
+export type { Folded } from "./fold/progress.ts";
+export type { SaveSnapshotOptions } from "./fold/save-snapshot.ts";
 export type { ListedStream, ListOptions, StreamList } from "./list.ts";
 export { type KeptRecord, type OfflineOutbox, type OfflineOutboxOptions, offlineOutbox } from "./offline.ts";
 export type { ConnectOptions, Http, PageClient } from "./page-client.ts";

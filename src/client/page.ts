@@ -7,6 +7,7 @@ import { type Address, type ConnectOptions, PageClient } from "./page-client.ts"
 export { encodeName } from "../model/name-segment.ts";
 export { bytes, json, protobuf, text } from "./common/codec.ts";
 export { RequestError } from "./common/errors.ts";
+export { latestByKey } from "./fold/latest-by-key.ts";
 export type * from "./index.ts";
 export { offlineOutbox } from "./offline.ts";
 export { headerText, keyText } from "./read/record-text.ts";

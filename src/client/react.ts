@@ -1,11 +1,14 @@
 "use client";
 /**
- * `tailrace/client/react`: a hook that follows a stream.
+ * `tailrace/client/react`: hooks that follow a stream.
  * @module
  */
 import { useEffect, useState } from "react";
 import { newStreamWaitMs } from "./common/adapters.ts";
 import { checkWhole } from "./common/arguments.ts";
+import { RequestError } from "./common/errors.ts";
+import type { Fold } from "./fold/fold.ts";
+import { Progress } from "./fold/progress.ts";
 import type { CloseReason } from "./index.ts";
 import type { StreamReadOptions } from "./read/stream-read.ts";
 import { PageStream } from "./stream.ts";
@@ -35,21 +38,65 @@ export function useStream<In, Out>(
   stream: PageStream<In, Out> | null | undefined,
   options: UseStreamOptions = {},
 ): StreamState<Out> {
+  const shown = useFollower<In, Out, StreamState<Out>>(stream, (handle, signal, show) =>
+    follow(handle, { ...options, signal }, show),
+  );
+  return shown ?? (stream ? loading : idle);
+}
+
+/** The options apply when folding starts. Changing them doesn't restart it. */
+export interface UseFoldOptions<State, Value>
+  extends Fold<State, Value>,
+    Pick<StreamReadOptions, "waitForStreamMs" | "ifMissing" | "whenHidden" | "onUndecodable"> {}
+
+export interface FoldState<State> extends Omit<StreamState<never>, "values"> {
+  /** Undefined until the fold has caught up, and after any failure but that of a request. */
+  readonly state: State | undefined;
+  /** Changes with each record, unlike a state that is changed in place. Use it as the dependency of memos. */
+  readonly position: string | undefined;
+}
+
+const idleFold: FoldState<never> = {
+  state: undefined,
+  position: undefined,
+  status: "idle",
+  closeReason: undefined,
+  error: undefined,
+};
+const loadingFold: FoldState<never> = { ...idleFold, status: "loading" };
+
+/** Folds a stream while the component is mounted, and renders after each change. It restarts like `useStream`. */
+export function useFold<In, Out, State>(
+  stream: PageStream<In, Out> | null | undefined,
+  options: UseFoldOptions<State, Out>,
+): FoldState<State> {
+  const shown = useFollower<In, Out, FoldState<State>>(stream, (handle, signal, show) =>
+    fold(handle, { ...options, signal }, show),
+  );
+  return shown ?? (stream ? loadingFold : idleFold);
+}
+
+/** Runs `run` for the current stream. Returns the last result that it has shown. */
+function useFollower<In, Out, Shown>(
+  stream: PageStream<In, Out> | null | undefined,
+  run: (stream: PageStream<In, Out>, signal: AbortSignal, show: (state: Shown) => void) => Promise<void>,
+): Shown | undefined {
   const name = stream?.name;
   const client = stream && PageStream.contextOf(stream).client;
-  const [shown, show] = useState<{ name: unknown; client: unknown; state: StreamState<Out> }>();
+  const [shown, show] = useState<{ name: unknown; client: unknown; state: Shown }>();
   // The handle and the options may be new in each render, so they are no dependencies.
   useEffect(() => {
     if (!stream) return undefined;
     const ended = new AbortController();
-    void follow(stream, { ...options, signal: ended.signal }, (state) => show({ name, client, state }));
+    void run(stream, ended.signal, (state) => {
+      if (!ended.signal.aborted) show({ name, client, state });
+    });
     return () => {
       ended.abort();
       show(undefined);
     };
   }, [name, client]);
-  if (!stream) return idle;
-  return shown && shown.name === name && shown.client === client ? shown.state : loading;
+  return shown && shown.name === name && shown.client === client ? shown.state : undefined;
 }
 
 async function follow<In, Out>(
@@ -57,14 +104,14 @@ async function follow<In, Out>(
   options: UseStreamOptions & { readonly signal: AbortSignal },
   show: (state: StreamState<Out>) => void,
 ): Promise<void> {
-  const { valuesMax = 100_000, waitForStreamMs = newStreamWaitMs, signal } = options;
+  const { valuesMax = 100_000, waitForStreamMs = newStreamWaitMs } = options;
   const values: Out[] = [];
   let closeReason: CloseReason | undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
   const render = (status: StreamState<Out>["status"], error?: Error) => {
     clearTimeout(timer);
     timer = undefined;
-    if (!signal.aborted) show({ values: values.slice(-valuesMax), status, closeReason, error });
+    show({ values: values.slice(-valuesMax), status, closeReason, error });
   };
   const renderSoon = () => {
     timer ??= setTimeout(() => render("streaming"), renderIntervalMs);
@@ -83,5 +130,29 @@ async function follow<In, Out>(
     render("closed");
   } catch (error) {
     render("error", error instanceof Error ? error : new Error(String(error)));
+  }
+}
+
+/** Shows each state at once: after a delay, one that changes in place would be ahead of its position. */
+async function fold<In, Out, State>(
+  stream: PageStream<In, Out>,
+  options: UseFoldOptions<State, Out> & { readonly signal: AbortSignal },
+  show: (state: FoldState<State>) => void,
+): Promise<void> {
+  const { waitForStreamMs = options.ifMissing ? undefined : newStreamWaitMs } = options;
+  let shown: FoldState<State> = loadingFold;
+  const render = (change: Partial<FoldState<State>>) => {
+    shown = { ...shown, ...change };
+    show(shown);
+  };
+  const onClose = (closeReason: CloseReason) => render({ status: "closed", closeReason });
+  try {
+    for await (const { state, position } of stream.fold({ ...options, waitForStreamMs, follow: true, onClose })) {
+      render({ state, position, status: "streaming" });
+    }
+    if (shown.status !== "closed") throw new Error(`Cannot fold "${stream.name}": the client is closed`);
+  } catch (error) {
+    if (!(error instanceof RequestError) || Progress.of(shown.state)?.isApplying) shown = loadingFold;
+    render({ status: "error", error: error instanceof Error ? error : new Error(String(error)) });
   }
 }

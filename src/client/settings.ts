@@ -57,6 +57,8 @@ export interface StreamDescription {
    * size of the whole stream.
    */
   readonly archive?: { readonly bytes: number; readonly totalBytes: number };
+  /** Absent if the stream has none. It stands for the records below `offset`. */
+  readonly snapshot?: { readonly offset: number; readonly sizeBytes: number; readonly saved: Date };
   readonly closed: boolean;
   /** Absent while the stream is open. */
   readonly closeReason?: CloseReason;
@@ -94,7 +96,15 @@ export function settingsOf(options: StreamOptions): NewStreamSettings | undefine
   return Object.keys(settings).length === 0 ? undefined : settings;
 }
 
-export function descriptionOf({ id, settings, closed, keptUntil, archive, ...stream }: Stream): StreamDescription {
+export function descriptionOf({
+  id,
+  settings,
+  closed,
+  keptUntil,
+  archive,
+  snapshot,
+  ...stream
+}: Stream): StreamDescription {
   const options: { -readonly [Name in keyof StreamOptions]: StreamOptions[Name] } = {};
   if (settings?.contentType) options.contentType = settings.contentType;
   if (settings?.expiresAt) options.expiresAt = dateOf(settings.expiresAt);
@@ -106,6 +116,13 @@ export function descriptionOf({ id, settings, closed, keptUntil, archive, ...str
     nextOffset: Number(stream.highWatermark),
     storedBytes: Number(stream.storedBytes),
     ...(archive && { archive: { bytes: Number(archive.bytes), totalBytes: Number(archive.totalBytes) } }),
+    ...(snapshot && {
+      snapshot: {
+        offset: Number(snapshot.offset),
+        sizeBytes: Number(snapshot.sizeBytes),
+        saved: dateOf(snapshot.saved),
+      },
+    }),
     closed,
     ...(closed && { closeReason: toCloseReason(stream.closeReason) }),
     keptUntil: keptUntil && dateOf(keptUntil),

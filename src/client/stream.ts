@@ -19,6 +19,9 @@ import { iterable } from "./common/iterable.ts";
 import { toPosition } from "./common/position.ts";
 import { changeMaxMs, either, responseMaxMs, whenAnswered } from "./common/retry.ts";
 import type { PendingWork } from "./common/sharing.ts";
+import { type FoldOptions, foldRecords } from "./fold/fold.ts";
+import type { Folded } from "./fold/progress.ts";
+import { type SaveSnapshotOptions, saveSnapshot } from "./fold/save-snapshot.ts";
 import { Cursor } from "./read/cursor.ts";
 import type { ReadRecord } from "./read/stored-record.ts";
 import { readRecords, type StreamReadOptions } from "./read/stream-read.ts";
@@ -202,6 +205,24 @@ export class PageStream<In, Out = In> {
   }
 
   /**
+   * Loads the snapshot, applies the records after it, and yields the state. With `follow`, yields it again after each
+   * arrival. No record is applied while the loop's body runs.
+   * @throws {RequestError} with the reason BELOW_LOG_START if records are deleted, and no snapshot covers them.
+   */
+  fold<State>(options: FoldOptions<State, Out>): AsyncGenerator<Folded<State>, void> {
+    return foldRecords(this.#context, options);
+  }
+
+  /**
+   * Stores the state from which later folds start. It is encoded at once, so a fold may continue meanwhile.
+   * @returns false if there was nothing to save: the stream is empty, or has a newer snapshot.
+   * @throws {RequestError}
+   */
+  saveSnapshot<State>(state: State, options: SaveSnapshotOptions<State>): Promise<boolean> {
+    return saveSnapshot(this.#context, state, options);
+  }
+
+  /**
    * Creates the stream if it doesn't exist. An append also creates the stream, unless the nodes are configured to
    * forbid that. A read never creates it.
    * @param options Added to the settings of the handle.
@@ -227,10 +248,17 @@ export class PageStream<In, Out = In> {
     return response?.stream && descriptionOf(response.stream);
   }
 
-  /** Deletes the records below an offset. @throws {RequestError} */
-  async trim(offset: number): Promise<void> {
+  /**
+   * Deletes the records below an offset.
+   * @param options.dropSnapshot Allows a trim beyond the snapshot, which deletes the snapshot too.
+   * @throws {RequestError}
+   */
+  async trim(
+    offset: number,
+    { dropSnapshot = false }: { readonly dropSnapshot?: boolean | undefined } = {},
+  ): Promise<void> {
     checkWhole(offset, "offset");
-    const request = { name: this.name, logStart: fromPosition(offset) };
+    const request = { name: this.name, logStart: fromPosition(offset), dropSnapshot };
     await whenAnswered(() => this.#context.client.streams.trimStream(request, inTime));
   }
 

@@ -105,6 +105,6 @@ export function bytesOf(text: string | Uint8Array, name: string): Uint8Array {
 }
 
 /** Unlike `instanceof`, also accepts an array from another realm, such as a test runner's. */
-function isBytes(value: unknown): boolean {
+export function isBytes(value: unknown): boolean {
   return Object.prototype.toString.call(value) === "[object Uint8Array]";
 }

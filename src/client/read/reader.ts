@@ -73,7 +73,7 @@ const offsetMaxWaitMs = 10_000;
 /** The size of responses after one has timed out. It arrives in time at 20 kbit/s. */
 const slowLinkMaxBytes = 64 << 10;
 /** Their deadline. A batch is never split, so such a response may still have megabytes. */
-const slowLinkMaxMs = 300_000;
+export const slowLinkMaxMs = 300_000;
 /** If such a response arrives within this time, the link is fast enough for the default size. */
 const fastResponseMs = 1_000;
 /** The only stream whose id is 0. */

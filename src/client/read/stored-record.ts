@@ -50,6 +50,13 @@ export function parsePosition(position: string): Pick<ReadOptions, "start" | "st
   return { start: atOffset(Number(offset) + 1), streamId: BigInt(streamId), previousDigest };
 }
 
+/** The part of a position that follows its offset. */
+export function historyOf(streamId: bigint, digest: Uint8Array): string {
+  let history = digest.length > 0 ? `@${streamId}.` : `@${streamId}`;
+  for (const byte of digest.subarray(0, positionDigestBytes)) history += (byte + 256).toString(16).slice(1);
+  return history;
+}
+
 /** Decodes the records of one stream. */
 export class RecordReader<Out> {
   readonly #stream: string;
@@ -76,8 +83,7 @@ export class RecordReader<Out> {
     let offset = startOffset;
     for (const batch of batches) {
       const appendTime = dateOf(batch.appendTime);
-      let history = `@${streamId}.`;
-      for (const byte of batch.digest.subarray(0, positionDigestBytes)) history += (byte + 256).toString(16).slice(1);
+      const history = historyOf(streamId, batch.digest);
       for (const fields of fieldsIn(batch)) {
         // Check the signal before each record, because a part may have thousands of records.
         if (signal.aborted || offset >= nextOffset) return;

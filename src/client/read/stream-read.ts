@@ -242,7 +242,7 @@ async function waitAtNode(
   }
 }
 
-async function* partsOf(
+export async function* partsOf(
   { client, name, tokens, tails }: ReadContext<unknown>,
   first: ReadStart,
   options: StreamReadOptions,

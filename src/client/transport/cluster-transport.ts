@@ -258,7 +258,7 @@ export class ClusterTransport implements Transport {
   ): Promise<T> {
     const call = callOf(method, input);
     const known = this.#known(call?.stream ?? "");
-    let isAfterAppend = method === "Read" && !isFresh(input) && isJustAppended(known);
+    let isAfterAppend = (method === "Read" || method === "GetSnapshot") && !isFresh(input) && isJustAppended(known);
     let isWithoutLeader = false;
     /** The latest error of a node that is not ready. It explains more than that another address is down. */
     let notReady: unknown;
@@ -269,7 +269,11 @@ export class ClusterTransport implements Transport {
       const { node, isDirect } = this.#pick(call, tried, redirects < redirectsMax);
       let message = input;
       if (isDirect) message = withFields(input, { routing: Routing.REFUSE });
-      if (isAfterAppend) message = withFields(input, { consistency: Consistency.LINEARIZABLE });
+      if (isAfterAppend)
+        message = withFields(
+          input,
+          method === "Read" ? { consistency: Consistency.LINEARIZABLE } : { linearizable: true },
+        );
       try {
         const response = await send(node, message);
         if (call?.kind === "append") known.appendedAtMs = Date.now();
@@ -576,9 +580,14 @@ function isJustAppended({ appendedAtMs = 0 }: KnownStream): boolean {
 
 /** Describes the call for the `Picker`. Undefined if any node can serve the call equally well. */
 function callOf(method: string, input: unknown): Omit<PickedCall, "leader"> | undefined {
-  const { stream = "", streams } = input as { stream?: string; streams?: readonly { stream?: string }[] };
+  const {
+    name = "",
+    stream = "",
+    streams,
+  } = input as { name?: string; stream?: string; streams?: readonly { stream?: string }[] };
   if (method === "Append" || method === "AppendStream") return { kind: "append", stream };
   if (method === "Read") return { kind: "read", stream };
+  if (method === "GetSnapshot") return { kind: "read", stream: name };
   return method === "Tail" ? { kind: "read", stream: streams?.[0]?.stream ?? "" } : undefined;
 }
 

@@ -33,7 +33,7 @@ const addressesMax = 100;
 
 /** These calls have the same effect however often they are sent. */
 const repeatable =
-  /^(Read|Tail|Watch|Get|List|KeepAlive|CommitCursor|Acknowledge|ExtendLease|(Create|Close|Trim|Fork)Stream)/;
+  /^(Read|Tail|Watch|Get|List|KeepAlive|CommitCursor|Acknowledge|ExtendLease|SetSnapshot|(Create|Close|Trim|Fork)Stream)/;
 
 /** The connections to an address. It has no promises or timers, which the requests of a Worker can't share. */
 interface Pool {

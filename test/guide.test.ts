@@ -14,6 +14,7 @@ import { host, needsLoopbackHosts } from "./support/page-shell.ts";
 import { Reader } from "./support/reader.ts";
 import { needsPrograms } from "./support/tools.ts";
 import { until } from "./support/until.ts";
+import { linkPackages } from "./support/web-app.ts";
 
 const options = { ...needsPrograms("curl"), timeout: 180_000 };
 
@@ -24,6 +25,7 @@ test("these tests know every page of the guide", () => {
       "client",
       "cluster",
       "concepts",
+      "document",
       "first-steps",
       "fly",
       "install",
@@ -87,6 +89,21 @@ describe("a reader of the guide", () => {
     for (const issuer of ["", " --issuer"]) shell.run(page, `tailrace keys create${issuer}`);
     for (const rule of ["'jwt:backend:*' view ", "jwt:service", "'jwt:https"])
       shell.run(page, `tailrace acl allow ${rule}`);
+    delete shell.env["TAILRACE_TOKEN_FILE"];
+    assert.equal(await running.end("SIGINT"), 0);
+  });
+
+  test("shares a document", options, async () => {
+    const page = "guide/document.md";
+    linkPackages(shell.folder, ["yjs"]);
+    running = await reader.dev(page);
+    reader.save(page);
+    await reader.follow(page);
+    assert.match(shell.sh("TOKEN=$(cat alice.token) npx bun save.ts 2>&1", [1]), /configure/);
+    shell.sh("echo garbage | tailrace append docs/plan --token-file alice.token");
+    shell.sh("tailrace keys sign bob --key web-app/keys/backend.key --allow view --streams docs/plan > bob.token");
+    assert.match(shell.sh("TOKEN=$(cat saver.token) npx bun save.ts 2>&1"), /saved at 3/);
+    assert.equal(shell.sh("TOKEN=$(cat bob.token) npx bun edit.ts ''"), "Hello, world (from offset 3)\n");
     delete shell.env["TAILRACE_TOKEN_FILE"];
     assert.equal(await running.end("SIGINT"), 0);
   });
@@ -157,7 +174,7 @@ describe("a reader of the guide", () => {
   });
 
   test("has run every tailrace command of these pages", { ...options, ...needsLoopbackHosts }, () => {
-    const pages = ["first-steps", "concepts", "client", "push", "security", "users", "fly", "operations"];
+    const pages = ["first-steps", "concepts", "client", "push", "security", "users", "document", "fly", "operations"];
     assert.deepEqual(shell.notRun(...pages.map((name) => `guide/${name}.md`)), []);
   });
 });

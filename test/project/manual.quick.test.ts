@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { anchorsOf, commandLinesOf, pages, read, spansOf } from "../support/doc-pages.ts";
 
-const guidePagesMax = 12;
+const guidePagesMax = 13;
 const guideWordsMax = 15_000;
 
 /** The alerts of release 1e7a800. Each prints `docs/runbook.md#` and its name in lower case. */

@@ -1,4 +1,4 @@
-/** `useStream` under Strict Mode, in React's development build. */
+/** `useStream` and `useFold` under Strict Mode, in React's development build. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { renderToString } from "react-dom/server";
@@ -13,7 +13,7 @@ import { viewOf } from "./support/react-view.ts";
 /** A global in the browser. */
 declare const hydrate: typeof import("./support/react-view.ts").hydrate;
 
-test("the hook hydrates, renders a burst in few steps, and follows a changing name", {
+test("the hooks hydrate, render a burst in few steps, and follow a changing name and a changing map", {
   ...ifChromium,
   timeout: 120_000,
 }, async () => {
@@ -47,6 +47,17 @@ test("the hook hydrates, renders a burst in few steps, and follows a changing na
     await shows("missing error RequestError");
     await view.evaluate(({ show }) => show({}));
     await shows("idle");
+
+    for (const table of ["closed", "broken"]) {
+      const rows = tailrace.stream(table, { codec: json() });
+      await rows.append(1, { key: table });
+      await view.evaluate(({ show }, table) => show({ table }), table);
+      await shows(`streaming 0 ${table},1`);
+      await rows.append(2, { key: table });
+      await shows(`streaming 1 ${table},2`);
+      await (table === "closed" ? rows.close() : tailrace.stream(table).append(Uint8Array.of(0xff)));
+      await shows(table === "closed" ? "closed 1 closed,2" : "error");
+    }
 
     const { renders, errors } = await view.evaluate(({ renders, errors }) => ({ renders, errors }));
     assert.deepEqual([errors, renders.filter((shown) => /^b .* a\d/.test(shown))], [[], []]);

@@ -1,10 +1,10 @@
-/** A component that shows the state of `useStream`, for the server and the page. */
+/** A component that shows the state of `useStream` or `useFold`, for the server and the page. */
 import { createElement, type ReactNode, StrictMode } from "react";
 import { hydrateRoot } from "react-dom/client";
-import { connect, json, type PageClient } from "../../../src/client/page.ts";
-import { type UseStreamOptions, useStream } from "../../../src/client/react.ts";
+import { connect, json, latestByKey, type PageClient } from "../../../src/client/page.ts";
+import { type UseStreamOptions, useFold, useStream } from "../../../src/client/react.ts";
 
-type Props = UseStreamOptions & { readonly name?: string };
+type Props = UseStreamOptions & { readonly name?: string; readonly table?: string };
 
 const renders: string[] = [];
 
@@ -18,8 +18,13 @@ function View({ tailrace, name, ...options }: Props & { tailrace: PageClient }):
   return shown;
 }
 
+function Table({ tailrace, table = "" }: Props & { tailrace: PageClient }): string {
+  const { state = [], position, status } = useFold(tailrace.stream(table, { codec: json() }), latestByKey(json()));
+  return [status, position?.split("@")[0], ...state].filter(Boolean).join(" ");
+}
+
 export function viewOf(tailrace: PageClient, props: Props): ReactNode {
-  return createElement(StrictMode, null, createElement(View, { tailrace, ...props }));
+  return createElement(StrictMode, null, createElement(props.table ? Table : View, { tailrace, ...props }));
 }
 
 export function hydrate({ url, html, name }: { url: string; html: string; name: string }) {

@@ -85,6 +85,13 @@ test("a follower of a prefix gets the records", async () => {
   await assertPrints([beginning, prefix], ["orders/eu 1"]);
 });
 
+test("a table is folded and saved", async () => {
+  await connect(node.url).stream("prices", { codec: json() }).append(3, { key: "tea" });
+  const example = blocksOf(pageOf("snapshots.md")).find((code) => code.includes("latestByKey"));
+  const printing = "console.log((await prices.describe()).snapshot.offset)";
+  await assertPrints(['import { latestByKey } from "tailrace/client";', beginning, example, printing], ["1"]);
+});
+
 test("a worker gets the records", () => assertPrints([beginning, worker], ["billed 7", "billed 8"]));
 
 test("a worker gets a batch", () => assertPrints([beginning, batches], ["7,8"]));

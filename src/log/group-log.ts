@@ -42,6 +42,9 @@ import { Rolling } from "./write/rolling.ts";
 import { repairLog } from "./write/segment-repair.ts";
 import { WriteQueue } from "./write/write-queue.ts";
 
+/** In a smaller log, reading the headers of control batches first would cost more than it can save. */
+const probedLogMinBytes = 256 << 10;
+
 /** The components that are created when a log is first used. */
 interface ActiveParts {
   readonly queue: WriteQueue;
@@ -300,11 +303,16 @@ export class JournaledLog implements GroupLog {
     return this.#read(({ terms }) => terms.digestAt(index));
   }
 
-  async *controlBatches(index: number): AsyncGenerator<StoredBatch> {
+  async *controlBatches(index: number, omitted?: BatchKind): AsyncGenerator<StoredBatch> {
+    const probes = omitted !== undefined && this.storedBytes >= probedLogMinBytes;
     for (const control of await this.#read(({ reader }) => reader.controls(index))) {
-      const batch = await this.#read(({ reader }) => reader.batchAt(control));
+      const batch = await this.#read(async ({ reader }) => {
+        const isStored = control >= this.base.index && control < this.durableEnd.index;
+        const isOmitted = probes && isStored && (await reader.headerAt(control)).kind === omitted;
+        return isOmitted ? undefined : await reader.batchAt(control);
+      });
       // The batch may have been truncated in the meantime.
-      if (batch?.index === control) yield batch;
+      if (batch?.index === control && batch.kind !== omitted) yield batch;
     }
   }
 

@@ -32,7 +32,8 @@ export async function loadGroup(log: GroupLog, self: ReplicaId, commit: number):
   const terms: TermStart[] = [];
   const sets: VoterSet[] = [];
   const trims: { index: number; baseIndex: number }[] = [];
-  for await (const control of log.controlBatches(base.index)) {
+  // Each wake would otherwise read all old snapshots. None of them begins a term.
+  for await (const control of log.controlBatches(base.index, BatchKind.snapshot)) {
     const { index, term } = control;
     if (term > (terms.at(-1)?.term ?? -1)) terms.push({ term, index });
     const voters = votersIn(control);

@@ -154,16 +154,20 @@ export class MachineLoader {
     this.#machine.forgetProducers();
   }
 
-  /**
-   * Restores the newest checkpoint if it is committed, otherwise the base checkpoint, which is always committed.
-   * Readers may see only committed state.
-   */
+  /** Restores the newest committed checkpoint, because readers may see only committed state. */
   async #restoreNewest(): Promise<void> {
     const truncations = this.#truncations;
     const newest = await this.#log.lastCheckpoint();
-    const checkpoint = newest.index < this.#log.commit.index ? newest : await this.#batchAt(this.#log.base.index);
+    const checkpoint = newest.index < this.#log.commit.index ? newest : await this.#committedCheckpoint();
     if (checkpoint === undefined || truncations !== this.#truncations) return;
     this.#restore(decodeStoredCheckpoint(checkpoint), checkpoint.index);
+  }
+
+  /** The base is always committed, but a replay from there would read all old snapshots. */
+  #committedCheckpoint(): Promise<StoredBatch | undefined> {
+    const { base, commit } = this.#log;
+    const segment = this.#log.segmentSizes().findLast(({ firstIndex }) => firstIndex < commit.index);
+    return this.#batchAt(Math.max(segment?.firstIndex ?? 0, base.index));
   }
 
   #restore(state: CheckpointState, index: number): void {

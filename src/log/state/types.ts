@@ -331,9 +331,10 @@ export interface GroupLog {
   digestAt(index: number): Promise<Uint8Array | undefined>;
   /**
    * The durable control batches from `index` on. They are located through the segment indexes, without reading records.
+   * @param omitted A kind that the caller doesn't need. In a large log, only the headers of its batches are read.
    * @throws {TailraceError} `damaged`
    */
-  controlBatches(index: number): AsyncIterable<StoredBatch>;
+  controlBatches(index: number, omitted?: BatchKind): AsyncIterable<StoredBatch>;
   /**
    * The header of the last durable batch of records. Undefined if there is none from `index` on.
    * @throws {TailraceError} `damaged`

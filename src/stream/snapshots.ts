@@ -40,9 +40,8 @@ export function checkSnapshotOffset(stream: Offsets, offset: number): void {
   }
 }
 
-/** @param actual Undefined if the value was not read to its end. */
-export function snapshotTooLarge(name: string, maxBytes: number, actual?: number): TailraceError {
-  const limit = { name: limitName("batchMaxBytes"), value: maxBytes, ...(actual !== undefined && { actual }) };
+export function snapshotTooLarge(name: string, maxBytes: number, actual: number): TailraceError {
+  const limit = { name: limitName("batchMaxBytes"), value: maxBytes, actual };
   const hint = "Compress the state, or store it elsewhere and save its URL";
   return limitExceeded(`Cannot ${verb} stream "${name}"`, limit, hint, { stream: name, field: "value" });
 }

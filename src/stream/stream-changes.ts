@@ -12,6 +12,7 @@ import { TailraceError } from "../model/errors.ts";
 import type { NewSnapshot, SnapshotPointer } from "../model/snapshot.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
+import { RejectedError } from "../replica/replica-errors.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
 import { controlKinds, type StateChange, type StoredTrim } from "../wire/control-kinds.ts";
 import { featuresOf } from "../wire/features.ts";
@@ -185,13 +186,20 @@ export class StreamChanges {
     if (offset > highWatermark) throw trimPastEnd(name, offset, { logStart: before, nextOffset: highWatermark });
     if (replica === undefined) return before;
     const logStart = Math.max(dropSnapshot ? offset : trimKeepingSnapshot(log, offset), before);
+    const { snapshot } = log.machine.latestFacts;
+    // Another node may lead the stream during a slow read, and save a snapshot that this trim would delete.
+    const recheck = () => {
+      if (log.machine.latestFacts.snapshot?.index !== snapshot?.index)
+        throw new RejectedError("the snapshot has changed");
+    };
     const active = replica.segmentSizes().at(-1);
     const minBytes = log.context.quotas.boundsOf(name).limitsBytes ? 0 : emptiedSegmentMinBytes;
     if (logStart === highWatermark && active !== undefined && active.sizeBytes >= minBytes) {
-      await this.#empty(replica, logStart, replica.commit.index - active.firstIndex > emptiedLogBatches);
+      await this.#empty(replica, logStart, replica.commit.index - active.firstIndex > emptiedLogBatches, recheck);
       return log.logStart;
     }
     const baseIndex = await log.unlessDeleted(replica.baseIndexFor(logStart));
+    recheck();
     // `before` may stem from the base alone. The archive waits for a trim that confirms it.
     const recorded = log.context.mayBeArchived() ? log.machine.facts.logStart : before;
     if (logStart === recorded && baseIndex <= replica.base.index) return before;
@@ -229,10 +237,12 @@ export class StreamChanges {
    * can be removed too. Records appended in the meantime are kept with their segment, but earlier segments are still
    * removed.
    * @param hasGrown Replaces the active segment even if it has only control batches.
+   * @param recheck Runs just before the trim is appended.
    */
-  async #empty(replica: Replica, end: number, hasGrown = false): Promise<void> {
+  async #empty(replica: Replica, end: number, hasGrown = false, recheck?: () => void): Promise<void> {
     const log = this.#log;
     let checkpoint: { index: number; offset: number } = await log.unlessDeleted(replica.lastCheckpoint());
+    recheck?.();
     if (hasGrown || log.logStart < end || checkpoint.offset < end) {
       const trim = { logStart: end, baseIndex: replica.base.index };
       const { index, baseOffset: offset } = await this.#append(replica, controlKinds.trim, trim, {

@@ -272,6 +272,7 @@ const redactedCauses: Partial<Record<Reason, string>> = {
   stream_exists: "it exists with other settings",
   settings_changed: "the settings are not at the expected version",
   past_end: "the stream ends before this offset",
+  history_changed: "it has a different record before this offset",
 };
 
 /** Removes the stream's settings and offsets from an error, for a caller who may not read the stream. */

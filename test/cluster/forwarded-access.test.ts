@@ -100,6 +100,8 @@ test("each change is denied by the node that executes it, though the client's no
     ["LogService/AppendStream", "s", { stream: "s", records }],
     ["LogService/Fence", "s", { stream: "s", token: "AA==" }],
     ["StreamService/UpdateStream", "s", { name: "s", settings: { retentionAgeS: 9 } }],
+    ["StreamService/SetSnapshot", "s", { name: "s", offset: 1 }],
+    ["StreamService/GetSnapshot", "s", { name: "s", linearizable: true }],
     ["StreamService/TrimStream", "s", { name: "s", logStart: 0 }],
     ["StreamService/CreateStream", metaName, { name: "new" }],
     ["StreamService/ForkStream", metaName, { name: "new", source: "s" }],

@@ -44,6 +44,8 @@ const restRequests: Readonly<Record<string, (stream: string) => RestRequest>> = 
   "rest/follow": (stream) => ({ method: "GET", path: `/v1/streams/${stream}/records?follow=true&end=0` }),
   "rest/create_stream": (stream) => ({ method: "PUT", path: `/v1/streams/${stream}` }),
   "rest/fork_stream": (stream) => ({ method: "POST", path: `/v1/forks?name=${stream}&source=${stream}` }),
+  "rest/set_snapshot": (stream) => ({ method: "PUT", path: `/v1/snapshots/${stream}?offset=0`, body: "a" }),
+  "rest/get_snapshot": (stream) => ({ method: "GET", path: `/v1/snapshots/${stream}` }),
   "rest/keep_alive": (stream) => ({ method: "POST", path: `/v1/keep-alive?stream=${stream}` }),
   "rest/delete_stream": (stream) => ({ method: "DELETE", path: `/v1/streams/${stream}?stream_id=999999` }),
   "rest/trim_stream": (stream) => ({ method: "DELETE", path: `/v1/streams/${stream}/records?before=0` }),
@@ -460,7 +462,7 @@ describe("a caller who may change a stream, but not read it, learns nothing else
     caller.close();
   });
 
-  const { createStream, trimStream, updateStream } = StreamService.method;
+  const { createStream, setSnapshot, trimStream, updateStream } = StreamService.method;
   const cases: { name: string; by: string; method: DescMethod; request: JsonObject; gets: () => unknown }[] = [
     {
       name: "from a creation that is repeated",
@@ -493,6 +495,35 @@ describe("a caller who may change a stream, but not read it, learns nothing else
       name: "from a trim past the end",
       ...{ by: "delete", method: trimStream, request: { name: stream, logStart: "99" } },
       gets: () => `Cannot trim stream "${stream}" to offset 99: the stream ends before this offset`,
+    },
+    {
+      name: "from a snapshot below the log start",
+      by: "configure",
+      method: setSnapshot,
+      request: { name: stream, offset: "1" },
+      gets: () =>
+        `Cannot save a snapshot of stream "${stream}" at offset 1: a snapshot needs the record before its offset`,
+    },
+    {
+      name: "from a snapshot of another history",
+      by: "configure",
+      method: setSnapshot,
+      request: { name: stream, offset: "2", previousDigest: btoa("12345678") },
+      gets: () => `Stream "${stream}" has lost records: it has a different record before this offset`,
+    },
+    {
+      name: "from a snapshot",
+      by: "configure",
+      method: setSnapshot,
+      request: { name: stream, offset: "2" },
+      gets: () => ({ streamId: id, snapshot: { offset: "2", hash: "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=" } }),
+    },
+    {
+      name: "from a stale snapshot",
+      by: "configure",
+      method: setSnapshot,
+      request: { name: stream, offset: "1" },
+      gets: () => `Cannot save a snapshot of stream "${stream}" at offset 1: the stream has a later snapshot`,
     },
   ];
   for (const { name, by, method, request, gets } of cases) {

@@ -75,8 +75,10 @@ test("every RPC that changes anything other than records is audited, whatever it
     "ClusterService/TransferLeadership",
     "StreamService/CreateStream",
     "StreamService/DeleteStream",
+    "StreamService/SetSnapshot",
     "StreamService/TrimStream",
     "StreamService/UpdateStream",
+    "rest/set_snapshot",
     "rest/update_stream",
   ];
   assert.deepEqual(
@@ -347,6 +349,7 @@ describe("the stream", () => {
       ["LogService/AppendStream", { stream: "_audit", records: [{ value: "AA==" }] }],
       ["LogService/Fence", { stream: "_audit", token: "AA==" }],
       ["StreamService/TrimStream", { name: "_audit", logStart: "1" }],
+      ["StreamService/SetSnapshot", { name: "_audit", offset: "1" }],
       ["StreamService/DeleteStream", { name: "_audit" }],
       ["StreamService/CreateStream", { name: "_audit" }],
     ];

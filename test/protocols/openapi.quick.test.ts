@@ -79,6 +79,8 @@ test("real responses have the described status, type and fields, and no other fi
     ["GET /v1/streams/NAME/records", "", undefined, 200],
     ["GET /v1/streams/NAME/records", "?values=json", undefined, 200],
     ["GET /v1/streams/NAME/records", "?max_bytes=999999999", undefined, 400],
+    ["GET /v1/snapshots/NAME", "", undefined, 404],
+    ["PUT /v1/snapshots/NAME", "?offset=2", "state", 200],
     ["GET /v1/streams/NAME", "", undefined, 200],
     ["PATCH /v1/streams/NAME/settings", "?expected_version=9", '{"retentionAgeS":70}', 400],
     ["PATCH /v1/streams/NAME", "", '{"retentionAgeS":70}', 200],

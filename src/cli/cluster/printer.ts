@@ -77,6 +77,7 @@ const blockerWords = new Map([
   ["scopes", "a JWT with a scope was accepted"],
   ["many_streams", "the cluster has had more than 10,000 streams"],
   ["quotas", "a quota was set"],
+  ["snapshots", "a snapshot was saved"],
   ["close_reasons", "a stream was closed as stopped, failed or abandoned"],
   ["key_backlogs", "a group skipped the records of a blocked key"],
   ["lifecycle", "a close, a lifetime, a content type, a writer sequence or defaults for a prefix were used"],

@@ -61,7 +61,7 @@ export function cacheBriefly(
   return `public, max-age=${Math.min(byNameMaxAgeS, keptForS(response, api.agreedMicros()))}`;
 }
 
-function isPublic({ callers, permissions }: ApiContext, stream: string): boolean {
+export function isPublic({ callers, permissions }: ApiContext, stream: string): boolean {
   return callers.isOpen || permissions.allows({ caller: anonymousCaller }, "view", stream);
 }
 

@@ -9,6 +9,8 @@ import type { WebRequest } from "./web-request.ts";
 
 /** The prefix of all stream paths in REST. */
 export const restPrefix = "/v1/streams/";
+/** A suffix such as `/snapshot` could be the end of a stream's name. */
+export const snapshotsPrefix = "/v1/snapshots/";
 
 /** The outcome of a request that is rejected before it is served. Undefined unless it is an append. */
 export function rejectedOutcome(method: string, path: string): "nothing_written" | undefined {

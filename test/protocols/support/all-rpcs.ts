@@ -52,6 +52,8 @@ export const restRpcs: ReadonlyMap<string, string> = new Map([
   ["rest/fork_stream", "/tailrace.v1.StreamService/ForkStream"],
   ["rest/delete_stream", "/tailrace.v1.StreamService/DeleteStream"],
   ["rest/trim_stream", "/tailrace.v1.StreamService/TrimStream"],
+  ["rest/set_snapshot", "/tailrace.v1.StreamService/SetSnapshot"],
+  ["rest/get_snapshot", "/tailrace.v1.StreamService/GetSnapshot"],
   ["rest/keep_alive", "/tailrace.v1.StreamService/KeepAlive"],
   ["rest/list_streams", "/tailrace.v1.StreamService/ListStreams"],
   ["rest/get_stream", "/tailrace.v1.StreamService/GetStream"],

@@ -55,6 +55,10 @@ function restRequests(rpc: string, request: JsonObject): HttpRequest[] {
       return ["POST", "PUT"].map((method) => [method, records(), "hello"]);
     case "CloseStream":
       return [["POST", `${records()}?close=true`, ""]];
+    case "SetSnapshot":
+      return [["PUT", `/v1/snapshots/${request["name"]}?offset=${request["offset"]}`, atob(`${request["value"]}`)]];
+    case "GetSnapshot":
+      return [["GET", `/v1/snapshots/${request["name"]}`]];
     case "Read":
       return [["GET", records()]];
     case "Tail":

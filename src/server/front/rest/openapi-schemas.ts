@@ -6,7 +6,11 @@
 import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
 import { ErrorDetailSchema, ReasonSchema } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendResponseSchema, ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import { StreamSchema, StreamSettingsSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import {
+  SetSnapshotResponseSchema,
+  StreamSchema,
+  StreamSettingsSchema,
+} from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { type MessageRoute, messageRoutes } from "./message-route.ts";
 
 export type Schema = Readonly<Record<string, unknown>>;
@@ -23,6 +27,7 @@ export function ref(name: string): Schema {
 
 const messages = [
   ReadResponseSchema,
+  SetSnapshotResponseSchema,
   ...messageRoutes.flatMap((route) => [bodySchemaOf(route) ?? [], responseSchemaOf(route)].flat()),
   ErrorDetailSchema,
 ];

@@ -12,6 +12,7 @@ import { fieldOf, type MessageRoute, messageRoutes, wordsOf } from "./message-ro
 import { allSchemas, bodySchemaOf, digits, ref, responseSchemaOf, type Schema, text } from "./openapi-schemas.ts";
 import { appendNames } from "./query.ts";
 import { readNames } from "./read.ts";
+import { getSnapshotNames, setSnapshotNames } from "./snapshots.ts";
 
 const count: Schema = { type: "integer", minimum: 0 };
 const binary: Schema = { type: "string", format: "binary" };
@@ -26,6 +27,7 @@ const schemasByScalar: Partial<Record<ScalarType, Schema>> = {
 /** Schema and description of each query parameter. */
 const parameters = {
   from: [text, "An offset, earliest (default), latest, -N for N records before the end, or an RFC 3339 time"],
+  offset: [text, "The offset after the last record that the state includes, also in the form of Durable Streams"],
   end: [digits, "Stop before this offset"],
   max_records: [count, "Maximum number of records in the response"],
   max_bytes: [count, "Soft limit for the stored bytes in the response; 1 MiB by default"],
@@ -74,16 +76,21 @@ type Parameter = keyof typeof parameters;
 interface Operation {
   readonly summary: string;
   readonly query?: readonly Parameter[];
+  /** Replaces the usual descriptions of parameters. */
+  readonly meanings?: Partial<Record<Parameter, string>>;
   /** Request headers, with their descriptions. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Schema;
   readonly responses: Readonly<Record<number, Schema>>;
 }
 
-function operation(operationId: string, { summary, query = [], headers = {}, body, responses }: Operation): Schema {
+function operation(
+  operationId: string,
+  { summary, query = [], meanings, headers = {}, body, responses }: Operation,
+): Schema {
   const inQuery = query.map((name) => {
     const [schema, description] = parameters[name];
-    return { name, in: "query", required: name === "stream", description, schema };
+    return { name, in: "query", required: name === "stream", description: meanings?.[name] ?? description, schema };
   });
   const inHeaders = Object.entries(headers).map(([name, description]) => ({
     name,
@@ -131,6 +138,16 @@ const readHeaders = {
   "Tailrace-Digest": header("The previous_digest of the next read, if this read had that parameter", text),
   Link: header("The URL of the next read. Absent at the offset in `end`, and at the end of a closed stream", text),
   ETag: header("Present only if the response has the complete requested range", text),
+};
+const snapshotHeaders = {
+  "Tailrace-Stream-Id": readHeaders["Tailrace-Stream-Id"],
+  "Tailrace-First-Offset": readHeaders["Tailrace-First-Offset"],
+  "Tailrace-High-Watermark": readHeaders["Tailrace-High-Watermark"],
+  "Tailrace-Stale": readHeaders["Tailrace-Stale"],
+  "Tailrace-Next-Offset": header("The snapshot's offset, from which to read next"),
+  "Stream-Next-Offset": header("The same offset, for Durable Streams", text),
+  "Tailrace-Digest": header("The previous_digest of that read", text),
+  ETag: header("Identifies the snapshot", text),
 };
 const lastEventId = { "Last-Event-ID": "For Server-Sent Events: continue after this event" };
 const events = {
@@ -206,6 +223,29 @@ const paths: Record<string, Schema> = {
       summary: "Like POST, for curl -T. Without a content type, each line is a record",
     }),
     get: operation("readRecords", read),
+  },
+  "/v1/snapshots/{name}": {
+    parameters: [nameInPath],
+    put: operation("setSnapshot", {
+      summary: "Save the application's state for an offset",
+      query: setSnapshotNames,
+      meanings: {
+        previous_digest: "Fail if the stream has another history. The header tailrace-digest that came with the offset",
+        last_event_id: "Instead of the other parameters: the id of the last Server-Sent Event that the state includes",
+      },
+      body: { content: contentOf({ "application/octet-stream": binary, "*/*": binary }) },
+      responses: { 200: jsonResponse("The snapshot is durable", "SetSnapshotResponse") },
+    }),
+    get: operation("getSnapshot", {
+      summary: "Get the stream's snapshot",
+      query: getSnapshotNames,
+      meanings: { at_least_offset: "Ask the leader unless the node has a snapshot at this offset or a higher one" },
+      headers: { "If-None-Match": "The ETag of an earlier response" },
+      responses: {
+        200: response("The value, with its content type", { "*/*": binary }, snapshotHeaders),
+        304: { description: "The ETag in If-None-Match is still valid" },
+      },
+    }),
   },
   "/v1/events": {
     get: operation("followStreams", {

@@ -8,8 +8,9 @@
 import { settingName } from "../../../model/setting-name.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import { logService } from "../../service/operations/log-service.ts";
+import { streamService } from "../../service/operations/streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import { restPrefix } from "../paths.ts";
+import { restPrefix, snapshotsPrefix } from "../paths.ts";
 import { restError, unsupportedMethod } from "../problems.ts";
 import { serveDirect, serveUnknown, serveWeb, type WebProtocol } from "../web-call.ts";
 import type { WebRequest } from "../web-request.ts";
@@ -20,6 +21,7 @@ import { messageRoutes, serveMessage } from "./message-route.ts";
 import { readRecords } from "./read.ts";
 import { partOf } from "./request.ts";
 import { beginSession, endSession } from "./session.ts";
+import { getSnapshot, putSnapshot } from "./snapshots.ts";
 
 interface Route {
   readonly endpoint: Endpoint;
@@ -49,6 +51,7 @@ const anySession = { needs: { of: "address" } } as const;
 
 const streamPath = `${restPrefix}{name}`;
 const partPaths = { stream: streamPath, records: `${streamPath}/records`, settings: `${streamPath}/settings` };
+const snapshotPath = `${snapshotsPrefix}{name}`;
 /** In the order of an Allow header. */
 const methods = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 
@@ -56,6 +59,10 @@ const methods = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 export const routes: Record<string, Record<string, Route | EventsRoute>> = {
   // `curl -T` sends PUT.
   [partPaths.records]: { GET: read, POST: append, PUT: append },
+  [snapshotPath]: {
+    GET: route("get_snapshot", streamService.getSnapshot, getSnapshot),
+    PUT: route("set_snapshot", streamService.setSnapshot, putSnapshot),
+  },
   "/v1/events": { GET: { ...follow, follow: followSeveral } },
   "/v1/session": {
     POST: route("begin_session", session, beginSession),
@@ -71,7 +78,9 @@ for (const declared of messageRoutes) {
 
 /** The paths for Hono. */
 export const restPaths = [
-  ...Object.keys(routes).flatMap((path) => (path.startsWith(streamPath) ? [] : path.replace("{name}", ":name"))),
+  ...Object.keys(routes).flatMap((path) =>
+    path.startsWith(streamPath) ? [] : path.replace("{name}", path === snapshotPath ? "*" : ":name"),
+  ),
   streamsPattern,
 ];
 
@@ -84,7 +93,7 @@ const protocol: WebProtocol = {
 /** @param pattern One of `restPaths`. */
 export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<Response> | undefined {
   const part = pattern === streamsPattern ? partOf(web) : undefined;
-  const path = part === undefined ? pattern.replace(":name", "{name}") : partPaths[part];
+  const path = part === undefined ? pattern.replace(/:name|\*/, "{name}") : partPaths[part];
   const byMethod = routes[path] ?? {};
   const found = Object.hasOwn(byMethod, web.method) ? byMethod[web.method] : undefined;
   if (found === undefined) {

@@ -4,9 +4,13 @@
  */
 
 import { create } from "@bufbuild/protobuf";
+import { streamSettings } from "../../../model/stream-settings.ts";
+import { describeAtLeader, describeWithStaleness } from "../../../routing/describe.ts";
 import { forwarded, type ServedStream } from "../../../routing/served-stream.ts";
+import { checkSetting } from "../../../stream/settings.ts";
 import { checkSnapshotOffset, snapshotTooLarge } from "../../../stream/snapshots.ts";
 import type { Stream } from "../../../stream/types.ts";
+import { snapshotsFeature } from "../../../wire/features.ts";
 import {
   type GetSnapshotRequest,
   type GetSnapshotResponse,
@@ -19,7 +23,7 @@ import {
 import { fromPosition, toPosition } from "../../../wire/position.ts";
 import { snapshotMessage } from "../../../wire/snapshot.ts";
 import type { Call } from "../call/call.ts";
-import type { ApiContext } from "../context.ts";
+import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { noDigest, previousDigestOf } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
@@ -35,6 +39,7 @@ export async function setSnapshot(
   const { name, contentType, value } = request;
   const offset = toPosition(request.offset, "offset");
   const digest = previousDigestOf(request.previousDigest, true, "previous_digest") ?? noDigest;
+  checkSetting({ field: "content_type", setting: streamSettings.contentType }, contentType, api.limits);
   if (value.length > api.limits.batchMaxBytes) throw snapshotTooLarge(name, api.limits.batchMaxBytes, value.length);
   api.clients.appending(call, value.length);
   const here = async (stream: Stream) => {
@@ -56,7 +61,7 @@ export async function setSnapshot(
     // The value stays in memory even if its caller leaves.
     call.body?.keepUntil(saving);
     const saved = await call.race(saving).finally(stream.hold());
-    // The caller's next read on this node finds the snapshot. If this wait fails, it has still been saved.
+    // This node's copy should have the snapshot for the caller's next read. If this wait fails, it is still saved.
     if (call.routing !== "forwarded") await call.race(stream.confirm()).catch(() => {});
     return saved;
   });
@@ -90,6 +95,9 @@ async function loadSnapshot(
   request: GetSnapshotRequest,
   call: Call,
 ): Promise<GetSnapshotResponse> {
+  const mayHaveOlderNodes = !openCluster(api).features.isGuaranteed(snapshotsFeature);
+  const none = mayHaveOlderNodes && (await call.race(describedWithoutSnapshot(stream, request)));
+  if (none) return none;
   const described = await call.race(ask(api, stream, { ...request, omitValue: true }));
   const { snapshot } = described;
   if (snapshot === undefined || request.omitValue || isTooOld(described, request)) return described;
@@ -99,6 +107,20 @@ async function loadSnapshot(
     bytesOf: ({ value }) => memoryPerByte * value.length,
     patienceMs: () => stream.readPatienceMs(Number(snapshot.offset) - 1),
   });
+}
+
+/** Answers by GetStream, because an older node lacks GetSnapshot. Undefined if the stream has a snapshot. */
+async function describedWithoutSnapshot(
+  stream: ServedStream,
+  { linearizable }: GetSnapshotRequest,
+): Promise<GetSnapshotResponse | undefined> {
+  if (linearizable) await stream.confirm();
+  const { described, isStale } = linearizable
+    ? { described: await describeAtLeader(stream), isStale: false }
+    : await describeWithStaleness(stream);
+  const { id: streamId, logStart, highWatermark, snapshot } = described;
+  if (snapshot !== undefined) return undefined;
+  return create(GetSnapshotResponseSchema, { streamId, logStart, highWatermark, stale: isStale || undefined });
 }
 
 function isTooOld(
@@ -117,7 +139,8 @@ async function ask(api: ApiContext, stream: ServedStream, request: GetSnapshotRe
   // A snapshot takes no offset, so the end of another copy doesn't show whether it has the latest one.
   if (request.linearizable) return await stream.atLeader({ ...routed, repeats: true, isRead: true });
   const response = await stream.atHolder(routed);
-  return stream.isStale?.() ? { ...response, stale: true } : response;
+  // The records of a closed stream are never stale, but its snapshot can be.
+  return (stream.closed ? openStreams(api) : stream).isStale?.() ? { ...response, stale: true } : response;
 }
 
 async function localSnapshot(

@@ -99,7 +99,7 @@ describe("a reader of the guide", () => {
     running = await reader.dev(page);
     reader.save(page);
     await reader.follow(page);
-    assert.match(shell.sh("TOKEN=$(cat alice.token) npx bun save.ts 2>&1", [1]), /configure/);
+    assert.match(shell.sh("TOKEN=$(cat alice.token) npx bun save.ts 2>&1", [1]), /permission_denied\] Cannot save/);
     shell.sh("echo garbage | tailrace append docs/plan --token-file alice.token");
     shell.sh("tailrace keys sign bob --key web-app/keys/backend.key --allow view --streams docs/plan > bob.token");
     assert.match(shell.sh("TOKEN=$(cat saver.token) npx bun save.ts 2>&1"), /saved at 3/);

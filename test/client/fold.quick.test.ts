@@ -200,6 +200,19 @@ describe("fold", () => {
     assert.equal(await shown(lossy.fold(list)), "abc");
   });
 
+  test("reports the end of an outage during which its records were trimmed", async () => {
+    const stream = newStream();
+    await stream.create();
+    let reads = 0;
+    const seen: boolean[] = [];
+    const states = through(stream, async (method) => {
+      if (method !== "Read" || ++reads !== 2) return;
+      await saved(stream, "a", "b");
+      throw new ConnectError("lost", Code.Unavailable);
+    }).fold({ ...following, onStaleness: (why) => seen.push(why !== undefined) });
+    assert.deepEqual([await shown(states), await shown(states), seen], ["", "ab", [true, false]]);
+  });
+
   test("replays instead of an undecodable snapshot, and fails if it can't", async () => {
     const stream = await saved(newStream(), "ab");
     const { position } = await next(stream.fold(list));
@@ -312,6 +325,7 @@ describe("saveSnapshot", () => {
     const stream = await saved(newStream(), "a");
     const { position } = await next(stream.read());
     const save = (position: string, state = "") => stream.saveSnapshot(state, { position, codec: text });
+    await assert.rejects(stream.saveSnapshot(new Map([[1, 2]]), { position, codec: json() }), /JSON drops/);
     await assert.rejects(save("1"), /not the position of a record/);
     await assert.rejects(save(`9${position}`), { reason: "PAST_END" });
     await assert.rejects(save(position.replace(/\w+$/, "0".repeat(16))), { reason: "HISTORY_CHANGED" });

@@ -18,7 +18,7 @@ import { type Folded, Progress } from "./progress.ts";
 /** Defines how records become a state. */
 export interface Fold<State, Value> {
   /** Returns a new state for an empty stream. If you pass an object instead, it is copied through `codec`. */
-  readonly initial: (() => State) | NoInfer<State>;
+  readonly initial: (() => State) | State;
   /** Returns the next state, or changes `state` and returns nothing. */
   // biome-ignore lint/suspicious/noConfusingVoidType: functions such as Y.applyUpdate return void
   readonly apply: (state: State, record: ReadRecord<Value>) => NoInfer<State | void | Promise<State | void>>;
@@ -62,7 +62,7 @@ async function* statesOf<State, Value>(
   options: FoldOptions<State, Value>,
   signal: AbortSignal,
 ): AsyncGenerator<Folded<State>, CloseReason | undefined> {
-  const { follow, after, waitForStreamMs, whenHidden, onStaleness } = options;
+  const { follow, after, waitForStreamMs, whenHidden } = options;
   const records = new RecordReader(context.name, context.codec, options);
   const delayAfter = retryDelays(patientTriesMax);
   let { streamId } = options;
@@ -72,6 +72,11 @@ async function* statesOf<State, Value>(
   let reloads = 0;
   /** The offset at which the last read found its records trimmed. */
   let trimmedAt: number | undefined;
+  let isStale = false;
+  const onStaleness = (why: RequestError | undefined) => {
+    isStale = why !== undefined;
+    return options.onStaleness?.(why);
+  };
 
   async function* read(
     into: Progress<State>,
@@ -103,6 +108,8 @@ async function* statesOf<State, Value>(
       if (!isCurrent) yield* read(progress, freshness, false);
       signal.throwIfAborted();
       [reloads, failures, trimmedAt] = [0, 0, undefined];
+      // The read that reported an outage has ended, so it can't report the recovery.
+      if (isStale) Promise.resolve(undefined).then(onStaleness).catch(console.error);
       yield progress.folded();
       if (isCurrent && follow) yield* read(progress, freshness, true);
       // Without `after`: a restored stream may never reach that offset again.

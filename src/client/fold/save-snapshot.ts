@@ -46,6 +46,9 @@ export async function saveSnapshot<State>(
   const encoding = codec.encode(state);
   const encoded = encoding instanceof Promise ? await encoding : encoding;
   if (!isBytes(encoded)) throw new TypeError(`Cannot ${call}: the codec has not returned a Uint8Array`);
+  if (Object(state).size > 0 && encoded.length === 2 && String.fromCharCode(...encoded) === "{}") {
+    throw new TypeError(`Cannot ${call}: JSON drops the entries of a Map or Set. Give a codec that keeps them`);
+  }
   // The bytes may be the state itself, and a retry must send the same ones.
   const value = new Uint8Array(encoded);
   const request = { name, streamId, offset: BigInt(offset), previousDigest, contentType, value };

@@ -9,6 +9,7 @@
  * See also: the removal (`stream-changes.ts`), the schedule (`retention-schedule.ts`).
  * @module
  */
+import { BatchKind } from "../model/batch.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { SegmentSize } from "../replica/types.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
@@ -29,12 +30,13 @@ export interface RetainedLog {
 
 /**
  * The part of a log to keep: everything, the segments from batch `index` on, or no records at all. In the last
- * case, `end` is the offset after the last record.
+ * case, `end` is the offset after the last record, and `hasSnapshot` says that the active segment still has the value of
+ * a snapshot that has ended.
  */
 export type Kept =
   | { readonly what: "all" }
   | { readonly what: "some"; readonly index: number; readonly offset: number }
-  | { readonly what: "nothing"; readonly end: number };
+  | { readonly what: "nothing"; readonly end: number; readonly hasSnapshot: boolean };
 
 /**
  * How many segments the catalogue's log keeps. Each segment begins with the whole catalogue, so one would be enough.
@@ -43,6 +45,7 @@ export type Kept =
 const catalogueSegments = 2;
 /** Maximum number of segments that one check covers. The next check continues from there. */
 const checkMaxSegments = 1000;
+const searchBytes = 64 << 10;
 const never = Number.POSITIVE_INFINITY;
 
 /** The conditions under which the next check can be skipped. */
@@ -107,7 +110,10 @@ export class StreamRetention {
       const ageMicros = retentionAgeS * 1e6;
       const retained = await this.#firstRetained(replica, segments, commit.offset, { nowMicros, ageMicros });
       if (retained === undefined) return { what: "all" };
-      if (retained.at === segments.length) return { what: "nothing", end: commit.offset };
+      if (retained.at === segments.length) {
+        const hasSnapshot = this.#log.logStart >= commit.offset && (await beginsWithSnapshot(replica));
+        return { what: "nothing", end: commit.offset, hasSnapshot };
+      }
       base = Math.max(base, retained.at);
       const isLast = retained.at === segments.length - 1;
       const untilMicros = retained.newestMicros + ageMicros;
@@ -197,6 +203,18 @@ export function firstKept(segments: readonly SegmentSize[], keepBytes: number): 
     if (bytes >= keepBytes) return at;
   }
   return 0;
+}
+
+/** Whether the active segment has a snapshot before any record. */
+async function beginsWithSnapshot(replica: Replica): Promise<boolean> {
+  const belowIndex = replica.commit.index;
+  for (let index = (newestOf(replica) ?? belowIndex) + 1; index < belowIndex; ) {
+    const batches = await replica.read({ from: { index }, belowIndex, maxBytes: searchBytes });
+    const found = batches.find(({ kind }) => kind === BatchKind.snapshot || kind === BatchKind.records);
+    if (found) return found.kind === BatchKind.snapshot;
+    index = (batches.at(-1)?.index ?? belowIndex) + 1;
+  }
+  return false;
 }
 
 /** Keeps the log from a segment on. */

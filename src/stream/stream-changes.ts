@@ -226,7 +226,7 @@ export class StreamChanges {
       case "some":
         return await this.#moveStart(replica, { logStart: Math.max(kept.offset, log.logStart), baseIndex: kept.index });
       case "nothing":
-        await this.#empty(replica, kept.end);
+        await this.#empty(replica, kept.end, kept.hasSnapshot);
         log.retention.emptied(replica);
         return;
     }

@@ -24,7 +24,16 @@ export interface Simulation<Script, Profile extends string = string> {
 }
 
 /** The simulators, by what they simulate. */
-export const simulationNames = ["log", "cluster", "catalogue", "lifecycle", "archive", "routing", "gossip"] as const;
+export const simulationNames = [
+  "log",
+  "cluster",
+  "catalogue",
+  "lifecycle",
+  "archive",
+  "snapshots",
+  "routing",
+  "gossip",
+] as const;
 
 export type SimulationName = (typeof simulationNames)[number];
 

@@ -49,6 +49,7 @@ export function snapshotTooLarge(name: string, maxBytes: number, actual: number)
 /** The offset at which a trim to `offset` stops, so that the snapshot stays valid. */
 export function trimKeepingSnapshot({ name, snapshotPointer: snapshot }: Offsets, offset: number): number {
   if (snapshot === undefined) return offset;
+  // rule trim-keeps-record-before-snapshot: only that record keeps the segment with the value
   if (offset <= snapshot.offset) return Math.min(offset, snapshot.offset - 1);
   const words = {
     what: `Cannot trim stream "${name}" to offset ${offset}`,

@@ -138,8 +138,8 @@ export class StreamLog implements GroupMachine, CountedLog {
     return baseOffset > logStart && isBaseLogStart(this) ? baseOffset : logStart;
   }
 
-  /** The committed snapshot: an election could remove a later one. */
   get snapshotPointer(): SnapshotPointer | undefined {
+    // rule snapshot-counts-once-committed: an election could remove a later one
     const { snapshot } = this.machine.facts;
     return snapshot && snapshot.offset > this.logStart ? snapshot : undefined;
   }

@@ -73,6 +73,7 @@ export function fromStoredFacts(stored: Checkpoint): StreamFacts {
     // A copy, because a view would retain the whole read buffer.
     fence: stored.fence.length === 0 ? initialFacts.fence : new Uint8Array(stored.fence),
     ...(stored.archive && { archive: fromStoredList(stored.archive) }),
+    // rule checkpoint-restores-snapshot
     ...(stored.snapshot && { snapshot: fromStoredPointer(stored.snapshot) }),
   };
 }
@@ -193,7 +194,7 @@ function withSnapshot(
 ): StreamFacts {
   const { offset, contentType, value } = stored;
   const current = facts.snapshot ?? { offset: 0, previousOffset: 0 };
-  // Another leader may have saved or trimmed since this snapshot was checked.
+  // rule snapshot-offset-never-decreases: another leader may have saved or trimmed since this one was checked
   if (offset < current.offset || offset <= facts.logStart) return facts;
   const previousOffset = offset === current.offset ? current.previousOffset : current.offset;
   // A copy, because a view would retain the value.

@@ -10,6 +10,7 @@ const seeds: Record<SimulationName, number> = {
   catalogue: 3,
   lifecycle: 2,
   archive: 2,
+  snapshots: 1,
   routing: 2,
   gossip: 5,
 };

@@ -23,7 +23,7 @@ import type { ArchiveLedger } from "./archive-ledger.ts";
 import { founder } from "./founding.ts";
 import { endFaults, injectFaults } from "./lifecycle-faults.ts";
 import type { CatalogueWorld } from "./node.ts";
-import { type Episodes, outcomeOf, progressMs, runWorld, wait } from "./world.ts";
+import { type Episodes, outcomeOf, progressMs, runWorld, type Scenario, wait } from "./world.ts";
 
 export const archiveEvents = {
   ...storeEvents,
@@ -41,6 +41,17 @@ const faultsMs = 15_000;
 /** The local retention, a segment that completes it, the active one, and one with only lists. */
 const localSegmentsMax = 5;
 
+export const archiveScenario: Omit<Scenario, "play"> = {
+  network: (random) => ({
+    lost: random.pick([0, 0.02]),
+    doubled: random.pick([0, 0.02]),
+    late: random.pick([0, 0.02]),
+  }),
+  founder: (nodeCount, random) => founder(nodeCount, [], random.fork()),
+  retentionIntervalMs: 500,
+  archive: smallArchive,
+};
+
 export function runArchive(
   seed: number,
   options: SimulationOptions<Episodes, never> = {},
@@ -49,17 +60,7 @@ export function runArchive(
   return runWorld(
     seed,
     { ...options, script },
-    {
-      network: (random) => ({
-        lost: random.pick([0, 0.02]),
-        doubled: random.pick([0, 0.02]),
-        late: random.pick([0, 0.02]),
-      }),
-      founder: (nodeCount, random) => founder(nodeCount, [], random.fork()),
-      retentionIntervalMs: 500,
-      archive: smallArchive,
-      play: (world) => new Run(world).play(seed, script),
-    },
+    { ...archiveScenario, play: (world) => new Run(world).play(seed, script) },
   );
 }
 

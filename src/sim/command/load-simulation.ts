@@ -17,6 +17,8 @@ export async function loadSimulation(name: SimulationName): Promise<Simulation<u
       return (await import("../catalogue/simulation.ts")).lifecycleSimulation;
     case "archive":
       return (await import("../catalogue/simulation.ts")).archiveSimulation;
+    case "snapshots":
+      return (await import("../catalogue/simulation.ts")).snapshotSimulation;
     case "routing":
       return (await import("../catalogue/routing.ts")).routingSimulation;
     case "gossip":

@@ -7,6 +7,7 @@ import { lifecycle } from "./lifecycle.ts";
 import { log } from "./log.ts";
 import { routing } from "./routing.ts";
 import type { Mutants } from "./runner.ts";
+import { snapshots } from "./snapshots.ts";
 
 /** All mutants, by the part of the source that they break. */
 export const lists: Readonly<Record<string, Mutants>> = {
@@ -16,6 +17,7 @@ export const lists: Readonly<Record<string, Mutants>> = {
   catalogue,
   lifecycle,
   archive,
+  snapshots,
   routing,
   gossip,
 };

@@ -1,0 +1,5 @@
+/** Runs each mutant of snapshots. A random run must fail. */
+import { testEach } from "./mutants/each.ts";
+import { snapshots } from "./mutants/snapshots.ts";
+
+testEach(snapshots);

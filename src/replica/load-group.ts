@@ -13,7 +13,11 @@ import type { TermStart, VoterSet } from "../raft/log-view.ts";
 import type { ReplicaId } from "../raft/types.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
+import { decodeStoredCheckpoint } from "./checkpoints.ts";
 import { beforeOf, hexOf, nameOf, votersIn } from "./core-batch.ts";
+
+/** Visiting fewer segments costs no more than finding out whether they can be skipped. */
+const skippedSegmentsMin = 8;
 
 export interface LoadedGroup {
   readonly opened: OpenedGroup;
@@ -29,11 +33,11 @@ export async function loadGroup(log: GroupLog, self: ReplicaId, commit: number):
   const { group, base, durableEnd, vote, floor } = log;
   const [first] = await log.read({ from: { index: base.index }, belowIndex: base.index + 1, maxBytes: 1 });
   const checkpoint = present(first, `group ${group} has no batch at its base`);
-  const terms: TermStart[] = [];
+  const { startIndex, terms } = (await laterStart(log, commit)) ?? { startIndex: base.index, terms: [] };
   const sets: VoterSet[] = [];
   const trims: { index: number; baseIndex: number }[] = [];
   // Each wake would otherwise read all old snapshots. None of them begins a term.
-  for await (const control of log.controlBatches(base.index, BatchKind.snapshot)) {
+  for await (const control of log.controlBatches(startIndex, BatchKind.snapshot)) {
     const { index, term } = control;
     if (term > (terms.at(-1)?.term ?? -1)) terms.push({ term, index });
     const voters = votersIn(control);
@@ -60,6 +64,28 @@ export async function loadGroup(log: GroupLog, self: ReplicaId, commit: number):
     },
   };
   return { opened, trims };
+}
+
+/**
+ * Snapshots can give a log thousands of small segments. Returns the newest committed checkpoint of such a log, and the
+ * terms before it. Undefined if an earlier trim or eviction may still have files to remove.
+ */
+async function laterStart(
+  log: GroupLog,
+  commit: number,
+): Promise<{ startIndex: number; terms: TermStart[] } | undefined> {
+  const segments = log.segmentSizes().filter(({ firstIndex }) => firstIndex < commit);
+  if (segments.length <= skippedSegmentsMin) return undefined;
+  const checkpointOf = async (at: number) => {
+    const { firstIndex: index } = present(segments.at(at), "the log has several segments");
+    return (await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 }))[0];
+  };
+  const [second, newest] = [await checkpointOf(1), await checkpointOf(-1)];
+  if (second === undefined || newest === undefined) return undefined;
+  const { snapshot, archive, logStart } = decodeStoredCheckpoint(newest);
+  if (snapshot === undefined || archive !== undefined || logStart >= second.baseOffset) return undefined;
+  const terms = (await log.termStarts()).filter(({ index }) => index < newest.index);
+  return terms.at(-1)?.term === newest.term ? { startIndex: newest.index, terms } : undefined;
 }
 
 /** The state of a log that has just been created. Reads nothing. */

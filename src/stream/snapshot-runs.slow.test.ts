@@ -6,10 +6,13 @@ import { test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { isLong } from "../../test/support/long.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
+import { present } from "../base/assert.ts";
 import type { Disk } from "../host/disk.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { BatchKind } from "../model/batch.ts";
 import { closeTimeMicros } from "../push/closes.ts";
+import { loadGroup } from "../replica/load-group.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { LocalStream } from "./local-stream.ts";
 
 const options = { timeout: 300_000 };
@@ -22,7 +25,9 @@ async function open(data: string) {
   const disk: Disk = nodeDisk();
   const openFile = disk.open.bind(disk);
   let readBytes = 0;
+  const openedFiles = new Set<string>();
   disk.open = async (name, how) => {
+    openedFiles.add(name);
     const file = await openFile(name, how);
     if (file === undefined) return undefined;
     for (const method of ["read", "readRecent"] as const) {
@@ -40,6 +45,8 @@ async function open(data: string) {
   assert.ok(stream instanceof LocalStream);
   return {
     stream,
+    log: () => present(folder.log(stream.id), "the log exists"),
+    openedFiles,
     /** Fails if `work` reads more than this many snapshots, and a little. */
     async fetching<T>(snapshots: number, work: () => Promise<T>): Promise<T> {
       readBytes = 0;
@@ -108,6 +115,32 @@ test("reads, lookups and loads pass runs of snapshots between records and at the
   // The first append after a start loads the producers.
   const closed = await fetching(0, () => stream.append(payloadOf(), { close: "done" }));
   assert.equal(await closeTimeMicros(stream, { reason: "done", endOffset: 2 }, 0), closed.appendTimeMicros);
+});
+
+test("a wake visits few segments, but finds every term and an unfinished trim", options, async () => {
+  const data = temporaryFolder();
+  for (let term = 1; term <= 2; term++) {
+    await using node = await open(data);
+    await node.stream.append(payloadOf("a"));
+    await save(node.stream, 8);
+  }
+  await using node = await open(data);
+  const log = node.log();
+  const load = (commit = log.durableEnd.index) => loadGroup(log, "a/00/0", commit);
+
+  node.openedFiles.clear();
+  const { terms, voterSets } = (await node.fetching(0, load)).opened.log;
+  assert.ok([...node.openedFiles].filter((name) => name.endsWith(".index")).length < log.segmentSizes().length / 2);
+  const walked = (await load(1)).opened.log;
+  assert.deepEqual([terms.length, terms, voterSets], [3, walked.terms, walked.voterSets.slice(-1)]);
+
+  const baseIndex = present(log.segmentSizes()[1], "the log has several segments").firstIndex;
+  await node.stream.change(controlKinds.trim, { logStart: 1, baseIndex });
+  await save(node.stream, 2);
+  assert.deepEqual(
+    (await load()).trims.map((trim) => trim.baseIndex),
+    [baseIndex],
+  );
 });
 
 const endings: Record<string, (stream: LocalStream) => Promise<unknown>> = {

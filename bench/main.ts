@@ -17,6 +17,7 @@ import { benchPush } from "./push.ts";
 import { benchRaft } from "./raft.ts";
 import { benchReleased } from "./released.ts";
 import { benchSecured } from "./secured.ts";
+import { benchSnapshots } from "./snapshots.ts";
 import { benchSoak } from "./soak.ts";
 import { benchStart } from "./start.ts";
 import { benchTracing } from "./tracing.ts";
@@ -38,6 +39,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
 - archive accepts --megabytes N.
+- snapshots accepts --loads open,table,disk,wake.
 - soak accepts --minutes N and --runtime bun|node|deno.`;
 
 const { values, positionals } = readArguments();
@@ -83,6 +85,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["lifecycle", (folder) => benchLifecycle(folder, lifecycleOptions)],
   ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
   ["archive", (folder) => benchArchive(folder, { megabytes: Math.ceil(positive("megabytes", values.megabytes)) })],
+  ["snapshots", (folder) => benchSnapshots(folder, loads)],
   ["soak", (folder) => benchSoak(folder, { minutes: positive("minutes", values.minutes), runtime: values.runtime })],
   ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
   ["client", (folder) => benchClient(folder, rounds)],
@@ -99,7 +102,18 @@ const groups = Object.keys(peerGroups);
 const peers = words.some((word) => groups.includes(word)) ? [] : groups;
 const named = words.flatMap((word) => (word === "peers" ? peers : [word]));
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
-const onRequest = ["archive", "client", "cluster", "lifecycle", "push", "released", "secured", "soak", ...groups];
+const onRequest = [
+  "archive",
+  "client",
+  "cluster",
+  "lifecycle",
+  "push",
+  "released",
+  "secured",
+  "snapshots",
+  "soak",
+  ...groups,
+];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);

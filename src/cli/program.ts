@@ -31,6 +31,7 @@ import { addDev, addServe } from "./serve/commands.ts";
 import { addConfig } from "./settings/command.ts";
 import { addStreams } from "./streams/commands.ts";
 import { addQuotas } from "./streams/quotas-commands.ts";
+import { addSnapshots } from "./streams/snapshots-commands.ts";
 import { addTop } from "./top/command.ts";
 
 /** Runs one command line; resolves with its exit code when all output is written. Never rejects. */
@@ -99,6 +100,7 @@ export function createProgram(
   addRead(program, ended);
   addTail(program);
   addStreams(program);
+  addSnapshots(program);
   addCursors(program);
   addGroups(program);
   addPush(program);

@@ -166,11 +166,15 @@ export function addStreams(program: Command): void {
       Deletes all records below an offset, without asking for confirmation. This can't be undone.
 
       To delete all records, give the high watermark, which "tailrace streams describe" shows. Disk space is freed in
-      whole segments. The newest segment is deleted only if all its records are trimmed and its size is 1 MiB or more.`,
+      whole segments. The newest segment is deleted only if all its records are trimmed and its size is 1 MiB or more.
+
+      A snapshot needs the last record that it includes. So a trim to its offset keeps that record, and a trim beyond it
+      fails, unless you add --drop-snapshot.`,
     examples: ["tailrace streams trim orders 1000000"],
   })
     .argument("<stream>", "name of the stream")
     .argument("<offset>", "offset of the first record to keep", parseOffset)
+    .option("--drop-snapshot", "also delete the stream's snapshot, if the trim reaches its offset")
     .option("--json", "print JSON")
     .action(async (name, offset, options) => (await load()).trimStream(name, offset, options));
 

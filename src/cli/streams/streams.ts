@@ -28,6 +28,7 @@ import { onOneLine, terminalSafeJson } from "../common/one-line.ts";
 import { jsonLine, printResult, standardOutput } from "../common/output.ts";
 import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "../common/stream-settings.ts";
 import { textOrBase64 } from "../read/json-printer.ts";
+import { jsonOfSnapshot, snapshotText } from "./snapshots.ts";
 
 export interface ListOptions extends ClientOptions {
   readonly prefix?: string;
@@ -156,11 +157,16 @@ export async function closeStream(name: string, options: CloseOptions): Promise<
   await printResult(options, { ...facts, wasClosed: duplicate, closeReason }, line);
 }
 
-export async function trimStream(name: string, offset: number, options: ClientOptions): Promise<void> {
-  const request = { name, logStart: BigInt(offset) };
+interface TrimOptions extends ClientOptions {
+  readonly dropSnapshot?: boolean;
+}
+
+export async function trimStream(name: string, offset: number, options: TrimOptions): Promise<void> {
+  const request = { name, logStart: BigInt(offset), dropSnapshot: options.dropSnapshot === true };
   const { streamId, logStart } = await withCluster(options.server, ({ streams }) => streams.trimStream(request));
   const facts = { name, id: toPosition(streamId, "stream_id"), logStart: toPosition(logStart, "log_start") };
-  await printResult(options, facts, `trimmed ${name} (id ${facts.id}): begins at ${facts.logStart}`);
+  const why = facts.logStart < offset ? ", because its snapshot needs that record (--drop-snapshot deletes both)" : "";
+  await printResult(options, facts, `trimmed ${name} (id ${facts.id}): begins at ${facts.logStart}${why}`);
 }
 
 /** Stops at the first failure. */
@@ -242,6 +248,7 @@ function description(stream: Stream): string {
     ["last append", lastAppendTime ? `${isoOf(lastAppendTime)}${aheadOfClock(lastAppendTime)}` : "-"],
     ["stored", formatBytes(Number(stream.storedBytes))],
     ...(stream.archive ? archiveLines(stream.archive) : []),
+    ...(stream.snapshot ? [["snapshot", snapshotText(stream.snapshot)] satisfies [string, string]] : []),
     ["next index", String(stream.nextIndex)],
     ["digest", hex(stream.digest)],
     ["fence", fenceText(stream.fence)],
@@ -284,6 +291,7 @@ export function jsonOf(stream: Stream): object {
     lastAppendTime: lastAppendTime && isoOf(lastAppendTime),
     storedBytes: toPosition(stream.storedBytes, "stored_bytes"),
     archive: stream.archive && jsonOfArchive(stream.archive),
+    snapshot: stream.snapshot && jsonOfSnapshot(stream.snapshot),
     nextIndex: toPosition(stream.nextIndex, "next_index"),
     digest: hex(stream.digest),
     ...(stream.fence.length > 0 ? textOrBase64("fence", stream.fence) : {}),

@@ -15,7 +15,7 @@ import type { RequestOptions } from "../core/query.ts";
 import { href, navigate } from "../core/route.ts";
 import { parseOffset } from "../records/position.ts";
 import { FormDialog } from "../ui/dialog.tsx";
-import { Field } from "../ui/field.tsx";
+import { Checkbox, Field } from "../ui/field.tsx";
 import { Notice } from "../ui/notice.tsx";
 import { toast } from "../ui/toast.tsx";
 import { AffectedConsumers, RoutedGroups, recordsBelow, useConsumers } from "./losses.tsx";
@@ -101,16 +101,21 @@ export function CloseDialog({ stream, onClose }: ChangeProps): VNode {
 }
 
 export function TrimDialog({ stream, onClose }: ChangeProps): VNode {
-  const { name, id: streamId, logStart, highWatermark } = stream;
+  const { name, id: streamId, logStart, highWatermark, snapshot } = stream;
   const consumers = useConsumers(stream);
   const [text, setText] = useState("");
   const typed = BigInt(parseOffset(text) ?? -1);
   const isValid = typed > logStart && typed <= highWatermark;
+  const [mayDrop, setMayDrop] = useState(false);
+  const reached = isValid && snapshot !== undefined && typed >= snapshot.offset ? snapshot : undefined;
+  const dropSnapshot = reached !== undefined && mayDrop;
+  const end = reached === undefined || dropSnapshot ? typed : reached.offset - 1n;
+  const loss = `${dropSnapshot ? "the snapshot and " : ""}${recordsBelow(stream, end)}`;
   const range = `an offset from ${formatCount(logStart + 1n)} to ${formatCount(highWatermark)}`;
   async function send(call: RequestOptions): Promise<void> {
     if (!isValid) throw new Error(`Cannot trim to "${text}". Give ${range}.`);
-    await api.streams.trimStream({ name, streamId, logStart: typed }, call);
-    toast(`Trimmed ${name} to offset ${formatCount(typed)}.`);
+    const trimmed = await api.streams.trimStream({ name, streamId, logStart: end, dropSnapshot }, call);
+    toast(`Trimmed ${name} to offset ${formatCount(trimmed.logStart)}.`);
   }
   return (
     <FormDialog title={`Trim ${name}?`} submit="Trim stream" isDangerous onSubmit={send} onClose={onClose}>
@@ -121,9 +126,16 @@ export function TrimDialog({ stream, onClose }: ChangeProps): VNode {
         value={text}
         onChange={setText}
       />
+      {reached && (
+        <Checkbox checked={mayDrop} onChange={setMayDrop}>
+          Delete the snapshot at offset {formatCount(reached.offset)} too
+        </Checkbox>
+      )}
       {isValid && (
-        <Notice tone="bad" title={`This deletes ${recordsBelow(stream, typed)} for good`}>
-          <AffectedConsumers query={consumers} below={typed} />
+        <Notice tone="bad" title={`This deletes ${loss} for good`}>
+          {end < typed && <p>The snapshot needs the records from offset {formatCount(end)} on, so they stay.</p>}
+          {dropSnapshot && <p>New readers can no longer compute the stream's state.</p>}
+          <AffectedConsumers query={consumers} below={end} />
         </Notice>
       )}
     </FormDialog>
@@ -138,7 +150,7 @@ export function DeleteDialog({ stream, onClose }: ChangeProps): VNode {
     toast(`Deleted ${name}.`);
     navigate(href("streams"));
   }
-  const loss = `This deletes the stream for good, with ${recordsBelow(stream, highWatermark)}`;
+  const loss = `This deletes the stream for good, with ${stream.snapshot ? "its snapshot and " : ""}${recordsBelow(stream, highWatermark)}`;
   return (
     <FormDialog title={`Delete ${name}?`} submit="Delete stream" isDangerous onSubmit={send} onClose={onClose}>
       <Notice tone="bad" title={loss}>

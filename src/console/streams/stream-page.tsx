@@ -19,6 +19,7 @@ import { Time } from "../ui/values.tsx";
 import { CreateButton } from "./create-dialog.tsx";
 import { type Samples, sample } from "./rate.ts";
 import { StreamSettings } from "./stream-settings.tsx";
+import { StreamSnapshot } from "./stream-snapshot.tsx";
 import { Expiry, Rate, Replicas, recordCount, StateBadge, trailTo } from "./stream-values.tsx";
 import { UnseenChanges } from "./unseen-stream.tsx";
 
@@ -100,6 +101,7 @@ function Contents({ stream, samples }: Live): VNode {
   ];
   const tabs = [
     records,
+    ...(stream.snapshot ? [{ tab: "snapshot", text: "Snapshot", component: StreamSnapshot }] : []),
     ...(may("read", name) ? readers : []),
     { tab: "settings", text: "Settings", component: StreamSettings },
   ];

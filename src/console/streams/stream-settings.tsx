@@ -1,7 +1,7 @@
 import { Pencil } from "lucide-preact";
 import type { FunctionComponent, VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatCount } from "../../base/units.ts";
+import { formatBytes, formatCount } from "../../base/units.ts";
 import { isSystemName } from "../../model/stream-name.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { useMay } from "../core/caller.ts";
@@ -84,7 +84,7 @@ export function StreamSettings({ stream }: { readonly stream: Stream }): VNode {
 }
 
 function Details({ stream }: { readonly stream: Stream }): VNode {
-  const { forkedFrom, fence, replicas } = stream;
+  const { forkedFrom, fence, replicas, snapshot } = stream;
   const facts = {
     Id: String(stream.id),
     Created: <Time at={stream.created} />,
@@ -92,6 +92,11 @@ function Details({ stream }: { readonly stream: Stream }): VNode {
     "Next offset": formatCount(stream.highWatermark),
     "Oldest record": <Time at={stream.firstAppendTime} />,
     "Newest record": <Time at={stream.lastAppendTime} />,
+    Snapshot: snapshot && (
+      <>
+        offset {formatCount(snapshot.offset)}, {formatBytes(Number(snapshot.sizeBytes))}, <Time at={snapshot.saved} />
+      </>
+    ),
     "Kept until": stream.keptUntil && <Time at={stream.keptUntil} />,
     "Forked from": forkedFrom && (
       <>

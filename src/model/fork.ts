@@ -2,7 +2,7 @@
  * A fork is a stream that begins with a copy of another stream's records. It is made in three steps:
  * 1. The catalogue records a draft: a stream that holds its name, but that clients don't find.
  * 2. The node that the client called copies the records. Each append names its offset, so any number of nodes can copy
- *    at once, or continue an interrupted copy.
+ *    at once, or continue an interrupted copy. The snapshot comes last.
  * 3. The catalogue records the completion, which makes the fork visible.
  * A draft has a short idle lifetime, so it expires if no node copies to it.
  * @module

@@ -18,6 +18,26 @@ after(() => cluster?.close());
 const rpcs = new JsonRpcs(() => cluster.node(calls++ % 3).url);
 forkCases(rpcs);
 
+test("each node forks a source with one replica that saves and trims during the copy", {
+  timeout: 120_000,
+}, async () => {
+  const slow = new SlowFork(rpcs, 60);
+  await rpcs.create("busy", slow.values, { replicationFactor: 1 });
+  await rpcs.setSnapshot("busy", 60, "60");
+  await rpcs.trim("busy", 1);
+  for (const [at, { url }] of cluster.nodes.entries()) {
+    const [name, end] = [`busy/${at}`, 60 + at];
+    const settings = { batchMaxBytes: 4_096, replicationFactor: 3 };
+    const { answer } = await slow.begin(url, { name, source: "busy", settings }, 0.1);
+    await rpcs.append("busy", ["more"]);
+    await rpcs.setSnapshot("busy", end + 1, `${end + 1}`);
+    await rpcs.trim("busy", at + 2);
+    const { message, endOffset } = await answer;
+    assert.equal(message, undefined);
+    assert.equal(await rpcs.snapshot(name), `${endOffset}:${endOffset}`);
+  }
+});
+
 // One of the three nodes leads the catalogue, one leads the draft, and one copies.
 test("whichever node is killed during the copy, there is a whole fork or none", { timeout: 300_000 }, async () => {
   const slow = new SlowFork(rpcs, 60);

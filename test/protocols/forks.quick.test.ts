@@ -19,7 +19,21 @@ describe("a standalone node", () => {
   });
   after(() => node.close());
 
-  forkCases(new JsonRpcs(() => node.url));
+  const rpcs = new JsonRpcs(() => node.url);
+  forkCases(rpcs);
+
+  test("a fork by Durable Streams gets the snapshot, and a quota counts it", options, async () => {
+    await rpcs.create("drawn", ["a"]);
+    await rpcs.setSnapshot("drawn", 1, "state".padEnd(2_000_000));
+    const headers = { "stream-forked-from": "/v1/stream/drawn" };
+    assert.equal((await fetch(`${node.url}/v1/stream/redrawn`, { method: "PUT", headers })).status, 201);
+    assert.equal(await rpcs.snapshot("redrawn"), "1:state");
+
+    const quota = { prefix: "small/", maxBytes: 1 << 20 };
+    assert.equal((await rpcs.call("StreamService/SetQuota", { quota })).message, undefined);
+    assert.match((await rpcs.fork({ name: "small/1", source: "drawn" })).message, /quota/);
+    assert.equal((await rpcs.get("small/1")).code, "not_found");
+  });
 });
 
 test("a deleted stream has forks until its last descendant is deleted", options, async () => {
@@ -39,6 +53,33 @@ test("a deleted stream has forks until its last descendant is deleted", options,
   await remove("0");
   await remove("2");
   assert.deepEqual(withForks(), []);
+  await node.close();
+});
+
+test("a resumed fork finds the snapshot that its trimmed source has replaced meanwhile", options, async () => {
+  const node = await startTestNode();
+  const rpcs = new JsonRpcs(() => node.url);
+  await rpcs.create("s", ["0", "1", "2", "3", "4"]);
+  await rpcs.trim("s", 1);
+  for (const value of ["wrong", "repaired"]) await rpcs.setSnapshot("s", 3, value.padEnd(1 << 20));
+  await rpcs.setSnapshot("s", 5, "later");
+  const { id: sourceId, settings } = node.streams.get("s");
+  const resume = async (name: string, endOffset: number) => {
+    const fork = {
+      ancestors: ["s"],
+      sourceId,
+      startOffset: 1,
+      endOffset,
+      partialBytes: 0,
+      isAtEnd: true,
+      isDraft: true,
+    };
+    await node.streams.forks.begin({ name, settings, fork });
+    return (await rpcs.fork({ name, source: "s" })).message ?? (await rpcs.snapshot(name));
+  };
+  assert.equal(await resume("covered", 4), "3:repaired");
+  assert.match(await resume("uncovered", 2), /are trimmed, and its snapshot/);
+  assert.equal((await rpcs.fork({ name: "uncovered", source: "s" })).stream.snapshot.offset, "5");
   await node.close();
 });
 

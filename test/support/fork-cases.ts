@@ -59,6 +59,22 @@ export class JsonRpcs {
     if (values.length > 0) assert.equal((await this.append(name, values)).message, undefined);
   }
 
+  async setSnapshot(name: string, offset: number, value: string): Promise<void> {
+    const request = { name, offset, contentType: "text/plain", value: base64(value) };
+    assert.equal((await this.call("StreamService/SetSnapshot", request)).message, undefined);
+  }
+
+  /** As `OFFSET:VALUE`, without padding. */
+  async snapshot(name: string): Promise<string | undefined> {
+    const got = await this.call("StreamService/GetSnapshot", { name, linearizable: true });
+    assert.deepEqual([got.message, got.contentType], [undefined, got.snapshot && "text/plain"]);
+    return got.snapshot && `${got.snapshot.offset}:${Buffer.from(got.value, "base64").toString().trimEnd()}`;
+  }
+
+  async trim(name: string, logStart: number): Promise<void> {
+    assert.equal((await this.call("StreamService/TrimStream", { name, logStart })).message, undefined);
+  }
+
   /** All records of a stream, with their offsets. */
   async records(stream: string): Promise<{ offset: number; value?: string }[]> {
     const records = [];
@@ -80,6 +96,29 @@ export class JsonRpcs {
 }
 
 export function forkCases(rpcs: JsonRpcs): void {
+  test("a fork gets the snapshot of its whole records, and needs it if the source is trimmed", options, async () => {
+    const source = "saved";
+    await rpcs.create(source, ["00", "11", "22", "33"], { replicationFactor: 1 });
+    await rpcs.setSnapshot(source, 3, "state".padEnd(5_000));
+    let count = 0;
+    const inherited = async (request: object) => {
+      const name = `saved/${count++}`;
+      const { message } = await rpcs.fork({ name, source, ...request });
+      if (message !== undefined) assert.equal((await rpcs.get(name)).code, "not_found");
+      return message ?? (await rpcs.snapshot(name));
+    };
+    assert.equal(await inherited({}), "3:state");
+    assert.equal(await inherited({ endOffset: 2, partialBytes: 1 }), undefined);
+    assert.match(await inherited({ settings: { batchMaxBytes: 4_096 } }), /Cannot copy the snapshot .*batch_max_bytes/);
+    await rpcs.trim(source, 1);
+    assert.equal(await inherited({ endOffset: 3 }), "3:state");
+    assert.match(await inherited({ endOffset: 2 }), /below offset 1 are trimmed, and its snapshot/);
+
+    await rpcs.setSnapshot("saved/0", 3, "own");
+    await rpcs.fork({ name: "saved/0", source });
+    assert.deepEqual([await rpcs.snapshot("saved/0"), await rpcs.snapshot(source)], ["3:own", "3:state"]);
+  });
+
   test("a fork has the source's records at the same offsets, and is then independent", options, async () => {
     const headers = [{ name: "h", value: base64("x") }];
     const record = { key: base64("k"), headers, value: base64("full"), time: "2020-01-01T00:00:00Z" };

@@ -17,6 +17,9 @@ import {
   BeginForkResponseSchema,
   EndForkResponseSchema,
   ForkService,
+  type SetForkSnapshotRequest,
+  type SetForkSnapshotResponse,
+  SetForkSnapshotResponseSchema,
 } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings } from "../../../wire/settings.ts";
@@ -38,6 +41,8 @@ export const forkService = operationsOf(ForkService, {
     },
   },
   appendToFork: { needs: { of: "request", operation: "append", field: "name" }, run: appendToFork },
+  // It needs no `configure`: the value is the source's, and the creator of a fork chooses all its history anyway.
+  setForkSnapshot: { needs: { of: "request", operation: "append", field: "name" }, run: setForkSnapshot },
   endFork: {
     needs: { of: "request", operation: "create", field: "name" },
     async run(api, { name, streamId, complete }, call) {
@@ -66,4 +71,30 @@ export async function appendToFork(
   };
   const there = forwarded(ForkService.method.appendToFork, request);
   return await call.race(draft.atLeader({ verb: "copy records to stream", here, there, repeats: true }));
+}
+
+/** Saves the source's snapshot at the draft's leader. */
+export async function setForkSnapshot(
+  api: ApiContext,
+  request: SetForkSnapshotRequest,
+  call: Call,
+): Promise<SetForkSnapshotResponse> {
+  const { name, contentType, value } = request;
+  const { forks } = openStreams(api);
+  const draft = await call.race(forks.find(name, toPosition(request.streamId, "stream_id"), call));
+  const here = async (stream: Stream) => {
+    await stream.confirm();
+    // Another call may have completed the fork. Its snapshot then belongs to the application.
+    if (stream.snapshotPointer === undefined && forks.originOf(stream.id)?.isDraft) {
+      const offset = toPosition(request.offset, "offset");
+      await stream.setSnapshot({ offset, contentType, value }).catch((error: unknown) => {
+        // Another call has copied a later snapshot, or the fork's own retention has passed this one.
+        const reason = error instanceof TailraceError && error.reason;
+        if (reason !== "stale_snapshot" && reason !== "below_log_start") throw error;
+      });
+    }
+    return create(SetForkSnapshotResponseSchema);
+  };
+  const there = forwarded(ForkService.method.setForkSnapshot, request);
+  return await call.race(draft.atLeader({ verb: "copy a snapshot to stream", here, there, repeats: true }));
 }

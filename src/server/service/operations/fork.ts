@@ -25,7 +25,7 @@ import { checkedRecords } from "../../../stream/append-records.ts";
 import { fillSettings, limitsOf } from "../../../stream/settings.ts";
 import { nameReserved, streamExists, streamNotFound, systemStream } from "../../../stream/stream-errors.ts";
 import type { NewDraft } from "../../../stream/types.ts";
-import { AppendToForkRequestSchema } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { AppendToForkRequestSchema, SetForkSnapshotRequestSchema } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { RecordsSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import {
   ForkOriginSchema,
@@ -40,8 +40,9 @@ import { givenSettings } from "../../../wire/settings.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { asUse } from "./as-use.ts";
-import { appendToFork } from "./fork-steps.ts";
-import { readReserved } from "./read-memory.ts";
+import { checkInheritance, inheritedSnapshot } from "./fork-snapshot.ts";
+import { appendToFork, setForkSnapshot } from "./fork-steps.ts";
+import { readAnyBatch } from "./read-memory.ts";
 
 /** Soft limit on one read of the source. */
 const copyMaxBytes = 1 << 20;
@@ -129,9 +130,10 @@ async function planDraft(api: ApiContext, command: ForkCommand, call: Call): Pro
   };
   if (fork.endOffset < logStart || copyEndOf(fork) > nextOffset)
     throw outsideSource(source, fork, logStart, nextOffset);
+  checkInheritance(described, fork, limitsOf(settings, api.limits).batchMaxBytes);
   if (partialBytes > 0) {
     const patienceMs = source.readPatienceMs(fork.endOffset);
-    const partial = await withMemory(api, call, () => readPartial(source, fork, call), patienceMs);
+    const partial = await readAnyBatch(api, call, () => readPartial(source, fork, call), patienceMs);
     checkedRecords(partial, { field: "partial_bytes" }, limitsOf(settings, api.limits), settings);
   }
   return { name, settings, fork };
@@ -194,7 +196,7 @@ async function copy(api: ApiContext, draft: ServedStream, fork: Fork, call: Call
       const range = { startOffset: offset, endOffset: fork.endOffset };
       const read = () =>
         range.startOffset < fork.endOffset ? readBatch(source, range, limits, call) : readPartial(source, fork, call);
-      const records = await withMemory(api, call, read, source.readPatienceMs(offset));
+      const records = await readAnyBatch(api, call, read, source.readPatienceMs(offset));
       api.responseMemory.correct(call, records.length);
       await withinRate(api, records.length, call);
       call.authorize();
@@ -202,21 +204,22 @@ async function copy(api: ApiContext, draft: ServedStream, fork: Fork, call: Call
       const { nextOffset } = await appendToFork(api, create(AppendToForkRequestSchema, request), call);
       offset = toPosition(nextOffset, "next_offset");
     }
+    const described = await describeLatest(source, call);
+    const snapshot = await inheritedSnapshot(api, { source, described, fork }, call);
+    if (snapshot === undefined) return;
+    api.responseMemory.correct(call, snapshot.value.length);
+    await withinRate(api, snapshot.value.length, call);
+    call.authorize();
+    const request = {
+      ...snapshot,
+      name: draft.name,
+      streamId: fromPosition(draft.id),
+      offset: fromPosition(snapshot.offset),
+    };
+    await setForkSnapshot(api, create(SetForkSnapshotRequestSchema, request), call);
   } finally {
     release();
   }
-}
-
-/** Replaces the call's reservation with one for a batch of any size, and reads. The end of the call releases it. */
-async function withMemory(
-  api: ApiContext,
-  call: Call,
-  read: () => Promise<Uint8Array>,
-  patienceMs: number | undefined,
-): Promise<Uint8Array> {
-  const reservedBytes = api.limits.batchMaxBytes;
-  await api.responseMemory.take(call, reservedBytes);
-  return await readReserved(api, call, { read, reservedBytes, patienceMs: () => patienceMs });
 }
 
 /** The next records of the source, as the payload of one batch. */

@@ -63,6 +63,18 @@ export function readBoundBytes(
   return Math.max(copies * Math.min(storedBytes, maxBytes), Math.min(storedBytes, limits.batchMaxBytes));
 }
 
+/** Replaces the call's reservation with one for a batch of any size, and reads. The end of the call releases it. */
+export async function readAnyBatch<T>(
+  api: ApiContext,
+  call: Call,
+  read: () => Promise<T>,
+  patienceMs: number | undefined,
+): Promise<T> {
+  const reservedBytes = api.limits.batchMaxBytes;
+  await api.responseMemory.take(call, reservedBytes);
+  return await readReserved(api, call, { read, reservedBytes, patienceMs: () => patienceMs });
+}
+
 /** Gives up the call's reservation while the archive is slow, because reads of local records may need that memory. */
 export function readReserved<T>(api: ApiContext, call: Call, reserved: ReservedRead<T>): Promise<T> {
   return patiently(api, call, reserved, () => api.responseMemory.take(call, reserved.reservedBytes));

@@ -1,5 +1,6 @@
 /** The tree of streams and the page of one stream, in Chromium. */
 import assert from "node:assert/strict";
+import * as fs from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc-web";
@@ -201,6 +202,39 @@ describe("the console's streams", ifChromium, () => {
       await confirm(dialog, "Save settings");
       const { retentionAgeS, segmentMaxAgeS, recordMaxBytes } = (await get(name)).settings ?? {};
       assert.deepEqual([retentionAgeS, segmentMaxAgeS, recordMaxBytes], [1n, 90n, 123_457n]);
+    });
+  });
+
+  test("a snapshot is shown and downloaded, and a trim deletes it only on request", options, async () => {
+    const name = "shop/stock";
+    const state = JSON.stringify({ apples: 3, note: markup });
+    const save = (offset: bigint, text: string) =>
+      client.services.streams.setSnapshot({ name, offset, contentType: "application/json", value: utf8(text) });
+    await append(name, 20);
+    await save(5n, '"earlier"');
+    await open(`/${name}?tab=snapshot`, async (page) => {
+      await page.getByText('"earlier"').waitFor();
+      await save(10n, state);
+      await button(page, "Load the latest").click();
+      await page.getByText('"apples"').waitFor();
+      await checkLooks(page, "stream-snapshot");
+      const [download] = await Promise.all([
+        page.waitForEvent("download"),
+        button(page, "Download the snapshot").click(),
+      ]);
+      assert.equal(fs.readFileSync(await download.path(), "utf8"), state);
+
+      await link(page, "Settings").click();
+      for (const drops of [false, true]) {
+        const dialog = await openDialog(page, "Trim");
+        await dialog.getByLabel("First offset to keep").fill("15");
+        await dialog.getByLabel("Delete the snapshot at offset 10 too").setChecked(drops);
+        await dialog.getByText(drops ? "This deletes the snapshot and 6 records" : "This deletes 9 records").waitFor();
+        if (!drops) await checkLooks(page, "stream-trim-snapshot");
+        await confirm(dialog, "Trim stream");
+        const { logStart, snapshot } = await get(name);
+        assert.deepEqual([logStart, snapshot?.offset], drops ? [15n, undefined] : [9n, 10n]);
+      }
     });
   });
 

@@ -55,6 +55,7 @@ export function whatFailed(error: RequestError): string {
 
 function hintOf(error: RequestError): string {
   if (isUnknownServer(error)) return "Give the address of a node with --server";
+  if (error.reason === "TRIM_PAST_SNAPSHOT") return "Trim less, save a later snapshot first, or add --drop-snapshot";
   if (isWebPage(error)) {
     if (error.code === Code.Unavailable) return "Check that the nodes behind the proxy are running";
     return "Check the address in --server. A proxy in front of the node may require another certificate (--cert, --key)";

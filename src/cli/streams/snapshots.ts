@@ -12,7 +12,6 @@ import { toRequestError } from "../../client/common/errors.ts";
 import { whenAdmitted } from "../../client/common/retry.ts";
 import type { NodeClient } from "../../client/index.ts";
 import { diskFailure } from "../../host/system-errors.ts";
-import { Consistency } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Snapshot } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { withCluster } from "../common/cluster-connection.ts";
@@ -36,7 +35,7 @@ interface GetOptions extends ClientOptions {
 }
 
 export async function getSnapshot(name: string, options: GetOptions): Promise<void> {
-  const request = { name, ...(options.consistency === "linearizable" && { consistency: Consistency.LINEARIZABLE }) };
+  const request = { name, linearizable: options.consistency === "linearizable" };
   const response = await call(options, (streams) => streams.getSnapshot(request));
   noticeIfStale(response);
   const { snapshot, contentType, value } = response;

@@ -24,7 +24,7 @@ import { metaGroup, type StreamsSeen } from "../offline/check/streams-seen.ts";
 import type { CatalogueFacts, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes, createdStateBytes, decodeCheckpoint, encodeCheckpoint } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
-import { archiveFeature } from "../wire/features.ts";
+import { archiveFeature, snapshotsFeature } from "../wire/features.ts";
 import { SplitCreation, splitCreation } from "../wire/split-creation.ts";
 import type { StoredCreation } from "../wire/stored-stream.ts";
 import { archivedRangesOf, ListedPieces, missingObjectsOf, piecesOf } from "./archived-part.ts";
@@ -208,6 +208,10 @@ async function writePart(
   });
   if (placed === undefined) return undefined;
   const facts = present(replayed.facts, "a log begins with a checkpoint");
+  // The snapshot's batch may be in the archive.
+  if (facts.snapshot !== undefined) seen.features.add(snapshotsFeature);
+  if (part !== undefined && log.name !== consumersName && seen.features.has(snapshotsFeature))
+    context.notify(`stream "${log.name}": ${replayed.keptSnapshotText}.`);
   // A quota may have given the stream an earlier end than its settings have.
   const expiresAt = seen.stream(log.id)?.lifetime?.expiresAtMicros || facts.settings.expiresAt;
   const kept = { ...facts, settings: keptSettings({ ...facts.settings, expiresAt }, context) };
@@ -221,6 +225,7 @@ function learn(seen: StreamsSeen, batches: readonly StoredBatch[]): void {
   // A checkpoint of the stream stands in for its creation.
   if (first !== undefined && seen.stream(first.group) === undefined) seen.visit(first, false);
   if (batches.some(({ kind }) => kind === BatchKind.archived)) seen.features.add(archiveFeature);
+  if (batches.some(({ kind }) => kind === BatchKind.snapshot)) seen.features.add(snapshotsFeature);
 }
 
 /** If a log has lost the batch with its last list, the manifest's list replaces it. So the archived records stay. */

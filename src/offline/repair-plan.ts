@@ -6,7 +6,7 @@ import { DataFolderError } from "../model/disk-errors.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { CatalogueFacts, StoredStream } from "../wire/catalogue.ts";
 import type { StoredReplica } from "../wire/checkpoint.ts";
-import { archiveFeature } from "../wire/features.ts";
+import { archiveFeature, snapshotsFeature } from "../wire/features.ts";
 import { describeLoss, type Lost } from "./check/finding.ts";
 import type { CheckedFolder } from "./check/folder-check.ts";
 import type { CheckedJournal } from "./check/journal-check.ts";
@@ -344,8 +344,12 @@ function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan 
     parts.push(`moved to quarantine: ${counted(validLostBatches, "intact batch", "intact batches")}`);
   if (lost !== undefined && !isOrphan && isRefilled(plan, log.known.group))
     parts.push("the node copies the lost batches from the other replicas, and consumers keep their positions");
-  else if (end !== undefined && lost !== undefined)
+  else if (end !== undefined && lost !== undefined) {
+    const { archives, features } = plan.checked.names;
+    const seen = archives.get(log.known.group);
+    if (seen && features.has(snapshotsFeature)) parts.push(seen.keptSnapshotText);
     parts.push(`offsets from ${end.offset} on will be reused for new records`);
+  }
   return `${describeStream(plan.checked, log.known.group)}: ${parts.join("; ")}`;
 }
 

@@ -5,6 +5,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { forge, framesIn, rewrite } from "../offline/folders.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { JsonRpcs } from "../support/fork-cases.ts";
 import { Metrics } from "../support/metrics.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -30,7 +31,9 @@ function hasRecord(data: string, id: number, offset: number): boolean {
   }
 }
 
-test("a replica repairs sealed segments that nobody reads, even if the checksums match", { timeout }, async () => {
+test("a replica repairs records and snapshots that nobody reads, even if the checksums match", {
+  timeout,
+}, async () => {
   await withCluster({ nodes: 3, args: ["--scrub-bytes-per-s", "none"] }, async (cluster) => {
     const node = cluster.node("c");
     const changes = { flipped: flipBit, "with-checksums": forge, "with-digest": rewrite };
@@ -41,11 +44,16 @@ test("a replica repairs sealed segments that nobody reads, even if the checksums
       await changeBatch(node.data, { id, offset: 1 }, change);
       assert.ok(!hasRecord(node.data, id, 1));
     }
+    const rpcs = new JsonRpcs(() => node.url);
+    await rpcs.create("saved", ["a"]);
+    for (const at of [1, 2, 3, 4, 9]) await rpcs.setSnapshot("saved", 1, values[at] ?? "");
+    const savedId = Number((await rpcs.get("saved")).stream.id);
+    await changeBatch(node.data, { id: savedId, offset: 1 }, forge);
     await node.end("SIGTERM");
     node.start({ args: [] });
     await node.ready();
-    await until(() => [...ids.values()].every((id) => hasRecord(node.data, id, 1)));
-    assert.equal((await Metrics.of(node.url)).get(found), ids.size);
+    await until(() => [...ids.values(), savedId].every((id) => hasRecord(node.data, id, 1)));
+    assert.equal((await Metrics.of(node.url)).get(found), ids.size + 1);
     for (const stream of ids.keys()) await agreed(cluster.nodes, stream);
     await until(async () => (await Metrics.of(node.url)).get("tailrace_logs_corrupt") === 0);
     for (const stream of ids.keys()) assertValues(await readByRest(node.url, stream), stream);

@@ -33,6 +33,7 @@ export interface ReadByPage {
     readonly producers: number;
     readonly fences: number;
     readonly closed: number;
+    readonly snapshots: number;
     readonly pages: number;
     readonly archived_batches: number;
   };

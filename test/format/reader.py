@@ -4,7 +4,7 @@
 
 Prints a line of JSON for each batch: all groups in order, each log from its base on. Checks every CRC and the chain of
 digests, each index file that is whole, that batch 0 of each stream is what its creation in `_meta` determines, and that
-each checkpoint of a stream says of producers and fence what the batches before it make of them. The last line on stderr is
+each checkpoint of a stream says of producers, fence and snapshot what the batches before it make of them. The last line on stderr is
 a summary. With the folder of an archive, each log begins with its first archived piece instead of its base.
 Exits with 1 if something is corrupt, and with 2 if something is of a newer version.
 """
@@ -18,7 +18,7 @@ import zlib
 
 BORDER = 4096
 ZERO_DIGEST = bytes(32)
-RECORDS, CHECKPOINT, FENCE, FINAL, ARCHIVED = 0, 1, 6, 8, 9
+RECORDS, CHECKPOINT, TRIM, FENCE, FINAL, ARCHIVED, STREAM_SNAPSHOT = 0, 1, 5, 6, 8, 9, 10
 HAS_WRITER_SEQUENCE, IS_FINAL = 1, 256
 PRODUCERS_MAX = 10000
 FORGET_AFTER_US = 7 * 86400 * 1000000
@@ -68,7 +68,7 @@ class Batch:
     def __init__(self, data, at):
         self.header = data[at : at + 128]
         header = self.header
-        if header[6] != 1 or header[7] > ARCHIVED or header[8] != 0 or header[9] != 0 or number(header, 10, 2) & 0xFE00:
+        if header[6] != 1 or header[7] > STREAM_SNAPSHOT or header[8] != 0 or header[9] != 0 or number(header, 10, 2) & 0xFE00:
             raise Newer("a batch of version %d, kind %d, codec %d" % (header[6], header[7], header[8]))
         self.kind = header[7]
         self.flags = number(header, 10, 2)
@@ -637,6 +637,34 @@ def check_ending(batches, summary):
     summary["closed"] += bool(closed)
 
 
+def check_snapshots(batches, summary):
+    """Each value matches its hash, and each checkpoint points to the snapshot that results from the batches before it."""
+    pointer, log_start = {}, 0
+    for at, batch in enumerate(batches):
+        where = "batch %d of group %d" % (batch.index, batch.group)
+        current = pointer.get(1, 0)
+        if batch.kind == CHECKPOINT:
+            said = dict(fields(batch.payload[40:]))
+            told = dict(fields(said.get(15, b"")))
+            if at > 0 and told != pointer:
+                raise Corruption("%s points to another snapshot" % where)
+            pointer, log_start = told, said.get(4, 0)
+        elif batch.kind == TRIM:
+            log_start = max(log_start, dict(fields(batch.payload)).get(1, 0))
+            if log_start >= current:
+                pointer = {}
+        elif batch.kind == STREAM_SNAPSHOT:
+            said = dict(fields(batch.payload))
+            offset, value = said.get(1, 0), said.get(4, b"")
+            if offset > batch.base_offset or hashlib.sha256(value).digest() != said.get(3):
+                raise Corruption("%s is an invalid snapshot" % where)
+            if offset > log_start and offset >= current:
+                previous = pointer.get(7) if offset == current else current
+                parts = (offset, said.get(2), said[3], len(value), batch.index, batch.time, previous)
+                pointer = {field: part for field, part in enumerate(parts, 1) if part}
+    summary["snapshots"] += bool(pointer)
+
+
 # --- the archive ---
 
 
@@ -715,7 +743,7 @@ def archived_batches(archive, group, local, summary):
 
 def main(folder, archive=None):
     summary = {"frames": 0, "clean": False, "groups": 0, "segment_batches": 0, "tail_batches": 0, "index_entries": 0}
-    summary.update(creations=0, compact_entries=0, producers=0, fences=0, closed=0, pages=0, archived_batches=0)
+    summary.update(creations=0, compact_entries=0, producers=0, fences=0, closed=0, snapshots=0, pages=0, archived_batches=0)
     status = 0
     try:
         folder_id = Id(read_file(os.path.join(folder, "id")))
@@ -747,6 +775,7 @@ def main(folder, archive=None):
         for batches in logs.values() if 0 in logs else []:
             check_checkpoints(batches, summary)
             check_ending(batches, summary)
+            check_snapshots(batches, summary)
     except Corruption as corruption:
         print(corruption, file=sys.stderr)
         status = 1

@@ -153,6 +153,7 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: LogSummary):
     bytes,
     base,
     ...archiveView(checked.names.archives.get(group)),
+    snapshot: snapshotView(checked.names.archives.get(group)),
     end: end && { index: end.index, offset: end.offset, term: end.term, digest: hex(end.digest) },
     mark: {
       index: flushed.end.index,
@@ -185,6 +186,12 @@ function archiveView(seen: FactsSeen | undefined): object {
   if (seen?.list === undefined) return {};
   const { list, logStart, offsets } = seen;
   return { logStart, archive: { version: list.version, ...offsets, bytes: keptBytesOf(list) } };
+}
+
+function snapshotView(seen: FactsSeen | undefined): object | undefined {
+  if (seen?.snapshot === undefined) return undefined;
+  const { offset, index, sizeBytes, contentType, appendTimeMicros, hash } = seen.snapshot;
+  return { offset, index, sizeBytes, contentType, saved: timeOf(appendTimeMicros), hash: hex(hash) };
 }
 
 /** The replica's hard state in the journal. */

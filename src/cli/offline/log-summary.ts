@@ -3,6 +3,7 @@ import type { CloseReason } from "../../model/close-reason.ts";
 import type { BatchPlace } from "../../offline/check/log-findings.ts";
 import type { CheckpointState } from "../../wire/checkpoint.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
+import { controlKinds } from "../../wire/control-kinds.ts";
 import { controlPayloadJson } from "../../wire/control-payload.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { isoOf } from "../common/iso-of.ts";
@@ -67,7 +68,7 @@ export class LogSummary {
     const kept = {
       ...batch,
       header: batch.header.slice(),
-      payload: batch.payload.slice(),
+      payload: batch.kind === BatchKind.snapshot ? withoutValue(batch.payload) : batch.payload.slice(),
       digest: batch.digest.slice(),
     };
     if (batch.kind !== BatchKind.checkpoint) {
@@ -93,6 +94,16 @@ export class LogSummary {
   /** The control batches after the last checkpoint, each with its decoded payload. */
   get later(): object[] {
     return this.#later.map((batch) => ({ index: batch.index, kind: kindName(batch.kind), says: messageOf(batch) }));
+  }
+}
+
+/** A snapshot's value may have megabytes, so only `--batch` shows it. */
+function withoutValue(payload: Uint8Array): Uint8Array {
+  const { encode, decode } = controlKinds.snapshot;
+  try {
+    return encode({ ...decode(payload), value: new Uint8Array(0) });
+  } catch {
+    return payload.slice();
   }
 }
 

@@ -1,5 +1,6 @@
 import { type ArchiveList, endOf } from "../../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import type { SnapshotPointer } from "../../model/snapshot.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlKindOf, factsIn, type StreamFacts } from "../../wire/control-kinds.ts";
 
@@ -7,10 +8,12 @@ import { controlKindOf, factsIn, type StreamFacts } from "../../wire/control-kin
 export class FactsSeen {
   /** Undefined before the first checkpoint. */
   facts: StreamFacts | undefined;
+  #baseOffset: number | undefined;
 
   /** The batches must be visited in order. Throws if a payload can't be decoded. */
   visit(batch: StoredBatch): void {
     const { kind, payload } = batch;
+    this.#baseOffset ??= batch.baseOffset;
     if (kind === BatchKind.checkpoint) this.facts = factsIn(decodeCheckpoint(payload.subarray(checkpointPrefixBytes)));
     else this.facts &&= controlKindOf(kind)?.apply?.(this.facts, payload, batch) ?? this.facts;
   }
@@ -18,6 +21,17 @@ export class FactsSeen {
   /** Undefined if the stream was never archived. */
   get list(): ArchiveList | undefined {
     return this.facts?.archive;
+  }
+
+  /** Without an archive, a log that has lost its first segments starts at its base. */
+  get snapshot(): SnapshotPointer | undefined {
+    const snapshot = this.facts?.snapshot;
+    return snapshot && (this.list !== undefined || snapshot.offset > (this.#baseOffset ?? 0)) ? snapshot : undefined;
+  }
+
+  /** For the report of a loss. */
+  get keptSnapshotText(): string {
+    return this.snapshot ? `the snapshot at offset ${this.snapshot.offset} is kept` : "no snapshot is kept";
   }
 
   get logStart(): number {

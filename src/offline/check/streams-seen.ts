@@ -13,6 +13,7 @@ import {
   type GatedFeature,
   gatedFeature,
   lifecycle,
+  snapshotsFeature,
 } from "../../wire/features.ts";
 import { FactsSeen } from "./facts-seen.ts";
 
@@ -41,7 +42,7 @@ export class StreamsSeen {
   voters: readonly StoredReplica[] = [];
   /** The gated features that the catalogue lists, or that a batch needs. */
   readonly features = new Set<GatedFeature>();
-  /** The archive of each stream, according to the intact prefix of its log. */
+  /** The archive and the snapshot of each stream, according to the intact prefix of its log. */
   readonly archives = new Map<number, FactsSeen>();
 
   /** Undefined if it is lost. */
@@ -69,6 +70,7 @@ export class StreamsSeen {
     if (batch.flags !== undefined) this.features.add(lifecycle);
     for (const feature of featuresOfClose(closeReasonOf(batch))) this.features.add(feature);
     if (batch.kind === BatchKind.archived) this.features.add(archiveFeature);
+    if (batch.kind === BatchKind.snapshot) this.features.add(snapshotsFeature);
     try {
       if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup)
         this.#archiveOf(batch.group).visit(batch);
@@ -106,6 +108,7 @@ export class StreamsSeen {
     const needed = [...featuresOf(settingsInUse(settings)), ...featuresOfClose(state.closeReason)];
     if (state.writerSequence) needed.push(lifecycle);
     if (state.archive !== undefined) needed.push(archiveFeature);
+    if (state.snapshot !== undefined) needed.push(snapshotsFeature);
     for (const feature of [...needed, ...(catalogue?.features ?? [])]) this.features.add(feature);
     if (!this.#seen.has(group) && name !== "") {
       // A creation record holds the checkpoint of batch 0. Batch 0 has no predecessor, so the checkpoint's prefix (the

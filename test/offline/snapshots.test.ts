@@ -106,13 +106,12 @@ test("an archived snapshot is served, forked and restored, and doesn't stop rete
     filesIn(place).find((file) => fs.readFileSync(file).includes("<archived>")),
     "it is copied",
   );
-  fs.renameSync(piece, `${piece}.away`);
-  const copy = rpcsOf(await start(restoredFolder, archiveArgs(place)));
-  const errorCode = async () => (await copy.call("StreamService/GetSnapshot", { name: "old" })).code;
-  assert.equal(await errorCode(), "data_loss");
-  fs.renameSync(`${piece}.away`, piece);
-  await until(async () => (await errorCode()) === undefined);
-  assert.equal(await copy.snapshot("old"), "2:<archived>");
+  const copy = await start(restoredFolder, archiveArgs(place));
+  assert.equal(await rpcsOf(copy).snapshot("old"), "2:<archived>");
+  await copy.end("SIGKILL");
+  fs.rmSync(piece);
+  const damaged = rpcsOf(await start(restoredFolder, archiveArgs(place)));
+  assert.equal((await damaged.call("StreamService/GetSnapshot", { name: "old" })).code, "data_loss");
 
   await rpcs.call("StreamService/UpdateStream", { name: "old", settings: { retentionBytes: 3_500_000 } });
   await until(async () => (await rpcs.get("old")).stream.snapshot === undefined);

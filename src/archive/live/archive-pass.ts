@@ -202,7 +202,7 @@ export class ArchivePass {
       const kept = isKept(endOf(list)) ? await this.#reader.find(this.#listed(list), isKept) : undefined;
       // The settings may have changed while a page was on its way.
       if (this.#facts.settings === settings)
-        await this.#stream.trim(kept?.start.offset ?? baseOffset, { bySystem: true });
+        await this.#stream.trim(kept?.start.offset ?? baseOffset, { bySystem: true, dropSnapshot: true });
     };
   }
 

@@ -1,9 +1,10 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatBytes, formatCount, hex } from "../../base/units.ts";
+import { formatBytes, formatCount } from "../../base/units.ts";
 import type { Snapshot, Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
 import { useQuery } from "../core/query.ts";
+import { hexOf } from "../records/bytes.ts";
 import { ValueView } from "../records/value-view.tsx";
 import { Button } from "../ui/button.tsx";
 import { Card, Facts } from "../ui/layout.tsx";
@@ -48,5 +49,5 @@ export function StreamSnapshot({ stream }: { readonly stream: Stream }): VNode {
 }
 
 function versionOf(snapshot: Snapshot | undefined): string | undefined {
-  return snapshot && `${snapshot.offset}/${hex(snapshot.hash)}`;
+  return snapshot && `${snapshot.offset}/${hexOf(snapshot.hash)}`;
 }

@@ -133,9 +133,9 @@ export function TrimDialog({ stream, onClose }: ChangeProps): VNode {
       )}
       {isValid && (
         <Notice tone="bad" title={`This deletes ${loss} for good`}>
+          <AffectedConsumers query={consumers} below={end} />
           {end < typed && <p>The snapshot needs the records from offset {formatCount(end)} on, so they stay.</p>}
           {dropSnapshot && <p>New readers can no longer compute the stream's state.</p>}
-          <AffectedConsumers query={consumers} below={end} />
         </Notice>
       )}
     </FormDialog>

@@ -221,11 +221,11 @@ async function writePart(
 
 /** Takes from a stream's batches what the copy of the catalogue lacks, because it is damaged or older. */
 function learn(seen: StreamsSeen, batches: readonly StoredBatch[]): void {
-  const [first] = batches;
-  // A checkpoint of the stream stands in for its creation.
-  if (first !== undefined && seen.stream(first.group) === undefined) seen.visit(first, false);
-  if (batches.some(({ kind }) => kind === BatchKind.archived)) seen.features.add(archiveFeature);
-  if (batches.some(({ kind }) => kind === BatchKind.snapshot)) seen.features.add(snapshotsFeature);
+  for (const batch of batches) {
+    // A checkpoint has the stream's settings, and stands in for a lost creation.
+    if (batch.kind === BatchKind.checkpoint) seen.visit(batch, false);
+    else seen.noteFeatures(batch);
+  }
 }
 
 /** If a log has lost the batch with its last list, the manifest's list replaces it. So the archived records stay. */

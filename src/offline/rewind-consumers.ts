@@ -57,7 +57,9 @@ function endsOf(folder: DataFolder, plan: RepairPlan): NewEnds {
   const kept = new Map(plan.logs.map(({ log, end }) => [log.known.group, end?.offset]));
   const endOf = (id: number) => kept.get(id) ?? plan.checked.names.stream(id)?.creation.startOffset ?? 0;
   const own = streamIdsOf(plan).filter((id) => id !== metaGroup && isOwn(folder, plan, id));
-  return new Map(own.map((id) => [id, endOf(id)]));
+  // A log that keeps its close has lost no record. A subscription that has delivered the close is one beyond its end.
+  const open = own.filter((id) => kept.get(id) === undefined || !plan.checked.names.closed.has(id));
+  return new Map(open.map((id) => [id, endOf(id)]));
 }
 
 /** Only a majority of its voters can change `_consumers`. */

@@ -4,6 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
+import { PushEvents } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
 import { lead, votesIn } from "../cluster/support/servers.ts";
 import { runOk } from "../support/backups.ts";
 import { runCli } from "../support/cli.ts";
@@ -28,6 +29,25 @@ async function flush(url: string): Promise<void> {
   }
 }
 
+/** Leaves a subscription one beyond the end of another stream. */
+async function deliverClose(url: string): Promise<void> {
+  await using receiver = await startPushReceiver();
+  await using client = connect(url);
+  const { push, log } = client.services;
+  const name = "closed";
+  await push.setSubscription({
+    name,
+    streams: name,
+    url: receiver.url,
+    secret: receiver.secret,
+    events: PushEvents.CLOSES,
+  });
+  await log.append({ stream: name, records: [{}], close: true });
+  await until(
+    async () => receiver.requests.length > 0 && (await push.getSubscription({ name })).subscription?.lag === 0n,
+  );
+}
+
 /** Overwrites the first `text` in the stream's segment. */
 function corrupt(data: string, text: string): void {
   for (const name of fs.readdirSync(data, { recursive: true, encoding: "utf8" })) {
@@ -40,11 +60,12 @@ function corrupt(data: string, text: string): void {
 }
 
 for (const flags of [["--accept-loss"], ["--alone", "--accept-loss"]]) {
-  test(`repair ${flags.join(" ")} moves consumers back`, { timeout }, async () => {
+  test(`repair ${flags.join(" ")} moves consumers back, except from an intact close`, { timeout }, async () => {
     await using receiver = await startPushReceiver();
     await using cluster = await startCluster({ nodes: 1, standalone: true, args });
     const node = cluster.node("a");
     await consume(node.url, receiver, values);
+    await deliverClose(node.url);
     await flush(node.url);
     await node.end("SIGTERM");
     corrupt(node.data, values[1]);

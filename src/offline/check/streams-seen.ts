@@ -34,6 +34,8 @@ export class StreamsSeen {
   readonly #lastIdOf = new Map<string, number>();
   /** Streams whose deletion was seen. Ids are never reused. */
   readonly deleted = new Set<number>();
+  /** Streams whose close is in the intact prefix of their log. */
+  readonly closed = new Set<number>();
   /** After all valid batches of the catalogue's log. The ids are empty until a checkpoint is found. */
   facts: CatalogueFacts = catalogueFacts({ clusterId: new Uint8Array(0), streams: [], chosen: noneChosen });
   /** The catalogue's own stream settings, from the last checkpoint of its log. */
@@ -67,10 +69,8 @@ export class StreamsSeen {
    * @param isConnected All earlier batches of the log are intact.
    */
   visit(batch: StoredBatch, isConnected: boolean): void {
-    if (batch.flags !== undefined) this.features.add(lifecycle);
-    for (const feature of featuresOfClose(closeReasonOf(batch))) this.features.add(feature);
-    if (batch.kind === BatchKind.archived) this.features.add(archiveFeature);
-    if (batch.kind === BatchKind.snapshot) this.features.add(snapshotsFeature);
+    this.noteFeatures(batch);
+    if (isConnected && closeReasonOf(batch)) this.closed.add(batch.group);
     try {
       if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup)
         this.#archiveOf(batch.group).visit(batch);
@@ -82,6 +82,14 @@ export class StreamsSeen {
       // This version can't decode the batch, so no stream can be learned from it. The batch's bytes are checked
       // elsewhere.
     }
+  }
+
+  /** Notes the features that a batch's header shows. */
+  noteFeatures(batch: StoredBatch): void {
+    if (batch.flags !== undefined) this.features.add(lifecycle);
+    for (const feature of featuresOfClose(closeReasonOf(batch))) this.features.add(feature);
+    if (batch.kind === BatchKind.archived) this.features.add(archiveFeature);
+    if (batch.kind === BatchKind.snapshot) this.features.add(snapshotsFeature);
   }
 
   /** A stream's entry in a rebuilt catalogue. Undefined if no batch so far mentions it. */
@@ -110,6 +118,7 @@ export class StreamsSeen {
     if (state.archive !== undefined) needed.push(archiveFeature);
     if (state.snapshot !== undefined) needed.push(snapshotsFeature);
     for (const feature of [...needed, ...(catalogue?.features ?? [])]) this.features.add(feature);
+    if (isConnected && state.closeReason) this.closed.add(group);
     if (!this.#seen.has(group) && name !== "") {
       // A creation record holds the checkpoint of batch 0. Batch 0 has no predecessor, so the checkpoint's prefix (the
       // term and digest of the previous batch) must be zeros.

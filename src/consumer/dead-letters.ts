@@ -1,11 +1,13 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { parseDue } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
-import { isQuotaLimit } from "../model/quota-limits.ts";
 import { dueHeader } from "../model/records.ts";
 import type { Stream } from "../stream/types.ts";
 import { type Header, HeaderSchema, RecordSchema, RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { bytesOf, type StoredRecord } from "./group-reads.ts";
+
+/** Other limits pass, so the move is retried with all headers. */
+const sizeLimits = new Set(["record_max_bytes", "record_max_headers", "batch_max_bytes"]);
 
 /** Appends a dead letter. The items of `origin` and the error become headers `tailrace-NAME`, as far as they fit. */
 export async function appendDead(
@@ -28,8 +30,7 @@ export async function appendDead(
       await append([...own, ...Object.entries(added).map(headerOf)]);
       return;
     } catch (error) {
-      if (!(error instanceof TailraceError) || error.reason !== "limit") throw error;
-      if (isQuotaLimit(error.facts.limit?.name)) throw error;
+      if (!(error instanceof TailraceError) || !sizeLimits.has(error.facts.limit?.name ?? "")) throw error;
     }
   }
   await append(own);

@@ -264,3 +264,11 @@ test("the time that other handlers block doesn't count toward a handler's limit"
   await stream.work(group, work, { handlerTimeoutMs: 1_000, onError: (error) => errors.push(error) });
   assert.deepEqual(errors, []);
 });
+
+test("no dead-letter stream has a writer timeout", { timeout }, async () => {
+  await tailrace.services.streams.setDefaults({ prefix: "timed/", settings: { writerTimeoutS: 600n } });
+  await streamOf("untimed", "a");
+  await drain("untimed", { deadLetters: "timed/new" });
+  await tailrace.stream("timed/old").create();
+  await assert.rejects(drain("untimed", { deadLetters: "timed/old" }), /has a writer timeout/);
+});

@@ -3,8 +3,10 @@
  * only if something differs.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import type { Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { NodeClient } from "../common/client.ts";
+import { toRequestError } from "../common/errors.ts";
 import { changeMaxMs, whenStarted } from "../common/retry.ts";
 import { type ReadOptions, readParts } from "../read/reader.ts";
 
@@ -37,8 +39,7 @@ export async function setUpGroup(
   // A worker that may not see the group's dead-letter stream can't compare it, and leaves it as it is.
   const deadLetters = known?.deadLetterStreamHidden ? undefined : settings.deadLetters;
   // The stream may exist with other settings, or be someone else's to create. SetGroup fails if it is missing.
-  const create = () => client.streams.createStream({ name: deadLetters ?? "" }, options);
-  if (deadLetters) await whenStarted(create, signal).catch(() => {});
+  if (deadLetters) await whenStarted(() => createDeadLetters(client, deadLetters, signal), signal).catch(() => {});
 
   let startOffset: bigint | undefined;
   if (known === undefined && origin !== undefined) {
@@ -52,6 +53,16 @@ export async function setUpGroup(
   const { group, groupId } = await set({ deadLetterStream, deliveriesMax: max, startOffset });
   // An older node ignores `start_offset`.
   if (groupId === 0n && (group?.nextOffset ?? 0n) < (startOffset ?? 0n)) await set({ offset: startOffset });
+}
+
+/** A default writer timeout would close the stream before its first letter. */
+async function createDeadLetters({ streams }: NodeClient, name: string, signal: AbortSignal): Promise<void> {
+  const options = { signal, timeoutMs: changeMaxMs };
+  await streams.createStream({ name, settings: { writerTimeoutS: 0n } }, options).catch((error: unknown) => {
+    if (toRequestError(error).code !== Code.PermissionDenied) throw error;
+    // Some creators may use only the defaults.
+    return streams.createStream({ name }, options);
+  });
 }
 
 /** @throws {RequestError} */

@@ -27,10 +27,14 @@ const retryAfterMs = 1_000;
 /** Limit on the attempts to record a revocation in the groups. */
 const endAttemptsMax = 600;
 
-/** @throws {TailraceError} The stream is missing, or closed. */
+/** @throws {TailraceError} The stream is missing or closed, or would close by itself. */
 export async function checkDeadLetterStream(api: ApiContext, name: string, call: Call): Promise<void> {
   // The caller may append to the stream, but may lack `view`.
   const stream = await call.race(openStreams(api).find(name, undefined, itself));
+  if (stream.settings.writerTimeoutS > 0) {
+    const why = `"${name}" has a writer timeout, which would close it`;
+    throw invalidField("dead_letter_stream", why, "Use a stream that was created without one");
+  }
   const { closed } = await call.race(describeAtLeader(stream));
   if (!closed) return;
   throw invalidField("dead_letter_stream", `"${name}" is closed, and accepts no records`, "Use an open stream");

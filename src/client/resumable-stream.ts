@@ -6,7 +6,7 @@
  */
 import { encodeName } from "../model/name-segment.ts";
 import { streamNameMaxBytes } from "../model/stream-name.ts";
-import { defaultIdleTtlMs, defaultWriterTimeoutMs, hashOf, readableOf } from "./common/adapters.ts";
+import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs, hashOf, readableOf } from "./common/adapters.ts";
 import { json } from "./common/codec.ts";
 import { isDeletion, toRequestError } from "./common/errors.ts";
 import type { CloseReason } from "./index.ts";
@@ -70,6 +70,7 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
   };
   const resumableStream = async (id: string, makeStream: () => Chunks, skipCharacters?: number) => {
     const stream = await streamOf(id);
+    await createWithinQuota(stream, idleTtlMs);
     const streamId = await claim(stream);
     if (streamId === undefined) return (await resumeExistingStream(id, skipCharacters)) ?? null;
     const writable = stream.writable({ batchIntervalMs: options.batchIntervalMs });
@@ -129,7 +130,6 @@ async function endOf(stream: PageStream<string>): Promise<ReadPart | undefined> 
 
 /** Makes the caller the producer, and returns the stream's id. Undefined if another caller came first. */
 async function claim(stream: PageStream<string>): Promise<bigint | undefined> {
-  await stream.create();
   try {
     return (await stream.append("", { expectedOffset: 0 })).streamId;
   } catch (error) {

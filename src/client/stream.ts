@@ -229,15 +229,18 @@ export class PageStream<In, Out = In> {
    * @throws {RequestError} with the reason STREAM_EXISTS if you pass `options`, and the stream has other settings.
    */
   async create(options?: StreamOptions): Promise<void> {
-    const { client, name } = this.#context;
+    const { client, name, closed } = this.#context;
     const settings = options ? Object.assign({}, this.#context.settings, settingsOf(options)) : this.#settings;
+    const { signal, stop } = closed.listen();
     try {
-      this.#streamId = (await whenAnswered(() => createChecked(client, name, settings))).stream?.id;
+      this.#streamId = (await whenAnswered(() => createChecked(client, name, settings, { signal }), signal)).stream?.id;
       this.#settings = settings;
     } catch (error) {
       const { detail } = toRequestError(error);
       if (detail?.reason !== Reason.STREAM_EXISTS || options !== undefined) throw error;
       this.#streamId = detail.streamId || undefined;
+    } finally {
+      stop();
     }
   }
 

@@ -13,6 +13,7 @@ import {
   handleChat,
   TailraceChatTransport,
 } from "../../src/client/ai/index.ts";
+import { chatName } from "../../src/client/ai/turns.ts";
 import { connect, signToken, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type DevCluster, startDev } from "../support/dev-cluster.ts";
@@ -318,4 +319,21 @@ test("a malformed request, or a stop of an unknown answer, creates nothing", asy
   assert.equal((await route({ method: "POST", body: '{"id":"a"}'.padEnd(17 << 20) })).status, 413);
   assert.equal((await route({ method: "POST", body: '{"id":"../a","stopAnswer":"b"}' })).status, 200);
   assert.deepEqual((await admin.list(prefix)).streams, []);
+});
+
+test("a chat works under a quota's short lifetime, and stores no trimmed message again", async () => {
+  const { prefix, ask, begin, load, chat } = application();
+  await admin.services.streams.setQuota({ quota: { prefix, maxLifetimeS: 3600n } });
+  for (const turn of [1, 2, 3]) {
+    const { model, ended } = await ask(`q${turn}`, `a${turn}`);
+    model.close();
+    await ended;
+    if (turn === 2) await admin.stream(chatName(prefix, chat.id)).trim(1);
+  }
+  const reloaded = await load();
+  assert.deepEqual(textsOf(reloaded), ["a1", "q2", "a2", "q3", "a3"]);
+  const edited = reloaded.sendMessage({ text: "edit", messageId: reloaded.messages[1]?.id ?? "" });
+  (await begin("a4")).close();
+  await edited;
+  assert.deepEqual(textsOf(await load()), ["a1", "edit", "a4"]);
 });

@@ -1,4 +1,5 @@
 import { Code } from "@connectrpc/connect";
+import { isQuotaLimit } from "../../model/quota-limits.ts";
 import { isDeletion, RequestError } from "../common/errors.ts";
 
 export type ChatErrorReason = "failed" | "abandoned" | "gone" | "denied" | "quota" | "unavailable";
@@ -35,6 +36,6 @@ function reasonOf(error: unknown): ChatErrorReason {
   if (!(error instanceof RequestError)) return "failed";
   if (isDeletion(error)) return "gone";
   if (error.code === Code.PermissionDenied || error.code === Code.Unauthenticated) return "denied";
-  if (error.detail?.limit?.name.startsWith("quota_")) return "quota";
+  if (isQuotaLimit(error.detail?.limit?.name)) return "quota";
   return error.isPassing || error.isThrottled ? "unavailable" : "failed";
 }

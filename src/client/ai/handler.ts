@@ -4,7 +4,7 @@
  */
 import type { UIMessage, UIMessageChunk } from "ai";
 import { streamNameMaxBytes } from "../../model/stream-name.ts";
-import { defaultIdleTtlMs, defaultWriterTimeoutMs, hashOf, readableOf } from "../common/adapters.ts";
+import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs, hashOf, readableOf } from "../common/adapters.ts";
 import { json } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
 import { readBody } from "../common/request-body.ts";
@@ -110,7 +110,7 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
     const { id: chatId, messages = [] } = body;
     const turn = { chatId, answerId, title: titleOf(messages), continued: continuedBy(body) };
     const asked = { chatId, messages, messageId: turn.continued?.id ?? answerId, body };
-    const adding = addTurn({ chat, answer }, turn, options.history === false ? [] : messages);
+    const adding = addTurn({ chat, answer, idleTtlMs }, turn, options.history === false ? [] : messages);
     const writing = adding.then(
       (isNew) => (isNew ? writeAnswer(answer, asked, options).catch(report) : undefined),
       () => undefined,
@@ -147,7 +147,7 @@ function continuedBy({ messages = [], messageId, trigger }: Body<UIMessage>): UI
 
 /** Returns false if the chat has the turn already. Of several equal requests, exactly one gets true. */
 async function addTurn(
-  { chat, answer }: { chat: PageStream<Turn>; answer: PageStream<UIMessageChunk> },
+  { chat, answer, idleTtlMs }: { chat: PageStream<Turn>; answer: PageStream<UIMessageChunk>; idleTtlMs: number },
   turn: Omit<Turn, "kept" | "added">,
   messages: readonly UIMessage[],
 ): Promise<boolean> {
@@ -157,13 +157,13 @@ async function addTurn(
     if (turns.some(({ answerId }) => answerId === turn.answerId)) return false;
     if (JSON.stringify(turns).length > chatMaxBytes) throw new ChatError("quota", { message: tooLong });
     // Under overload a creation may wait for longer than the answer's writer timeout, so the chat comes first.
-    if (turns.length === 0) await chat.create();
+    if (turns.length === 0) await createWithinQuota(chat, idleTtlMs);
     // The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.
-    await answer.create();
+    await createWithinQuota(answer, idleTtlMs);
     const title = turns[0]?.title || turn.title;
     // After retention has trimmed the chat, it has fewer turns than offsets.
     expectedOffset ??= turns.length;
-    const change = changeTo(messages, expectedOffset === turns.length ? turns : []);
+    const change = changeTo(messages, turns);
     try {
       await chat.append({ ...turn, title, ...change }, { expectedOffset });
       return true;

@@ -47,15 +47,29 @@ export async function readValues<Value>(stream: PageStream<Value>, options?: Str
   }
 }
 
-/** The messages of the last turn's request. */
+/** The messages of the last turn's request, except those that were trimmed. */
 export function messagesOf<Message extends UIMessage>(turns: readonly Turn<Message>[]): Message[] {
-  return turns.reduce<Message[]>((messages, { kept, added }) => messages.slice(0, kept).concat(added), []);
+  return replay(turns).stored;
 }
 
 /** The change that turns the stored messages into the given ones. */
 export function changeTo(messages: readonly UIMessage[], turns: readonly Turn[]): Pick<Turn, "kept" | "added"> {
-  const stored = messagesOf(turns);
-  const changed = messages.findIndex((message, at) => JSON.stringify(message) !== JSON.stringify(stored[at]));
-  const kept = changed === -1 ? messages.length : changed;
-  return { kept, added: messages.slice(kept) };
+  const { trimmed, stored } = replay(turns);
+  // An open page may still have the trimmed messages. They are not stored again.
+  const first = trimmed && messages.findIndex(({ id }) => id === stored[0]?.id);
+  if (first === -1) return { kept: 0, added: messages };
+  const rest = messages.slice(first);
+  const changed = rest.findIndex((message, at) => JSON.stringify(message) !== JSON.stringify(stored[at]));
+  const same = changed === -1 ? rest.length : changed;
+  return { kept: trimmed + same, added: rest.slice(same) };
+}
+
+function replay<Message extends UIMessage>(turns: readonly Turn<Message>[]): { trimmed: number; stored: Message[] } {
+  let trimmed = turns[0]?.kept ?? 0;
+  let stored: Message[] = [];
+  for (const { kept, added } of turns) {
+    trimmed = Math.min(trimmed, kept);
+    stored = stored.slice(0, kept - trimmed).concat(added);
+  }
+  return { trimmed, stored };
 }

@@ -2,7 +2,7 @@
  * Creates a stream, and notices if an older node has ignored its settings.
  * @module
  */
-import { Code } from "@connectrpc/connect";
+import { type CallOptions, Code } from "@connectrpc/connect";
 import type { CreateStreamResponse, Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { NodeClient } from "../common/client.ts";
 import { RequestError } from "../common/errors.ts";
@@ -13,8 +13,9 @@ export async function createChecked(
   { streams }: Pick<NodeClient, "streams">,
   name: string,
   settings: NewStreamSettings | undefined,
+  options?: CallOptions,
 ): Promise<CreateStreamResponse> {
-  const response = await streams.createStream({ name, settings });
+  const response = await streams.createStream({ name, settings }, options);
   // A caller without the permission `view` gets back only the settings that it gave.
   const names = ["idleTtlS", "expiresAt", "contentType"] as const;
   const isKnown = names.some((each) => response.stream?.settings?.[each] !== undefined);

@@ -2,6 +2,8 @@
  * Defaults and helpers of the adapters for other libraries.
  * @module
  */
+
+import { toRequestError } from "./errors.ts";
 import { isWorkerd } from "./sharing.ts";
 
 /** In a Worker, each keep-alive takes one of few subrequests. */
@@ -10,6 +12,17 @@ export const defaultIdleTtlMs: number = 24 * 60 * 60 * 1_000;
 
 /** A node may learn of a new stream a moment after its creator. */
 export const newStreamWaitMs = 5_000;
+
+/** Creates a stream. The default idle lifetime gives way to a quota's shorter lifetime. */
+export async function createWithinQuota(
+  stream: { create(options?: { idleTtlMs: number }): Promise<void> },
+  idleTtlMs: number,
+): Promise<void> {
+  await stream.create().catch((error: unknown) => {
+    if (idleTtlMs !== defaultIdleTtlMs || toRequestError(error).detail?.field !== "settings.idle_ttl_s") throw error;
+    return stream.create({ idleTtlMs: 0 });
+  });
+}
 
 /** The SHA-256 of a text, in hexadecimal. */
 export async function hashOf(text: string): Promise<string> {

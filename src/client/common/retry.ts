@@ -16,14 +16,20 @@ export function backoffMs(failedTries: number): number {
 /**
  * Retries a request while it is throttled by a limit such as `client_requests_max_per_s`. The node says how long to
  * wait, so these retries don't count as failed tries.
+ * @param overloadMaxMs Limit on the waits for an overloaded cluster, during which callers may pile up.
  */
-export async function whenAdmitted<T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-  for (;;) {
+export async function whenAdmitted<T>(
+  request: () => Promise<T>,
+  signal?: AbortSignal,
+  overloadMaxMs = Number.POSITIVE_INFINITY,
+): Promise<T> {
+  for (let overloadedMs = 0; ; ) {
     try {
       return await request();
     } catch (error) {
       const failure = toRequestError(error, signal);
-      if (!failure.isThrottled) throw failure;
+      if (failure.detail?.limit?.name === "overload_delay_ms") overloadedMs += failure.retryAfterMs;
+      if (!failure.isThrottled || overloadedMs > overloadMaxMs) throw failure;
       await pause(failure.retryAfterMs, signal);
     }
   }
@@ -75,7 +81,7 @@ export async function whenAnswered<T>(
   const delayAfter = retryDelays(patientTriesMax, awaitsStart);
   for (;;) {
     try {
-      return await whenAdmitted(request, signal);
+      return await whenAdmitted(request, signal, awaitsStart ? Number.POSITIVE_INFINITY : lastTryMs);
     } catch (error) {
       const failure = toRequestError(error, signal);
       const delayMs = delayAfter(failure);

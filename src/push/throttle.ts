@@ -10,6 +10,8 @@
  * - Its `Retry-After` pauses the subscription, unless a suspect has caused it outside a probe.
  * @module
  */
+
+import { isUnavailable } from "../model/unavailable-status.ts";
 import type { PostOutcome } from "./types.ts";
 
 const backoffMinMs = 5_000;
@@ -292,11 +294,6 @@ export class Throttle {
     }
     return suspect;
   }
-}
-
-/** Cloudflare answers 520 to 530 in place of 502 and 504. */
-function isUnavailable(status: number): boolean {
-  return (status >= 502 && status <= 504) || (status >= 520 && status <= 530);
 }
 
 function failure(request: EndedRequest): Judgement {

@@ -71,7 +71,12 @@ test(
     await sweeps(archive);
     const status = async () => (await run(node.url, ["cluster", "status"])).stdout;
     assert.match(await status(), /the archive has 5 stranded objects/);
-    await runOk(node.url, ["archive", "salvage", "s"]);
+    const { streams } = node.client.services;
+    await streams.setDefaults({ prefix: "salvaged/", settings: { writerTimeoutS: 600n } });
+    await streams.setQuota({ quota: { prefix: "salvaged/s/", maxLifetimeS: 3600n } });
+    assert.match((await run(node.url, ["archive", "salvage", "s"])).stderr, /has a lifetime or retention/);
+    const [copy] = (await streams.listStreams({ prefix: "salvaged/" })).streams;
+    assert.ok(copy?.settings && !copy.settings.writerTimeoutS);
     for (const command of ["check", "salvage"]) {
       const { stderr } = await run(node.url, ["archive", command]);
       assert.match(stderr, /"s".*; salvaged into salvaged\/s\/10-\w+\n.*"newer".*; not salvaged/);

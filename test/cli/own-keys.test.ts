@@ -29,7 +29,10 @@ test("a node with the printed flags accepts a key's tokens until the key is remo
   assert.match(await create(first), /never overwritten/);
   assert.match(await keys("create", "--key", second, "--key-set", first), /not a set of public keys/);
   assert.match(await keys("rm", kid, "--key-set", keySet), /only key/);
-  assert.match(await create(second), new RegExp(`keys rm ${kid}`));
+  const ignored = path.join(folder, ".gitignore");
+  fs.writeFileSync(ignored, fs.readFileSync(ignored, "utf8").replace("/*.key\n", ""));
+  assert.match(await create(second), new RegExp(`keys rm ${kid}.*Check that git ignores it`, "s"));
+  fs.appendFileSync(ignored, "/*.key\n");
 
   const node = await startNode({ data: path.join(folder, "data"), args: flags.split(" ") });
   const isKnown = async (token: string) => {

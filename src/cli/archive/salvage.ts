@@ -64,7 +64,7 @@ async function salvageRun(client: CommandClient, run: StrandedRun, options: Salv
     await printResult(options, { name: run.name, streamId: run.streamId, startOffset, endOffset, stream }, line);
   };
   for (const key of run.keys) {
-    const { batches, fault } = await client.archive.readStrandedObject({ key });
+    const { batches, fault } = await whenAdmitted(() => client.archive.readStrandedObject({ key }));
     if (fault !== "") notice(`${key} is ${fault}. Only its intact records are salvaged.`);
     isIntact &&= fault === "";
     for (const batch of batches.filter(({ startOffset }) => startOffset >= run.startOffset)) {
@@ -81,13 +81,16 @@ async function salvageRun(client: CommandClient, run: StrandedRun, options: Salv
   return isIntact;
 }
 
-/** Creates the stream unless it exists. No default may make it delete its records. */
+/** Creates the stream unless it exists. No default may close it, or delete its records. */
 async function recordsIn({ streams }: CommandClient, name: string, { contentType }: StrandedRun): Promise<number> {
-  const settings = { contentType, retentionAgeS: 0n, retentionBytes: 0n, idleTtlS: 0n };
+  const settings = { contentType, retentionAgeS: 0n, retentionBytes: 0n, idleTtlS: 0n, writerTimeoutS: 0n };
   await whenAdmitted(() => streams.createStream({ name, settings })).catch((error: unknown) => {
     if (toRequestError(error).reason !== "STREAM_EXISTS") throw error;
   });
-  return Number((await streams.getStream({ name })).stream?.highWatermark ?? 0n);
+  const { stream } = await whenAdmitted(() => streams.getStream({ name }));
+  if (stream?.keptUntil || stream?.settings?.retentionAgeS || stream?.settings?.retentionBytes)
+    notice(`"${name}" has a lifetime or retention. To keep its records, give a --prefix that has no quota.`);
+  return Number(stream?.highWatermark ?? 0n);
 }
 
 /** Appends consecutive batches to one stream. Offsets are those of the original stream. */
@@ -124,7 +127,8 @@ class Copy {
   async flush(): Promise<void> {
     if (this.#payloads.length === 0) return;
     const expectedOffset = BigInt(this.#storedEnd - this.startOffset);
-    await this.#client.log.append({ stream: this.name, batch: joinBytes(this.#payloads), expectedOffset });
+    const request = { stream: this.name, batch: joinBytes(this.#payloads), expectedOffset };
+    await whenAdmitted(() => this.#client.log.append(request));
     this.#storedEnd = this.endOffset;
     this.#payloads = [];
     this.#bytes = 0;

@@ -81,6 +81,11 @@ const blockerWords = new Map([
   ["close_reasons", "a stream was closed as stopped, failed or abandoned"],
   ["key_backlogs", "a group skipped the records of a blocked key"],
   ["lifecycle", "a close, a lifetime, a content type, a writer sequence or defaults for a prefix were used"],
+  ["writer_timeouts", "a writer timeout was set"],
+  ["user_rules", 'a rule with a variable, an option or "contribute" was set'],
+  ["forks", "a stream was forked"],
+  ["archive", "an archive was used"],
+  ["push_closes", "a subscription to closes was set"],
   ["push_counts", "a subscription was set with --count-unavailable"],
   ["push", "a subscription was set, or a record got a due time"],
 ]);

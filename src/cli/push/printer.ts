@@ -4,6 +4,7 @@
  */
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { formatDuration } from "../../base/units.ts";
+import { isUnavailable } from "../../model/unavailable-status.ts";
 import {
   type PushFailure,
   PushOrder,
@@ -76,9 +77,7 @@ export function subscriptionText(subscription: Subscription): string {
 }
 
 function mayRetryForever({ state, countUnavailable, lastError }: Subscription): boolean {
-  return (
-    state === SubscriptionState.BACKING_OFF && !countUnavailable && [502, 503, 504].includes(lastError?.status ?? 0)
-  );
+  return state === SubscriptionState.BACKING_OFF && !countUnavailable && isUnavailable(lastError?.status ?? 0);
 }
 
 function deletedText({ deleted, uncountedLosses }: Subscription): string {

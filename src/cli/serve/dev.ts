@@ -8,6 +8,7 @@ import * as path from "node:path";
 import { LineOutput } from "../../host/line-output.ts";
 import { systemRandom } from "../../host/random.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { ignoreInGit } from "../common/git-ignore.ts";
 import { stopSignal } from "../common/stop-signal.ts";
 import { tailraceCommandLine } from "./banner.ts";
 import { type DevAuth, hasPolicy, prepareAuth } from "./dev-auth.ts";
@@ -72,7 +73,7 @@ async function runCluster(options: DevOptions, folder: string, stopRequested: Ab
   const output = new LineOutput(1);
   const stop = AbortSignal.any([stopRequested, aborted.signal]);
   const cluster = { addresses, folder, output, stop };
-  const pushFlags = options.push ? enablePush(folder) : [];
+  const pushFlags = options.push ? await enablePush(folder) : [];
   const auth = options.auth ? await prepareAuth(folder, options.serveFlags) : undefined;
   if (auth && !addresses.some(({ name }) => hasPolicy(path.join(folder, name)))) {
     output.write("Setting the first access policy\n");
@@ -133,9 +134,10 @@ async function runNodes(
 }
 
 /** Creates the push key, unless an earlier run has. Returns the flags for the nodes. */
-function enablePush(folder: string): string[] {
+async function enablePush(folder: string): Promise<string[]> {
   const keyFile = path.join(folder, "push.key");
   const key = Buffer.from(systemRandom.bytes(32)).toString("base64");
+  await ignoreInGit(keyFile);
   if (!fs.existsSync(keyFile)) fs.writeFileSync(keyFile, `${key}\n`, { mode: 0o600, flush: true });
   return ["--push-key", keyFile, "--push-allow", "127.0.0.0/8,::1"];
 }

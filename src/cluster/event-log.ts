@@ -50,7 +50,7 @@ const lines: Partial<Record<RaftEvent, LogLine>> = {
   },
   "stopped: asked to truncate committed batches": {
     level: "error",
-    what: "is stopped on this node: a leader asked this node to remove committed batches. Please report this",
+    what: "is stopped on this node: a leader asked this node to remove committed batches. This is expected after a recovery or a repair of the stream. Otherwise please report this",
   },
 };
 

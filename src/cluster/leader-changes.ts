@@ -96,6 +96,8 @@ function withNewLeader(
   const led = (node: NodeId) => leads.get(node) ?? 0;
   const chosen = to ?? up.sort((a, b) => led(a) - led(b))[0];
   if (chosen === undefined) {
+    if (nodes.length === 1)
+      throw rejected(what, `"${creation.name}" has only one copy`, "Raise its replication factor");
     throw rejected(what, `no other node with a copy of "${creation.name}" is up`, "Start one of them, or add a voter");
   }
   leads.set(chosen, led(chosen) + 1);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { pino } from "pino";
 import type { Clock } from "../host/clock.ts";
-import { type Group, openGroup } from "../raft/group.ts";
+import { type Group, openGroup, upstreamOf } from "../raft/group.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { ReadinessCheck } from "./readiness.ts";
 
@@ -367,6 +367,17 @@ describe("a node that was ready", () => {
     node.pass(1_000);
     assert.match(node.reason ?? "ready", /no leader/);
     node.set(0, { follows: "c" });
+    assert.equal(node.reason, undefined);
+  });
+
+  test("becomes unready as a non-voter when the voters are up, but its upstream has no leader", () => {
+    const node = new Node({ 0: { voters: [b, c], follows: "b" } });
+    assert.equal(node.reason, undefined);
+    const upstream = upstreamOf(node.groups.get(0) ?? assert.fail()) ?? assert.fail();
+    upstream.lagsSinceMs = 0;
+    node.pass(2 * leaderlessMaxMs);
+    assert.match(node.reason ?? "ready", /no leader/);
+    upstream.lagsSinceMs = undefined;
     assert.equal(node.reason, undefined);
   });
 

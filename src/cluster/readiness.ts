@@ -149,6 +149,10 @@ export class ReadinessCheck {
     // voters is up.
     const upstream = upstreamOf(meta);
     if (upstream?.isAccepted !== true) return false;
+    // Voters on new disks are up, but can't elect a leader.
+    const { clock, leaderlessMaxMs } = this.#options;
+    const { reportsLag, lagsSinceMs = Number.POSITIVE_INFINITY } = upstream;
+    if (reportsLag && clock.monotonicMs() - lagsSinceMs >= leaderlessMaxMs) return false;
     // The log of a formerly standalone node doesn't name its only voter.
     const voters = meta.log.voters.map((voter) => nodeOf(voter) || upstream.node);
     return 2 * voters.filter(this.#options.isUp).length > voters.length;

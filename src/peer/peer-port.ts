@@ -244,15 +244,15 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
   return router.handlers;
 }
 
-function replicationRoutes({ sessions }: PeerPortOptions): [string, ServePeer][] {
+function replicationRoutes({ sessions, logger }: PeerPortOptions): [string, ServePeer][] {
   const ready = () => opened(sessions(), "This node belongs to no cluster yet");
   const { method } = PeerService;
   return [
     [sessionPath, (exchange, call) => serveSession(exchange, (first, writer) => ready().accept(first, writer, call))],
-    unaryRoute(method.call, (request, call) => ready().service.call(request, call)),
-    unaryRoute(method.range, (request) => ready().service.range(request)),
-    unaryRoute(method.confirm, (request) => ready().service.confirm(request)),
-    unaryRoute(method.close, (request) => ready().service.close(request)),
+    unaryRoute(method.call, logger, (request, call) => ready().service.call(request, call)),
+    unaryRoute(method.range, logger, (request) => ready().service.range(request)),
+    unaryRoute(method.confirm, logger, (request) => ready().service.confirm(request)),
+    unaryRoute(method.close, logger, (request) => ready().service.close(request)),
   ];
 }
 

@@ -12,6 +12,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
+import type { Logger } from "pino";
 import type { Exchange } from "../http/exchange.ts";
 import { sendError } from "../protocol/framing.ts";
 import { PlainBody } from "../protocol/message-body.ts";
@@ -26,6 +27,7 @@ const headers = { "content-type": "application/proto" };
 /** Returns the path of an RPC, and the function that serves it. */
 export function unaryRoute<I extends DescMessage, O extends DescMessage>(
   method: UnaryMethod<I, O>,
+  logger: Logger,
   answer: (request: MessageShape<I>, call: PeerCall) => MessageInitShape<O> | Promise<MessageInitShape<O>>,
 ): [string, ServePeer] {
   const serve = async (exchange: Exchange, call: PeerCall) => {
@@ -36,6 +38,8 @@ export function unaryRoute<I extends DescMessage, O extends DescMessage>(
       void exchange.send(200, headers, [toBinary(method.output, response)]);
     } catch (error) {
       if (!call.isRead && !exchange.isClosed) call.onProtocolError(`the message of ${method.name} is malformed`);
+      if (call.isRead && !(error instanceof ConnectError))
+        logger.error({ err: error }, `A peer's ${method.name} failed`);
       const known = call.isRead ? error : asPeerError(error);
       const other = call.isRead
         ? new ConnectError("internal error", Code.Internal)

@@ -129,8 +129,11 @@ export class ServedArchive implements ArchiveView {
       time,
       pause: takeTurn,
       broken: fault.raise,
-      notify: (activity, problem) =>
-        problem === undefined ? logger.info({ activity }, recoveries[activity]) : logger.warn({ activity }, problem),
+      notify: (activity, problem) => {
+        if (problem !== undefined) return logger.warn({ activity }, problem);
+        logger.info({ activity }, recoveries[activity]);
+        if (this.#known?.obstacle) this.#refreshObstacle();
+      },
     });
   }
 
@@ -158,16 +161,17 @@ export class ServedArchive implements ArchiveView {
     this.#refreshObstacle();
     const todo = 'Run "tailrace archive status"';
     const obstacle = this.#known?.obstacle;
+    const stranded = strandedNotices(this.live.strandedCount);
     if (obstacle) {
       const what = "nothing is uploaded to the archive, so the disk may fill up";
-      return [{ kind: "archive_unusable", severity: "warning", what, todo: obstacle.replace(/\.$/, "") }];
+      return [{ kind: "archive_unusable", severity: "warning", what, todo: obstacle.replace(/\.$/, "") }, ...stranded];
     }
     const notices = this.#problems.map(({ activity }) => ({
       kind: `archive_${activity}_fails`,
       ...failures[activity],
       todo,
     }));
-    return [...notices, ...strandedNotices(this.live.strandedCount)];
+    return [...notices, ...stranded];
   }
 
   async status(): Promise<ArchiveNode> {

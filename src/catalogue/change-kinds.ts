@@ -328,6 +328,8 @@ export const changeKinds = {
       if (feature !== archiveFeature || facts.archiveId !== undefined) return { features };
       return { features, archiveId: new Uint8Array(facts.clusterId), ...(archiveClaimId && { archiveClaimId }) };
     },
+    // It precedes changes that a full disk accepts.
+    isAcceptedWhenFull: true,
     request: { action: ({ feature }) => `Cannot use the feature "${feature}"`, delivery: "administration" },
   }),
 

@@ -151,6 +151,10 @@ export class ClusterStream implements ServedStream {
     return silent.some(context.isAlive) || 2 * silent.length >= context.holders(this.id).length;
   }
 
+  get endMicros(): number {
+    return this.#local.endMicros;
+  }
+
   get createdMicros(): number {
     return this.#local.log.stored.createdMicros;
   }

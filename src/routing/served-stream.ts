@@ -17,6 +17,7 @@ export interface ServedStream
   extends Omit<
     Stream,
     | "fence"
+    | "endMicros"
     | "keepAlive"
     | "change"
     | "trim"

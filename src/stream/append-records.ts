@@ -98,7 +98,7 @@ async function appendNow(
     log.checkServed();
     if (log.isSystem && options.bySystem !== true) throw systemStream(log.name, "stream", "appended to");
     checked = checkedRecords(given, options, limits, log.machine.settings);
-    if (overQuota) throw overQuota;
+    if (overQuota && !log.isClosed) throw overQuota;
     const isExempt = options.isUnlimited === true || checked.recordCount === 0;
     if (!isExempt) usage.check(checked.payload.length, "append to", log.name);
   } catch (error) {

@@ -78,6 +78,10 @@ export class LocalStream implements Stream, RetainedStream {
     return this.log.machine.facts.settings;
   }
 
+  get endMicros(): number {
+    return this.log.stored.lifetime?.expiresAtMicros ?? 0;
+  }
+
   get logStart(): number {
     return this.log.logStart;
   }

@@ -693,3 +693,11 @@ test("the placement of a new stream takes unfinished creations into account", as
   await streams.create("d", {});
   assert.deepEqual(pendingCounts, [0, 1, 2, 0]);
 });
+
+test("a full disk accepts the first use of a feature, which precedes the first quota", async () => {
+  const folder = new MemoryFolder();
+  const streams = await streamsOf(folder);
+  folder.isFull = true;
+  await streams.meta.append({ kind: "featureUsed", feature: "quotas" });
+  assert.ok(streams.catalogue.uses("quotas"));
+});

@@ -175,6 +175,8 @@ export interface Stream {
    * method has resolved.
    */
   readonly settings: VersionedSettings;
+  /** The fixed end of its lifetime, which a quota may have set. 0 if it has none. */
+  readonly endMicros: number;
   /** First readable offset. */
   readonly logStart: number;
   /** First offset that is not committed yet. */
@@ -364,7 +366,7 @@ export interface Streams<S = Stream> {
   getForAppend(name: string, streamId?: number, requester?: Requester, settings?: Partial<StreamSettings>): Promise<S>;
   /** The defaults of prefixes, as far as this node knows. */
   readonly defaults: PrefixDefaults;
-  readonly quotas: Pick<Quotas, "all" | "refresh" | "usageOf" | "largest" | "boundsOf">;
+  readonly quotas: Pick<Quotas, "all" | "refresh" | "usageOf" | "largest" | "boundsOf" | "rejectionOfFirst">;
   /**
    * Resolves once this node knows all creations and deletions that any node acknowledged before the call.
    * @param name The stream that is looked up, for errors.

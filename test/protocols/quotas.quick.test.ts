@@ -69,6 +69,7 @@ test("over its bytes, a prefix stores nothing, but serves retries, reads, closes
   assert.equal((await rpcs.append("b/s", [large], first)).duplicate, true);
   assert.equal((await rpcs.records("b/s")).length, 1);
   await succeeds(call("CloseStream", { name: "b/s" }));
+  await fails(rpcs.append("b/s", ["a"]), /closed/);
   await succeeds(call("TrimStream", { name: "b/s", logStart: 1 }));
   await succeeds(rpcs.append("b/new", ["a"]));
 });
@@ -233,4 +234,21 @@ test("usage is found without a final slash, and by the caller's permissions", as
   for (const typed of ["", "own/", "own/al"])
     assert.equal((await find(typed)).map(({ prefix }) => prefix).join(), "own/al/*");
   await assert.rejects(find("own/q@x/"), { todo: /write q_40x/ });
+});
+
+test("a first append that a quota rejects leaves no stream", async () => {
+  await setQuota("first/", { maxBytes: 5_000, maxLifetimeS: 60 });
+  await fails(rpcs.append("first/large", [large]), /quota_max_bytes/);
+  await using client = connect(node.url);
+  await assert.rejects(client.stream("first/late", { codec: text }).append("a", { delayMs: 3_600_000 }), /due/);
+  assert.equal((await usageOf("first/")).streams, undefined);
+});
+
+test("a cache keeps no response beyond a quota's lifetime", async () => {
+  await setQuota("cached/", { maxLifetimeS: 600 });
+  const { streamId } = await rpcs.append("cached/s", ["a"]);
+  const { headers } = await fetch(
+    `${node.url}/v1/streams/cached/s/records?stream_id=${streamId}&from=0&end=1&format=json`,
+  );
+  assert.match(headers.get("cache-control") ?? "", /max-age=\d{3}, immutable/);
 });

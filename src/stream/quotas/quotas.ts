@@ -140,6 +140,13 @@ export class Quotas {
     }
   }
 
+  /** The error for the first batch of a stream that doesn't exist yet, as far as this node knows. */
+  rejectionOfFirst(name: string, payloadBytes: number): TailraceError | undefined {
+    const added = payloadBytes && batchHeaderBytes + payloadBytes;
+    const full = this.usageOf(name).find(({ quota, bytes }) => quota.maxBytes > 0 && bytes + added > quota.maxBytes);
+    return full && overQuota("create", name, full, "maxBytes");
+  }
+
   /** The error for a stream that has no room for any batch, as far as this node knows. */
   rejectionIfFull(id: number): TailraceError | undefined {
     const verdict = this.#verdict(this.#ledger.entry(id), batchHeaderBytes);

@@ -184,7 +184,7 @@ async function readOnce(
     isStale: isStale && !isImmutable,
     isImmutable,
     closeReason: isAtClose ? stream.closeReason : undefined,
-    keeping: stream.settings,
+    keeping: stream.endMicros ? { ...stream.settings, expiresAt: stream.endMicros } : stream.settings,
     found: stream,
   };
 }

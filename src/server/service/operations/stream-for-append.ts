@@ -14,6 +14,7 @@ import { settingsInUse } from "../../../model/stream-settings.ts";
 import { emptyState } from "../../../replica/types.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { checkedRecords } from "../../../stream/append-records.ts";
+import type { QuotaBounds } from "../../../stream/quotas/bounds.ts";
 import { RecordsProposal } from "../../../stream/records-proposal.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
@@ -91,11 +92,17 @@ async function findOrCreate(api: ApiContext, command: AppendCommand, call: Call)
     if (!isNotFound(error)) throw error;
   }
   const { newStreamSettings, limits } = api;
-  const settingsOfNew = () => fillSettings(withDefaults(streams.defaults, name, settings), newStreamSettings, limits);
+  const overQuota = () => streams.quotas.rejectionOfFirst(name, command.payload.length);
+  // Another node may have freed space, or raised the quota.
+  if (overQuota()) await call.race(Promise.all([streams.quotas.refresh(), streams.caughtUp(call, name)]));
+  const bounds = streams.quotas.boundsOf(name);
+  const settingsOfNew = () =>
+    bounds.settings(fillSettings(withDefaults(streams.defaults, name, settings), newStreamSettings, limits), settings);
   const rejection =
     api.permissions.whyNot(call, "create", name) ??
     api.permissions.whyNotSettings(call, name, settings) ??
-    rejectionByNewStream(command, settingsOfNew, api);
+    rejectionByNewStream(command, settingsOfNew, bounds, api) ??
+    overQuota();
   if (rejection === undefined) {
     // The call needs `create` only until the stream exists.
     const at = call.needs.push({ operation: "create", stream: name, checkedAt: api.permissions.changes }) - 1;
@@ -132,6 +139,7 @@ export async function otherMediaType(
 function rejectionByNewStream(
   { stream, payload: given, options }: AppendCommand,
   settingsOfNew: () => StreamSettings,
+  bounds: QuotaBounds,
   { limits: nodeLimits, agreedMicros }: ApiContext,
 ): TailraceError | undefined {
   try {
@@ -140,7 +148,8 @@ function rejectionByNewStream(
     machine.restoreProducers([]);
     const { limits } = machine;
     const { payload, recordCount, dueMs } = checkedRecords(given, options, limits, settings);
-    const due = dueMs === 0 ? undefined : { latestMs: dueMs, nowMicros: agreedMicros() };
+    const endMicros = dueMs && bounds.lifetime(stream, settings)?.expiresAtMicros;
+    const due = dueMs === 0 ? undefined : { latestMs: dueMs, endMicros, nowMicros: agreedMicros() };
     const proposal = new RecordsProposal(payload, recordCount, { options, number: 0, limits, due });
     // rule late-retry-creates-nothing: otherwise it would bring an expired stream back
     const denial = machine.check(proposal, beginning);

@@ -7,7 +7,7 @@
  * @module
  */
 
-export interface CallQueueLimits {
+export interface BlockingCallLimits {
   readonly runningMax: number;
   readonly waitingMax: number;
   /** Includes the time in the queue. */
@@ -20,7 +20,7 @@ export class AbandonedError extends Error {
 }
 
 export class BlockingCalls {
-  readonly #limits: CallQueueLimits;
+  readonly #limits: BlockingCallLimits;
   /** Starts each call that waits for a slot, oldest first. */
   readonly #waiting = new Set<() => void>();
   /** Rejects each caller that has no result yet. */
@@ -28,7 +28,7 @@ export class BlockingCalls {
   #running = 0;
   #isClosed = false;
 
-  constructor(limits: CallQueueLimits) {
+  constructor(limits: BlockingCallLimits) {
     this.#limits = limits;
   }
 

@@ -125,18 +125,24 @@ export async function readArchivedPiece(
 
 /** The pieces that one listing of `archive/` has shown. It keeps only a hash of each: 2 MB for each archived TB. */
 export class ListedPieces {
+  /** Objects in a cold storage class. */
+  readonly coldCount: number;
   readonly #sorted: Float64Array;
   readonly #added = new Set<number>();
 
-  /** @param acceptsCold Called for each object in a cold storage class. */
-  static async in(store: Store, acceptsCold: () => boolean = () => false): Promise<ListedPieces> {
+  static async in(store: Store, { acceptsCold = false } = {}): Promise<ListedPieces> {
     const hashes: number[] = [];
+    let coldCount = 0;
     for await (const page of store.scan(archiveFolder))
-      for (const { key, bytes, isCold } of page) if (!isCold || acceptsCold()) hashes.push(hashOf(key, bytes));
-    return new ListedPieces(Float64Array.from(hashes).sort());
+      for (const { key, bytes, isCold } of page) {
+        if (isCold) coldCount++;
+        if (!isCold || acceptsCold) hashes.push(hashOf(key, bytes));
+      }
+    return new ListedPieces(Float64Array.from(hashes).sort(), coldCount);
   }
 
-  constructor(sorted: Float64Array) {
+  constructor(sorted: Float64Array, coldCount: number) {
+    this.coldCount = coldCount;
     this.#sorted = sorted;
   }
 

@@ -147,8 +147,8 @@ export async function restoreLogs(disk: Disk, folder: string, source: Source, ta
 
 /** A cold piece is intact, and a restore doesn't read it. */
 async function listArchive({ store, notify }: Source): Promise<ListedPieces> {
-  let cold = 0;
-  const listed = await ListedPieces.in(store, () => ++cold > 0);
+  const listed = await ListedPieces.in(store, { acceptsCold: true });
+  const cold = listed.coldCount;
   if (cold > 0)
     notify(`Nodes may be unable to read ${counted(cold, "archived object")} in ${store.name}. ${coldHint}.`);
   return listed;

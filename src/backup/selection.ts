@@ -4,11 +4,10 @@
  */
 
 import type { Selection } from "../archive/manifest.ts";
-import { isSystemName } from "../model/stream-name.ts";
+import { isSystemName, metaName } from "../model/stream-name.ts";
 import { coversStream } from "../model/stream-pattern.ts";
 import { BackupError } from "./backup-error.ts";
 
-export const metaName = "_meta";
 export const consumersName = "_consumers";
 
 /** Undefined if the flags choose all streams. */

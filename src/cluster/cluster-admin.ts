@@ -6,6 +6,7 @@
 
 import { type MetaChange, requestOf } from "../catalogue/change.ts";
 import type { TailraceError } from "../model/errors.ts";
+import { isMajority } from "../raft/group.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { LeaderChanges } from "../routing/cluster-changes.ts";
 import type { ClusterChanges, LeadershipMoved, LeadershipRequest, RecoveredStream } from "../routing/cluster-view.ts";
@@ -127,8 +128,7 @@ export class ClusterAdmin implements ClusterChanges {
         });
         return true;
       } catch (error) {
-        const voters = context.voters();
-        const mayElect = 2 * context.maybeUp().filter((node) => voters.includes(node)).length > voters.length;
+        const mayElect = isMajority(context.voters(), (voter) => context.maybeUp().includes(voter));
         if (!hasReason(error, "not_ready") || !mayElect || requester.routing === "forwarded") throw error;
         failure = error;
         return false;

@@ -6,6 +6,7 @@
 
 import { present } from "../base/assert.ts";
 import { waitAtMost } from "../base/sleep.ts";
+import { isMajority } from "../raft/group.ts";
 import type { NodeId } from "../raft/types.ts";
 import { type ArchivePeers, askArchiveStatus } from "../routing/archive-view.ts";
 import type { ClusterSupport, GatePeers } from "../routing/first-use.ts";
@@ -72,9 +73,9 @@ export class ClusterGatePeers implements GatePeers {
       ids: otherReaders(context),
       ask: (node) => askArchiveStatus(present(peers, "a node that knows others has peers"), node, itself),
       areEnough(nodes) {
-        const voters = context.voters();
-        const isMajority = 2 * voters.filter((voter) => nodes.includes(voter)).length > voters.length;
-        return isMajority && context.streams.catalogue.uses(currentLevel);
+        return (
+          isMajority(context.voters(), (voter) => nodes.includes(voter)) && context.streams.catalogue.uses(currentLevel)
+        );
       },
     };
   }

@@ -15,7 +15,7 @@ import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
-import { type Group, hasUpstreamOrLeads, upstreamOf } from "../raft/group.ts";
+import { type Group, hasUpstreamOrLeads, isMajority, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { listed } from "./admin-context.ts";
@@ -155,7 +155,7 @@ export class ReadinessCheck {
     if (reportsLag && clock.monotonicMs() - lagsSinceMs >= leaderlessMaxMs) return false;
     // The log of a formerly standalone node doesn't name its only voter.
     const voters = meta.log.voters.map((voter) => nodeOf(voter) || upstream.node);
-    return 2 * voters.filter(this.#options.isUp).length > voters.length;
+    return isMajority(voters, this.#options.isUp);
   }
 
   /** A slow link or a long queue is no reason to stop waiting, as long as batches arrive or the queue moves. */

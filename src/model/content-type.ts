@@ -7,7 +7,7 @@ import { invalidField } from "./errors.ts";
 import { eachRecord, recordValue } from "./records.ts";
 
 export const anyBytesType = "application/octet-stream";
-const jsonType = "application/json";
+export const jsonType = "application/json";
 
 /** The type without its parameters, in lower case. A stream without a content type holds any bytes. */
 export function mediaTypeOf(contentType: string): string {

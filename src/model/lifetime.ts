@@ -31,6 +31,11 @@ export function lifetimeOf({ expiresAt, idleTtlS }: StreamSettings, nowMicros = 
   return { expiresAtMicros: expiresAt, idleTtlS, renewedMicros: idleTtlS === 0 ? 0 : nowMicros, hasExpired: false };
 }
 
+/** Whether a stream's own settings suggest that it ends soon. */
+export function isShortLived({ idleTtlS, expiresAt, writerTimeoutS }: Partial<StreamSettings>): boolean {
+  return Boolean(idleTtlS || expiresAt || writerTimeoutS);
+}
+
 /** When the catalogue's leader deletes the stream, unless it is renewed. Undefined if that is not known. */
 export function deadlineOf(lifetime: Lifetime): number | undefined {
   const keptUntil = keptUntilOf(lifetime);

@@ -1,5 +1,5 @@
 /**
- * A client's share of the cluster's cursors, groups and access tokens, so that one client can't use them all up.
+ * A client's share of a limit of the cluster, such as that on cursors, so that one client can't use it up.
  * @module
  */
 import { type ErrorFacts, TailraceError } from "./errors.ts";

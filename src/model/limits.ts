@@ -51,7 +51,7 @@ export interface Limits {
   readonly clientRequestsMaxPerS: number;
   /** Bytes that one client appends per second; 0: no limit. */
   readonly clientAppendsMaxBytesPerS: number;
-  /** One authenticated client's share of the limits on cursors, groups and access tokens. */
+  /** One authenticated client's share of the cursors, groups, delayed records, subscriptions and access tokens. */
   readonly clientShareMaxPercent: number;
   /** Stored bytes of all streams together; 0: no limit. */
   readonly storedMaxBytes: number;

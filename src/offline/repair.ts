@@ -30,7 +30,7 @@ import { newGroup } from "../replica/cluster-replicas.ts";
 import { becomeSoleVoter } from "../replica/sole-voter.ts";
 import { type CheckedFolder, checkFolder } from "./check/folder-check.ts";
 import { metaGroup } from "./check/streams-seen.ts";
-import { isOnlyVoter, repeatSoleVoter, takeOver, VotersSeen } from "./check/voters.ts";
+import { isOnlyVoter, VotersSeen } from "./check/voters.ts";
 import { flushLogs } from "./flush-logs.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
@@ -48,6 +48,7 @@ import {
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
 import { consumersIdOf, isOwn, rewindConsumers } from "./rewind-consumers.ts";
+import { repeatSoleVoter, takeOver } from "./take-over.ts";
 
 export interface RepairOptions extends RepairRequest {
   readonly acceptLoss?: boolean;

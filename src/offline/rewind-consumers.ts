@@ -3,7 +3,6 @@
  * changes of voters, so a repair that is killed and run again doesn't miss it.
  * @module
  */
-import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import { counted } from "../base/units.ts";
 import { ConsumersSeen, type NewEnds } from "../consumer/rewind.ts";
@@ -13,8 +12,8 @@ import { metaGroup } from "./check/streams-seen.ts";
 import { isOnlyVoter } from "./check/voters.ts";
 import { isRefilled, type RepairPlan } from "./repair-plan.ts";
 import { describeStream } from "./report.ts";
+import { visitFrom } from "./visit-log.ts";
 
-const readMaxBytes = 1 << 20;
 /** Concurrent appends share a sync. */
 const appendsAtOnce = 100;
 
@@ -31,12 +30,7 @@ export async function rewindConsumers(folder: DataFolder, plan: RepairPlan): Pro
   const log = folder.log(id);
   if (log === undefined) return [];
   const seen = new ConsumersSeen(endsOf(folder, plan));
-  const belowIndex = log.durableEnd.index;
-  for (let { index } = log.base; index < belowIndex; ) {
-    const batches = await log.read({ from: { index }, belowIndex, maxBytes: readMaxBytes });
-    for (const batch of batches) seen.visit(batch);
-    index = present(batches.at(-1), "durable batches can be read").index + 1;
-  }
+  await visitFrom(log, log.base.index, seen);
   const rewinds = seen.rewinds();
   await concurrently(rewinds, appendsAtOnce, (batch) => log.append({ ...batch, freesSpace: true }));
   if (rewinds.length === 0) return [];

@@ -61,7 +61,7 @@ export interface PeerPortOptions {
   readonly logEnds?: (clusterId: string, request: EndsRequest) => EndsPage | undefined;
   /** The logs whose ends other nodes may watch. Undefined until the streams of the given cluster are open. */
   readonly ends?: (clusterId: string) => EndsSource | undefined;
-  /** For each of these subjects, returns the `Caller` for the latest-expiring token that this node has seen. */
+  /** For each of these subjects, returns the callers of the newest tokens that this node has seen. */
   readonly latestCallers?: (subjects: readonly string[]) => readonly Caller[];
   /** Serves client requests that other nodes forward. If absent, they are rejected. */
   readonly serveForwarded?: (exchange: Exchange) => void;

@@ -32,7 +32,7 @@ const retryMaxMs = 60_000;
 const awaitedMaxMs = 60_000;
 
 interface Polled {
-  /** The stream's value in `Catalogue.marks`. */
+  /** The stream's value in `PlacementIndex.marks`. */
   readonly mark: number;
   settings: VersionedSettings | undefined;
   pauseMs: number;

@@ -27,7 +27,7 @@ export class MachineLoader {
   /** The index at which each Raft term begins. Checkpoints store these indexes too. */
   termStarts: readonly TermStart[] = none;
   /** Index of the `closed` batch, after which the stream accepts no appends. */
-  closedAt: number | undefined;
+  deletingAt: number | undefined;
   /** Whether the log's producer state has been loaded into the machine too. */
   hasProducers = false;
   readonly #log: GroupLog;
@@ -105,7 +105,7 @@ export class MachineLoader {
     } else {
       this.#next = Math.min(this.#next, index);
       this.termStarts = this.termStarts.filter((start) => start.index < index);
-      if (this.closedAt !== undefined && this.closedAt >= index) this.closedAt = undefined;
+      if (this.deletingAt !== undefined && this.deletingAt >= index) this.deletingAt = undefined;
       this.#machine.truncate(index);
     }
   }
@@ -173,7 +173,7 @@ export class MachineLoader {
   #restore(state: CheckpointState, index: number): void {
     this.voters = state.voters;
     this.termStarts = state.termStarts;
-    this.closedAt = undefined;
+    this.deletingAt = undefined;
     this.#from = index;
     this.#next = index + 1;
     this.#machine.restore(state, index);
@@ -222,7 +222,7 @@ export class MachineLoader {
     this.#next = index + 1;
     if (kind === BatchKind.leaderChange) this.termStarts = [...this.termStarts, { term, index }];
     if (kind === BatchKind.voters) this.voters = decodeVoters(payload);
-    if (kind === BatchKind.deleting) this.closedAt = index;
+    if (kind === BatchKind.deleting) this.deletingAt = index;
     this.#machine.apply(batch, payload);
   }
 }

@@ -621,7 +621,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.#trims = pushed(this.#trims, { index, baseIndex });
   }
 
-  /** Truncates the prefix as far as committed trims allow. After a temporary failure, the next commit retries. */
+  /** Truncates the prefix as far as committed trims allow. After a temporary failure, a commit or a timer retries. */
   applyTrims(): void {
     const baseIndex = this.takeDueBase();
     if (baseIndex <= this.log.base.index) return;

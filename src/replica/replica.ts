@@ -384,8 +384,8 @@ export class Replica implements ReplicaMachine {
 
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
     if (this.#loadedTerm !== this.#consensus.leadingTerm) return this.#consensus.notLeader();
-    const { closedAt } = this.#loader;
-    if (closedAt !== undefined) return new ClosedError(this.group, closedAt + 1);
+    const { deletingAt } = this.#loader;
+    if (deletingAt !== undefined) return new ClosedError(this.group, deletingAt + 1);
     return this.#checkTrim(proposal) ?? this.#machine.admit(proposal, at);
   }
 
@@ -435,7 +435,7 @@ export class Replica implements ReplicaMachine {
 
   /** Sets the segment limits from the latest settings. Only a leader rolls segments, and never in a closed log. */
   #limitSegments(): void {
-    const mayRoll = this.#loadedTerm !== undefined && this.#loader.closedAt === undefined;
+    const mayRoll = this.#loadedTerm !== undefined && this.#loader.deletingAt === undefined;
     const settings = mayRoll ? this.#machine.settings : undefined;
     if (settings === this.#settings) return;
     this.#settings = settings;

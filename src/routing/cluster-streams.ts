@@ -10,6 +10,7 @@ import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 import { withDefaults } from "../catalogue/prefix-defaults.ts";
 import type { ProducerPosition } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
+import { isShortLived } from "../model/lifetime.ts";
 import { checkStreamName } from "../model/stream-name.ts";
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -381,8 +382,7 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   /** This node, if the client will write here, and the node would keep the leadership. */
   #writerAt(name: string, settings: Partial<StreamSettings>, { isForWriter }: CreationWishes): string | undefined {
-    const { idleTtlS, expiresAt, writerTimeoutS } = withDefaults(this.defaults, name, settings);
-    const isWritten = isForWriter || idleTtlS || expiresAt || writerTimeoutS;
+    const isWritten = isForWriter || isShortLived(withDefaults(this.defaults, name, settings));
     return isWritten && this.#canLead() ? this.#context.peers.self : undefined;
   }
 

@@ -2,7 +2,7 @@
 
 # Number of nodes: 1, 3, 5 or 7. All of them are voters.
 replicas: 3
-# Nodes that "tailrace cluster remove" has removed. An upgrade or installation without any other node is rejected.
+# Nodes that "tailrace cluster remove" has removed. Lowering replicas is rejected unless the dropped nodes are listed here.
 removedNodes: []
 # The pods keep their volumes but run no node, for "tailrace verify" and "tailrace repair". Delete all of them after each change.
 maintenance: false

@@ -10,7 +10,7 @@
 
 import { every } from "../../base/every.ts";
 import type { Timer } from "../../host/clock.ts";
-import { ArchiveError, type ArchiveWords } from "../archive-error.ts";
+import { ArchiveError } from "../archive-error.ts";
 import { readHolds } from "../holds.ts";
 import { archiveFolder, rangeOfKey } from "../objects.ts";
 import { isDraft, type Listed } from "../store.ts";
@@ -33,7 +33,7 @@ interface Verdicts {
   readonly byStream: ReadonlyMap<number, SurveyedStream>;
   readonly stranded: ReadonlySet<string>;
   readonly discarded: ReadonlySet<string>;
-  readonly failure: ArchiveWords | undefined;
+  readonly isComplete: boolean;
 }
 
 /** How often a survey between two sweeps is repeated because a stream has not answered. */
@@ -101,7 +101,7 @@ export class ObjectSweep {
     if (isIdle()) return;
     const { strandedCount } = this.#cluster.survey;
     const verdicts = await this.#survey();
-    this.#surveys.triesLeft = verdicts.failure === undefined ? 0 : this.#surveys.triesLeft - 1;
+    this.#surveys.triesLeft = verdicts.isComplete ? 0 : this.#surveys.triesLeft - 1;
     // The release of a deleted stream may still be on its way.
     if (verdicts.stranded.size > strandedCount) this.#surveys.triesLeft = surveyTriesMax;
     if (!this.#isDue()) return;
@@ -115,15 +115,15 @@ export class ObjectSweep {
 
   async #survey(): Promise<Verdicts> {
     const [byStream, stranded, discarded] = [new Map<number, SurveyedStream>(), new Set<string>(), new Set<string>()];
-    let failure: ArchiveWords | undefined;
+    let isComplete = true;
     for await (const stream of this.#cluster.survey.streams()) {
       if (this.#isStopped) throw new ArchiveError({ why: "The node is stopping" });
       byStream.set(stream.streamId, stream);
       for (const { key } of stream.stranded) stranded.add(key);
       for (const { key } of stream.discarded) discarded.add(key);
-      failure ??= stream.failure;
+      isComplete &&= stream.failure === undefined;
     }
-    return { byStream, stranded, discarded, failure };
+    return { byStream, stranded, discarded, isComplete };
   }
 
   #isDue(): boolean {

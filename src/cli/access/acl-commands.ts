@@ -2,9 +2,10 @@
  * `tailrace acl` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
-import { type Command, InvalidArgumentError } from "commander";
+import type { Command } from "commander";
 import { type Ended, exitCodeHelp, parseFile, parseList, parseOffset, serverOption } from "../common/options.ts";
 import type { AclOptions, AllowOptions, CheckOptions, SetPolicyOptions } from "./acl.ts";
+import { collectClaim } from "./claim-option.ts";
 
 export function addAcl(program: Command, ended: Ended): void {
   const acl = program
@@ -243,10 +244,4 @@ ${exitCodeHelp}`,
 
 function collect(name: string, names: readonly string[] = []): readonly string[] {
   return [...names, name];
-}
-
-function collectClaim(text: string, claims: CheckOptions["claim"] = []): CheckOptions["claim"] {
-  const at = text.indexOf("=");
-  if (at < 1) throw new InvalidArgumentError("Write NAME=VALUE, such as org_id=acme.");
-  return [...claims, { name: text.slice(0, at), value: text.slice(at + 1) }];
 }

@@ -5,6 +5,7 @@
 import { type Command, InvalidArgumentError } from "commander";
 import { subcommand } from "../common/declare.ts";
 import { lifetimeOption, parseFile, parseList } from "../common/options.ts";
+import { collectClaim } from "./claim-option.ts";
 
 export function addKeys(program: Command): void {
   const keys = subcommand(program, "keys", {
@@ -50,7 +51,7 @@ export function addKeys(program: Command): void {
     .option("--key <file>", "file of the private key", parseFile, "keys/backend.key")
     .option("--allow <operations>", "operations of the scope, such as view,append", parseList)
     .option("--streams <patterns>", "streams of the scope, such as 'users/{sub}/*'", parseList)
-    .option("--claim <name=value>", "a further claim; may be repeated", addClaim)
+    .option("--claim <name=value>", "a further claim; may be repeated", collectClaim)
     .option("--roles <names>", "roles, for nodes with --jwt-roles-claim roles", parseList)
     .option("--issuer <name>", "issuer (default: that of the key)")
     .option("--audience <name>", "audience", "tailrace")
@@ -62,10 +63,4 @@ export function addKeys(program: Command): void {
 function parseIssuer(text: string): string {
   if (/^[^\s,=*]+$/.test(text)) return text;
   throw new InvalidArgumentError('Give a name without spaces, commas, "=" and "*".');
-}
-
-function addClaim(text: string, claims: Record<string, string> = {}): Record<string, string> {
-  const at = text.indexOf("=");
-  if (at < 1) throw new InvalidArgumentError("Give NAME=VALUE.");
-  return { ...claims, [text.slice(0, at)]: text.slice(at + 1) };
 }

@@ -16,6 +16,7 @@ import { ignoreInGit } from "../common/git-ignore.ts";
 import { cannotRead, readAtMost } from "../common/input-file.ts";
 import { printResult } from "../common/output.ts";
 import { createFiles, replaceFiles, type WholeFile } from "../common/whole-files.ts";
+import type { Claims } from "./claim-option.ts";
 
 export interface KeyFiles {
   readonly issuer: string;
@@ -32,7 +33,7 @@ interface SignOptions extends Printing, Pick<SignTokenOptions, "roles" | "issuer
   /** `signToken` checks them. */
   readonly allow?: readonly Operation[];
   readonly streams?: readonly string[];
-  readonly claim?: Record<string, string>;
+  readonly claim?: Claims;
   /** In seconds. */
   readonly expires: number;
 }
@@ -97,8 +98,9 @@ export async function removeKey(id: string, options: Pick<KeyFiles, "keySet"> & 
 }
 
 export async function printToken(subject: string, options: SignOptions): Promise<void> {
-  const { key, allow, streams, claim: claims, roles, issuer, audience, expires } = options;
+  const { key, allow, streams, claim, roles, issuer, audience, expires } = options;
   if (streams && !allow) throw new CommandError("--streams is part of a scope: add --allow.", exitCodes.usage);
+  const claims = claim && Object.fromEntries(claim.map(({ name, value }) => [name, value]));
   const scope = allow && [{ allow, patterns: streams }];
   const token = await signWith(key, { subject, scope, claims, roles, issuer, audience, lifetimeMs: expires * 1_000 });
   await printResult(options, { token }, token);

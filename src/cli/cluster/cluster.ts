@@ -4,8 +4,6 @@
  */
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { Code } from "@connectrpc/connect";
-import { RequestError } from "../../client/index.ts";
 import { findingsOf } from "../../cluster/diagnosis/findings.ts";
 import { assemble, namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import type { TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
@@ -13,7 +11,7 @@ import { toPosition } from "../../wire/position.ts";
 import { reachableFirst, withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { sentences } from "../common/failure.ts";
+import { isOlderNode, sentences } from "../common/failure.ts";
 import { jsonLine, printResult, printResults, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { overview } from "./ask-nodes.ts";
@@ -54,8 +52,7 @@ export async function removeVoter(nodeId: string, options: ClientOptions & { for
 
 export async function finalizeUpgrade(options: ClientOptions): Promise<void> {
   await withCluster(options.server, ({ cluster }) => cluster.finalizeUpgrade({})).catch((error: unknown) => {
-    if (!(error instanceof RequestError) || error.code !== Code.Unimplemented || error.detail === undefined)
-      throw error;
+    if (!isOlderNode(error)) throw error;
     throw new CommandError("Cannot finalize the upgrade: this node runs an older version. Upgrade all nodes first.");
   });
   await printResult(options, { isFinalized: true }, "the cluster is finalized, which rules out a downgrade");

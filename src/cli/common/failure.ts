@@ -122,6 +122,11 @@ export function isUnknownServer({ kind, detail, code }: RequestError): boolean {
   return kind === "refused" && detail === undefined && code === Code.Unimplemented;
 }
 
+/** Whether a node has answered that it doesn't know the RPC. */
+export function isOlderNode(error: unknown): error is RequestError {
+  return error instanceof RequestError && error.code === Code.Unimplemented && error.detail !== undefined;
+}
+
 /** Whether the response is a web page, from a proxy or another server. */
 function isWebPage({ detail, cause }: RequestError): boolean {
   if (detail !== undefined || !(cause instanceof ConnectError)) return false;

@@ -3,7 +3,6 @@
  * @module
  */
 import * as fs from "node:fs";
-import { Code } from "@connectrpc/connect";
 import { present } from "../../base/assert.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { type NodeClient, RequestError } from "../../client/index.ts";
@@ -14,7 +13,7 @@ import { pagesOf } from "../common/connection.ts";
 import { noticeNoneReadable } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { sentences, whatFailed } from "../common/failure.ts";
+import { isOlderNode, sentences, whatFailed } from "../common/failure.ts";
 import { shortTime } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
@@ -210,8 +209,7 @@ async function withPush<T>({ server }: ClientOptions, call: (push: PushClient) =
   try {
     return await withCluster(server, ({ push }) => call(push));
   } catch (error) {
-    if (!(error instanceof RequestError) || error.code !== Code.Unimplemented || error.detail === undefined)
-      throw error;
+    if (!isOlderNode(error)) throw error;
     throw new CommandError(sentences(error.message, "A node is too old for push: upgrade all nodes of the cluster"));
   }
 }

@@ -369,7 +369,7 @@ const entries = {
     clientRequestsMaxPerS: { help: "maximum requests of one client per second" },
     clientAppendsMaxBytesPerS: { help: "maximum bytes that one client appends per second" },
     clientShareMaxPercent: {
-      help: "maximum share of the cursors, groups, subscriptions and access tokens that one authenticated client creates",
+      help: "maximum share of the cursors, groups, delayed records, subscriptions and access tokens that one authenticated client creates",
     },
     storedMaxBytes: { help: "maximum size of the stored data, across all streams" },
     appendQueueMaxBytes: {

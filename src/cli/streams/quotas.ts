@@ -2,9 +2,8 @@
  * `tailrace quotas`: the limits of prefixes, and their usage.
  * @module
  */
-import { Code } from "@connectrpc/connect";
 import { formatBytes, formatCount, formatDuration } from "../../base/units.ts";
-import { type NodeClient, RequestError } from "../../client/index.ts";
+import type { NodeClient } from "../../client/index.ts";
 import { hasVariable } from "../../model/pattern-template.ts";
 import type { Quota, QuotaUsage } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { quotaIn } from "../../wire/quota.ts";
@@ -12,6 +11,7 @@ import { distinctUsage, lookUpUsage, withFinalSlash } from "../../wire/quota-loo
 import { withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { isOlderNode } from "../common/failure.ts";
 import { notice } from "../common/notice.ts";
 import { jsonLine, printResult, standardOutput } from "../common/output.ts";
 import { columns } from "../common/table.ts";
@@ -95,8 +95,7 @@ async function findUsage(
 
 async function withQuotas<T>(server: ClientOptions["server"], call: (client: NodeClient) => Promise<T>): Promise<T> {
   return await withCluster(server, call).catch((error: unknown) => {
-    if (!(error instanceof RequestError) || error.code !== Code.Unimplemented || error.detail === undefined)
-      throw error;
+    if (!isOlderNode(error)) throw error;
     throw new CommandError("this node runs an older version without quotas. Upgrade all nodes first.");
   });
 }

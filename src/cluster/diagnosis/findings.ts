@@ -8,6 +8,7 @@
 import { counted, formatBytes, formatCount, formatDuration } from "../../base/units.ts";
 import { exposureWords } from "../../model/exposure.ts";
 import { streamsMaxHint } from "../../model/limits.ts";
+import { metaName } from "../../model/stream-name.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import {
   LagReason,
@@ -19,7 +20,7 @@ import {
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { isOnNewDisk, metaName, type Overview, unlistedVoters } from "./overview.ts";
+import { isOnNewDisk, type Overview, unlistedVoters } from "./overview.ts";
 import { isStuck } from "./words.ts";
 
 /** A `problem` affects clients now; a `warning` may do so later. The texts contain no control characters. */

@@ -5,6 +5,7 @@
  */
 
 import { create } from "@bufbuild/protobuf";
+import { metaName } from "../../model/stream-name.ts";
 import {
   type Cluster,
   ClusterSchema,
@@ -41,7 +42,6 @@ export interface Overview {
   readonly unreached: readonly Unreached[];
 }
 
-export const metaName = "_meta";
 /** Maximum number of stream names in each list of a GetServers response, such as the leaderless streams. */
 export const namesMax = 1000;
 /** Combines the nodes' responses. `responses[0]` must come from the node that was queried first. */

@@ -7,6 +7,7 @@ import { errorMessageOf } from "../../base/thrown.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { randomFraction } from "../../host/random.ts";
+import { isShortLived } from "../../model/lifetime.ts";
 import { askClock, askLoopDelay } from "../../peer/health.ts";
 import { PeerNetwork } from "../../peer/peer-network.ts";
 import type { PeerSessions } from "../../peer/peer-service.ts";
@@ -29,6 +30,7 @@ export interface Replicating extends Joined {
   readonly sessions: PeerSessions;
   readonly logs: ClusterReplicas;
   readonly watch: ReplicationWatch;
+  readonly isFull: () => boolean;
 }
 
 /** A heartbeat counts as missed if it gets no response within this many heartbeat intervals. */
@@ -96,7 +98,7 @@ export function startReplication(joined: Joined): Replicating {
   });
   disposal.defer("streams", () => options.time.stop());
   const logs: ClusterReplicas = replicasOf(joined, driver, watch);
-  const replicating = { ...joined, driver, sessions: network.sessions, logs, watch };
+  const replicating = { ...joined, driver, sessions: network.sessions, logs, watch, isFull };
   current.reach(replicating);
   return replicating;
 }
@@ -113,12 +115,12 @@ function replicasOf(
     folder,
     isObserver: cluster.role === "observer",
     shared: sharedLimits(limits),
-    place: ({ replicationFactor, idleTtlS, expiresAt, writerTimeoutS }, pending, writerAt) => {
+    place: (settings, pending, writerAt) => {
       const members = membership.members();
       const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
       const request = {
-        factor: replicationFactor,
-        isLasting: !(idleTtlS || expiresAt || writerTimeoutS),
+        factor: settings.replicationFactor,
+        isLasting: !isShortLived(settings),
         load: loadsOf(pending, current.routing?.streams.catalogue.placement.loads),
         voters: [...new Set((driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf))],
         regions: new Map(members.map(({ id, region }) => [id, region])),

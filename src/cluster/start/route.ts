@@ -84,7 +84,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     clock: systemClock,
     limits,
     createOnAppend,
-    canLead: () => !options.isStopping() && driver.options.folder.noSpace === undefined,
+    canLead: () => !options.isStopping() && !replicating.isFull(),
     allKnowWishes: () => current.isOnAllNodes("creation_wishes"),
     whyNoChanges: () => (isSoleVoter(replicating) ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
     leaderlessMs: () => readiness?.leaderlessMs ?? 0,
@@ -127,7 +127,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     entry: (id) => streams.catalogue.stream(id),
     dormancy: () => (driver.hasDormancy ? sweep : undefined),
     isUp: (peer) => others.member(peer)?.state === "alive",
-    isDiskFull: () => driver.options.folder.noSpace !== undefined,
+    isDiskFull: replicating.isFull,
     obstacle: () => (isSoleVoter(replicating) ? seedsProblem(replicating) : undefined),
     // This is also how long an append waits for a new leader.
     leaderlessMaxMs: limits.leaderMaxWaitMs,

@@ -49,7 +49,7 @@ export class Destinations {
 
   /**
    * The checked addresses of an endpoint. Concurrent calls for one origin share a lookup, and a failure is not cached.
-   * @throws {RejectedError} The guard has rejected an address. Other errors are those of the resolver.
+   * @throws {ForbiddenRequestError} The guard has rejected an address. Other errors are those of the resolver.
    */
   addressesOf(endpoint: EndpointUrl): Promise<readonly string[]> {
     const { clock } = this.#options;

@@ -22,7 +22,7 @@ export class ForbiddenRequestError extends HintedError {
 const urlMaxCharacters = 8 << 10;
 const urlHint = "Give a URL such as https://example.com/hook";
 
-/** @throws {RejectedError} */
+/** @throws {ForbiddenRequestError} */
 export function readEndpoint(text: string): EndpointUrl {
   if (text.length > urlMaxCharacters) {
     throw new ForbiddenRequestError(
@@ -47,7 +47,7 @@ export function hostOf({ hostname }: URL): string {
 /**
  * The request line and the headers. A user and password in the URL become an `authorization` header, unless `headers`
  * has one.
- * @throws {RejectedError}
+ * @throws {ForbiddenRequestError}
  */
 export function requestHead(
   { url }: EndpointUrl,

@@ -2,6 +2,8 @@
  * Asks the other nodes for the sizes that have changed. One round runs at a time, and all who wait share the next.
  * @module
  */
+
+import { shared } from "../../base/shared-run.ts";
 import type { Account, Ledger, SizePage, SizeReport } from "./ledger.ts";
 
 /** A position in a node's changes. It is valid only for the process that started at this time. */
@@ -37,8 +39,6 @@ export class SizePoll {
   /** Bytes admitted since the latest round began, and between the round before and the one that is running. */
   #spent = new Map<Account, number>();
   #spentBefore = new Map<Account, number>();
-  #running: Promise<void> = Promise.resolve();
-  #next: Promise<void> | undefined;
 
   constructor(ledger: Ledger, catalogueEnd: () => number) {
     this.#ledger = ledger;
@@ -59,14 +59,7 @@ export class SizePoll {
   }
 
   /** Resolves after a round that begins after this call. */
-  refresh(): Promise<void> {
-    this.#next ??= this.#running.then(() => {
-      this.#next = undefined;
-      this.#running = this.#round();
-      return this.#running;
-    });
-    return this.#next;
-  }
+  readonly refresh: () => Promise<void> = shared(() => this.#round());
 
   catalogueChanged(): void {
     for (const [key, { node, size }] of this.#early) {

@@ -7,7 +7,7 @@
  * @module
  */
 import type { ResponseHeaders } from "../../../http/exchange.ts";
-import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
+import { anyBytesType, jsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { nodeLags } from "../../../routing/rejections.ts";
 import { durableStreams, readerOutdated } from "../../service/operations/durable-streams.ts";
@@ -17,7 +17,7 @@ import type { ReadQuery } from "../../service/operations/requests.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import { cacheBriefly, matchesTag } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import { bodyOfSlices, jsonType } from "./messages.ts";
+import { bodyOfSlices } from "./messages.ts";
 import { endOf, entityTag, headHeaders, type Reading, readQueryOf, startOffsetOf } from "./read.ts";
 import { contentHeaders, positionHeaders } from "./reply.ts";
 

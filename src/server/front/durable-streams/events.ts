@@ -6,7 +6,7 @@
 
 import type { ResponseHeaders } from "../../../http/exchange.ts";
 import type { CloseReason } from "../../../model/close-reason.ts";
-import { mediaTypeOf } from "../../../model/content-type.ts";
+import { jsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { durableStreams, readerOutdated } from "../../service/operations/durable-streams.ts";
 import { maxBytesOf, type TailQuery } from "../../service/operations/requests.ts";
@@ -16,7 +16,7 @@ import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { type EventEncoder, streamEvents } from "../event-stream.ts";
 import { sharedChunks } from "../frame-writing.ts";
-import { bodyOfSlices, jsonType } from "./messages.ts";
+import { bodyOfSlices } from "./messages.ts";
 import { formatOffset, nextCursor } from "./offsets.ts";
 import type { Reading } from "./read.ts";
 

@@ -3,7 +3,7 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { mediaTypeOf } from "../../../model/content-type.ts";
+import { jsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { ForkStreamRequestSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition } from "../../../wire/position.ts";
@@ -13,7 +13,6 @@ import type { FrontContext, HttpCall } from "../context.ts";
 import { decodedName } from "../paths.ts";
 import type { WebRequest } from "../web-request.ts";
 import { durableStreamsPrefix, wholeNumberIn } from "./headers.ts";
-import { jsonType } from "./messages.ts";
 import { parseOffset } from "./offsets.ts";
 
 /** Where a fork branches off. */

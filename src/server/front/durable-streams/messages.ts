@@ -5,14 +5,12 @@
  */
 import { joinBytes } from "../../../base/bytes.ts";
 import { byteOrderMark, isJsonSpace, openBracket } from "../../../base/json-field.ts";
-import { isJsonType } from "../../../model/content-type.ts";
+import { isJsonType, jsonType } from "../../../model/content-type.ts";
 import type { Limits } from "../../../model/limits.ts";
 import { eachRecord, recordValue, sliceRecords } from "../../../model/records.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { wholePayload } from "../body-splitters.ts";
-
-export const jsonType = "application/json";
 
 /** Room in a record for the header that holds a `Stream-Seq`. */
 const sequenceHeaderMaxBytes = 300;

@@ -132,7 +132,6 @@ const readHeaders = {
   ...streamHeaders,
   "Tailrace-Next-Offset": header("The offset to read from next"),
   "Tailrace-Closed": header("Present if the response reaches the end of a closed stream", oneOf("true")),
-  "Tailrace-Close-Reason": header("With Tailrace-Closed: why the stream was closed", oneOf(...closeReasons)),
   "Tailrace-High-Watermark": header("The offset after the stream's last record"),
   "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),
   "Tailrace-Digest": header("The previous_digest of the next read, if this read had that parameter", text),

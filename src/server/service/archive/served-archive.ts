@@ -19,6 +19,7 @@ import type { OpenStore } from "../../../archive/store.ts";
 import { takeTurn } from "../../../archive/turns.ts";
 import { present } from "../../../base/assert.ts";
 import type { Fault } from "../../../base/fault.ts";
+import { shared } from "../../../base/shared-run.ts";
 import { settlesWithin } from "../../../base/sleep.ts";
 import { hex } from "../../../base/units.ts";
 import { systemClock } from "../../../host/clock.ts";
@@ -384,24 +385,6 @@ function gapOf({ log: { replica, machine } }: LocalStream): ObjectFault[] {
   if (replica === undefined || isBaseExplained(machine.latestFacts, replica.base)) return [];
   const why = "neither on the disk nor in the stream's list of archived objects";
   return [{ key: "", startOffset: archive ? endOf(archive).offset : 0, endOffset: replica.base.offset, why }];
-}
-
-/**
- * Limits `work` to one run at a time. Each call gets a run that begins after the call, and the calls that arrive during
- * one run share the next.
- */
-function shared<T>(work: () => Promise<T>): () => Promise<T> {
-  let running: Promise<unknown> = Promise.resolve();
-  let next: Promise<T> | undefined;
-  return () => {
-    next ??= running.then(() => {
-      next = undefined;
-      const run = work();
-      running = run.catch(() => {});
-      return run;
-    });
-    return next;
-  };
 }
 
 /** Converts the store's errors for an administrator. */

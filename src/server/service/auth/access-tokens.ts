@@ -11,6 +11,7 @@ import { operations } from "../../../access/operations.ts";
 import { type Subject, storedSubject } from "../../../access/subject.ts";
 import { TokenError } from "../../../access/token-error.ts";
 import { every } from "../../../base/every.ts";
+import { shared } from "../../../base/shared-run.ts";
 import { waitAtMost } from "../../../base/sleep.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
@@ -39,8 +40,6 @@ export class AccessTokens {
   #seen: StoredTokens | undefined;
   /** The catalogue reflects every change that was acknowledged before this time. */
   #currentAtMs = Number.NEGATIVE_INFINITY;
-  #running: Promise<void> | undefined;
-  #next: Promise<void> | undefined;
   #timer: Timer | undefined;
   #stop: () => void = () => {};
   #waiting = 0;
@@ -176,21 +175,7 @@ export class AccessTokens {
    * Catches up with the cluster. A request that is already in flight may miss the latest changes, so all callers that
    * arrive meanwhile share one follow-up request.
    */
-  #caughtUp(): Promise<void> {
-    if (this.#running === undefined) {
-      this.#running = this.#ask().finally(() => {
-        this.#running = undefined;
-      });
-      return this.#running;
-    }
-    this.#next ??= this.#running
-      .catch(() => {})
-      .then(() => {
-        this.#next = undefined;
-        return this.#caughtUp();
-      });
-    return this.#next;
-  }
+  readonly #caughtUp = shared(() => this.#ask());
 
   async #ask(): Promise<void> {
     const cluster = this.#cluster;

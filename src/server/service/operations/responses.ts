@@ -66,8 +66,7 @@ export function readResponse(result: ReadOutput, form: ResponseForm, encoding: E
     logStart: fromPosition(result.logStart),
     highWatermark: fromPosition(result.highWatermark),
     lagMs: result.lagMs === undefined ? undefined : Math.min(Math.ceil(result.lagMs), uint32Max),
-    closed: result.closeReason !== undefined,
-    closeReason: fromCloseReason(result.closeReason),
+    ...closedFields(result.closeReason),
     stale: result.isStale || undefined,
   });
 }

@@ -1,0 +1,37 @@
+/**
+ * Replaces the voters of logs. A voter is identified by its disk id, so a folder with a new disk id needs new voters.
+ * @module
+ */
+import { present } from "../base/assert.ts";
+import { concurrently } from "../base/concurrently.ts";
+import type { DataFolder, GroupLog } from "../log/state/types.ts";
+import { becomeSoleVoter } from "../replica/sole-voter.ts";
+import { isOnlyVoter, VotersSeen, votersIn } from "./check/voters.ts";
+import { visitFrom } from "./visit-log.ts";
+
+/** Number of logs that are changed concurrently, so that one journal sync covers many of them. */
+const atOnce = 500;
+
+/**
+ * Makes the folder's disk the only voter of the selected logs, by starting a new term and appending a voters batch in
+ * each. Returns the number of logs that were changed.
+ * @param former Selects the logs whose only voter is one of these disks.
+ * @param alone If true, `former` is ignored: all logs are selected, unless this disk is already their only voter.
+ */
+export async function takeOver(folder: DataFolder, former: readonly Uint8Array[], alone: boolean): Promise<number> {
+  const self = { diskId: folder.diskId, generation: 0 };
+  const logs = [...folder.groups()]
+    .flatMap((group) => folder.log(group) ?? [])
+    .filter((log) => (alone ? !isOnlyVoter(log.note, [self.diskId]) : isOnlyVoter(log.note, former)));
+  await concurrently(logs, atOnce, (log) => becomeSoleVoter(log, self));
+  return logs.length;
+}
+
+/** Appends the only voter of a truncated log's note again, unless the remaining batches name it. */
+export async function repeatSoleVoter(log: GroupLog): Promise<void> {
+  const voter = present(votersIn(log.note)[0], "the log has one voter");
+  const seen = new VotersSeen();
+  // Each segment begins with a checkpoint, which names the voters.
+  await visitFrom(log, log.segmentSizes().at(-1)?.firstIndex ?? log.base.index, seen);
+  if (!isOnlyVoter(seen.noteOf(log.group), [voter.diskId])) await becomeSoleVoter(log, voter);
+}

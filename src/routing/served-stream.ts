@@ -17,7 +17,6 @@ export interface ServedStream
   extends Omit<
     Stream,
     | "fence"
-    | "endMicros"
     | "keepAlive"
     | "change"
     | "trim"

@@ -27,7 +27,7 @@ function overloaded(retryAfterMs: number): Tailrace {
   const transport = createRouterTransport((router) =>
     router.rpc(StreamService.method.createStream, () => Promise.reject(error)),
   );
-  return connect("http://127.0.0.1:1", { transport: () => transport });
+  return connect("http://127.0.0.1:1", { transport });
 }
 
 test("a creation doesn't wait for an overload for more than a minute", async () => {

@@ -34,6 +34,9 @@ export interface FoldOptions<State, Value> extends Fold<State, Value>, FoldReadO
 /** Limit on consecutive loads that a trim or a restore overtakes. */
 const reloadsMax = 10;
 
+/** Clears the options that a fold sets for each read, and those that could leave out records. */
+const plainRead = { follow: false, linearizable: false, after: undefined, limit: undefined, ifDeleted: undefined };
+
 /** @throws {RequestError} */
 export async function* foldRecords<State, Value>(
   context: ReadContext<Value>,
@@ -62,7 +65,7 @@ async function* statesOf<State, Value>(
   options: FoldOptions<State, Value>,
   signal: AbortSignal,
 ): AsyncGenerator<Folded<State>, CloseReason | undefined> {
-  const { follow, after, waitForStreamMs, whenHidden } = options;
+  const { follow, after, waitForStreamMs } = options;
   const records = new RecordReader(context.name, context.codec, options);
   const delayAfter = retryDelays(patientTriesMax);
   let { streamId } = options;
@@ -84,7 +87,7 @@ async function* statesOf<State, Value>(
     yieldsParts: boolean,
   ): AsyncGenerator<Folded<State>, void> {
     const origin = { start: atOffset(into.nextOffset), streamId, previousDigest: into.digest };
-    for await (const part of partsOf(context, origin, how, signal)) {
+    for await (const part of partsOf(context, origin, { ...options, ...plainRead, ...how }, signal)) {
       ({ streamId, closeReason } = part);
       await into.advance(part, records, options.apply, signal);
       if (yieldsParts && part.nextOffset > part.startOffset) yield into.folded();
@@ -113,7 +116,7 @@ async function* statesOf<State, Value>(
       yield progress.folded();
       if (isCurrent && follow) yield* read(progress, freshness, true);
       // Without `after`: a restored stream may never reach that offset again.
-      if (follow && !closeReason) yield* read(progress, { follow, whenHidden, onStaleness }, true);
+      if (follow && !closeReason) yield* read(progress, { follow, onStaleness }, true);
       return closeReason;
     } catch (error) {
       if (!(error instanceof RequestError) || progress?.isApplying || signal.aborted) throw error;

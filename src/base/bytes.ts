@@ -83,7 +83,7 @@ export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
  * @param memory If given, the result is written here instead of into a new allocation. It must be large enough.
  */
 export function joinBytes(parts: readonly Uint8Array[], memory?: ArrayBuffer): Uint8Array<ArrayBuffer> {
-  const bytes = parts.reduce((sum, { length }) => sum + length, 0);
+  const bytes = byteLengthOf(parts);
   const all = memory === undefined ? new Uint8Array(bytes) : new Uint8Array(memory, 0, bytes);
   let at = 0;
   for (const part of parts) {
@@ -91,6 +91,10 @@ export function joinBytes(parts: readonly Uint8Array[], memory?: ArrayBuffer): U
     at += part.length;
   }
   return all;
+}
+
+export function byteLengthOf(parts: readonly Uint8Array[]): number {
+  return parts.reduce((sum, { length }) => sum + length, 0);
 }
 
 export function allZero(bytes: Uint8Array): boolean {

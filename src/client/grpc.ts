@@ -4,12 +4,19 @@
  * @module
  */
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
-import { createGrpcTransport } from "@connectrpc/connect-node";
+import { compressionGzip, createGrpcTransport } from "@connectrpc/connect-node";
 import { sendPipelined } from "./append/pipelined-sender.ts";
 import { marked } from "./common/errors.ts";
 import type { Http } from "./page-client.ts";
 import { type Certificates, renewable } from "./transport/certificates.ts";
-import { CallLimit, failureOf, isRenewable, messageMaxBytes, wrongServerStatus } from "./transport/fetch-transport.ts";
+import {
+  askForGzip,
+  CallLimit,
+  failureOf,
+  isRenewable,
+  messageMaxBytes,
+  wrongServerStatus,
+} from "./transport/fetch-transport.ts";
 import { GrpcConnection } from "./transport/grpc-connection.ts";
 import { trackCalls } from "./transport/open-calls.ts";
 import { renewedAfterFreeze } from "./transport/thaw.ts";
@@ -37,8 +44,7 @@ function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens
     baseUrl,
     sessionManager: connection,
     readMaxBytes: messageMaxBytes,
-    // Like the other transports, don't make the node compress its responses.
-    acceptCompression: [],
+    acceptCompression: [compressionGzip],
   });
   const beginCall = trackCalls(() => connection.close());
   /** Tells the token if the node has rejected it, so that the next call gets a new one. */
@@ -67,7 +73,9 @@ function transportTo(baseUrl: string, connection: GrpcConnection, tokens: Tokens
       const limit = new CallLimit(signal, timeoutMs);
       const endCall = beginCall();
       const send = () =>
-        withToken(chosen, header, (headers) => transport.unary(method, limit.signal, timeoutMs, headers, input));
+        withToken(chosen, header, (headers) =>
+          transport.unary(method, limit.signal, timeoutMs, askForGzip(method.name, headers), input),
+        );
       const sendAgain = (error: unknown) => (isRenewable(error, chosen?.token) ? send() : Promise.reject(error));
       try {
         return (await limit.run(() => send().catch(sendAgain))).response;

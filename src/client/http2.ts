@@ -3,14 +3,15 @@
  * themselves. Unlike `fetch`, it can stream a request while the response arrives, and present a client certificate.
  * @module
  */
+
 import { checkServerIdentity } from "node:tls";
 import { systemClock } from "../host/clock.ts";
 import { type ClientTls, Http2Client } from "../http/http2-client.ts";
 import { sendPipelined } from "./append/pipelined-sender.ts";
 import type { Http } from "./page-client.ts";
 import { type Certificates, renewable } from "./transport/certificates.ts";
-import { createFetchTransport, type Post } from "./transport/fetch-transport.ts";
-import { connectionWindowBytes, postOver } from "./transport/http2-post.ts";
+import { askForGzip, createFetchTransport, type Post } from "./transport/fetch-transport.ts";
+import { connectionWindowBytes, decompressed, postOver } from "./transport/http2-post.ts";
 import { trackCalls } from "./transport/open-calls.ts";
 import { renewedAfterFreeze } from "./transport/thaw.ts";
 
@@ -35,5 +36,8 @@ function postTo(address: string, tls: ClientTls): Post {
   const options = { clock: systemClock, tls, connectionWindowBytes, holdsProcess: false };
   const client = new Http2Client(new URL(address).origin, options);
   const beginCall = trackCalls(() => client.close());
-  return (url, request) => postOver(client, url, request, beginCall());
+  return (url, request) => {
+    askForGzip(url, request.headers);
+    return postOver(client, url, request, beginCall()).then(decompressed);
+  };
 }

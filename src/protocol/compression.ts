@@ -7,7 +7,6 @@
  * @module
  */
 
-import { promisify } from "node:util";
 import * as zlib from "node:zlib";
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { Compression } from "@connectrpc/connect/protocol";
@@ -18,6 +17,7 @@ import { CallEndedError, invalidField, TailraceError } from "../model/errors.ts"
 import { type ErrorDetail, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import type { HeldBody } from "./body-memory.ts";
 import { ChunkDecoder, type Decoder } from "./chunk-decoder.ts";
+import { briefBytes, type Compressor, compress, inCompressorSlot } from "./compressor.ts";
 import { rejectionOf } from "./errors.ts";
 import { tooLarge } from "./message-body.ts";
 import { zstdFrameBytes } from "./zstd-frame.ts";
@@ -37,7 +37,7 @@ interface Encoding {
   readonly decompress: (compressed: Uint8Array, output: Output) => Promise<number>;
   /** Undefined if this runtime can't decompress this encoding chunk by chunk. */
   readonly streaming: Streaming | undefined;
-  readonly compress: (bytes: Uint8Array, done: (error: Error | null, compressed: Uint8Array) => void) => void;
+  readonly compressor: Compressor;
 }
 
 interface Streaming {
@@ -63,47 +63,39 @@ const chunkBytes = 64 << 10;
 const options: zlib.ZlibOptions = { chunkSize: chunkBytes };
 const zlibWindowBytes = 32 << 10;
 
-/**
- * Responses are compressed at the fastest level. Brotli's default level takes seconds per MiB, on the threads that also
- * sync the disk.
- */
-const fastest = { level: 1 };
-const fastestBrotli = { params: { [zlib.constants.BROTLI_PARAM_QUALITY]: 1 } };
-
 const encodings: Encoding[] = [
   {
     name: "gzip",
     isRepeatable: true,
     ...decodedBy(() => zlib.createGunzip(options), zlibWindowBytes),
-    compress: (bytes, done) => zlib.gzip(bytes, fastest, done),
+    compressor: "gzip",
   },
   {
     name: "deflate",
     isRepeatable: false,
     ...decodedBy(createInflate, zlibWindowBytes),
-    compress: (bytes, done) => zlib.deflate(bytes, fastest, done),
+    compressor: "deflate",
   },
   {
     name: "br",
     isRepeatable: false,
     ...decodedBy(() => zlib.createBrotliDecompress(options), 16 << 20, brotliWindowBytes),
-    compress: (bytes, done) => zlib.brotliCompress(bytes, fastestBrotli, done),
+    compressor: "brotliCompress",
   },
 ];
 
 /** Zstandard, which Node 20 doesn't have. */
 interface Zstd {
   readonly zstdDecompressSync: (compressed: Uint8Array, options: zlib.ZlibOptions) => Uint8Array;
-  readonly zstdCompress: Encoding["compress"];
   readonly createZstdDecompress: (options: zlib.BrotliOptions) => Decoder;
 }
 
-const { zstdDecompressSync, zstdCompress, createZstdDecompress }: Partial<Zstd> & Pick<typeof zlib, "constants"> = zlib;
+const { zstdDecompressSync, createZstdDecompress }: Partial<Zstd> & Pick<typeof zlib, "constants"> = zlib;
 
 /** `ZSTD_d_windowLogMax`: HTTP allows a window of 8 MiB (RFC 9659). */
 const zstdWindowLog = { parameter: 100, max: 23 };
 
-if (zstdDecompressSync !== undefined && zstdCompress !== undefined && createZstdDecompress !== undefined) {
+if (zstdDecompressSync !== undefined && createZstdDecompress !== undefined) {
   const streaming: Streaming = {
     create: () => createZstdDecompress({ ...options, params: { [zstdWindowLog.parameter]: zstdWindowLog.max } }),
     windowBytes: 2 ** zstdWindowLog.max,
@@ -125,7 +117,7 @@ if (zstdDecompressSync !== undefined && zstdCompress !== undefined && createZstd
         throw isTooLarge ? tooLarge(output.maxBytes) : error;
       }
     },
-    compress: zstdCompress,
+    compressor: "zstdCompress",
   });
 }
 
@@ -394,10 +386,12 @@ export const compressions: readonly Compression[] = compressionsWithin(undefined
  */
 export function compressionsWithin(memory: HeldBody | undefined, check?: (message: Uint8Array) => void): Compression[] {
   let lastBytes = 0;
-  return encodings.map(({ name, compress }) => ({
+  return encodings.map(({ name, compressor }) => ({
     name,
-    async compress(bytes) {
-      return new Uint8Array(await promisify(compress)(bytes));
+    compress(bytes) {
+      const run = () => compress(compressor, bytes);
+      // A live record must not wait behind bulk reads.
+      return bytes.length < briefBytes ? run() : inCompressorSlot(memory?.client.name ?? "", run);
     },
     async decompress(bytes, maxBytes) {
       if (bytes.length === 0) return new Uint8Array(0);

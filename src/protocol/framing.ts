@@ -55,6 +55,18 @@ export function sendMessage(exchange: Exchange, protocol: HotProtocol, message: 
   } else void exchange.send(200, { "content-type": "application/proto" }, message);
 }
 
+/** Like `sendMessage`, for a body that is complete and compressed. */
+export function sendEncoded(
+  exchange: Exchange,
+  protocol: HotProtocol,
+  headers: ResponseHeaders,
+  body: Uint8Array,
+): void {
+  const isGrpc = protocol === "grpc";
+  exchange.writeHead(200, { ...(isGrpc ? grpcHeaders : unaryHeadersOf(body.length)), ...headers });
+  exchange.end(body, isGrpc ? grpcOk : undefined);
+}
+
 function unaryHeadersOf(length: number): ResponseHeaders {
   return shortHeaders[length] ?? { "content-type": "application/proto", "content-length": String(length) };
 }
@@ -140,10 +152,14 @@ export function enveloped(message: Uint8Array): Uint8Array {
  * would cost more than the copy.
  */
 function envelopedParts(message: Serialized): Uint8Array[] {
-  const parts = isWhole(message) ? [message] : message;
+  const parts = partsOf(message);
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   const all = [envelope(length, 0), ...parts];
   return length <= copyMaxBytes ? [joinBytes(all)] : all;
+}
+
+export function partsOf(message: Serialized): readonly Uint8Array[] {
+  return isWhole(message) ? [message] : message;
 }
 
 function isWhole(message: Serialized): message is Uint8Array {

@@ -20,8 +20,10 @@ import { compressions } from "../../src/protocol/compression.ts";
 import { type ErrorMapper, errorMapper } from "../../src/protocol/errors.ts";
 import { requestKindOf } from "../../src/protocol/protocols.ts";
 import { defaultApiSettings } from "../../src/server/api/settings.ts";
+import { Gzip } from "../../src/server/front/gzip.ts";
 import { serveByConnect } from "../../src/server/front/rpc/adapter.ts";
 import { Call } from "../../src/server/service/call/call.ts";
+import { ResponseMemory } from "../../src/server/service/response-memory.ts";
 import {
   ServerCompatRequestSchema,
   ServerCompatResponseSchema,
@@ -41,6 +43,10 @@ const api = {
   limits: { ...defaultLimits, requestMaxBytes },
   bodyTimeoutMs: defaultApiSettings.bodyTimeoutMs,
   bodyMemory: new BodyMemory(defaultApiSettings.requestBodiesMaxBytes, systemClock),
+  gzip: new Gzip({
+    responseMemory: new ResponseMemory(defaultLimits.answersMaxBytes, systemClock),
+    allocated: undefined,
+  }),
   mapError: mapError(),
 };
 const handlers = createHandlers();

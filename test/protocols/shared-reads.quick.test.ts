@@ -55,8 +55,8 @@ describe("readers at the end of a stream", { timeout: 120_000 }, () => {
           for (const stop of stops) stop();
         }
         assert.equal(reads, size === "small" ? 0 : 1);
-        // A large body is compressed, and the two protobuf forms send the same large payload.
-        assert.ok(encodings.size >= liveForms.length - 2, `only ${encodings.size} encodings were seen`);
+        // The two protobuf forms send the same large payload.
+        assert.ok(encodings.size >= liveForms.length - 1, `only ${encodings.size} encodings were seen`);
         assert.ok(encodings.size <= liveForms.length, `${encodings.size} encodings for ${liveForms.length} forms`);
       }
       for (const reader of readers) {
@@ -136,7 +136,7 @@ describe("readers at the end of a stream", { timeout: 120_000 }, () => {
   });
 });
 
-/** Whether the bytes have the padding of a marked value, as text or in Base64. Compressed bodies don't. */
+/** Whether the bytes have the padding of a marked value, as text or in Base64. */
 function hasRecord(bytes: Uint8Array): boolean {
   return /x{30}|(eHh4){10}/.test(Buffer.from(bytes).toString("latin1"));
 }

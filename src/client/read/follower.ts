@@ -32,6 +32,8 @@ export interface FollowOptions extends Freshness {
   readonly streamId?: bigint | undefined;
   /** As in `ReadOptions`. */
   readonly previousDigest?: Uint8Array | undefined;
+  /** As in `ReadOptions`. */
+  readonly compress?: boolean | undefined;
   /** If no node is reachable at the start, keep retrying for about a minute. */
   readonly isPatient?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -147,7 +149,13 @@ function isNotReady({ detail }: RequestError, { atLeastOffset }: Freshness): boo
 /** Yields the parts of one connection, and updates `position` for the next connection. Returns at a close. */
 async function* partsOfConnection(
   client: TailraceClient,
-  { stream, onCaughtUp, onStaleness, tail = (from, ...call) => openTail(client, [from], ...call) }: FollowOptions,
+  {
+    stream,
+    compress,
+    onCaughtUp,
+    onStaleness,
+    tail = (from, ...call) => openTail(client, [from], ...call),
+  }: FollowOptions,
   position: FollowPosition,
   signal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
@@ -158,7 +166,7 @@ async function* partsOfConnection(
     position.start = atOffset(nextOffset);
     position.previousDigest = digest;
   };
-  for await (const part of readParts(client, { stream, ...position, signal })) {
+  for await (const part of readParts(client, { stream, compress, ...position, signal })) {
     next = part.nextOffset;
     streamId = part.streamId;
     isClosed = part.isClosed === true;

@@ -5,6 +5,7 @@
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import { byteLengthOf } from "../../base/bytes.ts";
 import { stalledAfterMs } from "../../model/client-share.ts";
 import type { CloseReason } from "../../model/close-reason.ts";
 import { toCloseReason } from "../../wire/close-reason.ts";
@@ -16,6 +17,7 @@ import type { TailraceClient } from "../common/client.ts";
 import { RequestError, toRequestError } from "../common/errors.ts";
 import { toPosition } from "../common/position.ts";
 import { either, pause, responseMaxMs, whenAdmitted, whenAnswered } from "../common/retry.ts";
+import { EncodingChoice, uncompressed } from "./encoding-choice.ts";
 
 /** Where to start reading: one case of the protobuf oneof `Position.at`. */
 export type StartPosition = NonNullable<MessageInitShape<typeof PositionSchema>["at"]>;
@@ -38,6 +40,8 @@ export interface ReadOptions extends Freshness {
    * the read fails with the reason HISTORY_CHANGED.
    */
   readonly previousDigest?: Uint8Array | undefined;
+  /** With false, never ask for compressed responses. */
+  readonly compress?: boolean | undefined;
   /** At most this many records. */
   readonly maxRecords?: number | undefined;
   /**
@@ -92,6 +96,7 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
   let left = options.maxRecords ?? Number.POSITIVE_INFINITY;
   let digest = options.previousDigest ?? noDigest;
   let maxBytes = 0;
+  const encoding = new EncodingChoice();
   const ask = (start: StartPosition, streamId?: bigint, endOffset?: bigint): Promise<ReadResponse> => {
     const request = {
       stream: options.stream,
@@ -109,7 +114,9 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
       try {
         const beginMs = Date.now();
         const timeoutMs = maxBytes > 0 ? slowLinkMaxMs : responseMaxMs;
-        const response = await client.log.read({ ...request, maxBytes }, { signal, timeoutMs });
+        const headers = options.compress === false ? uncompressed : encoding.headers;
+        const response = await client.log.read({ ...request, maxBytes }, { signal, timeoutMs, headers });
+        encoding.received(byteLengthOf(response.batches.map(({ payload }) => payload)), Date.now() - beginMs);
         if (Date.now() - beginMs < fastResponseMs) maxBytes = 0;
         return checkComplete(response, options.stream);
       } catch (error) {

@@ -64,6 +64,8 @@ export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
   readonly after?: Pick<Appended, "nextOffset"> | undefined;
   /** Return all records that were acknowledged to any client before the read began. */
   readonly linearizable?: boolean | undefined;
+  /** With false, stored records travel uncompressed, which is faster on a fast link. Browsers ignore it. */
+  readonly compress?: boolean | undefined;
   /** Ends reading, without an error. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -262,7 +264,7 @@ export async function* partsOf(
   async function* read(signal: AbortSignal, follow: boolean) {
     for (;;) {
       const freshness = { linearizable, atLeastOffset: after?.nextOffset };
-      const request = { ...origin, ...freshness, stream: name, isPatient: true, signal };
+      const request = { ...origin, ...freshness, stream: name, compress: options.compress, isPatient: true, signal };
       const parts = follow
         ? followParts(client, { ...request, ...events, hasNewCredential, tail: tails?.tail.bind(tails) })
         : readParts(client, { ...request, maxRecords: limit });

@@ -58,6 +58,8 @@ const prefixBytes = 5;
 const lengthDelimited = 2;
 /** Upper bound for a message from a node: a batch of 8 MiB, plus a margin for the other fields. */
 export const messageMaxBytes = 16 << 20;
+/** Twice the size of the largest response that a node compresses. */
+export const decompressedMaxBytes = 64 << 20;
 const unaryType = "application/proto";
 const streamType = "application/connect+proto";
 const timedOut = "the response took too long";
@@ -111,7 +113,10 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
           const bearer = await chosen?.bearer();
           const sent = { ...call, signal: limit.signal, bearer };
           const response = await openAlive(sent, method, input, limit, chosen?.token);
-          const parts = isFetch && response.body && (await readWhileAlive(response.body, limit.silence));
+          // Deno removes both headers from a response that it decompresses.
+          const isPlain = response.headers.has("content-length") && !response.headers.has("content-encoding");
+          const maxBytes = isPlain ? Number.POSITIVE_INFINITY : decompressedMaxBytes;
+          const parts = isFetch && response.body && (await readWhileAlive(response.body, limit.silence, maxBytes));
           return { headers: response.headers, bytes: parts ? joinBytes(parts) : await bytesOf(response) };
         };
         const { headers, bytes } = await send().catch((error) => {
@@ -271,11 +276,19 @@ function supportsNoStore(): boolean {
   }
 }
 
+/** Asks for a compressed response if the RPC returns history, unless the caller has chosen an encoding. */
+export function askForGzip(rpc: string, headers: Headers): Headers {
+  if (/\b(Read|GetSnapshot)$/.test(rpc) && !headers.has("accept-encoding")) headers.set("accept-encoding", "gzip");
+  return headers;
+}
+
 async function postByFetch(url: string, { headers, body, signal }: PostRequest): Promise<Response> {
   if (Symbol.asyncIterator in body) {
     const why = new NotConnectedError("fetch does not support request streams");
     throw new ConnectError(why.message, Code.Unimplemented, undefined, undefined, why);
   }
+  // The `fetch` of other runtimes asks by itself.
+  if (isWorkerd) askForGzip(url, headers);
   const options = headers.get("content-type") === streamType ? { ...noCache, ...pastNext } : noCache;
   try {
     // Redirects are never followed. workerd rejects the mode "error".

@@ -3,11 +3,13 @@
  * @module
  */
 
+import { promisify } from "node:util";
+import { gunzip } from "node:zlib";
 import { borrowBytes } from "../../base/buffer-pool.ts";
-import { joinBytes } from "../../base/bytes.ts";
+import { joinBytes, plainBytes } from "../../base/bytes.ts";
 import { NotReachedError } from "../../base/http2-errors.ts";
 import type { ClientRequest, Http2Client } from "../../http/http2-client.ts";
-import type { PostRequest, PostResponse } from "./fetch-transport.ts";
+import { decompressedMaxBytes, type PostRequest, type PostResponse } from "./fetch-transport.ts";
 import { notConnectedError } from "./not-connected.ts";
 
 /**
@@ -127,6 +129,13 @@ export function postOver(
     };
     send().catch(fail);
   });
+}
+
+export function decompressed(response: PostResponse): PostResponse {
+  if (response.headers.get("content-encoding") !== "gzip" || !("bytes" in response)) return response;
+  const options = { maxOutputLength: decompressedMaxBytes, chunkSize: 256 << 10 };
+  const bytes = async () => plainBytes(await promisify(gunzip)(await response.bytes(), options));
+  return { ...response, bytes };
 }
 
 async function wholeBody(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {

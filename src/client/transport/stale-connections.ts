@@ -149,7 +149,11 @@ export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
 }
 
 /** Reads a body for as long as its bytes keep arriving. */
-export async function readWhileAlive(body: ReadableStream<Uint8Array>, onSilence: () => void): Promise<Uint8Array[]> {
+export async function readWhileAlive(
+  body: ReadableStream<Uint8Array>,
+  onSilence: () => void,
+  maxBytes: number,
+): Promise<Uint8Array[]> {
   const reader = body.getReader();
   const parts: Uint8Array[] = [];
   // A stall of this process counts as one tick.
@@ -160,10 +164,14 @@ export async function readWhileAlive(body: ReadableStream<Uint8Array>, onSilence
     reader.cancel().catch(() => {});
   }, stallMinMs);
   try {
-    for (; ; silentTicks = 0) {
+    for (let bytes = 0; ; silentTicks = 0) {
       const { done, value } = await reader.read();
       if (done) return parts;
       parts.push(value);
+      bytes += value.length;
+      if (bytes <= maxBytes) continue;
+      reader.cancel().catch(() => {});
+      throw new ConnectError(`the response is larger than ${maxBytes} bytes`, Code.ResourceExhausted);
     }
   } finally {
     clearInterval(timer);

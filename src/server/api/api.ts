@@ -23,6 +23,7 @@ import { BodyMemory } from "../../protocol/body-memory.ts";
 import { errorMapper } from "../../protocol/errors.ts";
 import type { FrontContext } from "../front/context.ts";
 import { createCors } from "../front/cors.ts";
+import { Gzip } from "../front/gzip.ts";
 import { PageOrigins } from "../front/page-origins.ts";
 import type { AuditLog } from "../service/audit/audit-log.ts";
 import { CallAudit } from "../service/audit/audited-calls.ts";
@@ -196,6 +197,7 @@ export function createApi(options: ApiOptions): Api {
     cors: createCors(origins),
     bodyTimeoutMs: settings.bodyTimeoutMs,
     bodyMemory: new BodyMemory(settings.requestBodiesMaxBytes, clock, options.received),
+    gzip: new Gzip(api),
     unsent: new UnsentResponses(budgets.unsentMaxBytes, options.allocated),
   };
   const { version, proxies } = options;

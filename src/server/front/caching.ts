@@ -4,6 +4,7 @@
  */
 
 import { anonymousCaller } from "../../access/caller.ts";
+import type { ResponseHeaders } from "../../http/exchange.ts";
 import type { CloseReason } from "../../model/close-reason.ts";
 import type { ApiContext } from "../service/context.ts";
 import type { ReadOutput } from "../service/operations/read.ts";
@@ -102,4 +103,9 @@ function opaquePart(tag: string): string {
 /** The part of an entity tag for a close. After a restore, the same records can end for another reason. */
 export function closeTag(reason: CloseReason): string {
   return reason === "done" ? "c" : `c-${reason}`;
+}
+
+/** The `vary` header of a response that has these CORS headers, and may be compressed. */
+export function varyByEncoding(cors: ResponseHeaders | undefined): string {
+  return [cors?.["vary"] ?? [], "Accept-Encoding"].flat().join(", ");
 }

@@ -10,6 +10,7 @@ import { takeTurn } from "../service/operations/encoding-memory.ts";
 import type { Pipeline } from "../service/pipeline.ts";
 import type { UnsentResponses } from "../service/unsent-responses.ts";
 import type { Cors } from "./cors.ts";
+import type { Gzip } from "./gzip.ts";
 import type { WebRequest } from "./web-request.ts";
 
 /** Shared by all fronts. */
@@ -21,6 +22,7 @@ export interface FrontContext extends ApiContext {
   /** Time limit for receiving the body of a unary request. */
   readonly bodyTimeoutMs: number;
   readonly bodyMemory: BodyMemory;
+  readonly gzip: Gzip;
   readonly unsent: UnsentResponses;
 }
 

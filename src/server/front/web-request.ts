@@ -114,11 +114,14 @@ function originOf(exchange: Exchange): string {
 
 /** The values of a header such as `accept`, in lower case and in the client's order of preference. */
 export function acceptedIn(header = ""): readonly string[] {
-  const named = header.split(",").map((range) => {
+  const accepted = qualitiesIn(header).filter(({ quality }) => quality > 0);
+  return accepted.sort((a, b) => b.quality - a.quality).map(({ name }) => name);
+}
+
+export function qualitiesIn(header = ""): { readonly name: string; readonly quality: number }[] {
+  return header.split(",").map((range) => {
     const [name = "", ...parameters] = range.split(";").map((part) => part.trim().toLowerCase());
     const quality = Number(parameters.find((parameter) => parameter.startsWith("q="))?.slice(2) ?? 1);
     return { name, quality };
   });
-  const accepted = named.filter(({ quality }) => quality > 0);
-  return accepted.sort((a, b) => b.quality - a.quality).map(({ name }) => name);
 }

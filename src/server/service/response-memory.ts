@@ -100,6 +100,11 @@ export class ResponseMemory {
     this.#reservations.get(call.channel)?.lane.hold(call, bytes);
   }
 
+  /** Adds memory that is in use already to the call's reservation, if it has one. `bytes` may be negative. */
+  add(call: Call, bytes: number): void {
+    this.taken(call.channel, -bytes);
+  }
+
   /** Releases `bytes` of the reservation, after the client has received that much of the response. */
   taken(channel: Channel, bytes: number): void {
     const held = this.#reservations.get(channel);

@@ -1,5 +1,7 @@
 /** Runs all cases of `bad-links.test.ts` at once, with each transport. Prints a line for each. */
+
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { createServer } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
@@ -16,6 +18,8 @@ const transports = { fetch: undefined, http2: http2(), grpc: grpc() };
 /** Below the shortest deadline of a call, which would otherwise hide a silence that nothing has noticed. */
 const caseMaxMs = 29_000;
 const large = "x".repeat(360_000);
+/** As long as `large` once it is compressed. */
+const noise = randomBytes(large.length).toString("base64");
 /** `large` takes 18 s, which is longer than a connection may be silent. */
 const slowBytesPerS = 20_000;
 
@@ -91,9 +95,9 @@ const cases: Record<string, Case> = {
     assert.equal(await direct.describe(), undefined);
   },
   async "a response that stops midway is read again"({ link, stream, direct }) {
-    await direct.append(large);
+    await direct.append(noise);
     link.silence(50_000);
-    assert.ok((await stream.read({ from: 1 }).next()).value?.value === large);
+    assert.ok((await stream.read({ from: 1 }).next()).value?.value === noise);
   },
   async "a follower continues"({ link, stream, direct }) {
     for await (const { offset } of stream.read({ follow: true })) {
@@ -124,9 +128,9 @@ const cases: Record<string, Case> = {
     assert.deepEqual(states, ["online"]);
   },
   async "a slow download survives"({ link, stream, direct, states }) {
-    await direct.append(large);
+    await direct.append(noise);
     link.bytesPerS = slowBytesPerS;
-    assert.ok((await stream.read({ from: 1 }).next()).value?.value === large);
+    assert.ok((await stream.read({ from: 1 }).next()).value?.value === noise);
     assert.deepEqual(states, ["online"]);
   },
   async "a tail's slow frame survives"({ link, stream, direct, states, http }) {

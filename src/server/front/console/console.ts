@@ -8,6 +8,7 @@ import { gunzipSync } from "node:zlib";
 import { Code } from "@connectrpc/connect";
 import { withDetail } from "../../../protocol/errors.ts";
 import { matchesTag, noCache, noStore } from "../caching.ts";
+import { acceptsGzip } from "../gzip.ts";
 import type { Page } from "../pages/pages.ts";
 import { acceptedIn, type WebRequest } from "../web-request.ts";
 
@@ -46,7 +47,7 @@ async function documentResponse(web: WebRequest): Promise<Response> {
   loaded ??= loadDocument();
   const { plain, gzipped, headers } = await loaded;
   if (matchesTag(web.header("if-none-match"), headers.etag)) return new Response(null, { status: 304, headers });
-  if (!acceptedIn(web.header("accept-encoding")).includes("gzip")) return new Response(plain, { headers });
+  if (!acceptsGzip(web.header("accept-encoding"))) return new Response(plain, { headers });
   return new Response(gzipped, { headers: { ...headers, "content-encoding": "gzip" } });
 }
 

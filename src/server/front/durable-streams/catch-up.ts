@@ -4,8 +4,10 @@
  * The protocol allows partial responses, but with `live: false` its clients take the first response for the whole
  * stream. So a response continues over many reads, and holds one of them in memory at a time. Such a range is read
  * twice, first for its length: without one, a proxy that speaks HTTP/1.0 takes a broken connection for the body's end.
+ * A compressed range has a length only for HTTP/1.0, because that takes a third pass.
  * @module
  */
+
 import type { ResponseHeaders } from "../../../http/exchange.ts";
 import { anyBytesType, jsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
@@ -15,8 +17,9 @@ import { logService } from "../../service/operations/log-service.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import type { ReadQuery } from "../../service/operations/requests.ts";
 import type { Outcome } from "../../service/pipeline.ts";
-import { cacheBriefly, matchesTag } from "../caching.ts";
+import { cacheBriefly, matchesTag, varyByEncoding } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
+import { type BodyEncoder, gzipHeaders, mayGzip } from "../gzip.ts";
 import { bodyOfSlices } from "./messages.ts";
 import { endOf, entityTag, headHeaders, type Reading, readQueryOf, startOffsetOf } from "./read.ts";
 import { contentHeaders, positionHeaders } from "./reply.ts";
@@ -36,6 +39,11 @@ interface Range {
   readonly endOffset: number;
 }
 
+interface MeasuredRange extends Range {
+  /** Of the body. */
+  readonly length: number;
+}
+
 export async function catchUp(
   api: FrontContext,
   call: HttpCall,
@@ -50,7 +58,7 @@ export async function catchUp(
     return "ok";
   }
   const query = { ...readQueryOf(api, stream, start), isLinearizable: true };
-  const { range, first, body, ...measured } = await readFirst(api, call, query);
+  const { range, first, body, newEncoder, ...measured } = await readFirst(api, call, query);
   if (continues?.(range.streamId) === false) throw readerOutdated(stream);
   const { startOffset, endOffset, mediaType } = range;
   let { last, length } = measured;
@@ -63,12 +71,14 @@ export async function catchUp(
   }
 
   const isUpToDate = last.nextOffset >= endOffset;
+  const mayCompress = mayGzip(call, length);
   const headers = {
     ...positionHeaders(last.nextOffset, last.closeReason),
     ...(isUpToDate && { "stream-up-to-date": "true" }),
     // A cached end of the stream would hide a client's own writes.
     "cache-control": cacheBriefly(api, first, { stream, isReusable: !isUpToDate }),
-    etag: entityTag(startOffset, last, isUpToDate),
+    etag: entityTag(startOffset, last, { isUpToDate, isWeak: mayCompress }),
+    vary: varyByEncoding(exchange.extraHeaders),
   };
   if (matchesTag(exchange.header("if-none-match"), headers.etag)) {
     exchange.writeHead(304, headers);
@@ -76,11 +86,14 @@ export async function catchUp(
     return "ok";
   }
   const contentType = first.keeping.contentType || anyBytesType;
-  const head = { ...headers, ...contentHeaders(contentType), "content-length": String(length) };
-  if (body === undefined) return sendRange(api, call, { ...range, endOffset: last.nextOffset, length }, head);
-  api.responseMemory.correct(call, body.length);
-  exchange.writeHead(200, head);
-  exchange.end(body);
+  const head = { ...headers, ...contentHeaders(contentType) };
+  if (body === undefined) {
+    const whole = { ...range, endOffset: last.nextOffset, length };
+    return sendRange(api, call, whole, head, mayCompress ? newEncoder : undefined);
+  }
+  const zipped = await api.gzip.whole(call, [body]);
+  api.responseMemory.correct(call, (zipped ?? body).length);
+  void exchange.send(200, { ...head, ...(zipped && gzipHeaders) }, [zipped ?? body]);
   return "ok";
 }
 
@@ -94,40 +107,81 @@ async function readFirst(api: FrontContext, call: HttpCall, query: ReadQuery) {
   const range: Range = { stream: query.stream, streamId, found, mediaType, startOffset, endOffset };
   const body = bodyOfSlices(batches, mediaType);
   const first: ReadOutput = { ...read, batches: [], digest: undefined };
-  return { range, first, last: endOf(read), length: body.length, body: read.nextOffset < endOffset ? undefined : body };
+  const isWhole = read.nextOffset >= endOffset;
+  const newEncoder = isWhole ? undefined : await api.gzip.streamed(call, body);
+  return { range, first, last: endOf(read), length: body.length, body: isWhole ? body : undefined, newEncoder };
 }
 
 /** Reads the range again, and sends it. If a read fails after the response has begun, breaks the connection. */
 async function sendRange(
   api: FrontContext,
   call: HttpCall,
-  range: Range & { readonly length: number },
+  range: MeasuredRange,
   head: ResponseHeaders,
+  newEncoder: (() => BodyEncoder) | undefined,
 ): Promise<Outcome> {
   const { channel: exchange } = call;
-  const isJson = range.mediaType === jsonType;
-  let [offset, length, hasBegun] = [range.startOffset, 0, false];
-  const send = ({ batches, nextOffset }: ReadOutput) => {
-    const isLast = nextOffset >= range.endOffset;
-    const body = bodyOfSlices(batches, range.mediaType).subarray(0, isJson && !isLast ? -1 : undefined);
-    if (isJson && hasBegun) body[0] = comma;
-    offset = nextOffset;
-    length += body.length;
-    // A recovery may have replaced records since they were measured.
-    if (length > range.length || (isLast && length < range.length)) throw replaced(range.stream);
-    api.responseMemory.correct(call, body.length);
-    if (!hasBegun) exchange.writeHead(200, head);
+  let length = newEncoder ? undefined : range.length;
+  if (newEncoder && exchange.httpVersion === "1.0") length = await eachPart(api, call, range, { encode: newEncoder() });
+  const headers = {
+    ...head,
+    ...(newEncoder && gzipHeaders),
+    ...(length !== undefined && { "content-length": String(length) }),
+  };
+  let [sentBytes, hasBegun] = [0, false];
+  const send = (part: Uint8Array, isLast: boolean) => {
+    sentBytes += part.length;
+    if (length !== undefined) checkLength({ ...range, length }, sentBytes, isLast);
+    api.responseMemory.correct(call, part.length);
+    if (!hasBegun) exchange.writeHead(200, headers);
     hasBegun = true;
-    return isLast ? exchange.end(body) : exchange.write(body);
+    if (isLast) return exchange.end(part);
+    return part.length > 0 ? exchange.write(part) : undefined;
   };
   try {
-    while (offset < range.endOffset) await readFrom(api, call, range, offset, send);
+    await eachPart(api, call, range, { encode: newEncoder?.(), send });
     return "ok";
   } catch (error) {
     if (!hasBegun) throw error;
     exchange.destroy();
     return api.mapError(error, call.context);
   }
+}
+
+interface Pass {
+  readonly encode: BodyEncoder | undefined;
+  readonly send?: (part: Uint8Array, isLast: boolean) => unknown;
+}
+
+/** Produces the body read by read. Resolves with its encoded length. */
+async function eachPart(
+  api: FrontContext,
+  call: HttpCall,
+  range: MeasuredRange,
+  { encode, send }: Pass,
+): Promise<number> {
+  const isJson = range.mediaType === jsonType;
+  let [offset, plainBytes, encodedBytes] = [range.startOffset, 0, 0];
+  const emit = (part: Uint8Array) => {
+    encodedBytes += part.length;
+    return send?.(part, offset >= range.endOffset);
+  };
+  const use = ({ batches, nextOffset }: ReadOutput) => {
+    const isLast = nextOffset >= range.endOffset;
+    const body = bodyOfSlices(batches, range.mediaType).subarray(0, isJson && !isLast ? -1 : undefined);
+    if (isJson && offset > range.startOffset) body[0] = comma;
+    offset = nextOffset;
+    plainBytes += body.length;
+    checkLength(range, plainBytes, isLast);
+    return encode ? encode(body, isLast).then(emit) : emit(body);
+  };
+  while (offset < range.endOffset) await readFrom(api, call, range, offset, use);
+  return encodedBytes;
+}
+
+/** A recovery may have replaced records since they were measured. */
+function checkLength({ stream, length }: MeasuredRange, bytes: number, isLast: boolean): void {
+  if (bytes > length || (isLast && bytes < length)) throw replaced(stream);
 }
 
 /**

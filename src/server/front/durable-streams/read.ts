@@ -15,6 +15,7 @@ import type { ReadOutput } from "../../service/operations/read.ts";
 import { maxBytesOf, type ReadQuery } from "../../service/operations/requests.ts";
 import { cacheBriefly, closeTag, matchesTag, noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
+import { gzipHeaders, mayGzip } from "../gzip.ts";
 import type { WebRequest } from "../web-request.ts";
 import { type AnyResponse, WebResponse } from "../web-response.ts";
 import { bodyOfSlices } from "./messages.ts";
@@ -74,18 +75,25 @@ export async function longPoll(
   if (!closeReason) headers["stream-cursor"] = String(nextCursor(cursor, answer, api.clock.nowMicros()));
   if (isEmpty) return new WebResponse(204, headers);
 
+  const contentType = answer.keeping.contentType || anyBytesType;
+  const encode = () => bodyOfSlices(batches, mediaTypeOf(contentType));
+  const body = answer.shared ? encodedOnce(answer.shared, "durable_streams body", encode) : encode();
+  const mayCompress = mayGzip(call, body.length);
+  headers["vary"] = "Accept-Encoding";
   if (start.at !== "latest") {
     // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
     const isReusable = !answer.isStale && (continues !== undefined || !isUpToDate);
     headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
-    headers["etag"] = entityTag(startOffsetOf(answer), endOf(answer), isUpToDate);
+    headers["etag"] = entityTag(startOffsetOf(answer), endOf(answer), { isUpToDate, isWeak: mayCompress });
     if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);
   }
-  const contentType = answer.keeping.contentType || anyBytesType;
-  const encode = () => bodyOfSlices(batches, mediaTypeOf(contentType));
-  const body = answer.shared ? encodedOnce(answer.shared, "durable_streams body", encode) : encode();
-  api.responseMemory.correct(call, body.length);
-  return new WebResponse(200, Object.assign(headers, contentHeaders(contentType)), body);
+  const zipped = mayCompress ? await api.gzip.whole(call, [body]) : undefined;
+  api.responseMemory.correct(call, (zipped ?? body).length);
+  return new WebResponse(
+    200,
+    Object.assign(headers, contentHeaders(contentType), zipped && gzipHeaders),
+    zipped ?? body,
+  );
 }
 
 /** A read that neither waits nor asks the leader. */
@@ -109,9 +117,13 @@ export function endOf({ streamId, batches, nextOffset, closeReason }: ReadOutput
 }
 
 /** The digest tells a restored stream from the original. A 304 can't remove a header, so the tag covers them, too. */
-export function entityTag(startOffset: number, end: ReadEnd, isUpToDate: boolean): string {
+export function entityTag(
+  startOffset: number,
+  end: ReadEnd,
+  { isUpToDate, isWeak }: { readonly isUpToDate: boolean; readonly isWeak: boolean },
+): string {
   const { streamId, digest, nextOffset, closeReason } = end;
-  return `"${streamId}:${startOffset}:${nextOffset}:${digest}${closeReason ? `:${closeTag(closeReason)}` : isUpToDate ? ":u" : ""}"`;
+  return `${isWeak ? "W/" : ""}"${streamId}:${startOffset}:${nextOffset}:${digest}${closeReason ? `:${closeTag(closeReason)}` : isUpToDate ? ":u" : ""}"`;
 }
 
 export async function describeStream(

@@ -61,7 +61,7 @@ async function turnsDuring(work: Promise<unknown>): Promise<number> {
 
 test("other calls are served between the batches of a large response", async () => {
   const respond = (format: "json" | "text") => {
-    const options = { turns: new EventLoopTurns(new ManualClock()), headers: {}, acceptsGzip: false };
+    const options = { turns: new EventLoopTurns(new ManualClock()), headers: {} };
     return recordsResponse(answerOf(), { format, values: undefined }, options);
   };
   assert.ok((await turnsDuring(respond("json"))) >= batches, "as JSON");

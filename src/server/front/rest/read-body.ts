@@ -4,9 +4,7 @@
  * other calls between batches.
  * @module
  */
-import { Readable } from "node:stream";
-import { buffer } from "node:stream/consumers";
-import { createGzip } from "node:zlib";
+
 import { type JsonValue, toJson } from "@bufbuild/protobuf";
 import { joinBytes } from "../../../base/bytes.ts";
 import type { EventLoopTurns } from "../../../http/event-loop-turns.ts";
@@ -19,6 +17,7 @@ import { decodingCost } from "../../service/decoding-cost.ts";
 import { encodedOnce } from "../../service/feeds.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { readResponse } from "../../service/operations/responses.ts";
+import { gzipHeaders } from "../gzip.ts";
 import { type AnyResponse, WebResponse } from "../web-response.ts";
 import type { Format } from "./format.ts";
 import { recordMembers } from "./record-json.ts";
@@ -26,10 +25,8 @@ import { allFields } from "./request.ts";
 
 /** Size of the buffers in which lines are written to the socket. */
 const bufferBytes = 64 << 10;
-/** Smaller responses are not compressed, because they arrive in the first round trip of a connection anyway. */
-const gzipMinBytes = 16 << 10;
-/** The fastest level. The next levels take two to four times as long, and make responses only a third smaller. */
-const gzipLevel = 1;
+/** A smaller body is sent in one piece. */
+const streamedMinBytes = 16 << 10;
 /**
  * Fields to skip when writing the rest of a batch's JSON. `records` has been written already, and the other fields
  * listed here are used only by reads in the forms PAYLOAD and STORED.
@@ -47,8 +44,8 @@ export interface Representation {
 interface BodyOptions {
   readonly turns: Pick<EventLoopTurns, "take">;
   readonly headers: HeaderFields;
-  /** Whether the client accepts compressed responses. */
-  readonly acceptsGzip: boolean;
+  /** See `Gzip.whole`. Undefined if the response must not be compressed. */
+  readonly gzip?: ((parts: Uint8Array[]) => Promise<Uint8Array | undefined>) | undefined;
 }
 
 /** A body of known length, whose parts are produced or released while the client reads. */
@@ -68,7 +65,7 @@ export async function recordsResponse(
   options: BodyOptions,
 ): Promise<AnyResponse> {
   const { format, values } = representation;
-  const { headers, acceptsGzip } = options;
+  const { headers, gzip } = options;
   if (format === "bytes") {
     const [value] = await valuesOf(inTurns(answer, options.turns));
     if (value === undefined) return new WebResponse(204, { ...headers });
@@ -77,31 +74,31 @@ export async function recordsResponse(
   const encode = () => contentOf(answer, { format, values }, options);
   const { shared, logStart, highWatermark, lagMs, closeReason, isStale, digest } = answer;
   if (shared === undefined) {
-    const content = await encode();
-    return content.length < gzipMinBytes ? inOnePiece(joined(content), headers) : streamed(content, headers);
+    const content = await packed(await encode(), gzip);
+    return content.length < streamedMinBytes ? inOnePiece(joined(content), headers) : streamed(content, headers);
   }
   // JSON also reports the state of the stream, which may differ between long polls.
   const state =
     format === "json" ? [logStart, highWatermark, lagMs && Math.ceil(lagMs), closeReason, isStale, !digest] : [];
-  const form = `rest ${format} ${values} ${acceptsGzip} ${state}`;
+  const form = `rest ${format} ${values} ${state}`;
   return inOnePiece(await encodedOnce(shared, form, () => encode().then(joined)), headers);
 }
 
 async function contentOf(
   answer: ReadOutput,
   { format, values }: Representation & { readonly format: "json" | "ndjson" | "text" },
-  { turns, acceptsGzip }: BodyOptions,
+  { turns }: BodyOptions,
 ): Promise<Content> {
   const slices = inTurns(answer, turns);
   switch (format) {
     case "json": {
       const body = await (values ? recordsJson(answer, slices, values) : batchesJson(answer, slices));
-      return await packed(body, "application/json", acceptsGzip);
+      return typed(body, "application/json");
     }
     case "ndjson":
-      return await packed(await ndjson(slices, values ?? "text"), "application/x-ndjson", acceptsGzip);
+      return typed(await ndjson(slices, values ?? "text"), "application/x-ndjson");
     case "text":
-      return await packed(lines(await valuesOf(slices)), "text/plain; charset=utf-8", acceptsGzip);
+      return typed(lines(await valuesOf(slices)), "text/plain; charset=utf-8");
   }
 }
 
@@ -254,12 +251,16 @@ function* released(parts: Uint8Array[]): Generator<Uint8Array> {
   }
 }
 
-/** Compresses the body if the client accepts gzip and the body is large enough. */
-async function packed(body: Body, contentType: string, acceptsGzip: boolean): Promise<Content> {
-  const headers = { "content-type": contentType };
-  if (!acceptsGzip || body.length < gzipMinBytes) return { ...body, headers };
-  const zipped = await buffer(Readable.from(body.parts).pipe(createGzip({ level: gzipLevel })));
-  return { parts: [zipped], length: zipped.length, headers: { ...headers, "content-encoding": "gzip" } };
+function typed(body: Body, contentType: string): Content {
+  return { ...body, headers: { "content-type": contentType } };
+}
+
+async function packed(content: Content, gzip: BodyOptions["gzip"]): Promise<Content> {
+  if (gzip === undefined) return content;
+  const parts = [...content.parts];
+  const zipped = await gzip(parts);
+  if (zipped === undefined) return { ...content, parts: released(parts) };
+  return { parts: [zipped], length: zipped.length, headers: { ...content.headers, ...gzipHeaders } };
 }
 
 interface JoinedContent {

@@ -12,7 +12,8 @@ import type { ReadOutput } from "../../service/operations/read.ts";
 import { jsonMaxRecords, readQuery } from "../../service/operations/requests.ts";
 import { cacheControl, entityTag, matchesTag, noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import { acceptedIn, type WebRequest } from "../web-request.ts";
+import { mayGzip } from "../gzip.ts";
+import type { WebRequest } from "../web-request.ts";
 import type { AnyResponse } from "../web-response.ts";
 import { formatOf } from "./format.ts";
 import {
@@ -64,9 +65,9 @@ export async function readRecords(web: WebRequest, api: FrontContext, call: Http
     headers["etag"] = tag;
     if (matchesTag(web.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
   }
-  const acceptsGzip = acceptedIn(web.header("accept-encoding")).includes("gzip");
+  const gzip = mayGzip(call) ? (parts: Uint8Array[]) => api.gzip.whole(call, parts) : undefined;
   const turns = { take: (bytes: number) => takeTurn(api, call, bytes) };
-  const response = await recordsResponse(answer, representation, { turns, headers, acceptsGzip });
+  const response = await recordsResponse(answer, representation, { turns, headers, gzip });
   // Only the body is left, and each part of it is released when it is sent.
   const length = response instanceof Response ? response.headers.get("content-length") : null;
   if (length !== null) api.responseMemory.correct(call, Number(length));

@@ -20,6 +20,7 @@ import { isPublic, matchesTag, noCache, noStore } from "../caching.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
 import { formatOffset, parseOffset } from "../durable-streams/offsets.ts";
 import { contentHeaders, safetyHeaders } from "../durable-streams/reply.ts";
+import { gzipHeaders } from "../gzip.ts";
 import { decodedName, pathBelow, snapshotsPrefix } from "../paths.ts";
 import type { WebRequest } from "../web-request.ts";
 import { json } from "../web-response.ts";
@@ -87,7 +88,11 @@ export async function getSnapshot(web: WebRequest, api: FrontContext, call: Http
     if (web.isHead) return new Response(null, { headers: { ...headers, ...content } });
   }
   const { headers, content, value } = await represent(api, request, call);
-  return new Response(value as Uint8Array<ArrayBuffer>, { headers: { ...headers, ...content } });
+  const zipped = await api.gzip.whole(call, [value]);
+  const encoding = zipped && { ...gzipHeaders, "content-length": String(zipped.length) };
+  return new Response(zipped ?? (value as Uint8Array<ArrayBuffer>), {
+    headers: { ...headers, ...content, ...encoding },
+  });
 }
 
 /** `content` has the headers that a response with status 304 omits. */
@@ -106,6 +111,7 @@ async function represent(api: FrontContext, request: GetSnapshotRequest, call: H
   }
   const headers = {
     ...safetyHeaders,
+    vary: "Accept-Encoding",
     etag: tagOf(streamId, snapshot),
     // A cache would keep the flag `stale` after later revalidations.
     "cache-control": isPublic(api, name) && !found.stale ? `public, ${noCache}` : noStore,

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { type ConnectError, createContextKey, createContextValues } from "@connectrpc/connect";
+import { ConnectError, createContextKey, createContextValues } from "@connectrpc/connect";
 import { compressedFlag, type UniversalHandler } from "@connectrpc/connect/protocol";
 import { readUint32 } from "../../../base/big-endian.ts";
 import { addChunk } from "../../../base/chunks.ts";
-import type { Exchange } from "../../../http/exchange.ts";
+import type { Exchange, ResponseHeaders } from "../../../http/exchange.ts";
 import { requestHeadersOf } from "../../../http/exchange.ts";
 import {
   acceptedEncodings,
@@ -19,7 +19,7 @@ import {
   isUnsupportedEncoding,
 } from "../../../protocol/compression.ts";
 import { detailOf } from "../../../protocol/errors.ts";
-import { unbuffered } from "../../../protocol/framing.ts";
+import { sendError, unbuffered } from "../../../protocol/framing.ts";
 import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "../../../protocol/grpc-web-text.ts";
 import { joined, PlainBody, prefixBytes } from "../../../protocol/message-body.ts";
 import type { RequestKind } from "../../../protocol/protocols.ts";
@@ -28,10 +28,15 @@ import { parseTimeout, timeoutFormats } from "../../../protocol/timeouts.ts";
 import type { Call } from "../../service/call/call.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
+import { mayGzip } from "../gzip.ts";
 import { completeErrors } from "./complete-errors.ts";
+import { gzippedResponse } from "./gzipped-response.ts";
 
 /** The parts of the API context that a call needs. */
-export type AdapterContext = Pick<FrontContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError">;
+export type AdapterContext = Pick<
+  FrontContext,
+  "bodyMemory" | "bodyTimeoutMs" | "clock" | "gzip" | "limits" | "mapError"
+>;
 
 /** Context key of the call that a request belongs to. */
 export const callKey = createContextKey<HttpCall | undefined>(undefined, { description: "the call" });
@@ -113,10 +118,15 @@ export async function serveByConnect(
     const headers = Object.fromEntries(completed.header);
     const responseBody = isText && completed.status === 200 ? encodedText(completed.body) : completed.body;
     if (isText) headers["content-type"] = textTypeOf(headers["content-type"] ?? "");
-    if (methodKind === "unary" && kind.protocol !== "grpc") {
-      const chunks: Uint8Array[] = [];
-      for await (const chunk of responseBody) chunks.push(chunk);
-      await exchange.send(completed.status, headers, chunks);
+    if (methodKind === "unary" && (kind.protocol !== "grpc" || mayGzip(call))) {
+      const { status, trailer } = completed;
+      const whole = await wholeResponse(api, call, kind, headers, responseBody).catch(explain);
+      if (whole instanceof ConnectError) {
+        sendError(exchange, kind.protocol, whole);
+        return whole;
+      }
+      if (kind.protocol === "grpc") await exchange.stream(status, whole.headers, whole.chunks, trailer);
+      else await exchange.send(status, whole.headers, whole.chunks);
       return failure ?? "ok";
     }
     if (methodKind !== "unary") Object.assign(headers, unbuffered);
@@ -131,6 +141,21 @@ export async function serveByConnect(
   } finally {
     void body.return();
   }
+}
+
+/** Collects a unary response, and compresses it unless connect-es has. Rejects if the call ends meanwhile. */
+async function wholeResponse(
+  { gzip }: AdapterContext,
+  call: HttpCall,
+  { protocol }: RequestKind,
+  headers: ResponseHeaders,
+  body: Chunks,
+): Promise<{ readonly headers: ResponseHeaders; readonly chunks: Uint8Array[] }> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body) chunks.push(chunk);
+  const parts = protocol === "grpc" ? chunks.map((envelope) => envelope.subarray(prefixBytes)) : chunks;
+  const zipped = "grpc-encoding" in headers ? undefined : await gzippedResponse(gzip, call, protocol, parts);
+  return zipped ? { headers: { ...headers, ...zipped.headers }, chunks: [zipped.body] } : { headers, chunks };
 }
 
 /** Yields the body, then checks that the caller's credential is still valid. */
@@ -215,11 +240,12 @@ const messageEncodingHeaders = [
 /**
  * The request's headers, adjusted for the connect-es handlers.
  * - The deadline is removed. `Call` enforces it instead, because the connect-es timer can't handle a long deadline.
- * - Responses are compressed only for clients that compress their requests. Most libraries advertise compression in
- *   every call. Honouring that would compress the same records once for every tail of a stream.
+ * - The handlers compress no bodies, and messages only for clients that compress theirs. Most libraries advertise
+ *   compression in every call. Honouring that would compress the same records once for every tail of a stream.
  */
 function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: RequestKind, call: Call): Headers {
   const headers = requestHeadersOf(exchange);
+  headers.set("accept-encoding", "identity");
   for (const [name, accepted] of messageEncodingHeaders) {
     const encoding = encodingName(headers.get(name) ?? "identity");
     headers.set(name, encoding);

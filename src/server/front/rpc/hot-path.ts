@@ -1,19 +1,29 @@
 /**
- * Serves the busiest RPCs without the connect-es handlers, for gRPC and Connect with uncompressed protobuf bodies.
+ * Serves the busiest RPCs without the connect-es handlers, for gRPC and Connect with uncompressed protobuf requests.
  * This module handles deadlines, limits and cancellation like those handlers do, at a fifth of the cost. The connect-es
  * handlers serve everything else.
  * @module
  */
 
+import { byteLengthOf } from "../../../base/bytes.ts";
 import type { Exchange } from "../../../http/exchange.ts";
 import { EnvelopedMessages } from "../../../protocol/enveloped-messages.ts";
 import type { HotProtocol } from "../../../protocol/framing.ts";
-import { endMessages, sendMessage, sendMessages, startMessages } from "../../../protocol/framing.ts";
+import {
+  endMessages,
+  partsOf,
+  sendEncoded,
+  sendMessage,
+  sendMessages,
+  startMessages,
+} from "../../../protocol/framing.ts";
 import { EnvelopedBody, PlainBody, wholeBody } from "../../../protocol/message-body.ts";
 import { RequestBody } from "../../../protocol/request-body.ts";
 import { parseTimeout, timeoutFormats } from "../../../protocol/timeouts.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
+import { mayGzip } from "../gzip.ts";
+import { gzippedResponse } from "./gzipped-response.ts";
 import type { HotHandler } from "./hot-handlers.ts";
 
 /** The protocol of the request, if it can be served here. */
@@ -55,7 +65,11 @@ export async function serveHot(
       // The caller is checked again, because the body may have been slow.
       const request = await wholeBody(api, call, body);
       call.authorize();
-      sendMessage(exchange, protocol, await handler.serve(request, call));
+      const message = await handler.serve(request, call);
+      const parts = partsOf(message);
+      const zipped = mayGzip(call, byteLengthOf(parts)) && (await gzippedResponse(api.gzip, call, protocol, parts));
+      if (zipped) sendEncoded(exchange, protocol, zipped.headers, zipped.body);
+      else sendMessage(exchange, protocol, message);
       return "ok";
     }
     case "server_streaming": {

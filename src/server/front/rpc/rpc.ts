@@ -18,7 +18,7 @@ import type { RpcOperation } from "../../service/operation.ts";
 import { clientOperations, peerOperations } from "../../service/operations/all.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { Outcome } from "../../service/pipeline.ts";
-import { noStore } from "../caching.ts";
+import { noStore, varyByEncoding } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { Cors } from "../cors.ts";
 import { type AdapterContext, serveByConnect } from "./adapter.ts";
@@ -136,8 +136,7 @@ function extraHeaders(cors: Cors, exchange: Exchange): ResponseHeaders | undefin
   // No cache stores the response to a POST, so only pages need the headers.
   if (exchange.method === "POST") return origin === undefined ? undefined : cors.headersFor(origin);
   const exposed = cors.headersFor(origin);
-  const vary = [exposed["vary"] ?? [], "Accept-Encoding"].flat().join(", ");
-  return { ...exposed, "cache-control": noStore, vary };
+  return { ...exposed, "cache-control": noStore, vary: varyByEncoding(exposed) };
 }
 
 async function rejectUnknown(call: HttpCall, protocol: RpcProtocol, path: string): Promise<Outcome> {

@@ -52,6 +52,8 @@ export class Call<C extends Channel = Channel> implements Requester {
   span: Span | undefined;
   /** The memory of the request, if it has a body. */
   body: HeldBody | undefined;
+  /** Set by a read that waits for new records. Its response is not compressed, because that would delay them. */
+  isLive = false;
   readonly needs: Need[] = [];
   /** Whether `OpenCalls` ends the call as soon as its caller loses a permission. */
   isFollowed = false;

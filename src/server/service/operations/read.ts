@@ -66,6 +66,7 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   // Feeds read neither control batches nor by index.
   const waitsAt = query.form === "stored" || query.startIndex !== undefined ? undefined : startOffset;
   const wait = { endMs, waitsAt, endsIfStale: true };
+  call.isLive = query.waitMs > 0 && !isReadable(stream, startOffset, query);
   const offer = await waitUntil(api, stream, () => isReadable(stream, startOffset, query), wait, call);
   const shared =
     offer?.startOffset === startOffset && waitsAt !== undefined && isWithin(offer, query) ? offer : undefined;

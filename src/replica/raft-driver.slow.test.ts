@@ -446,6 +446,30 @@ describe("RaftDriver", () => {
     node.driver.stop();
   });
 
+  test("a follower stores a snapshot without the reserve for batches that free space", async () => {
+    const log = await makeLog(await openFolder(temporaryFolder()), [second]);
+    const change = { kind: BatchKind.leaderChange, payload: encodeLeaderChange(replicaOf(second)), recordCount: 0 };
+    await log.append({ ...change, begins: { term: 1, votedFor: replicaOf(second) } });
+    await log.append({ kind: BatchKind.snapshot, payload: new Uint8Array(0), recordCount: 0 });
+    const batches = (await log.read({ from: { index: 1 }, belowIndex: 3, maxBytes: 1 << 20 })).map(coreBatch);
+    const freesSpace: unknown[] = [];
+    const node = await ReplicaNode.make(
+      (own) => ({
+        appendStored: (batch, options) => {
+          freesSpace.push(options?.freesSpace);
+          return own.appendStored(batch, options);
+        },
+      }),
+      { voters: [second] },
+    );
+    await node.followsSecond(1);
+    const fetch = { group, term: 1, id: node.lastFetch, commit: 1 };
+    node.receives({ kind: "following", ...fetch }, { kind: "batches", ...fetch, batches });
+    await until(() => node.log.durableEnd.index === 3);
+    assert.deepEqual(freesSpace, [true, false]);
+    node.driver.stop();
+  });
+
   test("a trim that a full disk has rejected is retried without another commit", async () => {
     let attempts = 0;
     const node = await ReplicaNode.make(() => ({

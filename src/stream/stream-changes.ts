@@ -4,8 +4,8 @@
  * @module
  */
 
+import { createHash } from "node:crypto";
 import { present } from "../base/assert.ts";
-import { systemHash } from "../host/hash.ts";
 import { type ArchiveList, endOf } from "../model/archive-list.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -167,8 +167,7 @@ export class StreamChanges {
     const log = this.#log;
     checkSnapshotOffset(log, offset);
     const replica = log.ensureReplica();
-    const snapshot = { offset, contentType, value, hash: new Uint8Array(32) };
-    systemHash.sha256Into([value], snapshot.hash, 0);
+    const snapshot = { offset, contentType, value, hash: createHash("sha256").update(value).digest() };
     const current = log.snapshotPointer;
     if (current && (await isStored(log, current, snapshot))) return current;
     await admitSnapshot(log, value.length, () => {

@@ -70,7 +70,12 @@ const layers: readonly Layer[] = [
     typesOf: ["host", "log"],
     packages: ["pino"],
   },
-  { part: "stream", imports: ["replica", "catalogue", "wire", "model", "base"], typesOf: ["host", "log"] },
+  {
+    part: "stream",
+    imports: ["replica", "catalogue", "wire", "model", "base"],
+    typesOf: ["host", "log"],
+    packages: ["node:crypto"],
+  },
   {
     part: "consumer",
     imports: ["stream", "replica", "catalogue", "wire", "model", "base"],

@@ -66,6 +66,7 @@ type Instead = (
     | "selfCheck"
     | "lastCheckpoint"
     | "headers"
+    | "appendStored"
     | "digestAt"
     | "truncateSuffix"
     | "findTime"

@@ -128,7 +128,15 @@ export class Scene {
     if (view === "chat") {
       await this.call("Read", { stream: this.chat, start: { latest: true }, consistency: "CONSISTENCY_LINEARIZABLE" });
       const { stream } = await this.call("GetStream", { name: this.chat });
-      return JSON.stringify(stream, ["id", "logStart", "highWatermark", "settingsVersion", "fence", "closed"]);
+      return JSON.stringify(stream, [
+        "id",
+        "logStart",
+        "highWatermark",
+        "settingsVersion",
+        "fence",
+        "closed",
+        "snapshot",
+      ]);
     }
     if (view === "streams") {
       const lists = [this.home, this.neighbourHome].map((prefix) => this.call("ListStreams", { prefix }));

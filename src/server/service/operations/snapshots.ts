@@ -61,6 +61,7 @@ export async function setSnapshot(
     // The value stays in memory even if its caller leaves.
     call.body?.keepUntil(saving);
     const saved = await call.race(saving).finally(stream.hold());
+    countEncoded(api, value.length);
     // This node's copy should have the snapshot for the caller's next read. If this wait fails, it is still saved.
     if (call.routing !== "forwarded") await call.race(stream.confirm()).catch(() => {});
     return saved;

@@ -66,7 +66,7 @@ export async function admitSnapshot<T>(log: StreamLog, bytes: number, write: () 
   const { quotas, renewals, usage } = log.context;
   if (bytes > machine.limits.batchMaxBytes) throw snapshotTooLarge(name, machine.limits.batchMaxBytes, bytes);
   return await quotas.admit(stored.id, bytes, async (overQuota) => {
-    if (overQuota) throw overQuota;
+    if (overQuota) throw snapshotOverQuota(name, overQuota);
     if (log.hasExpired) throw streamExpired(name);
     if (stored.lifetime)
       await new Promise<void>((proceed, fail) => renewals.admit(stored.id, { stream: name, proceed, fail }));
@@ -78,6 +78,13 @@ export async function admitSnapshot<T>(log: StreamLog, bytes: number, write: () 
       usage.release(bytes, undefined);
     }
   });
+}
+
+/** The usual hint is to empty the stream, which would lose its state. */
+function snapshotOverQuota(name: string, { reason, why, facts }: TailraceError): TailraceError {
+  const todo =
+    "Trim to the offset of the current snapshot, delete other streams there, or ask an administrator of the cluster to raise the quota";
+  return new TailraceError(reason, { what: `Cannot ${verb} stream "${name}"`, why, todo }, facts);
 }
 
 /** Whether the pointer's batch is on the disk, and has this content. A repair may have lost it. */

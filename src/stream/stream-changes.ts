@@ -17,6 +17,7 @@ import type { AppendedBatch, Proposal } from "../replica/types.ts";
 import { controlKinds, type StateChange, type StoredTrim } from "../wire/control-kinds.ts";
 import { featuresOf } from "../wire/features.ts";
 import { consumersName } from "./consumer-settings.ts";
+import { offsetOf } from "./retention.ts";
 import { changeSettings, sameSettings } from "./settings.ts";
 import { admitSnapshot, checkSnapshotOffset, isStored, trimKeepingSnapshot } from "./snapshots.ts";
 import { explainNoSpace, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
@@ -25,11 +26,13 @@ import type { TrimOptions } from "./types.ts";
 
 /**
  * A trim of all records also removes the active segment if it has at least this size. A smaller segment is kept,
- * because starting a new one costs as much as ten trims, unless it counts against a quota.
+ * because starting a new one costs as much as ten trims, unless it counts against a quota or the trim drops a snapshot.
  */
 const emptiedSegmentMinBytes = 1 << 20;
 /** A snapshot begins a new segment if the active one has this size, so that a later trim can remove that one. */
 const snapshotSegmentMinBytes = 1 << 20;
+/** This fraction of a quota is enough too. Without a minimum, tiny snapshots would each take a file. */
+const snapshotSegmentQuotaShare = 1 / 64;
 /** An emptied log has a checkpoint and two trims. */
 const emptiedLogBatches = 3;
 /** Changes of settings and small trims may lead to free space, but each one grows the log. */
@@ -171,7 +174,9 @@ export class StreamChanges {
     const current = log.snapshotPointer;
     if (current && (await isStored(log, current, snapshot))) return current;
     await admitSnapshot(log, value.length, () => {
-      const startsSegment = (replica.segmentSizes().at(-1)?.sizeBytes ?? 0) >= snapshotSegmentMinBytes;
+      const { maxBytes } = log.context.quotas.boundsOf(log.name);
+      const minBytes = Math.min(snapshotSegmentMinBytes, snapshotSegmentQuotaShare * maxBytes);
+      const startsSegment = (replica.segmentSizes().at(-1)?.sizeBytes ?? 0) >= minBytes;
       return this.#append(replica, controlKinds.snapshot, snapshot, { startsSegment, freesSpace: false });
     });
     // The batch has no effect if another node has led the stream meanwhile, and has saved or trimmed.
@@ -192,12 +197,15 @@ export class StreamChanges {
         throw new RejectedError("the snapshot has changed");
     };
     const active = replica.segmentSizes().at(-1);
-    const minBytes = log.context.quotas.boundsOf(name).limitsBytes ? 0 : emptiedSegmentMinBytes;
+    const hasQuota = Number.isFinite(log.context.quotas.boundsOf(name).maxBytes);
+    const minBytes = hasQuota || snapshot ? 0 : emptiedSegmentMinBytes;
     if (logStart === highWatermark && active !== undefined && active.sizeBytes >= minBytes) {
       await this.#empty(replica, logStart, replica.commit.index - active.firstIndex > emptiedLogBatches, recheck);
       return log.logStart;
     }
-    const baseIndex = await log.unlessDeleted(replica.baseIndexFor(logStart));
+    let baseIndex = await log.unlessDeleted(replica.baseIndexFor(logStart));
+    // A small quota may fill up before the segments that snapshots have begun are flushed.
+    if (hasQuota && snapshot) baseIndex = await log.unlessDeleted(unflushedBase(replica, { logStart, baseIndex }));
     recheck();
     // `before` may stem from the base alone. The archive waits for a trim that confirms it.
     const recorded = log.context.mayBeArchived() ? log.machine.facts.logStart : before;
@@ -306,4 +314,18 @@ export class StreamChanges {
       if (!isExpected && !this.#log.isDeleted && !this.#log.context.isStopped) throw error;
     }
   }
+}
+
+/** Advances a trim's base over committed segments that are only in the journal. Removing them costs a flush. */
+async function unflushedBase(replica: Replica, { logStart, baseIndex }: StoredTrim): Promise<number> {
+  const later = replica
+    .segmentSizes()
+    .filter(({ firstIndex }) => firstIndex > baseIndex && firstIndex < replica.commit.index);
+  let index = baseIndex;
+  for (const segment of later) {
+    const offset = await offsetOf(replica, segment);
+    if (offset === undefined || offset > logStart) break;
+    index = segment.firstIndex;
+  }
+  return index;
 }

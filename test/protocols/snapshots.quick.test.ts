@@ -128,6 +128,28 @@ test("snapshots count against a quota", async () => {
   assert.deepEqual([await save(1), await save(2), await save(1)], ["ok", "413 LIMIT", "ok"]);
 });
 
+test("saves and trims stay within a small quota, and a trim to the snapshot makes room in a full one", async () => {
+  await call("SetQuota", { quota: { prefix: "small/", maxBytes: 50_000 } });
+  const save = (offset: number, bytes: number) => put(`small/a?offset=${offset}`, "x".repeat(bytes));
+  for (let offset = 2; offset <= 16; offset += 2) {
+    await rpcs.append("small/a", ["a", "b"]);
+    assert.equal(await outcomeOf(save(offset, 10_000)), "ok");
+    if (offset < 16) await call("TrimStream", { name: "small/a", logStart: offset - 2 });
+  }
+  assert.match(await (await save(16, 22_000)).text(), /Trim to the offset of the current snapshot/);
+  await call("TrimStream", { name: "small/a", logStart: 16 });
+  assert.equal((await (await get("small/a")).text()).length, 10_000);
+  assert.deepEqual(await rpcs.records("small/a").then(({ length }) => length), 1);
+  assert.equal(await outcomeOf(save(16, 22_000)), "ok");
+});
+
+test("a trim of all records removes even a small snapshot from the disk", async () => {
+  await rpcs.create("dropped", ["a"]);
+  await put("dropped?offset=1", "x".repeat(10_000));
+  await call("TrimStream", { name: "dropped", logStart: 1, dropSnapshot: true });
+  assert.ok((await rpcs.get("dropped")).stream.storedBytes < 2_000);
+});
+
 test("snapshots count against a client's rate of appended bytes", async () => {
   const slow = await startRealNode({ clientAppendsMaxBytesPerS: 1024 });
   try {

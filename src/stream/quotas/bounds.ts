@@ -34,8 +34,9 @@ export class QuotaBounds {
     this.#nowMicros = nowMicros;
   }
 
-  get limitsBytes(): boolean {
-    return this.#quotas.some(({ maxBytes }) => maxBytes > 0);
+  /** The lowest limit on bytes, or infinity. */
+  get maxBytes(): number {
+    return Math.min(...this.#quotas.map(({ maxBytes }) => maxBytes || Number.POSITIVE_INFINITY));
   }
 
   /** Checks the settings that a creator has given. @throws {TailraceError} `invalid_field` */

@@ -167,13 +167,17 @@ describe("fold", () => {
     await assert.rejects(next(raced.fold(list)), /10 reloads/);
   });
 
-  test("asks linearizably if a lagging node has an older snapshot, or none", async () => {
+  test("asks for a later snapshot if a lagging node has an older one, or none", async () => {
     const stream = await saved(newStream(), "a");
     await append(stream, "b");
     const older = await tailrace.services.streams.getSnapshot({ name: stream.name });
     await saved(stream, "c", "d");
     for (const stale of [older, { ...older, snapshot: undefined }]) {
-      const lagging = through(stream, (method, { linearizable }) => method === "GetSnapshot" && !linearizable && stale);
+      const lagging = through(
+        stream,
+        (method, { atLeastOffset = 0 }) =>
+          method === "GetSnapshot" && Number(atLeastOffset) <= (stale.snapshot?.offset ?? 0) && stale,
+      );
       assert.equal(await shown(lagging.fold(list)), "abcd");
     }
   });
@@ -211,6 +215,29 @@ describe("fold", () => {
       throw new ConnectError("lost", Code.Unavailable);
     }).fold({ ...following, onStaleness: (why) => seen.push(why !== undefined) });
     assert.deepEqual([await shown(states), await shown(states), seen], ["", "ab", [true, false]]);
+  });
+
+  test("loads again without a leader, and reports a load that fails", async () => {
+    const stream = await saved(newStream(), "a");
+    let loads = 0;
+    const seen: boolean[] = [];
+    const states = through(stream, (method, { linearizable }) => {
+      if (linearizable) throw new ConnectError("it needs a leader", Code.FailedPrecondition);
+      if (method === "GetSnapshot" && ++loads === 2) throw new ConnectError("lost", Code.Unavailable);
+    }).fold({ ...following, onStaleness: (why) => seen.push(why !== undefined) });
+    await next(states);
+    await saved(stream, "b", "c");
+    assert.deepEqual([await shown(states), seen], ["abc", [true, false]]);
+  });
+
+  test("doesn't take the result of push or delete for the next state", async () => {
+    const stream = newStream();
+    await append(stream, "a");
+    for (const result of [1, false]) {
+      const from = (initial: unknown) => next(stream.fold({ initial, apply: () => result, codec: json<unknown>() }));
+      await assert.rejects(from([]), /Return the next state, or nothing/);
+      assert.equal((await from(null)).state, result);
+    }
   });
 
   test("replays instead of an undecodable snapshot, and fails if it can't", async () => {

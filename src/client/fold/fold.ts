@@ -5,7 +5,7 @@
  */
 import { Code } from "@connectrpc/connect";
 import type { CloseReason } from "../../model/close-reason.ts";
-import type { GetSnapshotResponse } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import type { GetSnapshotRequest, GetSnapshotResponse } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { checkWhole } from "../common/arguments.ts";
 import type { Codec } from "../common/codec.ts";
 import { checkOpen, hasLostRecords, inContext, isTokenFailure, mayBeStarting, RequestError } from "../common/errors.ts";
@@ -19,7 +19,7 @@ import { type Folded, Progress } from "./progress.ts";
 export interface Fold<State, Value> {
   /** Returns a new state for an empty stream. If you pass an object instead, it is copied through `codec`. */
   readonly initial: (() => State) | State;
-  /** Returns the next state, or changes `state` and returns nothing. */
+  /** Returns the next state, or changes `state` and returns nothing. An object can't become a number or boolean. */
   // biome-ignore lint/suspicious/noConfusingVoidType: functions such as Y.applyUpdate return void
   readonly apply: (state: State, record: ReadRecord<Value>) => NoInfer<State | void | Promise<State | void>>;
   /** The codec of snapshots. */
@@ -96,9 +96,10 @@ async function* statesOf<State, Value>(
 
   for (let failures = 0; ; ) {
     try {
-      // A lagging node may lack the snapshot that allowed a trim.
-      const linearizable = options.linearizable || reloads > 0;
-      const found = await getSnapshot(context, { streamId, linearizable, signal });
+      // A lagging node may lack the snapshot that allowed a trim. Only then does the reload need a leader.
+      const atLeastOffset = trimmedAt === undefined ? undefined : BigInt(trimmedAt + 1);
+      const linearizable = options.linearizable || (reloads > 0 && !atLeastOffset);
+      const found = await getSnapshot(context, { streamId, linearizable, atLeastOffset }, signal);
       streamId ??= found?.streamId;
       if (!progress || Number(found?.snapshot?.offset ?? 0) > progress.nextOffset) {
         progress = await load(context.name, options, found);
@@ -130,6 +131,7 @@ async function* statesOf<State, Value>(
         mayWait = false;
         await waitForStream(context, signal, after ? 0 : waitForStreamMs, waitForStreamMs === undefined);
       } else if (follow && (progress || reloads > 0) && mayBeStarting(error)) {
+        if (!isStale) Promise.resolve(error).then(onStaleness).catch(console.error);
         await pause(Math.max(error.retryAfterMs, backoffMs(failures++)), signal);
       } else {
         const delayMs = delayAfter(error);
@@ -143,9 +145,10 @@ async function* statesOf<State, Value>(
 /** Undefined if the stream seems empty, or the node is too old to know snapshots. */
 async function getSnapshot(
   { client, name }: ReadContext<unknown>,
-  { streamId, linearizable = false, signal }: FoldReadOptions & { readonly signal: AbortSignal },
+  wanted: Pick<GetSnapshotRequest, "streamId" | "linearizable" | "atLeastOffset">,
+  signal: AbortSignal,
 ): Promise<GetSnapshotResponse | undefined> {
-  const request = { name, streamId, linearizable };
+  const request = { name, ...wanted };
   const send = () => client.streams.getSnapshot(request, { signal, timeoutMs: slowLinkMaxMs });
   const found = await whenAdmitted(send, signal).catch((error: RequestError) => {
     if (error.code !== Code.Unimplemented) throw error;

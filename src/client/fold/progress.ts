@@ -52,6 +52,10 @@ export class Progress<State> {
       const record = decoding instanceof Promise ? await decoding : decoding;
       let next = record && apply(this.#state, record);
       if (next instanceof Promise) next = await next;
+      // Such as the result of `list.push()` or `map.delete()`. Saving it with `trim` would lose the state for good.
+      if ((typeof next === "number" || typeof next === "boolean") && this.#state && typeof this.#state === "object") {
+        throw new TypeError(`Cannot fold: apply has returned ${next} for an object. Return the next state, or nothing`);
+      }
       if (next !== undefined) this.#state = next as State;
     }
     signal.throwIfAborted();

@@ -40,7 +40,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
 - archive accepts --megabytes N.
 - snapshots accepts --loads open,table,disk,wake.
-- soak accepts --minutes N and --runtime bun|node|deno.`;
+- soak accepts --minutes N, --answers N and --runtime bun|node|deno.`;
 
 const { values, positionals } = readArguments();
 if (values.help) {
@@ -72,6 +72,11 @@ const securedOptions = {
   users: Math.ceil(positive("users", values.users)),
   tokens: Math.ceil(positive("tokens", values.tokens)),
 };
+const soakOptions = {
+  minutes: positive("minutes", values.minutes),
+  answers: positive("answers", values.answers),
+  runtime: values.runtime,
+};
 
 const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["log", benchLog],
@@ -86,7 +91,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
   ["archive", (folder) => benchArchive(folder, { megabytes: Math.ceil(positive("megabytes", values.megabytes)) })],
   ["snapshots", (folder) => benchSnapshots(folder, loads)],
-  ["soak", (folder) => benchSoak(folder, { minutes: positive("minutes", values.minutes), runtime: values.runtime })],
+  ["soak", (folder) => benchSoak(folder, soakOptions)],
   ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
   ["client", (folder) => benchClient(folder, rounds)],
 ]);
@@ -144,6 +149,7 @@ function readArguments() {
         users: { type: "string", default: "100000" },
         tokens: { type: "string", default: "1000000" },
         minutes: { type: "string", default: "10" },
+        answers: { type: "string", default: "10" },
         runtime: { type: "string", default: "bun" },
       },
       allowPositionals: true,

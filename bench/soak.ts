@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- soak`: runs a secured cluster under a light mixed load, and fails if memory, handles or disk grow.
+ * `npm run bench -- soak`: runs a secured cluster under live answers and more, and fails if memory, handles or disk grow.
  * Journal, segments, caches and retention are so small that they are full after the warm-up.
  * @module
  */
@@ -26,15 +26,18 @@ const samplesPerMinute = 12;
 const resources = ["resident MB", "heap MB", "handles", "disk MB", "files", "bucket MB", "_meta MB"] as const;
 /** By how much the last window may exceed the early one. Collectors move resident memory most. */
 const growthMax = { "resident MB": 1.2, "heap MB": 1.1, handles: 1.2, "disk MB": 1.1, files: 1.2, "bucket MB": 1.2 };
-/** `_meta` keeps two segments of 4 MiB, which this load fills only after hours. So it has a limit instead. */
+/** `_meta` keeps two segments of 4 MiB, which this load fills only after the warm-up. So it has a limit instead. */
 const metaMaxMegabytes = 9;
 
 /** One value for each node, or one for the bucket. */
 type Sample = Record<(typeof resources)[number], readonly number[]>;
 
 /** @throws {Error} if something has grown, a node has ended, or the load has failed. */
-export async function benchSoak(parent: string, options: { minutes: number; runtime: string }): Promise<void> {
-  const { minutes, runtime } = options;
+export async function benchSoak(
+  parent: string,
+  options: { minutes: number; runtime: string; answers: number },
+): Promise<void> {
+  const { minutes, runtime, answers } = options;
   if (minutes < warmUpMinutes + 2) throw new Error(`--minutes must be at least ${warmUpMinutes + 2}, not ${minutes}`);
   const programs = Object.fromEntries(programsOf(nodeSource).map((each) => [each.runtime, each.program]));
   const program = chosen("runtime", programs, [runtime]).flat();
@@ -45,7 +48,7 @@ export async function benchSoak(parent: string, options: { minutes: number; runt
   try {
     const credentials = await Credentials.create(folder);
     cluster = await startCluster({ ...securedWithArchive(folder, credentials, bucket), program });
-    await using load = await startLoad(cluster.urls, credentials);
+    await using load = await startLoad(cluster.urls, credentials, answers);
     const peaks = await watch(cluster.nodes, bucket, minutes);
     await load.finish();
     judge(peaks);

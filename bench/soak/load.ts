@@ -1,38 +1,45 @@
 /**
- * The load of the soak: answers with followers and pushes, a long archived stream, a console and a metrics scraper.
- * Tasks begin at a fixed rate, and check the records that they get.
+ * The load of the soak: live answers of ever new users, a document with snapshots, a long archived stream, a console and
+ * a metrics scraper. Tasks begin at a fixed rate, and check the records that they get.
  * @module
  */
 import assert, { AssertionError } from "node:assert/strict";
+import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createClient as createServiceClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcWebTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { stream as durableStream } from "@durable-streams/client";
+import { scopeClaim } from "../../src/access/scope.ts";
 import { present } from "../../src/base/assert.ts";
 import { administratorRole } from "../../src/certs/identity.ts";
 import { http2 } from "../../src/client/http2.ts";
-import { connect, json, text } from "../../src/client/index.ts";
+import { connect, json, latestByKey, text } from "../../src/client/index.ts";
 import { DebugService } from "../../src/wire/gen/tailrace/v1/debug_pb.ts";
-import { PushOrder } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
-import { type Credentials, issuer } from "../../test/protocols/support/secured-node.ts";
+import { PushEvents } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
+import { audience, type Credentials, issuer } from "../../test/protocols/support/secured-node.ts";
 import { getSecurely } from "../../test/support/certificates.ts";
+import { signToken } from "../../test/support/key-server.ts";
 import { startPushReceiver } from "../../test/support/push-receiver.ts";
 import { until } from "../../test/support/until.ts";
+import { answerRecords, recordsPerS, recordValue } from "../answers/load.ts";
 
-const answerEveryMs = 1_000;
-const wordEveryMs = 250;
-const wordsPerAnswer = 6;
+const recordEveryMs = 1_000 / recordsPerS;
+const writerTimeoutMs = 5_000;
+/** Their number has no common factor with that of the followers or the nodes, so all combinations occur. */
+const endings = ["done", "done", "stopped", "done", "done", "done", "abandoned"] as const;
 /** Long enough for the retry of a failed push. */
 const idleTtlMs = 30_000;
-/** Nodes cache thousands of tokens and callers. New users without end would take hours to fill those caches. */
-const users = 100;
+const ownStreams = "users/{sub}/*";
+const ownRights = { allow: ["view", "create", "append"], streams: [ownStreams] };
+const tokenLifetimeS = 900;
+const documentKeys = 20;
 const taskMaxMs = 60_000;
 /** A busy machine causes a few elections, which may fail a call. Wrong records always fail the run. */
 const failedShareMax = 0.01;
 const policy = {
   rules: [
-    { subject: `jwt:${issuer}:*`, allow: ["view"], streams: ["answers/*"] },
-    { subject: "cert:writer", allow: ["create", "append", "read"], streams: ["answers/*", "long"] },
+    { subject: `jwt:${issuer}:*`, ...ownRights, requireScope: true },
+    { subject: "cert:writer", allow: ["create", "append", "read"], streams: ["users/*", "long", "document"] },
     { subject: "cert:writer", allow: ["observe"] },
   ],
 };
@@ -42,7 +49,8 @@ export interface Load extends AsyncDisposable {
   finish(): Promise<void>;
 }
 
-export async function startLoad(urls: readonly string[], credentials: Credentials): Promise<Load> {
+/** @param answers The number of answers that run at once. */
+export async function startLoad(urls: readonly string[], credentials: Credentials, answers: number): Promise<Load> {
   const ca = credentials.authority.pem;
   const tlsOf = async (name: string, roles: string[]) => {
     const pair = await credentials.authority.make({ kind: "client", name, roles });
@@ -61,22 +69,21 @@ export async function startLoad(urls: readonly string[], credentials: Credential
   await until(async () => (await admin.streams.listStreams({ prefix: "_audit" })).streams.length > 0);
   await admin.streams.updateStream({ name: "_audit", settings: { retentionAgeS: 60n } });
   const writer = connect(urls, { http: http2(await tlsOf("writer", [])) });
-  const exp = Math.floor(Date.now() / 1000) + 86_400;
-  const tokens = await Promise.all(Array.from({ length: users }, (_, at) => credentials.token(`user-${at}`, { exp })));
+  await admin.streams.setQuota({ quota: { prefix: ownStreams, maxStreams: 100n, maxBytes: 50_000_000n } });
   const tasks = new Tasks();
 
-  /** By stream. Each takes the values of a push, and returns its status. */
-  const endpoints = new Map<string, (values: unknown[]) => number>();
+  /** By stream. Each takes a pushed close, and returns the status. */
+  const endpoints = new Map<string, (closed: unknown) => number>();
   const receiver = await startPushReceiver({
-    answer({ stream, records }) {
+    answer({ stream, body }) {
       receiver.requests.length = 0;
-      return endpoints.get(stream)?.(records.map(({ value = "" }) => JSON.parse(value))) ?? 204;
+      return endpoints.get(stream)?.(JSON.parse(body.toString()).closed) ?? 204;
     },
   });
   const { url, secret } = receiver;
   // After an election, the new sender waits for the timeout. The answer must not expire meanwhile.
-  const settings = { url, secret, order: PushOrder.STREAM, timeoutMs: 5_000 };
-  await admin.push.setSubscription({ name: "answers", streams: "answers/*", ...settings });
+  const settings = { url, secret, events: PushEvents.CLOSES, timeoutMs: 5_000 };
+  await admin.push.setSubscription({ name: "answers", streams: "users/*", ...settings });
 
   const followers = {
     async *"gRPC-Web"(baseUrl: string, name: string, headers: Record<string, string>, signal: AbortSignal) {
@@ -102,43 +109,86 @@ export async function startLoad(urls: readonly string[], credentials: Credential
     "long-poll": durableFollower("long-poll", ca),
   };
 
-  tasks.every(answerEveryMs, "answer", async (turn) => {
-    const name = `answers/${turn}`;
-    const words = Array.from({ length: wordsPerAnswer }, (_, at) => `word ${at} of ${name}`);
-    const answer = writer.stream(name, { codec: json<string>(), contentType: "application/json", idleTtlMs });
+  const tokenOf = (sub: string) => {
+    const exp = Math.floor(Date.now() / 1000) + tokenLifetimeS;
+    return signToken(credentials.signingKey, { iss: issuer, aud: audience, sub, exp, [scopeClaim]: [ownRights] });
+  };
+
+  tasks.every((answerRecords * recordEveryMs) / answers, "answer", async (turn) => {
+    const name = `users/user-${turn}/answer`;
+    const token = await tokenOf(`user-${turn}`);
+    const reason = inTurn(endings, turn);
+    const length = 1 + (reason === "done" ? answerRecords : answerRecords / 2);
+    const values = Array.from({ length }, (_, at) => recordValue(at));
+    await using user = connect(inTurn(urls, turn), { token, http: http2({ ca }) });
+    const answer = user.stream(name, {
+      codec: json<string>(),
+      contentType: "application/json",
+      idleTtlMs,
+      writerTimeoutMs,
+    });
     await answer.create();
     tasks.run("push", async () => {
-      // A set, because delivery is at least once.
-      const pushed = new Set<unknown>();
       let failuresLeft = turn % 10 === 0 ? 1 : 0;
-      await new Promise<void>((resolve) => {
-        endpoints.set(name, (values) => {
+      const pushed = await new Promise((resolve) => {
+        endpoints.set(name, (closed) => {
           if (failuresLeft-- > 0) return 500;
-          for (const value of values) pushed.add(value);
-          if (pushed.size >= words.length) resolve();
+          resolve(closed);
           return 204;
         });
       });
       endpoints.delete(name);
-      assert.deepEqual([...pushed], words);
+      assert.deepEqual(pushed, { reason, endOffset: String(length) });
     });
-    const { headers } = inTurn(tokens, turn);
-    for (const [at, [kind, follow]] of Object.entries(followers).entries())
-      tasks.run(kind, async () => {
-        const expected = turn % 4 === at ? words.slice(0, 2) : words;
-        const leaving = new AbortController();
-        const got: unknown[] = [];
-        for await (const value of follow(inTurn(urls, turn + at), name, headers, leaving.signal)) {
-          if (got.push(value) < expected.length || expected === words) continue;
-          leaving.abort();
-          break;
-        }
-        assert.deepEqual(got, expected);
-      });
-    for (const word of words) {
-      await sleep(wordEveryMs);
-      await answer.append(word, { close: word === words.at(-1) });
+    const [kind, follow] = inTurn(Object.entries(followers), turn);
+    tasks.run(kind, async () => {
+      const expected = turn % 4 === 0 ? values.slice(0, recordsPerS) : values;
+      const baseUrl = inTurn(urls, Math.floor(turn / urls.length));
+      const leaving = new AbortController();
+      const got: unknown[] = [];
+      for await (const value of follow(baseUrl, name, { authorization: `Bearer ${token}` }, leaving.signal)) {
+        if (got.push(value) < expected.length || expected === values) continue;
+        leaving.abort();
+        break;
+      }
+      assert.deepEqual(got, expected);
+    });
+    // Unlike a writable, plain appends send no keep-alives.
+    if (reason === "abandoned") return await writePaced(values, (value) => answer.append(value));
+    const writable = answer.writable();
+    const ended = once(writable.signal, "abort");
+    const output = writable.getWriter();
+    await writePaced(values, (value) => output.write(value));
+    if (reason === "done") return await output.close();
+    // The stop waits for the last record, so that the answer's length is known.
+    const backend = writer.stream(name);
+    for await (const _ of backend.read({ follow: true, limit: length }));
+    await backend.close({ reason });
+    await ended;
+  });
+
+  const table = latestByKey(text);
+  const editAt = (offset: number) => `${offset} `.padEnd(8 << 10, "x");
+  const document = writer.stream("document", { codec: text });
+  await document.create();
+  tasks.every(500, "edit", async (turn) => {
+    await document.append(editAt(turn), { key: String(turn % documentKeys) });
+  });
+  tasks.every(10_000, "fold and save", async (turn) => {
+    const opened = inTurn(admins, turn).stream("document", { codec: text });
+    for await (const { state, position, nextOffset } of opened.fold(table)) {
+      const offsets = Array.from({ length: Math.min(documentKeys, nextOffset) }, (_, at) => nextOffset - 1 - at);
+      assert.deepEqual(state, new Map(offsets.map((offset) => [String(offset % documentKeys), editAt(offset)])));
+      await opened.saveSnapshot(state, { position, codec: table.codec, trim: true });
     }
+  });
+  tasks.every(3_000, "gzip read", async (turn) => {
+    const init = { headers: { "accept-encoding": "gzip" }, tls: adminTls };
+    const response = await fetch(`${inTurn(urls, turn)}/v1/streams/document/records?values=text`, init);
+    const body = await response.text();
+    const encoding = response.headers.get("content-encoding");
+    if (!response.ok || encoding !== "gzip") throw new Error(`Status ${response.status} with encoding ${encoding}`);
+    assert.ok(body.includes(editAt(Number(response.headers.get("tailrace-next-offset")) - 1)));
   });
 
   const long = writer.stream("long", { codec: text, localRetentionBytes: 2 << 20, retentionBytes: 12 << 20 });
@@ -162,8 +212,9 @@ export async function startLoad(urls: readonly string[], credentials: Credential
     const { access, streams, consumers, push } = inTurn(admins, turn).services;
     await inTurn(debug, turn).getNodeReports({ namesMax: 20 });
     await access.getCaller({});
-    await streams.listStreams({ prefix: "answers/", fold: true, pageSize: 100 });
+    await streams.listStreams({ prefix: "users/", fold: true, pageSize: 100 });
     await streams.getStream({ name: "long" });
+    await streams.listQuotaUsage({});
     await consumers.listCursors({});
     await consumers.listGroups({});
     await push.listSubscriptions({});
@@ -185,6 +236,14 @@ export async function startLoad(urls: readonly string[], credentials: Credential
 
 function inTurn<T>(all: readonly T[], turn: number): T {
   return present(all[turn % all.length], "the list is not empty");
+}
+
+async function writePaced(values: readonly string[], write: (value: string) => Promise<unknown>): Promise<void> {
+  const beginMs = performance.now();
+  for (const [at, value] of values.entries()) {
+    await sleep(Math.max(0, beginMs + at * recordEveryMs - performance.now()));
+    await write(value);
+  }
 }
 
 function durableFollower(live: "sse" | "long-poll", ca: string) {

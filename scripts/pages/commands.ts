@@ -8,10 +8,18 @@ import { inline, type Parts, table } from "./markdown.ts";
 
 export function commandParts(): Parts {
   const ignore = () => {};
-  return { commands: table(["command", "purpose"], rowsOf(createProgram(ignore, ignore), "tailrace")) };
+  const rows = createProgram(ignore, ignore).commands.map((command) => [
+    `\`tailrace ${command.name()}\``,
+    inline(command.summary()),
+    subcommandsOf(command)
+      .map((name) => `\`${name}\``)
+      .join(", "),
+  ]);
+  return { commands: table(["command", "purpose", "subcommands"], rows) };
 }
 
-function rowsOf(command: Command, name: string): string[][] {
-  if (command.commands.length === 0) return [[`\`${name}\``, inline(command.summary())]];
-  return command.commands.flatMap((child) => rowsOf(child, `${name} ${child.name()}`));
+function subcommandsOf(command: Command): string[] {
+  return command.commands.flatMap((child) =>
+    child.commands.length === 0 ? [child.name()] : subcommandsOf(child).map((name) => `${child.name()} ${name}`),
+  );
 }

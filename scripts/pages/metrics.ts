@@ -65,7 +65,8 @@ function tableOf(register: (registry: Registry) => void): string {
   const rows = registry.getMetricsAsArray().map((metric) => {
     const labels = "labelNames" in metric && Array.isArray(metric.labelNames) ? metric.labelNames : [];
     const name = `${metric.name}${labels.length > 0 ? `{${labels.join(", ")}}` : ""}`;
-    return [`\`${name}\``, String(metric.type), inline(metric.help)];
+    const [type, typeByName] = [String(metric.type), metric.name.endsWith("_total") ? "counter" : "gauge"];
+    return [`\`${name}\`${type === typeByName ? "" : ` (${type})`}`, inline(metric.help)];
   });
-  return table(["metric", "type", "meaning"], rows);
+  return table(["metric", "meaning"], rows);
 }

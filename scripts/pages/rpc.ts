@@ -27,7 +27,9 @@ function sectionOf(service: DescService): string[] {
   const file = service.file.proto.name;
   const { descriptor } = present(filesByName.get(file), "reflection serves each public file");
   const locations = fromBinary(FileDescriptorProtoSchema, descriptor).sourceCodeInfo?.location ?? [];
-  const comments = new Map(locations.map(({ path, leadingComments }) => [path.join(), inline(leadingComments)]));
+  const comments = new Map(
+    locations.map(({ path, leadingComments }) => [path.join(), firstParagraphOf(leadingComments)]),
+  );
   const commentAt = (...path: number[]) =>
     comments.get([numbers.services, service.file.services.indexOf(service), ...path].join()) ?? "";
   const rows = service.methods.map((method, at) => [
@@ -40,6 +42,10 @@ function sectionOf(service: DescService): string[] {
     `${commentAt()} See [${file}](../../proto/${file}).`,
     table(["RPC", "purpose", "permission"], rows),
   ];
+}
+
+function firstParagraphOf(text: string): string {
+  return inline(text.replace(/\n\n.*/s, ""));
 }
 
 function firstSentenceOf(text: string): string {

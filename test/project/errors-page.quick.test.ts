@@ -20,10 +20,10 @@ const declared = [
 ];
 
 test("docs/reference/errors.md lists each reason of error.proto, with its code and HTTP status", () => {
-  const [, table = ""] = page.split("| reason | gRPC code | HTTP | meaning | what to do |\n");
+  const [, table = ""] = page.split("| reason | gRPC code, HTTP status | meaning | what to do |\n");
   const [, ...rows] = table.split("\n\n", 1)[0]?.trimEnd().split("\n") ?? [];
   const listed = rows.map(
-    (row) => /^\| `(\w+)` \| `?(\w+)`? \| (\w+) \| [^|]+ \| [^|]+ \|$/.exec(row)?.slice(1).join(" ") ?? row,
+    (row) => /^\| `(\w+)` \| `?(\w+)`?, (\w+) \| [^|]+ \| [^|]+ \|$/.exec(row)?.slice(1).join(" ") ?? row,
   );
   const expected = declared.map(([, code, name = ""]) => {
     if (code === undefined) return `${name} any any`;

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { anchorsOf, commandLinesOf, pages, read, spansOf } from "../support/doc-pages.ts";
 
 const guidePagesMax = 13;
-const guideWordsMax = 15_000;
+const guideWordsMax = 12_000;
 
 /** The alerts of release 1e7a800. Each prints `docs/runbook.md#` and its name in lower case. */
 const releasedAlerts = [

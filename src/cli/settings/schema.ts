@@ -419,7 +419,7 @@ function limitEntries(texts: Record<keyof Limits, Pick<Entry, "help" | "docs">>)
     const help = takesNone ? `${texts[limit].help}; "none" disables the limit` : texts[limit].help;
     // With a longer placeholder, Commander has too little space to wrap the help in 80 columns.
     const entry = { group: "limits", kind, placeholder: "n", default: defaultValue, takesNone, help } as const;
-    return [limit, { ...texts[limit], ...bounds, ...entry }];
+    return [limit, { docs: texts[limit].help, ...texts[limit], ...bounds, ...entry }];
   });
   return Object.fromEntries(all) as Record<keyof Limits, LimitEntry>;
 }

@@ -33,7 +33,8 @@ interface Verdicts {
   readonly byStream: ReadonlyMap<number, SurveyedStream>;
   readonly stranded: ReadonlySet<string>;
   readonly discarded: ReadonlySet<string>;
-  readonly isComplete: boolean;
+  /** The first stream that could not be surveyed. */
+  readonly failure: SurveyedStream["failure"];
 }
 
 /** How often a survey between two sweeps is repeated because a stream has not answered. */
@@ -101,7 +102,7 @@ export class ObjectSweep {
     if (isIdle()) return;
     const { strandedCount } = this.#cluster.survey;
     const verdicts = await this.#survey();
-    this.#surveys.triesLeft = verdicts.isComplete ? 0 : this.#surveys.triesLeft - 1;
+    this.#surveys.triesLeft = verdicts.failure === undefined ? 0 : this.#surveys.triesLeft - 1;
     // The release of a deleted stream may still be on its way.
     if (verdicts.stranded.size > strandedCount) this.#surveys.triesLeft = surveyTriesMax;
     if (!this.#isDue()) return;
@@ -111,19 +112,21 @@ export class ObjectSweep {
     await ownership.check();
     await writeSweepNote(store, { clusterId, atMicros, bounds });
     this.lastAtMicros = atMicros;
+    if (verdicts.failure === undefined) return;
+    throw new ArchiveError({ why: verdicts.failure.why, hint: "The objects of that stream stay until a later sweep" });
   }
 
   async #survey(): Promise<Verdicts> {
     const [byStream, stranded, discarded] = [new Map<number, SurveyedStream>(), new Set<string>(), new Set<string>()];
-    let isComplete = true;
+    let failure: Verdicts["failure"];
     for await (const stream of this.#cluster.survey.streams()) {
       if (this.#isStopped) throw new ArchiveError({ why: "The node is stopping" });
       byStream.set(stream.streamId, stream);
       for (const { key } of stream.stranded) stranded.add(key);
       for (const { key } of stream.discarded) discarded.add(key);
-      isComplete &&= stream.failure === undefined;
+      failure ??= stream.failure;
     }
-    return { byStream, stranded, discarded, isComplete };
+    return { byStream, stranded, discarded, failure };
   }
 
   #isDue(): boolean {

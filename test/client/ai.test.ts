@@ -13,7 +13,7 @@ import {
   handleChat,
   TailraceChatTransport,
 } from "../../src/client/ai/index.ts";
-import { chatName } from "../../src/client/ai/turns.ts";
+import { answerIdHeader, answerName, chatName } from "../../src/client/ai/turns.ts";
 import { connect, signToken, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type DevCluster, startDev } from "../support/dev-cluster.ts";
@@ -261,6 +261,28 @@ test("two tabs that continue the same message call the model once", async () => 
   }
   assert.deepEqual(tabs.map(stateOf), Array(2).fill(["ready", "q", "abc"]));
   assert.deepEqual(await reasons(), ["done", "done", "done"]);
+});
+
+test("a continuation can be retried after a failed request has left its answer closed", async () => {
+  const { ask, begin, chat, backend, page, prefix, route } = application();
+  const { model, ended } = await ask("q", "a");
+  model.close();
+  await ended;
+  let requests = 0;
+  const failingOnce: typeof fetch = async (_, init) => {
+    if (requests++ > 0) return await route(init);
+    const answerId = new Headers(init?.headers).get(answerIdHeader) ?? assert.fail();
+    const answer = backend.stream(answerName(prefix, { chatId: chat.id, answerId }));
+    await answer.create();
+    await answer.close();
+    return new Response("", { status: 502 });
+  };
+  const tab = new Chat(await new TailraceChatTransport({ tailrace: page, prefix, fetch: failingOnce }).load(chat.id));
+  await tab.sendMessage();
+  const retried = tab.sendMessage();
+  (await begin("b")).close();
+  await retried;
+  assert.deepEqual(stateOf(tab), ["ready", "q", "ab"]);
 });
 
 test("a tab holds only three responses open, and the other answers continue", async () => {

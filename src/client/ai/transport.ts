@@ -73,7 +73,7 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
   readonly resumeStreamIsReplay = true;
   readonly #options: TailraceChatTransportOptions<Message>;
   /** The id of the answer that was read last, by chat. */
-  readonly #lastAnswers = new RecentValues<string>(chatsRememberedMax);
+  readonly #lastAnswers = new RecentValues<string | undefined>(chatsRememberedMax);
   /** Settles when the backend has stored the last question, by chat. */
   readonly #lastPosts = new RecentValues<Promise<void>>(chatsRememberedMax);
 
@@ -87,6 +87,8 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
     abortSignal?.throwIfAborted();
     const answer = { chatId, answerId: this.#answerIdFor(request) };
     const posting = post(this.#options, request, { answerId: answer.answerId });
+    // The failed request may have left an abandoned answer, so a retry must not derive the same id.
+    posting.catch(() => this.#lastAnswers.set(chatId, undefined));
     const posted = Promise.allSettled([posting]).then(() => {});
     this.#lastPosts.set(chatId, posted);
     const response = await new Promise<Chunks>((resolve, reject) => {

@@ -4,8 +4,11 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
+import { ifChromium, startPages } from "../browser/support/pages.ts";
+import { ChatPage } from "../examples/support/chat-page.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { commandLinesOf, read, root, spansOf } from "../support/doc-pages.ts";
+import { Reader } from "../support/reader.ts";
 import { unless } from "../support/skip.ts";
 import { assertServes } from "./support/installed.ts";
 
@@ -16,6 +19,7 @@ const { version } = JSON.parse(read("package.json"));
 const folder = temporaryFolder();
 
 const page = "docs/guide/install.md";
+const chatGuide = "guide/web-app.md";
 const rows = [...read(page).matchAll(/^\| (.+) \| `(.+)` \| `(.+) serve` \| `(.+)` \|$/gm)];
 const blockedInstalls = [
   "npm install --ignore-scripts --allow-git=root GIT-URL",
@@ -56,6 +60,17 @@ for (const npm of ["11", "12"]) {
         const project = projectAfter(install);
         assert.equal(run(project, app), "function\n");
         await assertServesIn(project, command);
+      });
+    }
+
+    for (const source of ["TARBALL", "--allow-git=root GIT-URL"]) {
+      const reader = new Reader(temporaryFolder());
+      test(`the guide's chat answers after npm install ${source}`, { ...ifChromium, ...options }, async () => {
+        const { shell } = reader;
+        run(shell.folder, shell.command(chatGuide, "npm init", { "PATH-TO-THE-CHECKOUT": source }));
+        if (npm === "12") run(shell.folder, shell.command("guide/install.md", "npm install-scripts approve bun"));
+        shell.run(chatGuide, "cp ", { "PATH-TO-THE-CHECKOUT": "node_modules/tailrace" });
+        await assertChatAnswers(reader);
       });
     }
 
@@ -120,4 +135,25 @@ for (const npm of ["11", "12"]) {
       return stdout + stderr;
     }
   });
+}
+
+/** Starts the cluster and the backend with the commands that are installed in the reader's folder, and asks a question. */
+async function assertChatAnswers(reader: Reader): Promise<void> {
+  const { shell } = reader;
+  shell.env["PATH"] = `${shell.folder}/node_modules/.bin:${process.env["PATH"]}`;
+  shell.env["PORT"] = "0";
+  delete shell.env["NODE_ENV"];
+  await using running = new AsyncDisposableStack();
+  running.adopt(await reader.dev(chatGuide), async (nodes) => void (await nodes.end("SIGINT")));
+  shell.write("server.ts", reader.adapted(shell.read("server.ts")));
+  // The test must be able to stop the backend, so it doesn't run below npx.
+  const backend = shell.start(chatGuide, "npx bun server.ts", { "npx ": "node_modules/.bin/" });
+  const pages = running.adopt(await startPages({ script: "" }), (opened) => opened.close());
+  const chat = new ChatPage(await pages.open());
+  await chat.tab.goto(await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]));
+  await chat.signIn("alice");
+  await chat.ask("Count to 3");
+  assert.deepEqual((await chat.untilEnded("Done")).answers, ["1 2 3"]);
+  await chat.tab.reload();
+  assert.deepEqual((await chat.untilEnded("Done")).answers, ["1 2 3"]);
 }

@@ -16,10 +16,14 @@ import { createWebApp } from "./web-app.ts";
 const documentedPorts = ["8400", "8410", "8420"];
 
 export class Reader {
-  /** Its folder has the client library installed. */
-  readonly shell = new PageShell(createWebApp());
+  readonly shell: PageShell;
   /** The port that stands for each documented one. */
   readonly #ports = new Map<string, string>();
+
+  /** @param folder The default has the client library installed. */
+  constructor(folder = createWebApp()) {
+    this.shell = new PageShell(folder);
+  }
 
   /** Starts the page's `tailrace serve`. */
   async serve(page: string): Promise<ServerProcess> {

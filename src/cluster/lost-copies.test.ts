@@ -13,6 +13,7 @@ function copy(replica: string, voters: readonly string[], changed: Partial<Strea
 interface Case {
   readonly name: string;
   readonly nodes?: readonly string[];
+  readonly placedBefore?: readonly string[];
   readonly soleVoter?: SoleVoter;
   readonly lost?: readonly string[];
   /** The copy that each responding node reports. Undefined if the node has none. */
@@ -30,7 +31,7 @@ describe("recovery of a stream with copies on lost disks", () => {
   const five = [a, b, c, d, e];
   /** A new, empty replica. Its log names only the stream's first voter. */
   const blank = copy("a/01/1", [b], { term: 0, endIndex: 1, endOffset: 0 });
-  const moved = { nodes: ["a"], lost: ["d"], disks: { b: "02" } };
+  const moved = { nodes: ["a"], placedBefore: ["d"], lost: ["d"], disks: { b: "02" } };
   const cases: readonly Case[] = [
     { name: "the surviving copy continues", copies: { a: copy(a, three) }, expected: { best: a } },
     {
@@ -137,6 +138,20 @@ describe("recovery of a stream with copies on lost disks", () => {
       copies: { a: { ...blank, voters: ["a/00/0"] } },
       expected: { missing: ["a"], isPending: true },
     },
+    ...[b, d].map(
+      (first): Case => ({
+        name: `a stream that has moved from ${first} is not emptied unless its new node is named`,
+        nodes: ["a"],
+        copies: { a: { ...blank, voters: [first] }, b: undefined },
+        disks: { b: "02" },
+        expected: { missing: ["a"], isPending: true },
+      }),
+    ),
+    {
+      name: "a blank copy continues on the disk on which the stream was created",
+      copies: { a: { ...blank, replica: a, voters: three } },
+      expected: {},
+    },
     {
       name: "a stream without any copy waits for a node that it may not have left",
       nodes: ["d"],
@@ -213,7 +228,8 @@ describe("recovery of a stream with copies on lost disks", () => {
         const disk = disks[node] ?? found?.replica.split("/")[1];
         answers.set(node, { disk: `${node}/${disk}`, copies: found ? [found] : [] });
       }
-      const [found] = lostMajorities({ streams: [stream], lostNodes: lost, answers, unsure });
+      const placedBefore = new Map([[stream.id, one.placedBefore ?? nodes]]);
+      const [found] = lostMajorities({ streams: [stream], lostNodes: lost, answers, unsure, placedBefore });
       const actual = found && {
         ...(copyLeft(found) && { best: copyLeft(found)?.replica }),
         ...(found.missing.length > 0 && { missing: found.missing }),

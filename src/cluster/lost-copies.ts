@@ -21,6 +21,8 @@ export interface CopiesSeen {
   readonly answers: ReadonlyMap<NodeId, NodeCopies>;
   /** Nodes that aren't lost, but are down or still starting. They may have copies that are missing from `answers`. */
   readonly unsure: readonly NodeId[];
+  /** The placements by stream id, before the recovery moved streams off the lost nodes. Default: the current ones. */
+  readonly placedBefore?: ReadonlyMap<number, readonly NodeId[]>;
 }
 
 /** A stream that lost a majority of its copies. */
@@ -104,17 +106,17 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
     if (chosen === undefined) return { stream, best: undefined, lost, ...unseen(seen, [soleVoter.replica]) };
     if (chosen.endIndex === soleVoter.endIndex) return { stream, best: chosen, lost, missing: [], isPending: true };
   }
+  const holders = [...silentHolders(stream, newest, seen), ...emptyHolders(stream, newest, seen)];
   if (hasMajority) {
     // The stream may never have left the earlier disk of a node that the operator hasn't named.
-    const missing = [...new Set([...replaced.map(nodeOf), ...seen.unsure, ...silentHolders(stream, newest, seen)])];
+    const missing = [...new Set([...replaced.map(nodeOf), ...seen.unsure, ...holders])];
     return { stream, best: newest, lost, missing, isPending: missing.length > 0 };
   }
   // An earlier disk has no further records if the log already names the replica that took its place.
   const isSuperseded = (voter: ReplicaId) =>
     replaced.includes(voter) && newest.voters.some((other) => diskOf(other) === seen.answers.get(nodeOf(voter))?.disk);
   const others = left.filter((voter) => !isSuperseded(voter) && !copies.some(({ replica }) => replica === voter));
-  const elsewhere = silentHolders(stream, newest, seen).map(replicaSomewhere);
-  return { stream, best: newest, lost, ...unseen(seen, [...others, ...elsewhere]) };
+  return { stream, best: newest, lost, ...unseen(seen, [...others, ...holders.map(replicaSomewhere)]) };
 }
 
 function isOnEarlierDisk({ answers }: CopiesSeen, replica: ReplicaId): boolean {
@@ -131,6 +133,17 @@ function silentHolders(stream: StoredStream, newest: StreamCopy, seen: CopiesSee
   const isCurrent = !isBlank(newest, stream) && newest.voters.includes(newest.replica) && voting.every(isPlaced);
   const holders = isCurrent ? nodes : [...nodes, ...seen.unsure];
   return holders.filter((node) => !seen.answers.has(node) && !seen.lostNodes.includes(node));
+}
+
+/**
+ * The nodes that should hold a stream of which only blank copies are left, and that the operator hasn't named. The
+ * stream may have moved to an earlier disk of such a node, and no surviving log would name that disk.
+ */
+function emptyHolders(stream: StoredStream, newest: StreamCopy, seen: CopiesSeen): readonly NodeId[] {
+  if (stream.isDeleting || !isBlank(newest, stream)) return [];
+  const hasFirstDisk = (node: NodeId) => newest.voters.some((voter) => diskOf(voter) === seen.answers.get(node)?.disk);
+  const nodes = seen.placedBefore?.get(stream.id) ?? stream.nodes;
+  return nodes.filter((node) => !seen.lostNodes.includes(node) && !hasFirstDisk(node));
 }
 
 /**

@@ -63,11 +63,12 @@ export async function recoverStreams(
   const { answers, found } = seen;
   const silent = silentNode(context, answers);
   if (silent !== undefined) throw notReported(silent);
-  checkLost(context, lostNodes, answers);
+  checkLost(context, lostNodes, answers, found);
   if (!acceptLoss) return found.filter(({ stream }) => !stream.isDeleting).map((loss) => recovered(loss, false));
   checkDisksKnown(context, lostNodes, answers, found);
+  const placedBefore = new Map([...context.streams.catalogue.streams()].map(({ id, nodes }) => [id, nodes]));
   await declareLost(context, lostNodes, answers);
-  return await resumeStreams(context, lostNodes, found, [...answers.keys()]);
+  return await resumeStreams(context, { lostNodes, placedBefore }, found, [...answers.keys()]);
 }
 
 /** A running node that hasn't listed its copies. It may have the best one, even if it is an observer. */
@@ -101,7 +102,7 @@ function consumersIdOf({ streams }: AdminContext): number | undefined {
  */
 async function resumeStreams(
   context: AdminContext,
-  lostNodes: readonly NodeId[],
+  { lostNodes, placedBefore }: Required<Pick<CopiesSeen, "lostNodes" | "placedBefore">>,
   found: readonly LostMajority[],
   running: readonly NodeId[],
 ): Promise<readonly RecoveredStream[]> {
@@ -119,7 +120,8 @@ async function resumeStreams(
     const { answers, unsure } = await askAll(context, lostNodes);
     // One missed answer must not discard a copy. For a named node, it would even make its current disk count as lost.
     if (running.some((node) => !answers.has(node))) return false;
-    const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
+    const seen = { streams, lostNodes, answers, unsure, placedBefore };
+    const left = new Map(lostMajorities(seen).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) losses.set(id, { ...(losses.get(id) ?? loss), missing: loss.missing });
     obstacle = await decide(context, [...left.values()]);
     await completeDeletions(context, [...left.values()]);
@@ -190,6 +192,7 @@ function checkLost(
   context: AdminContext,
   lostNodes: readonly NodeId[],
   answers: ReadonlyMap<NodeId, NodeCopies>,
+  found: readonly LostMajority[],
 ): void {
   const replicas = replicasKnown(context, answers);
   const seen = { lostNodes, answers };
@@ -198,6 +201,8 @@ function checkLost(
     const wasLost = wasDeclaredLost(context, node);
     const wasRemoved = context.streams.catalogue.facts.chosen.removed.includes(node);
     if (ofNode.length === 0 && !wasLost && !wasRemoved) context.member(node);
+    // The node may have had such a stream on an earlier disk that no log names.
+    if (found.some((loss) => loss.stream.nodes.includes(node) && loss.best && !copyLeft(loss))) continue;
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
       const why = `node "${node}" is running and still has its data`;
       const hint = "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong";

@@ -89,6 +89,35 @@ test("a blank copy waits until a removed node is named, even one that gossip has
   });
 });
 
+test("a stream that has moved to a disk that is set aside is emptied only if that node is named", {
+  timeout: 400_000,
+}, async () => {
+  await withCluster({ nodes: 4, args: ["--voters-wanted", "5"] }, async (cluster) => {
+    const holderAmong = async (nodes: readonly ClusterNode[]) => {
+      const votes = await Promise.all(nodes.map((node) => votesIn(node, stream)));
+      return nodes[votes.indexOf(true)] ?? assert.fail();
+    };
+    await runCli(cluster.node("a").url, ["streams", "create", stream, "--replication-factor", "1"]);
+    await append(cluster.node("a"), 0n);
+    const first = await holderAmong(cluster.nodes);
+    await until(async () => (await runCli(first.url, ["cluster", "remove", first.id])).code === 0);
+    await until(() => first.output.includes("the copy on this node was removed"));
+    const second = await holderAmong(cluster.others(first));
+    await first.end("SIGKILL");
+    await second.end("SIGTERM");
+    fs.renameSync(second.data, `${second.data}-aside`);
+    second.start();
+    await until(() => votesIn(second, "_meta").catch(() => false));
+
+    const recover = async (...args: string[]) =>
+      String((await runCli(second.url, ["cluster", "recover", first.id, ...args])).stdout);
+    await until(async () => (await recover()).includes("all records"));
+    assert.match(await recover("--accept-loss"), new RegExp(`^single .* waiting for ${second.id}$`, "m"));
+    assert.match(await recover(second.id, "--accept-loss"), /^single .* accepts appends$/m);
+    await append(second, 0n);
+  });
+});
+
 async function append({ url }: ClusterNode, expectedOffset: bigint): Promise<void> {
   await using client = connect(url);
   await client.services.log.append({ stream, records: [{}], expectedOffset });

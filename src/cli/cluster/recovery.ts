@@ -56,7 +56,7 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   if (missing !== "") {
     lines.push(
       `Start ${missing}, which may have the records. If those disks are lost too, add those nodes to this command.`,
-      "If such a node is running, its earlier disk is missing. Leave it running: it then keeps the copies that it has now.",
+      "If such a node is running, the records may be on an earlier disk of it. If no such disk exists, add the node and leave it running: it keeps the copies that it has now.",
     );
   }
   if (!isDone) {

@@ -54,7 +54,7 @@ export async function readObject(store: Store, key: string): Promise<Uint8Array 
     return (await store.get(key)) ?? "missing";
   } catch (error) {
     if (!(error instanceof UnreadableError)) throw error;
-    return `unreadable: ${error.why}`;
+    return error.fault;
   }
 }
 

@@ -105,7 +105,7 @@ export async function readPiece(store: Store, piece: Piece, before: Before): Pro
     return bytes === undefined ? { fault: "missing", intact: undefined } : examined(piece, bytes, before);
   } catch (error) {
     if (!(error instanceof UnreadableError)) throw error;
-    return { fault: `unreadable: ${error.why}`, intact: undefined };
+    return { fault: error.fault, intact: undefined };
   }
 }
 

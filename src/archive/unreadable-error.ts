@@ -3,6 +3,8 @@ import { ArchiveError, type ArchiveWords } from "./archive-error.ts";
 
 /** S3's code for an intact object whose storage class can't be read directly. */
 export const coldCode = "InvalidObjectState";
+/** The `fault` of such an object. */
+export const coldFault: string = `unreadable: ${coldCode}`;
 export const coldHint =
   'Bring such objects back with "aws s3api restore-object", and remove the lifecycle rule that moves them to a cold storage class';
 
@@ -14,6 +16,15 @@ export class UnreadableError extends ArchiveError {
   constructor(words: ArchiveWords, why: string) {
     super(words);
     this.why = why;
+  }
+
+  get isCold(): boolean {
+    return this.why === coldCode;
+  }
+
+  /** Continues the sentence "The object is". */
+  get fault(): string {
+    return this.isCold ? coldFault : `unreadable: ${this.why}`;
   }
 }
 

@@ -6,7 +6,7 @@
 import { noteDamage } from "../archive/inventory.ts";
 import { backupNames, type Manifest } from "../archive/manifest.ts";
 import type { Store } from "../archive/store.ts";
-import { coldCode, coldHint } from "../archive/unreadable-error.ts";
+import { coldCode, coldFault, coldHint } from "../archive/unreadable-error.ts";
 import { endOf } from "../model/archive-list.ts";
 import { metaGroup } from "../offline/check/streams-seen.ts";
 import { BackupError, isBackupFailure } from "./backup-error.ts";
@@ -32,7 +32,7 @@ export async function reportFiles(
   }
   const damage = surveys.flatMap(allDamageOf);
   for (const { key, fault } of damage) notify(`${key} in ${store.name} is ${fault}.`);
-  if (damage.some(({ fault }) => fault.endsWith(coldCode))) {
+  if (damage.some(({ fault }) => fault === coldFault)) {
     const why = `its files with ${coldCode} are not lost, but in a cold storage class`;
     throw new BackupError(`Cannot read backup ${name}: ${why}. ${coldHint}. Then run the command again.`);
   }

@@ -2,7 +2,7 @@ import type { CopiedLog } from "../archive/manifest.ts";
 import { objectKeyOf } from "../archive/objects.ts";
 import { keyOf, validBatches } from "../archive/pieces.ts";
 import type { Store } from "../archive/store.ts";
-import { coldCode, UnreadableError } from "../archive/unreadable-error.ts";
+import { UnreadableError } from "../archive/unreadable-error.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import { piecesOf, readArchivedPiece } from "./archived-part.ts";
 import { keptPart, type PartChoice, surveyLog } from "./survey.ts";
@@ -25,7 +25,7 @@ export async function* lostBatches(store: Store, log: CopiedLog, choice: PartCho
 /** Empty if the piece is missing or unreadable. */
 async function bytesOf(store: Store, key: string): Promise<Uint8Array> {
   const bytes = await store.get(key).catch((error: unknown) => {
-    if (!(error instanceof UnreadableError) || error.why === coldCode) throw error;
+    if (!(error instanceof UnreadableError) || error.isCold) throw error;
   });
   return bytes ?? new Uint8Array();
 }

@@ -24,7 +24,7 @@ import { archiveFolder, type ObjectRange, objectKeyOf, rangeOfKey } from "../arc
 import { readOwner } from "../archive/owner.ts";
 import { keyOf, pieceOf, piecesFolder, readPiece } from "../archive/pieces.ts";
 import { isDraft, type Listed, type Store } from "../archive/store.ts";
-import { coldCode, UnreadableError } from "../archive/unreadable-error.ts";
+import { UnreadableError } from "../archive/unreadable-error.ts";
 import { concurrently } from "../base/concurrently.ts";
 import { keptStartOf } from "../model/archive-list.ts";
 import { metaGroup } from "../offline/check/streams-seen.ts";
@@ -216,7 +216,7 @@ async function pruneCopy(
 async function* manifestsIn(store: Store, cold?: string[]): AsyncGenerator<Manifest> {
   for (const name of (await backupNames(store)).reverse()) {
     const manifest = await readManifest(store, name).catch((error: unknown) => {
-      if (cold === undefined || !(error instanceof UnreadableError) || error.why !== coldCode) throw error;
+      if (cold === undefined || !(error instanceof UnreadableError) || !error.isCold) throw error;
       cold.unshift(name);
     });
     if (manifest !== undefined) yield manifest;

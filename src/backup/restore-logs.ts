@@ -9,7 +9,6 @@ import { pieceBetween } from "../archive/pieces.ts";
 import type { Store } from "../archive/store.ts";
 import { coldHint } from "../archive/unreadable-error.ts";
 import { present } from "../base/assert.ts";
-import { joinBytes } from "../base/bytes.ts";
 import { counted } from "../base/units.ts";
 import { ConsumersSeen } from "../consumer/rewind.ts";
 import { systemClock } from "../host/clock.ts";
@@ -22,7 +21,7 @@ import type { VersionedSettings } from "../model/stream-settings.ts";
 import { FactsSeen } from "../offline/check/facts-seen.ts";
 import { metaGroup, type StreamsSeen } from "../offline/check/streams-seen.ts";
 import type { CatalogueFacts, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
-import { checkpointPrefixBytes, createdStateBytes, decodeCheckpoint, encodeCheckpoint } from "../wire/checkpoint.ts";
+import { createdStateBytes, decodeCheckpoint, encodeCreatedState } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { archiveFeature, snapshotsFeature } from "../wire/features.ts";
 import { SplitCreation, splitCreation } from "../wire/split-creation.ts";
@@ -259,8 +258,7 @@ function settingsChange(settings: VersionedSettings | undefined, source: Source)
 /** A stream without a log takes its settings from its creation. */
 function withKeptSettings(creation: StoredCreation, source: Source): StoredCreation {
   const state = decodeCheckpoint(createdStateBytes(creation));
-  const encoded = encodeCheckpoint({ ...state, settings: keptSettings(state.settings, source) });
-  const checkpoint = joinBytes([new Uint8Array(checkpointPrefixBytes), encoded]);
+  const checkpoint = encodeCreatedState({ ...state, settings: keptSettings(state.settings, source) });
   return { name: creation.name, startOffset: creation.startOffset, checkpoint };
 }
 

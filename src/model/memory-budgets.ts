@@ -31,14 +31,9 @@ const runtimeBytes = 192 * mebibyte;
 const ampleBytes = 1_664 * mebibyte;
 const memoryPerStreamBytes = { standalone: 8 << 10, cluster: 12 << 10 };
 
-export const ampleBudgets: MemoryBudgets = budgetsWithin(Number.POSITIVE_INFINITY);
-
 /** The default budgets of a process that may use `limitBytes`. */
 export function memoryBudgets(limitBytes: number, streams: StreamsWanted): MemoryBudgets {
-  return budgetsWithin(limitBytes - fixedBytes(streams));
-}
-
-function budgetsWithin(bytes: number): MemoryBudgets {
+  const bytes = limitBytes - fixedBytes(streams);
   const scaled = (fullBytes: number, leastMiB: number) =>
     Math.max(Math.floor((fullBytes / mebibyte) * Math.min(bytes / ampleBytes, 1)), leastMiB) * mebibyte;
   return {

@@ -3,7 +3,13 @@ import type { Hash } from "../host/hash.ts";
 import { firstCheckpoint } from "../log/format/batch-writer.ts";
 import { builtInSettings, type VersionedSettings } from "../model/stream-settings.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { checkpointPrefixBytes, decodeCheckpoint, encodeCheckpoint, type StoredReplica } from "../wire/checkpoint.ts";
+import {
+  createdStateBytes,
+  decodeCheckpoint,
+  encodeCheckpoint,
+  encodeCreatedState,
+  type StoredReplica,
+} from "../wire/checkpoint.ts";
 import { initialFacts } from "../wire/control-kinds.ts";
 import { archiveFeature } from "../wire/features.ts";
 import { metaGroup } from "./check/streams-seen.ts";
@@ -58,9 +64,7 @@ export function catalogueCheckpoint(
  */
 function votedBy(stream: StoredStream, voter: StoredReplica): StoredStream {
   const { creation } = stream;
-  const state = decodeCheckpoint(creation.checkpoint.subarray(checkpointPrefixBytes));
-  const encoded = encodeCheckpoint({ ...state, voters: [voter] });
-  const checkpoint = new Uint8Array(checkpointPrefixBytes + encoded.length);
-  checkpoint.set(encoded, checkpointPrefixBytes);
+  const state = decodeCheckpoint(createdStateBytes(creation));
+  const checkpoint = encodeCreatedState({ ...state, voters: [voter] });
   return { ...stream, creation: { name: creation.name, startOffset: creation.startOffset, checkpoint } };
 }

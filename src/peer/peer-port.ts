@@ -20,6 +20,7 @@ import { forwardedHeader } from "../protocol/forwarded-headers.ts";
 import { RequestBody } from "../protocol/request-body.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { EndsPage, EndsRequest } from "../replica/log-ends.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
 import type { EndsSource } from "../stream/stream-ends.ts";
 import { ForkService, GossipService, LeaseService, PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { copiesService } from "./copies.ts";
@@ -59,8 +60,8 @@ export interface PeerPortOptions {
   readonly proposals?: (clusterId: string) => Proposals | undefined;
   /** Where this node's logs end. Undefined until the streams of the given cluster are open. */
   readonly logEnds?: (clusterId: string, request: EndsRequest) => EndsPage | undefined;
-  /** The logs whose ends other nodes may watch. Undefined until the streams of the given cluster are open. */
-  readonly ends?: (clusterId: string) => EndsSource | undefined;
+  /** The logs whose ends and sizes other nodes may ask for. Undefined until the streams of the given cluster are open. */
+  readonly ends?: (clusterId: string) => (EndsSource & { readonly streams: Pick<LocalStreams, "quotas"> }) | undefined;
   /** For each of these subjects, returns the callers of the newest tokens that this node has seen. */
   readonly latestCallers?: (subjects: readonly string[]) => readonly Caller[];
   /** Serves client requests that other nodes forward. If absent, they are rejected. */

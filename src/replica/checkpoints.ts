@@ -11,7 +11,7 @@ import {
   checkpointPrefixBytes,
   createdStateBytes,
   decodeCheckpoint,
-  encodeCheckpoint,
+  encodeCreatedState,
   type StoredReplica,
 } from "../wire/checkpoint.ts";
 import { splitCreation } from "../wire/split-creation.ts";
@@ -37,10 +37,7 @@ export function decodeStoredCheckpoint(batch: StoredBatch): CheckpointState {
 
 /** The catalogue's entry for a new stream with these voters. */
 export function creationOf(state: GroupState, startOffset: number, voters: readonly StoredReplica[]): StoredCreation {
-  const bytes = encodeCheckpoint({ ...state, voters, termStarts: [] });
-  // The prefix holds the term and digest of the previous batch. Batch 0 has no previous batch, so both are zero.
-  const checkpoint = new Uint8Array(checkpointPrefixBytes + bytes.length);
-  checkpoint.set(bytes, checkpointPrefixBytes);
+  const checkpoint = encodeCreatedState({ ...state, voters, termStarts: [] });
   return { name: state.name, startOffset, checkpoint };
 }
 

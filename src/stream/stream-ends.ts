@@ -31,7 +31,7 @@ export interface WatchedCloses {
 
 export interface EndsSource {
   readonly folder: Pick<DataFolder, "groups" | "log" | "onCommit">;
-  readonly streams: Pick<LocalStreams, "byId" | "onChange" | "quotas">;
+  readonly streams: Pick<LocalStreams, "byId" | "onChange">;
 }
 
 /** A report with this many of the longest names has about 300 KB. */

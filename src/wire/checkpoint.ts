@@ -173,3 +173,11 @@ function fromReplica({ diskId, life: generation, nodeId }: Replica): StoredRepli
 export function createdStateBytes({ checkpoint }: { readonly checkpoint: Uint8Array }): Uint8Array {
   return checkpoint.slice(checkpointPrefixBytes);
 }
+
+/** The payload of batch 0. It has no previous batch, so the term and the digest in its prefix are zero. */
+export function encodeCreatedState(state: CheckpointState): Uint8Array {
+  const bytes = encodeCheckpoint(state);
+  const payload = new Uint8Array(checkpointPrefixBytes + bytes.length);
+  payload.set(bytes, checkpointPrefixBytes);
+  return payload;
+}

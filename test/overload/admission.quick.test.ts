@@ -5,7 +5,6 @@ import * as http2 from "node:http2";
 import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { parsePolicy } from "../../src/access/policy.ts";
-import { ampleBudgets } from "../../src/model/memory-budgets.ts";
 import { rawRequest } from "../protocols/support/raw-call.ts";
 import {
   ask,
@@ -15,6 +14,7 @@ import {
   type SecuredNode,
   startSecuredNode,
 } from "../protocols/support/secured-node.ts";
+import { ampleBudgets } from "../support/ample-budgets.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { appendsTo, type FrontRequest } from "./support/fronts.ts";
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import * as http2 from "node:http2";
 import { type TestContext, test } from "node:test";
-import { ampleBudgets } from "../../src/model/memory-budgets.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
+import { ampleBudgets } from "../support/ample-budgets.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { startTestNode } from "./support/test-node.ts";
 

@@ -1,9 +1,9 @@
-import { ampleBudgets } from "../../src/model/memory-budgets.ts";
 import { createConsumers } from "../../src/node/consumers.ts";
 import { type Api, type ApiOptions, createApi } from "../../src/server/api/api.ts";
 import { Callers } from "../../src/server/service/auth/callers.ts";
 import { OpenCalls } from "../../src/server/service/auth/open-calls.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
+import { ampleBudgets } from "./ample-budgets.ts";
 
 type Defaulted = "budgets" | "permissions" | "openCalls";
 type Options = Omit<ApiOptions, Defaulted | "agreedMicros" | "callers" | "consumers"> &

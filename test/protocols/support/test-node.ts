@@ -10,7 +10,7 @@ import type { TlsPaths } from "../../../src/base/tls-options.ts";
 import { type Clock, systemClock } from "../../../src/host/clock.ts";
 import { TlsFiles } from "../../../src/host/tls-files.ts";
 import { defaultLimits, type Limits } from "../../../src/model/limits.ts";
-import { ampleBudgets, type MemoryBudgets } from "../../../src/model/memory-budgets.ts";
+import type { MemoryBudgets } from "../../../src/model/memory-budgets.ts";
 import type { ClusterView } from "../../../src/routing/cluster-view.ts";
 import type { Api } from "../../../src/server/api/api.ts";
 import type { ApiSettings } from "../../../src/server/api/settings.ts";
@@ -21,6 +21,7 @@ import type { Permissions } from "../../../src/server/service/auth/permissions.t
 import type { NodeState } from "../../../src/server/service/context.ts";
 import { builtInSettings } from "../../../src/stream/settings.ts";
 import type { Streams } from "../../../src/stream/types.ts";
+import { ampleBudgets } from "../../support/ample-budgets.ts";
 import { createTestApi } from "../../support/api.ts";
 import { MemoryFolder } from "../../support/memory-folder.ts";
 import { streamsOf } from "../../support/streams.ts";

@@ -117,5 +117,7 @@ function recoversSafely({ placement, disks, copies, down }: World, lostNodes: re
   const [loss] = lostMajorities({ streams, lostNodes, answers, unsure });
   if (loss?.best === undefined || loss.isPending) return false;
   assert.equal(loss.best.endOffset, Math.max(...kept.map(({ endOffset }) => endOffset)));
+  const unnamed = placement.filter((node) => !lostNodes.includes(node));
+  if (loss.best.endOffset === 0) assert.deepEqual(unnamed, [], "the records may be on their earlier disks");
   return true;
 }

@@ -324,6 +324,19 @@ describe("a verified JWT", () => {
     });
   });
 
+  test("leaves the cache after its expiry, even if there is room", async () => {
+    await withVerifier(async (verifier, clock) => {
+      const sign = (lifetimeS: number) => signToken(keyFor("ES256"), { ...claims, exp: nowS + lifetimeS });
+      const [short, long] = [await sign(10), await sign(900)];
+      for (const token of [short, long]) await verifier.verify(token);
+      clock.nowMicros = () => (nowS + 600) * 1e6;
+      await verifier.verify(await sign(1_000));
+      // A token that was kept would be valid again.
+      clock.nowMicros = () => nowS * 1e6;
+      assert.deepEqual([verifier.isCached(short), verifier.isCached(long)], [false, true]);
+    });
+  });
+
   test("is cached, but not beyond its expiry", async () => {
     await withVerifier(async (verifier, clock) => {
       const token = await signToken(keyFor("ES256"), { ...claims, exp: nowS + 10 });

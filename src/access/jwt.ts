@@ -166,6 +166,8 @@ export class JwtVerifier {
     const keys = await keySet.current();
     const verifyWith = async (version: VerificationKeys) => {
       const verified = await this.#check(token, header, version, named);
+      const nowMicros = this.#clock.nowMicros();
+      this.#cache.sweep((each) => each.verified.expiresAtMicros <= nowMicros);
       this.#cache.set(digest, { verified, keySet, keys: version, named });
       return verified;
     };

@@ -13,6 +13,20 @@ describe("RecentValues", () => {
     assert.deepEqual([values.get("1"), values.get("960")], [undefined, 960]);
   });
 
+  test("sweeps expired values with a few checks for each new one", () => {
+    const values = new RecentValues<number>(1_000);
+    let checks = 0;
+    for (let at = 0; at < 2_000; at++) {
+      values.sweep((value) => {
+        checks++;
+        return value < at - 100;
+      });
+      values.set(String(at), at);
+      assert.ok(values.size >= Math.min(at, 100) && values.size <= 120, `${values.size} at ${at}`);
+    }
+    assert.ok(checks <= 16_000, `${checks}`);
+  });
+
   test("keeps values while they are in use, and evicts them later", () => {
     const inUse = new Set([1, 2, 3]);
     const values = new RecentValues<number>(10, (value) => inUse.has(value));

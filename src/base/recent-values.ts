@@ -3,6 +3,9 @@
  * @module
  */
 
+/** The average number of values that a call of `sweep` checks. */
+const checksPerSweep = 8;
+
 /**
  * Keeps at least the `max / 2` most recently used values, and at most `max`. Values that are in use are never evicted,
  * and may exceed `max`. With `weightOf`, `max` is their total weight. The weight of a value must not change.
@@ -15,6 +18,7 @@ export class RecentValues<Value> {
   #earlier = new Map<string, Value>();
   /** The weight that `#latest` has gained since the last eviction. At `max / 2`, `#earlier` is evicted. */
   #addedWeight = 0;
+  #checksDue = 0;
 
   constructor(
     max: number,
@@ -53,6 +57,16 @@ export class RecentValues<Value> {
       this.#addedWeight = weight;
     } else this.#addedWeight += gain;
     this.#latest.set(key, value);
+  }
+
+  /** Deletes expired values, but only on some calls, so that it is cheap enough to precede each `set`. */
+  sweep(isExpired: (value: Value) => boolean): void {
+    this.#checksDue += checksPerSweep;
+    if (this.#checksDue < this.size) return;
+    this.#checksDue = 0;
+    for (const generation of [this.#earlier, this.#latest]) {
+      for (const [key, value] of generation) if (isExpired(value)) generation.delete(key);
+    }
   }
 
   #evict(): void {

@@ -70,3 +70,16 @@ test("neither other scopes nor other users displace the renewal of an open call,
   addUsers("c");
   assert.deepEqual(renewals.after(open), []);
 });
+
+test("forgets a user once all their tokens have expired", () => {
+  const clock = new ManualClock(0);
+  const renewals = new Renewals(clock, new Signers(() => {}));
+  renewals.add(callerOf("jwt:i:gone", 5));
+  const kept = [scoped("jwt:i:kept", 9, "long"), scoped("jwt:i:kept", 5, "short")];
+  for (const caller of kept) renewals.add(caller);
+  clock.nowMicros = () => 6e6;
+  renewals.add(callerOf("jwt:i:new", 9));
+  // A token that was kept would be valid again.
+  clock.nowMicros = () => 0;
+  assert.deepEqual(renewals.latest(["jwt:i:gone", "jwt:i:kept"]), kept);
+});

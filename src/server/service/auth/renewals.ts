@@ -76,6 +76,7 @@ export class Renewals {
       tokens.push(token);
       bytes += token.bytes;
     }
+    this.#users.sweep((user) => user.tokens.every((token) => token.caller.expiresAtMicros <= nowMicros));
     this.#users.set(name, { name, tokens, bytes });
   }
 

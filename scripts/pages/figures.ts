@@ -43,7 +43,21 @@ export function isLowerBetter(unit: Measurement["unit"]): boolean {
 }
 
 export function figureParts(reports: Reports): Parts {
-  return Object.fromEntries(Object.entries(reports).map(([group, report]) => [`figures of ${group}`, groupOf(report)]));
+  const parts = Object.entries(reports).map(([group, report]) => {
+    const measurements = report.measurements.filter((each) => !countsSteps(each));
+    return [`figures of ${group}`, groupOf({ ...report, measurements })];
+  });
+  return Object.fromEntries(parts);
+}
+
+/** The counts of messages, timers and the like. They concern developers, so they aren't in the manual. */
+export function stepsOf(reports: Reports): string {
+  const report = present(reports["answers"], "the benchmark has measured answers");
+  return groupOf({ ...report, measurements: report.measurements.filter(countsSteps) });
+}
+
+function countsSteps({ work }: Measurement): boolean {
+  return work.includes(", steps of ");
 }
 
 /** A row for each load, and a column for each system. A load that ran by two protocols has a column for each. */

@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { chartOf } from "./chart.ts";
 import { commandParts } from "./commands.ts";
-import { figureParts, headlineParts, runsOf } from "./figures.ts";
+import { figureParts, headlineParts, runsOf, stepsOf } from "./figures.ts";
 import { withParts } from "./markdown.ts";
 import { metricParts } from "./metrics.ts";
 import { rpcParts } from "./rpc.ts";
@@ -26,7 +26,7 @@ for (const [page, parts] of Object.entries({
   "docs/reference/settings.md": settingParts(),
   "docs/reference/metrics.md": metricParts(),
   "docs/reference/performance.md": figureParts(reports),
-  "bench/README.md": { runs: runsOf(reports) },
+  "bench/README.md": { runs: runsOf(reports), steps: stepsOf(reports) },
   "README.md": headlineParts(reports),
 })) {
   write(page, withParts(page, read(page), parts));

@@ -101,9 +101,16 @@ describe("a reader of the guide", () => {
     await reader.follow(page);
     assert.match(shell.sh("TOKEN=$(cat alice.token) npx bun save.ts 2>&1", [1]), /permission_denied\] Cannot save/);
     shell.sh("echo garbage | tailrace append docs/plan --token-file alice.token");
+    // Yjs decodes this update, and throws while it applies it.
+    const forged = 'Buffer.from("0103010044010001618401000162c401000101016300", "hex")';
+    const append = `import { open } from "./document.ts"; await open(process.env.TOKEN).append(${forged})`;
+    shell.sh(`TOKEN=$(cat alice.token) npx bun -e '${append}'`);
     shell.sh("tailrace keys sign bob --key web-app/keys/backend.key --allow view --streams docs/plan > bob.token");
-    assert.match(shell.sh("TOKEN=$(cat saver.token) npx bun save.ts 2>&1"), /saved at 3/);
-    assert.equal(shell.sh("TOKEN=$(cat bob.token) npx bun edit.ts ''"), "Hello, world (from offset 3)\n");
+    assert.match(
+      shell.sh("TOKEN=$(cat saver.token) npx bun save.ts 2>&1"),
+      /Record 2 is not.*Record 3 is not.*saved at 4/s,
+    );
+    assert.equal(shell.sh("TOKEN=$(cat bob.token) npx bun edit.ts ''"), "Hello, world (from offset 4)\n");
     delete shell.env["TAILRACE_TOKEN_FILE"];
     assert.equal(await running.end("SIGINT"), 0);
   });

@@ -24,11 +24,19 @@ export interface StreamState<Value> {
   readonly values: readonly Value[];
   /** "idle" without a stream, and "loading" until the first value, or until the stream proves to be empty. */
   readonly status: "idle" | "loading" | "streaming" | "closed" | "error";
+  /** True while the stream is stale or unavailable. Reading continues when it recovers. */
+  readonly isStale: boolean;
   readonly closeReason: CloseReason | undefined;
   readonly error: Error | undefined;
 }
 
-const idle: StreamState<never> = { values: [], status: "idle", closeReason: undefined, error: undefined };
+const idle: StreamState<never> = {
+  values: [],
+  status: "idle",
+  isStale: false,
+  closeReason: undefined,
+  error: undefined,
+};
 const loading: StreamState<never> = { ...idle, status: "loading" };
 /** Values that arrive within this time cause one render. */
 const renderIntervalMs = 16;
@@ -60,6 +68,7 @@ const idleFold: FoldState<never> = {
   state: undefined,
   position: undefined,
   status: "idle",
+  isStale: false,
   closeReason: undefined,
   error: undefined,
 };
@@ -108,28 +117,35 @@ async function follow<In, Out>(
   const values: Out[] = [];
   let closeReason: CloseReason | undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const render = (status: StreamState<Out>["status"], error?: Error) => {
+  let shown: StreamState<Out> = loading;
+  const render = (change: Partial<StreamState<Out>>) => {
+    shown = { ...shown, ...change };
+    show(shown);
+  };
+  const renderValues = (status: StreamState<Out>["status"], error?: Error) => {
     clearTimeout(timer);
     timer = undefined;
-    show({ values: values.slice(-valuesMax), status, closeReason, error });
+    const isStale = shown.isStale && status === "streaming";
+    render({ values: values.slice(-valuesMax), status, isStale, closeReason, error });
   };
   const renderSoon = () => {
-    timer ??= setTimeout(() => render("streaming"), renderIntervalMs);
+    timer ??= setTimeout(() => renderValues("streaming"), renderIntervalMs);
   };
+  const onStaleness = (why: RequestError | undefined) => render({ isStale: why !== undefined });
   const onClose = (reason: CloseReason) => {
     closeReason = reason;
   };
   try {
     checkWhole(valuesMax, "valuesMax", { min: 1 });
-    const reading = { ...options, waitForStreamMs, follow: true, onCaughtUp: renderSoon, onClose };
+    const reading = { ...options, waitForStreamMs, follow: true, onCaughtUp: renderSoon, onStaleness, onClose };
     for await (const { value } of stream.read(reading)) {
       if (values.push(value) >= 2 * valuesMax) values.splice(0, valuesMax);
       renderSoon();
     }
     if (closeReason === undefined) throw new Error(`Cannot follow "${stream.name}": the client is closed`);
-    render("closed");
+    renderValues("closed");
   } catch (error) {
-    render("error", error instanceof Error ? error : new Error(String(error)));
+    renderValues("error", error instanceof Error ? error : new Error(String(error)));
   }
 }
 
@@ -145,14 +161,16 @@ async function fold<In, Out, State>(
     shown = { ...shown, ...change };
     show(shown);
   };
-  const onClose = (closeReason: CloseReason) => render({ status: "closed", closeReason });
+  const onStaleness = (why: RequestError | undefined) => render({ isStale: why !== undefined });
+  const onClose = (closeReason: CloseReason) => render({ status: "closed", isStale: false, closeReason });
   try {
-    for await (const { state, position } of stream.fold({ ...options, waitForStreamMs, follow: true, onClose })) {
+    const folding = { ...options, waitForStreamMs, follow: true, onStaleness, onClose };
+    for await (const { state, position } of stream.fold(folding)) {
       render({ state, position, status: "streaming" });
     }
     if (shown.status !== "closed") throw new Error(`Cannot fold "${stream.name}": the client is closed`);
   } catch (error) {
     if (!(error instanceof RequestError) || Progress.of(shown.state)?.isApplying) shown = loadingFold;
-    render({ status: "error", error: error instanceof Error ? error : new Error(String(error)) });
+    render({ status: "error", isStale: false, error: error instanceof Error ? error : new Error(String(error)) });
   }
 }

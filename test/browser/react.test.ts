@@ -13,12 +13,13 @@ import { viewOf } from "./support/react-view.ts";
 /** A global in the browser. */
 declare const hydrate: typeof import("./support/react-view.ts").hydrate;
 
-test("the hooks hydrate, render a burst in few steps, and follow a changing name and a changing map", {
+test("the hooks hydrate, render a burst in few steps, follow a changing name and a changing map, and show an outage", {
   ...ifChromium,
   timeout: 120_000,
 }, async () => {
   const pages = await startPages({ script: bundleWorker(new URL("support/react-view.ts", import.meta.url)) });
-  const node = await startNode({ data: temporaryFolder(), args: ["--cors-origins", pages.origin] });
+  const settings = { data: temporaryFolder(), args: ["--cors-origins", pages.origin] };
+  let node = await startNode(settings);
   try {
     await using tailrace = connect(node.url);
     const [a, b] = [tailrace.stream("a", { codec: json() }), tailrace.stream("b", { codec: json() })];
@@ -58,6 +59,22 @@ test("the hooks hydrate, render a burst in few steps, and follow a changing name
       await (table === "closed" ? rows.close() : tailrace.stream(table).append(Uint8Array.of(0xff)));
       await shows(table === "closed" ? "closed 1 closed,2" : "error");
     }
+
+    const kept = tailrace.stream("kept", { codec: json() });
+    await kept.append(1, { key: "k" });
+    for (const [props, current] of [
+      [{ name: "kept" }, "kept streaming 1 1"],
+      [{ table: "kept" }, "streaming 0 k,1"],
+    ] as const) {
+      await view.evaluate(({ show }, props) => show(props), props);
+      await shows(current);
+      await node.end("SIGKILL");
+      await shows(current.replace("streaming", "streaming stale"));
+      node = await startNode({ ...settings, args: [...settings.args, "--listen", new URL(node.url).host] });
+      await shows(current);
+    }
+    await kept.delete();
+    await shows("error 0 k,1");
 
     const { renders, errors } = await view.evaluate(({ renders, errors }) => ({ renders, errors }));
     assert.deepEqual([errors, renders.filter((shown) => /^b .* a\d/.test(shown))], [[], []]);

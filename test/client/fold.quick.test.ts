@@ -344,7 +344,8 @@ describe("saveSnapshot", () => {
     });
     const { state, position } = await next(states);
     await append(stream, "b");
-    await assert.rejects(next(states), failure);
+    const message = `Cannot apply record 1 of stream "${stream.name}": ${failure.message}`;
+    await assert.rejects(next(states), { message, cause: failure });
     await assert.rejects(stream.saveSnapshot(state, { position, codec }), /apply has not finished/);
   });
 

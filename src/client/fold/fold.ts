@@ -10,6 +10,7 @@ import { checkWhole } from "../common/arguments.ts";
 import type { Codec } from "../common/codec.ts";
 import { checkOpen, hasLostRecords, inContext, isTokenFailure, mayBeStarting, RequestError } from "../common/errors.ts";
 import { backoffMs, patientTriesMax, pause, retryDelays, whenAdmitted } from "../common/retry.ts";
+import { uncompressed } from "../read/encoding-choice.ts";
 import { atOffset, slowLinkMaxMs } from "../read/reader.ts";
 import { type ReadRecord, RecordReader } from "../read/stored-record.ts";
 import { partsOf, type ReadContext, type StreamReadOptions, waitForStream } from "../read/stream-read.ts";
@@ -68,6 +69,7 @@ async function* statesOf<State, Value>(
   const { follow, after, waitForStreamMs } = options;
   const records = new RecordReader(context.name, context.codec, options);
   const delayAfter = retryDelays(patientTriesMax);
+  const headers = options.compress === false ? uncompressed : {};
   let { streamId } = options;
   let mayWait = options.ifMissing === "wait" || waitForStreamMs !== undefined;
   let progress: Progress<State> | undefined;
@@ -99,7 +101,7 @@ async function* statesOf<State, Value>(
       // A lagging node may lack the snapshot that allowed a trim. Only then does the reload need a leader.
       const atLeastOffset = trimmedAt === undefined ? undefined : BigInt(trimmedAt + 1);
       const linearizable = options.linearizable || (reloads > 0 && !atLeastOffset);
-      const found = await getSnapshot(context, { streamId, linearizable, atLeastOffset }, signal);
+      const found = await getSnapshot(context, { streamId, linearizable, atLeastOffset }, { signal, headers });
       streamId ??= found?.streamId;
       if (!progress || Number(found?.snapshot?.offset ?? 0) > progress.nextOffset) {
         progress = await load(context.name, options, found);
@@ -146,10 +148,10 @@ async function* statesOf<State, Value>(
 async function getSnapshot(
   { client, name }: ReadContext<unknown>,
   wanted: Pick<GetSnapshotRequest, "streamId" | "linearizable" | "atLeastOffset">,
-  signal: AbortSignal,
+  { signal, headers }: { readonly signal: AbortSignal; readonly headers: Record<string, string> },
 ): Promise<GetSnapshotResponse | undefined> {
   const request = { name, ...wanted };
-  const send = () => client.streams.getSnapshot(request, { signal, timeoutMs: slowLinkMaxMs });
+  const send = () => client.streams.getSnapshot(request, { signal, headers, timeoutMs: slowLinkMaxMs });
   const found = await whenAdmitted(send, signal).catch((error: RequestError) => {
     if (error.code !== Code.Unimplemented) throw error;
   });

@@ -50,13 +50,19 @@ export class Progress<State> {
     this.isApplying = true;
     for (const decoding of records.recordsOf(part, signal)) {
       const record = decoding instanceof Promise ? await decoding : decoding;
-      let next = record && apply(this.#state, record);
-      if (next instanceof Promise) next = await next;
-      // Such as the result of `list.push()` or `map.delete()`. Saving it with `trim` would lose the state for good.
-      if ((typeof next === "number" || typeof next === "boolean") && this.#state && typeof this.#state === "object") {
-        throw new TypeError(`Cannot fold: apply has returned ${next} for an object. Return the next state, or nothing`);
+      if (record === undefined) continue;
+      try {
+        let next = apply(this.#state, record);
+        if (next instanceof Promise) next = await next;
+        // Such as the result of `list.push()` or `map.delete()`. Saving it with `trim` would lose the state for good.
+        if ((typeof next === "number" || typeof next === "boolean") && this.#state && typeof this.#state === "object") {
+          throw new TypeError(`apply has returned ${next} for an object. Return the next state, or nothing`);
+        }
+        if (next !== undefined) this.#state = next as State;
+      } catch (cause) {
+        const why = cause instanceof Error ? cause.message : String(cause);
+        throw new Error(`Cannot apply record ${record.offset} of stream "${records.stream}": ${why}`, { cause });
       }
-      if (next !== undefined) this.#state = next as State;
     }
     signal.throwIfAborted();
     this.streamId = part.streamId;

@@ -59,12 +59,12 @@ export function historyOf(streamId: bigint, digest: Uint8Array): string {
 
 /** Decodes the records of one stream. */
 export class RecordReader<Out> {
-  readonly #stream: string;
+  readonly stream: string;
   readonly #codec: Codec<never, Out>;
   readonly #options: DecodeOptions;
 
   constructor(stream: string, codec: Codec<never, Out>, options: DecodeOptions = {}) {
-    this.#stream = stream;
+    this.stream = stream;
     this.#codec = codec;
     this.#options = options;
   }
@@ -115,7 +115,7 @@ export class RecordReader<Out> {
 
   async #skip(record: StoredRecord<Uint8Array>, cause: unknown): Promise<undefined> {
     const why = cause instanceof Error ? cause.message : String(cause);
-    const error = new TypeError(`Cannot decode record ${record.offset} of stream "${this.#stream}": ${why}`, { cause });
+    const error = new TypeError(`Cannot decode record ${record.offset} of stream "${this.stream}": ${why}`, { cause });
     const { onUndecodable } = this.#options;
     if (onUndecodable === undefined) throw error;
     await onUndecodable(error, record);

@@ -9,18 +9,25 @@ type Props = UseStreamOptions & { readonly name?: string; readonly table?: strin
 const renders: string[] = [];
 
 function View({ tailrace, name, ...options }: Props & { tailrace: PageClient }): string {
-  const { values, status, closeReason, error } = useStream(
+  const { values, status, isStale, closeReason, error } = useStream(
     name ? tailrace.stream(name, { codec: json() }) : undefined,
     options,
   );
-  const shown = [name, status, values.length, values.at(-1), closeReason, error?.name].filter(Boolean).join(" ");
+  const shown = [name, status, isStale && "stale", values.length, values.at(-1), closeReason, error?.name]
+    .filter(Boolean)
+    .join(" ");
   renders.push(shown);
   return shown;
 }
 
 function Table({ tailrace, table = "" }: Props & { tailrace: PageClient }): string {
-  const { state = [], position, status } = useFold(tailrace.stream(table, { codec: json() }), latestByKey(json()));
-  return [status, position?.split("@")[0], ...state].filter(Boolean).join(" ");
+  const {
+    state = [],
+    position,
+    status,
+    isStale,
+  } = useFold(tailrace.stream(table, { codec: json() }), latestByKey(json()));
+  return [status, isStale && "stale", position?.split("@")[0], ...state].filter(Boolean).join(" ");
 }
 
 export function viewOf(tailrace: PageClient, props: Props): ReactNode {

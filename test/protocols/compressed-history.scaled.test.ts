@@ -15,7 +15,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
 import { grpc } from "../../src/client/grpc.ts";
 import { http2 } from "../../src/client/http2.ts";
-import { connect } from "../../src/client/index.ts";
+import { connect, text } from "../../src/client/index.ts";
 import { createFetchTransport, decompressedMaxBytes } from "../../src/client/transport/fetch-transport.ts";
 import { Feeds } from "../../src/server/service/feeds.ts";
 import { LogService, ReadRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -24,6 +24,7 @@ import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { listen } from "../support/faulty-link.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
+import { isLong } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { watchCalls } from "../support/method-calls.ts";
 import { hasNginx, runNginx } from "../support/nginx.ts";
@@ -42,12 +43,12 @@ const reader = "test/protocols/support/history-reader.ts";
 const counter = "test/protocols/support/compression-turns.ts";
 const gzip = { "accept-encoding": "gzip" };
 const json = { "content-type": "application/json" };
-/** Three reads' worth. */
-const rows = Array.from({ length: 5_000 }, (_, n) => JSON.stringify({ row: n % 501, n, text: "cell ".repeat(100) }));
+/** Two reads' worth. */
+const rows = Array.from({ length: 2_500 }, (_, n) => JSON.stringify({ row: n % 501, n, text: "cell ".repeat(100) }));
 const table = `[${rows}]`;
-const snapshot = Buffer.from(`[${rows.slice(-1_500)}]`);
+const snapshot = Buffer.from(`[${rows.slice(-750)}]`);
 const catchUp = "/v1/stream/table?offset=-1";
-const durableReads = [catchUp, `/v1/stream/table?offset=${offsetOf(4_900)}`, `${catchUp}&live=long-poll`];
+const durableReads = [catchUp, `/v1/stream/table?offset=${offsetOf(2_400)}`, `${catchUp}&live=long-poll`];
 
 async function write(url: string, method: string, stream: string, values: readonly string[]): Promise<void> {
   const response = await fetch(`${url}/v1/stream/${stream}`, { method, headers: json, body: `[${values}]` });
@@ -65,7 +66,7 @@ function get(path: string): RawRequest {
   return { method: "GET", path };
 }
 
-function rpc(type: string, request: { stream: string; waitMs?: number } = { stream: "table" }): RawRequest {
+function rpc(type: string, request: { stream: string; waitMs?: number; maxRecords?: number }): RawRequest {
   const message = type.endsWith("json")
     ? Buffer.from(JSON.stringify(request))
     : toBinary(ReadRequestSchema, create(ReadRequestSchema, request));
@@ -78,8 +79,12 @@ function send(url: string, request: RawRequest, headers = {}) {
 }
 
 async function assertFrontsCompress(url: string): Promise<void> {
+  const read = { stream: "table", maxRecords: 200 };
   const gets = [...durableReads, "/v1/streams/table/records?format=ndjson", "/v1/snapshots/table"].map(get);
-  for (const request of [...gets, ...["proto", "json", "grpc", "grpc+json", "grpc-web"].map((type) => rpc(type))]) {
+  for (const request of [
+    ...gets,
+    ...["proto", "json", "grpc", "grpc+json", "grpc-web"].map((type) => rpc(type, read)),
+  ]) {
     const name = `${request.path} ${request.headers?.["content-type"]}`;
     const [plain, { headers, body }] = [await send(url, request), await send(url, request, gzip)];
     assert.equal(headers["content-encoding"] ?? headers["grpc-encoding"], "gzip", name);
@@ -107,13 +112,14 @@ async function bytesSent(url: string, use: (proxyUrl: string) => Promise<void>):
 }
 
 before(() => {
-  compileForNode();
   compileForNode(reader);
+  if (!isLong) return;
+  compileForNode();
   compileForNode(counter);
 }, options);
 after(removeCompiled);
 
-for (const { runtime, program } of runtimePrograms)
+for (const { runtime, program } of runtimePrograms.filter(({ runtime }) => isLong || runtime === "bun"))
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
     let node: NodeProcess;
     before(async () => {
@@ -137,16 +143,6 @@ for (const { runtime, program } of runtimePrograms)
       const { stdout } = await promisify(execFile)(command, args);
       assert.ok(Number(stdout) > 20, `${stdout} turns`);
     });
-
-    test("the client gets history and snapshots compressed through each transport", options, async () => {
-      const [command = "", ...args] = programsOf(reader).find((each) => each.runtime === runtime)?.program ?? [];
-      const hash = createHash("sha256").update(rows.join("")).update(snapshot).digest("hex");
-      const bytes = await bytesSent(node.url, async (url) => {
-        const { stdout } = await promisify(execFile)(command, [...args, url, String(rows.length)]);
-        assert.equal(stdout, `${hash}\n`.repeat(3));
-      });
-      assert.ok(bytes < snapshot.length, `${bytes} bytes`);
-    });
   });
 
 describe("through a node without a copy", () => {
@@ -165,14 +161,29 @@ describe("through a node without a copy", () => {
 
   test("each front compresses", options, () => assertFrontsCompress(url));
 
-  test("a read can opt out, with each transport", options, async () => {
+  for (const { runtime, program } of programsOf(reader).filter(({ runtime }) => runtime !== "deno" || hasDeno))
+    test(`the client on ${runtime} gets history and snapshots compressed through each transport`, options, async () => {
+      const [command = "", ...args] = program;
+      const hash = createHash("sha256").update(rows.join("")).update(snapshot).digest("hex");
+      const bytes = await bytesSent(url, async (proxyUrl) => {
+        const { stdout } = await promisify(execFile)(command, [...args, proxyUrl, String(rows.length)]);
+        assert.equal(stdout, `${hash}\n`.repeat(3));
+      });
+      assert.ok(bytes < snapshot.length, `${bytes} bytes`);
+    });
+
+  test("a read and a fold can opt out, with each transport", options, async () => {
     const bytes = await bytesSent(url, async (proxyUrl) => {
       for (const http of [undefined, http2(), grpc()]) {
         await using client = connect(proxyUrl, { http, picker: "configured" });
         for await (const _ of client.stream("table").read({ compress: false, follow: true, to: rows.length }));
+        await client
+          .stream("table")
+          .fold({ initial: "", apply() {}, codec: text, compress: false })
+          .next();
       }
     });
-    assert.ok(bytes > 3 * table.length, `${bytes} bytes`);
+    assert.ok(bytes > 3 * (table.length + snapshot.length), `${bytes} bytes`);
   });
 
   test("a compressed response has a weak tag, and either tag validates either form", options, async () => {

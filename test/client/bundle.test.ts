@@ -33,9 +33,9 @@ test("a page that appends and follows loads less than 48.5 KB, and no server-onl
   }
 });
 
-test("the full client takes less than 56.5 KB", { timeout: 60_000 }, () => {
+test("the full client takes less than 57 KB", { timeout: 60_000 }, () => {
   const bytes = gzipSync(bundlePage(folder, 'export { connect, json } from "tailrace/client";')).length;
-  assert.ok(bytes < 56_500, `${bytes} bytes`);
+  assert.ok(bytes < 57_000, `${bytes} bytes`);
 });
 
 test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }, () => {

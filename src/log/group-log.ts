@@ -411,6 +411,12 @@ export class JournaledLog implements GroupLog {
 
   async segmentBelow(offset: number): Promise<number> {
     const { state, segments } = this;
+    const { unflushed, committed } = state;
+    // A quota may fill up long before the journal does. Starting here costs one early flush for a whole segment.
+    const journaled = unflushed.checkpoints.findLast(
+      (index) => index < committed && unflushed.entry(index).baseOffset <= offset,
+    );
+    if (journaled !== undefined) return journaled;
     const found = await this.#read(() => segments.lastBelow(offset));
     // The checkpoint that begins the newest segment might not have been synced to that segment's file yet. So go no
     // further than the last segment with synced batches.

@@ -290,7 +290,7 @@ export interface GroupLog {
    * @throws {NoSpaceError} Nothing was changed.
    */
   truncateSuffix(index: number, note?: Uint8Array): Promise<void>;
-  /** Index of the newest checkpoint that begins a synced segment at or below `offset`; the base if there is none. */
+  /** Index of the newest flushed or committed checkpoint at or below `offset`; the base if there is none. */
   segmentBelow(offset: number): Promise<number>;
   /** All segments from the base on. Unflushed batches count towards the segment they will be flushed to. */
   segmentSizes(): SegmentSize[];

@@ -20,7 +20,7 @@ import type {
   SegmentSize,
 } from "../log/state/types.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
-import { limitExceeded } from "../model/errors.ts";
+import { limitExceeded, type TailraceError } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { hasLocalRetention } from "../model/stream-settings.ts";
@@ -76,7 +76,7 @@ export class Replica implements ReplicaMachine {
   #isComplete: boolean;
   #loading: Promise<void> | undefined;
   /** The log can't be read to its end, and no other node can repair it: the state covers only the readable part. */
-  #isPartlyLoaded = false;
+  #loadError: TailraceError | undefined;
   /** The term for which the leader's state is loaded; undefined while this replica doesn't lead. */
   #loadedTerm: number | undefined;
   /** The term for which this leader is ready. In that term, appends go straight to the log without waiting. */
@@ -211,6 +211,16 @@ export class Replica implements ReplicaMachine {
     return this.#log.corruption !== undefined;
   }
 
+  /** Says where the log is corrupt. */
+  get corruption(): string | undefined {
+    return this.#log.corruption;
+  }
+
+  /** The corruption at which the state machine has stopped loading. */
+  get loadError(): TailraceError | undefined {
+    return this.#loader.isLoaded ? undefined : this.#loadError;
+  }
+
   /** Whether this follower has stopped at a batch for which its disk has no space. Other nodes may have more. */
   get isStuck(): boolean {
     return this.#consensus.isStuck === true;
@@ -238,7 +248,7 @@ export class Replica implements ReplicaMachine {
 
   /** Whether the state machine has applied the whole log, or the readable part of a log that can't be repaired. */
   get isLoaded(): boolean {
-    return this.#isPartlyLoaded || this.#loader.isLoaded;
+    return this.#loadError !== undefined || this.#loader.isLoaded;
   }
 
   /** Loads the state machine, so that readers see the committed state. Returns undefined if it is already loaded. */
@@ -449,7 +459,7 @@ export class Replica implements ReplicaMachine {
     } catch (error) {
       this.#consensus.logFailed(error);
       if (!isCorruption(error) || this.#consensus.canRepair) throw error;
-      this.#isPartlyLoaded = true;
+      this.#loadError = error;
     }
   }
 

@@ -45,6 +45,7 @@ import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult 
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
 import {
+  corruptCopy,
   hasReason,
   noCurrentCopy,
   noHolder,
@@ -532,10 +533,7 @@ export class ClusterStream implements ServedStream {
   /** Converts the errors of a replica that knows no leader, or is corrupt. */
   #explain(label: RequestLabel, error: unknown): unknown {
     if (isCorruption(error) && !(error instanceof ArchiveDamageError)) {
-      const todo =
-        'No other node could serve these records. "tailrace cluster status" lists the corrupt replicas. ' +
-        'If none is intact, restore a backup, or stop the node and run "tailrace repair" on its data folder';
-      return new TailraceError("damaged", { what: label.what, why: error.why, todo }, error.facts);
+      return corruptCopy(label, error.why, error.facts);
     }
     const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;
     return isLeaderless ? noLeader(label, this.#context.limits) : error;

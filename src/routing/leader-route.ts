@@ -27,6 +27,7 @@ import { type Contacts, staleAfterMs } from "./contacts.ts";
 import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
 import {
   afterUnknownOutcome,
+  corruptCopy,
   hasReason,
   isArchiveFailure,
   noIntactCopy,
@@ -274,6 +275,10 @@ export class LeaderRoute {
       if (hinted === undefined || attempt > 0) await this.#backOff(node, attempt);
     }
     if (mayBeDone) throw outcomeUnknown(work.label);
+    // A log with a corrupt control batch can't be opened, so its only replica never leads.
+    const why = work.label.isLookup ? undefined : this.#group.replica?.corruption;
+    if (why !== undefined && otherHolders(this.#context, this.#group.id).length === 0)
+      throw corruptCopy(work.label, why, { stream: work.label.stream, fate: "nothing_written" });
     throw corruption ? noIntactCopy(work.label, corruption) : noLeader(work.label, limits);
   }
 

@@ -3,7 +3,7 @@
  * @module
  */
 
-import { type NodeAddress, type Reason, TailraceError } from "../model/errors.ts";
+import { type ErrorFacts, type NodeAddress, type Reason, TailraceError } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";
 import { type StreamOffsets, withUnknownOutcome } from "../stream/stream-errors.ts";
 
@@ -54,6 +54,14 @@ export function noCurrentCopy(label: RequestLabel): TailraceError {
 export function noIntactCopy(label: RequestLabel, corruption: TailraceError): TailraceError {
   const why = `a replica is corrupt (${corruption.why}), and no node with an intact replica is responding`;
   return notReady(label, why, "Try again. If that doesn't help, check that the stream's nodes are running");
+}
+
+/** The local copy is corrupt, and retrying won't help. */
+export function corruptCopy({ what }: RequestLabel, why: string, facts: ErrorFacts): TailraceError {
+  const todo =
+    'No other node could serve these records. "tailrace cluster status" lists the corrupt replicas. ' +
+    'If none is intact, restore a backup, or stop the node and run "tailrace repair" on its data folder';
+  return new TailraceError("damaged", { what, why, todo }, facts);
 }
 
 /** The stream was created, but this node didn't learn of it in time. */

@@ -133,6 +133,22 @@ test("retention deletes a snapshot with its last record", async () => {
   );
 });
 
+test("saves are rejected before they make retention delete their own record", async () => {
+  const { stream } = await setUp({ defaults: { retentionBytes: 2 << 20 } });
+  const rejection = { reason: "limit", message: /retention_bytes/ } as const;
+  const save = (offset: number, version: number) => stream.setSnapshot(at(offset, `${version}`.padEnd(300_000)));
+  await assertRejectsWith(stream.setSnapshot(at(5, "x".repeat(2_200_000))), rejection);
+  for (let version = 0; version < 7; version++) await save(5, version);
+  await assertRejectsWith(save(5, 7), rejection);
+  for (let offset = 6; offset < 30; offset++) {
+    await stream.retain(0);
+    assert.equal(stream.snapshotPointer?.offset, offset - 1);
+    await stream.append(payloadOf("f"));
+    await save(offset, 0);
+  }
+  assert.ok((await stream.describe()).storedBytes < 4 << 20);
+});
+
 test("a read that a trim overtakes returns the later snapshot", async () => {
   const { stream, replica } = await setUp();
   const { index } = await stream.setSnapshot(at(5));

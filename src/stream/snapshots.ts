@@ -4,11 +4,14 @@
  */
 
 import { sameBytes } from "../base/bytes.ts";
+import { endOf } from "../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { limitName } from "../model/limits.ts";
-import type { Snapshot, SnapshotPointer, StoredSnapshot } from "../model/snapshot.ts";
+import type { NewSnapshot, Snapshot, SnapshotPointer, StoredSnapshot } from "../model/snapshot.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
+import { unarchivedBytesOf } from "./archived-log.ts";
+import { bytesOf } from "./retention.ts";
 import { streamExpired } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 import type { Stream } from "./types.ts";
@@ -16,6 +19,7 @@ import type { Stream } from "./types.ts";
 type Offsets = Pick<Stream, "name" | "logStart" | "highWatermark" | "snapshotPointer">;
 
 const { verb } = controlKinds.snapshot.words;
+export const tooLargeHint = "Compress the state, or store it elsewhere and save its URL";
 
 /** @throws {TailraceError} `past_end`, `stale_snapshot` or `below_log_start`. */
 export function checkSnapshotOffset(stream: Offsets, offset: number): void {
@@ -42,8 +46,7 @@ export function checkSnapshotOffset(stream: Offsets, offset: number): void {
 
 export function snapshotTooLarge(name: string, maxBytes: number, actual: number): TailraceError {
   const limit = { name: limitName("batchMaxBytes"), value: maxBytes, actual };
-  const hint = "Compress the state, or store it elsewhere and save its URL";
-  return limitExceeded(`Cannot ${verb} stream "${name}"`, limit, hint, { stream: name, field: "value" });
+  return limitExceeded(`Cannot ${verb} stream "${name}"`, limit, tooLargeHint, { stream: name, field: "value" });
 }
 
 /** The offset at which a trim to `offset` stops, so that the snapshot stays valid. */
@@ -61,10 +64,12 @@ export function trimKeepingSnapshot({ name, snapshotPointer: snapshot }: Offsets
 }
 
 /** Runs `write` under the rules for an append of this size: its limit, quotas, the renewal and `stored_max_bytes`. */
-export async function admitSnapshot<T>(log: StreamLog, bytes: number, write: () => Promise<T>): Promise<T> {
+export async function admitSnapshot<T>(log: StreamLog, snapshot: NewSnapshot, write: () => Promise<T>): Promise<T> {
+  const bytes = snapshot.value.length;
   const { name, stored, machine } = log;
   const { quotas, renewals, usage } = log.context;
   if (bytes > machine.limits.batchMaxBytes) throw snapshotTooLarge(name, machine.limits.batchMaxBytes, bytes);
+  await checkRetained(log, snapshot);
   return await quotas.admit(stored.id, bytes, async (overQuota) => {
     if (overQuota) throw snapshotOverQuota(name, overQuota);
     if (log.hasExpired) throw streamExpired(name);
@@ -78,6 +83,37 @@ export async function admitSnapshot<T>(log: StreamLog, bytes: number, write: () 
       usage.release(bytes, undefined);
     }
   });
+}
+
+/**
+ * Retention counts the bytes of snapshots, so a save could push out its own last record, and end with it. Half of
+ * `retention_bytes` stays free for a checkpoint, and for the records until the next save.
+ */
+async function checkRetained(log: StreamLog, { offset, value }: NewSnapshot): Promise<void> {
+  const { retentionBytes } = log.machine.facts.settings;
+  if (retentionBytes === 0) return;
+  // A fork can't choose a later offset, so only the value counts.
+  const laterBytes = log.isDraft ? 0 : await bytesAfterSegmentOf(log, offset - 1);
+  if (value.length + laterBytes <= retentionBytes / 2) return;
+  const whyWithoutView = "the value and the data after that offset exceed half of retention_bytes";
+  const words = {
+    what: `Cannot ${verb} stream "${log.name}" at offset ${offset}`,
+    why: `${whyWithoutView} (${value.length} + ${laterBytes} of ${retentionBytes}), so retention would soon delete it`,
+    todo: "Save a smaller state or one with newer records, or raise the stream's retention_bytes",
+  };
+  const limit = { name: "retention_bytes", value: retentionBytes };
+  throw new TailraceError("limit", words, { stream: log.name, limit, whyWithoutView });
+}
+
+/** For an archived record, counts from the end of its entry in the list, because a save never waits for the archive. */
+async function bytesAfterSegmentOf(log: StreamLog, offset: number): Promise<number> {
+  const replica = log.ensureReplica();
+  const { archive } = log.machine.facts;
+  const entry = archive?.entries.find(({ end }) => end.offset > offset);
+  if (archive && entry && offset < replica.base.offset)
+    return endOf(archive).bytes - entry.end.bytes + unarchivedBytesOf(replica, archive);
+  const index = await log.unlessDeleted(replica.baseIndexFor(offset));
+  return bytesOf(replica.segmentSizes().filter(({ firstIndex }) => firstIndex > index));
 }
 
 /** The usual hint is to empty the stream, which would lose its state. */
@@ -96,9 +132,11 @@ export async function isStored(log: StreamLog, pointer: SnapshotPointer, snapsho
   return valueIn(batch, pointer) !== undefined;
 }
 
-export async function readSnapshot(stream: Stream): Promise<Snapshot | undefined> {
+export async function readSnapshot(stream: Stream & { readonly log: StreamLog }): Promise<Snapshot | undefined> {
   for (;;) {
     await stream.ready();
+    // The unreadable part of the log may have the latest snapshot.
+    if (stream.log.replica?.loadError) throw stream.log.replica.loadError;
     const pointer = stream.snapshotPointer;
     if (pointer === undefined) return undefined;
     try {

@@ -17,7 +17,6 @@ import type { AppendedBatch, Proposal } from "../replica/types.ts";
 import { controlKinds, type StateChange, type StoredTrim } from "../wire/control-kinds.ts";
 import { featuresOf } from "../wire/features.ts";
 import { consumersName } from "./consumer-settings.ts";
-import { offsetOf } from "./retention.ts";
 import { changeSettings, sameSettings } from "./settings.ts";
 import { admitSnapshot, checkSnapshotOffset, isStored, trimKeepingSnapshot } from "./snapshots.ts";
 import { explainNoSpace, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
@@ -173,7 +172,7 @@ export class StreamChanges {
     const snapshot = { offset, contentType, value, hash: createHash("sha256").update(value).digest() };
     const current = log.snapshotPointer;
     if (current && (await isStored(log, current, snapshot))) return current;
-    await admitSnapshot(log, value.length, () => {
+    await admitSnapshot(log, snapshot, () => {
       const { maxBytes } = log.context.quotas.boundsOf(log.name);
       const minBytes = Math.min(snapshotSegmentMinBytes, snapshotSegmentQuotaShare * maxBytes);
       const startsSegment = (replica.segmentSizes().at(-1)?.sizeBytes ?? 0) >= minBytes;
@@ -203,9 +202,7 @@ export class StreamChanges {
       await this.#empty(replica, logStart, replica.commit.index - active.firstIndex > emptiedLogBatches, recheck);
       return log.logStart;
     }
-    let baseIndex = await log.unlessDeleted(replica.baseIndexFor(logStart));
-    // A small quota may fill up before the segments that snapshots have begun are flushed.
-    if (hasQuota && snapshot) baseIndex = await log.unlessDeleted(unflushedBase(replica, { logStart, baseIndex }));
+    const baseIndex = await log.unlessDeleted(replica.baseIndexFor(logStart));
     recheck();
     // `before` may stem from the base alone. The archive waits for a trim that confirms it.
     const recorded = log.context.mayBeArchived() ? log.machine.facts.logStart : before;
@@ -314,18 +311,4 @@ export class StreamChanges {
       if (!isExpected && !this.#log.isDeleted && !this.#log.context.isStopped) throw error;
     }
   }
-}
-
-/** Advances a trim's base over committed segments that are only in the journal. Removing them costs a flush. */
-async function unflushedBase(replica: Replica, { logStart, baseIndex }: StoredTrim): Promise<number> {
-  const later = replica
-    .segmentSizes()
-    .filter(({ firstIndex }) => firstIndex > baseIndex && firstIndex < replica.commit.index);
-  let index = baseIndex;
-  for (const segment of later) {
-    const offset = await offsetOf(replica, segment);
-    if (offset === undefined || offset > logStart) break;
-    index = segment.firstIndex;
-  }
-  return index;
 }

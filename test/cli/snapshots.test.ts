@@ -1,8 +1,15 @@
 /** `tailrace snapshots`, and snapshots in `tailrace streams`. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import * as fs from "node:fs";
+import { createServer } from "node:http2";
+import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { test } from "node:test";
+import { Code, ConnectError } from "@connectrpc/connect";
+import { connectNodeAdapter } from "@connectrpc/connect-node";
+import { ErrorDetailSchema } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
+import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { run, runOk } from "../support/backups.ts";
 import { runCli } from "../support/cli.ts";
 import { cliCommand } from "../support/node-process.ts";
@@ -67,4 +74,16 @@ test("a terminal gets neither escape codes nor binary values", { ...options, ...
     await terminal.ended;
     assert.match(terminal.screen(), shown);
   }
+});
+
+test("the error of an older node says to upgrade", options, async () => {
+  const getSnapshot = () => {
+    throw new ConnectError("no such RPC", Code.Unimplemented, {}, [
+      { desc: ErrorDetailSchema, value: { stream: "a" } },
+    ]);
+  };
+  await using older = createServer(connectNodeAdapter({ routes: (to) => to.service(StreamService, { getSnapshot }) }));
+  await once(older.listen(0, "127.0.0.1"), "listening");
+  const url = `http://127.0.0.1:${(older.address() as AddressInfo).port}`;
+  assert.match((await run(url, ["snapshots", "get", "a"])).stderr, /Upgrade all nodes/);
 });

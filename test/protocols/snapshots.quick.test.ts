@@ -1,6 +1,7 @@
 /** Snapshots on a standalone node, by REST and RPC. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { ResponseMemory } from "../../src/server/service/response-memory.ts";
 import { LocalStream } from "../../src/stream/local-stream.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
@@ -49,7 +50,7 @@ test("a snapshot takes and returns the position of any reader", async () => {
 test("bad input gets its error, and the old snapshot stays", async () => {
   await rpcs.create("bad", ["a"]);
   const { streamId } = await call("DeleteStream", { name: "bad" });
-  await rpcs.create("bad", ["a", "b", "c"]);
+  await rpcs.create("bad", ["a", "b", "c"], { retentionBytes: 1 << 20 });
   await put("bad?offset=2", "old");
   const trim = (query: string) => fetch(`${node.url}/v1/streams/bad/records?${query}`, { method: "DELETE" });
   const otherDigest = "00".repeat(8);
@@ -62,6 +63,10 @@ test("bad input gets its error, and the old snapshot stays", async () => {
     [put("bad?offset=3", "x".repeat(4 << 20)), "413 LIMIT"],
     [put("bad?offset=3", "x", { "content-type": "no type" }), "400 INVALID_FIELD"],
     [put("bad?offset=3", "x", { "if-match": '"a"' }), "400 INVALID_FIELD"],
+    [put("bad?offset=3", "x", { "content-range": "bytes 0-0/9" }), "400 INVALID_FIELD"],
+    [put("bad?offset=3", "x".repeat(600_000)), "413 LIMIT"],
+    [put("bad?offset=3", ""), "400 INVALID_FIELD"],
+    [put("bad?offset=3&previous_digest="), "400 INVALID_FIELD"],
     [put("_meta?offset=1"), "400 INVALID_FIELD"],
     [put("missing?offset=1"), "404 STREAM_NOT_FOUND"],
     [get(""), "400 INVALID_FIELD"],
@@ -75,6 +80,22 @@ test("bad input gets its error, and the old snapshot stays", async () => {
   assert.equal(await (await get("bad")).text(), "old");
   await trim("before=3&drop_snapshot=true");
   assert.equal(await outcomeOf(get("bad")), "404 SNAPSHOT_NOT_FOUND");
+});
+
+test("an empty state is saved on request", async () => {
+  await rpcs.create("empty", ["a"]);
+  for (const position of ["offset=1", "last_event_id=0"])
+    assert.equal(await outcomeOf(put(`empty?${position}&allow_empty=true`, "")), "ok");
+});
+
+test("a rejected save never advises splitting the state, or attaching it to another history", async () => {
+  await rpcs.create("hints", ["a"]);
+  const { streamId } = await call("DeleteStream", { name: "hints" });
+  await rpcs.create("hints", ["a"]);
+  for (const condition of [`stream_id=${streamId}`, `previous_digest=${"00".repeat(8)}`])
+    assert.match(await (await put(`hints?offset=1&${condition}`)).text(), /Discard this state/);
+  const huge = { method: "PUT", body: gzipSync(Buffer.alloc(20e6)), headers: { "content-encoding": "gzip" } };
+  assert.match(await (await get("hints?offset=1", huge)).text(), /save its URL/);
 });
 
 test("caches revalidate a snapshot, and browsers never run it", async () => {
@@ -141,6 +162,20 @@ test("saves and trims stay within a small quota, and a trim to the snapshot make
   assert.equal((await (await get("small/a")).text()).length, 10_000);
   assert.deepEqual(await rpcs.records("small/a").then(({ length }) => length), 1);
   assert.equal(await outcomeOf(save(16, 22_000)), "ok");
+});
+
+test("trims free segments that are only in the journal, with or without snapshots and quotas", async () => {
+  await call("SetQuota", { quota: { prefix: "journal/", maxBytes: 3e6 } });
+  const value = "x".repeat(100_000);
+  for (const name of ["journal/plain", "unlimited"]) {
+    for (let offset = 1; offset <= 35; offset++) {
+      await rpcs.append(name, [name === "unlimited" ? "a" : value]);
+      if (name === "unlimited") assert.equal(await outcomeOf(put(`${name}?offset=${offset}`, value)), "ok");
+      await call("TrimStream", { name, logStart: offset - 1 });
+      const { storedBytes } = (await rpcs.get(name)).stream;
+      assert.ok(storedBytes < 1.5e6, `${name} has ${storedBytes} bytes`);
+    }
+  }
 });
 
 test("a trim of all records removes even a small snapshot from the disk", async () => {

@@ -18,7 +18,7 @@ import { withCluster } from "../common/cluster-connection.ts";
 import { noticeIfStale } from "../common/connection-notices.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { isUnknownServer } from "../common/failure.ts";
+import { isOlderNode, isUnknownServer } from "../common/failure.ts";
 import { cannotRead, readAtMost, standardInput } from "../common/input-file.ts";
 import { isoOf } from "../common/iso-of.ts";
 import { onOneLine } from "../common/one-line.ts";
@@ -104,6 +104,8 @@ export function jsonOfSnapshot({ offset, sizeBytes, saved, hash }: Snapshot): ob
 
 function call<T>({ server }: ClientOptions, send: (streams: NodeClient["streams"]) => Promise<T>): Promise<T> {
   return withCluster(server, ({ streams }) => whenAdmitted(() => send(streams))).catch((error: unknown) => {
+    if (isOlderNode(toRequestError(error)))
+      throw new CommandError("this node runs an older version without snapshots. Upgrade all nodes first.");
     if (!isUnknownServer(toRequestError(error))) throw error;
     const why = "the node is too old, or --server is not the API port of a node";
     throw new CommandError(`cannot use snapshots: ${why}. Upgrade all nodes, or correct the address.`);

@@ -239,6 +239,8 @@ export class ScriptedGroup {
       leaderlessMs: 0,
       storedBytes: 0,
       isCorrupt: false,
+      corruption: undefined,
+      loadError: undefined,
       isLoaded: true,
       base: { index: 0, offset: 0 },
       commitApplied: async () => {},

@@ -93,6 +93,7 @@ const statusByLimit = new Map([
   ...Object.values(quotaLimits).map((name) => [name, 413] as const),
   [bodyTimeoutName, 408],
   [requestMaxFieldsName, 413],
+  ["retention_bytes", 413],
 ]);
 
 /**

@@ -28,6 +28,7 @@ const schemasByScalar: Partial<Record<ScalarType, Schema>> = {
 const parameters = {
   from: [text, "An offset, earliest (default), latest, -N for N records before the end, or an RFC 3339 time"],
   offset: [text, "The offset after the last record that the state includes, also in the form of Durable Streams"],
+  allow_empty: [{ type: "boolean" }, "Accept an empty body as the state"],
   end: [digits, "Stop before this offset"],
   max_records: [count, "Maximum number of records in the response"],
   max_bytes: [count, "Soft limit for the stored bytes in the response; 1 MiB by default"],
@@ -230,7 +231,7 @@ const paths: Record<string, Schema> = {
       query: setSnapshotNames,
       meanings: {
         previous_digest: "Fail if the stream has another history. The header tailrace-digest that came with the offset",
-        last_event_id: "Instead of the other parameters: the id of the last Server-Sent Event that the state includes",
+        last_event_id: "The whole position: the id of the last Server-Sent Event that the state includes",
       },
       body: { content: contentOf({ "application/octet-stream": binary, "*/*": binary }) },
       responses: { 200: jsonResponse("The snapshot is durable", "SetSnapshotResponse") },

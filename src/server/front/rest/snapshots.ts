@@ -15,6 +15,7 @@ import {
   SetSnapshotResponseSchema,
   type Snapshot,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import { withSaveHint } from "../../service/operations/snapshots.ts";
 import { streamService } from "../../service/operations/streams.ts";
 import { isPublic, matchesTag, noCache, noStore } from "../caching.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
@@ -25,10 +26,10 @@ import { decodedName, pathBelow, snapshotsPrefix } from "../paths.ts";
 import type { WebRequest } from "../web-request.ts";
 import { json } from "../web-response.ts";
 import { parseEventId, shortDigest } from "./event-ids.ts";
-import { bigintOf, consistencyOf, digestOf, type Query, queryOf } from "./query.ts";
+import { bigintOf, consistencyOf, digestOf, oneOf, type Query, queryOf } from "./query.ts";
 import { allFields } from "./request.ts";
 
-export const setSnapshotNames = ["offset", "stream_id", "previous_digest", "last_event_id"] as const;
+export const setSnapshotNames = ["offset", "stream_id", "previous_digest", "last_event_id", "allow_empty"] as const;
 export const getSnapshotNames = ["stream_id", "consistency", "at_least_offset"] as const;
 
 /** curl sends this type unless it is given one. */
@@ -40,13 +41,24 @@ export async function putSnapshot(web: WebRequest, api: FrontContext, call: Http
   api.pipeline.authorizeEarly(streamService.setSnapshot, call, name);
   const condition = ["if-match", "if-none-match", "if-unmodified-since"].find((header) => web.header(header));
   if (condition) throw invalidField(condition, "a save can't have this condition", "Use stream_id and previous_digest");
+  if (web.header("content-range") !== undefined)
+    throw invalidField(
+      "content-range",
+      "a snapshot can't be saved in parts",
+      "Send the whole value without this header",
+    );
+  const allowsEmpty = oneOf(query, "allow_empty", { false: false, true: true });
+  query.delete("allow_empty");
   const type = web.header("content-type") ?? "";
   const request = create(SetSnapshotRequestSchema, {
     name,
     ...positionIn(query),
     contentType: mediaTypeOf(type) === formType ? "" : type,
-    value: await bodyOf(web, api, call, true),
+    value: await bodyOf(web, api, call, true).catch((error: unknown) => Promise.reject(withSaveHint(error))),
   });
+  // A failed command earlier in a pipeline must not erase the only copy of a state.
+  if (request.value.length === 0 && !allowsEmpty)
+    throw invalidField("value", "the body is empty", "Add allow_empty=true if that is the state");
   const response = await api.pipeline.run(streamService.setSnapshot, request, call);
   return json(toJsonString(SetSnapshotResponseSchema, response, allFields), { "cache-control": noStore });
 }
@@ -69,6 +81,8 @@ function positionIn(query: Query): Pick<SetSnapshotRequest, "offset" | "streamId
       "it is missing",
       "Add ?offset=N, the offset after the last record that the state includes",
     );
+  if (query.get("previous_digest") === "")
+    throw invalidField("previous_digest", "it is empty", "Use the header tailrace-digest of your last read");
   return { offset, streamId: bigintOf(query, "stream_id"), previousDigest: digestOf(query) };
 }
 

@@ -4,11 +4,13 @@
  */
 
 import { create } from "@bufbuild/protobuf";
+import { TailraceError } from "../../../model/errors.ts";
+import { limitName } from "../../../model/limits.ts";
 import { streamSettings } from "../../../model/stream-settings.ts";
 import { describeAtLeader, describeWithStaleness } from "../../../routing/describe.ts";
 import { forwarded, type ServedStream } from "../../../routing/served-stream.ts";
 import { checkSetting } from "../../../stream/settings.ts";
-import { checkSnapshotOffset, snapshotTooLarge } from "../../../stream/snapshots.ts";
+import { checkSnapshotOffset, snapshotTooLarge, tooLargeHint } from "../../../stream/snapshots.ts";
 import type { Stream } from "../../../stream/types.ts";
 import { snapshotsFeature } from "../../../wire/features.ts";
 import {
@@ -30,6 +32,8 @@ import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
 import { readWithinMemory } from "./read-memory.ts";
 import { requestedStreamId } from "./requests.ts";
+
+const otherHistoryHint = "Discard this state, build it again from the stream as it is now, and save that";
 
 export async function setSnapshot(
   api: ApiContext,
@@ -65,9 +69,18 @@ export async function setSnapshot(
     // This node's copy should have the snapshot for the caller's next read. If this wait fails, it is still saved.
     if (call.routing !== "forwarded") await call.race(stream.confirm()).catch(() => {});
     return saved;
-  });
+  }).catch((error: unknown) => Promise.reject(withSaveHint(error)));
   if (api.permissions.allows(call, "view", name)) return response;
   return { ...response, previousOffset: 0n, snapshot: response.snapshot && { ...response.snapshot, saved: undefined } };
+}
+
+/** Replaces the hints that suit only reads and appends. A state can't be split, or attached to another history. */
+export function withSaveHint(error: unknown): unknown {
+  if (!(error instanceof TailraceError)) return error;
+  const { reason, what, why, facts } = error;
+  const hinted = (todo: string) => new TailraceError(reason, { what, why, todo }, facts);
+  if (reason === "stream_replaced" || reason === "history_changed") return hinted(otherHistoryHint);
+  return facts.limit?.name === limitName("requestMaxBytes") ? hinted(tooLargeHint) : error;
 }
 
 export async function getSnapshot(
@@ -150,13 +163,15 @@ async function localSnapshot(
   request: GetSnapshotRequest,
 ): Promise<GetSnapshotResponse> {
   await (request.linearizable ? stream.confirm() : stream.ready());
-  const whole = request.omitValue ? undefined : await stream.readSnapshot();
-  const pointer = request.omitValue ? stream.snapshotPointer : whole;
+  const known = request.omitValue ? stream.snapshotPointer : undefined;
+  // A missing pointer may be due to corruption, which only a read reports.
+  const whole = known ? undefined : await stream.readSnapshot();
+  const pointer = known ?? whole;
   return create(GetSnapshotResponseSchema, {
     streamId: fromPosition(stream.id),
     logStart: fromPosition(stream.logStart),
     highWatermark: fromPosition(stream.highWatermark),
-    ...(whole && { value: whole.value }),
+    ...(whole && !request.omitValue && { value: whole.value }),
     ...(pointer && {
       snapshot: snapshotMessage(pointer),
       contentType: pointer.contentType,

@@ -13,6 +13,8 @@ import { allCallers, type Caller, callerKinds, type Outcome } from "./support/ca
 import { startTestNode, type TestNode } from "./support/test-node.ts";
 
 let logStart = 0;
+/** The log starts that the next reads find, after their starts were resolved. */
+let trims: number[] = [];
 let finishedReads = 0;
 let node: TestNode;
 let callers: Caller[] = [];
@@ -43,6 +45,7 @@ function trimmed(streams: Streams): Streams {
         if (name === "logStart") return logStart;
         if (name === "read") {
           return async (...[request]: Parameters<Stream["read"]>) => {
+            logStart = trims.shift() ?? logStart;
             check(request.startOffset, target);
             const read = await target.read(request);
             finishedReads++;
@@ -127,4 +130,15 @@ test("a gap is a frame of its own, and reading continues after it", async () => 
     ["batch", "batch", "batch", "batch", "batch", "gap", "batch", "end"],
   );
   assert.deepEqual(answers.find((answer) => "gap" in answer)?.["gap"], { startOffset: "5", nextOffset: "6" });
+});
+
+test("a read that a trim overtakes starts again at the earliest record, unless it has named an offset", async () => {
+  const readFrom = async (from: string, ...logStarts: number[]) => {
+    [logStart, trims] = [0, logStarts];
+    const response = await fetch(`${node.url}/v1/streams/s/records?from=${from}&end=5&format=ndjson`);
+    return [response.status, (await response.text()).match(/(?<="value":")\d/g)];
+  };
+  assert.deepEqual(await readFrom("earliest", 1, 3), [200, ["3", "4"]]);
+  assert.deepEqual(await readFrom("0", 1), [400, null]);
+  assert.deepEqual(await readFrom("earliest", 1, 2, 3), [400, null]);
 });

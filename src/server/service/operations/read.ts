@@ -17,6 +17,9 @@ import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
 import { whenStale } from "./staleness.ts";
 
+/** Limit on the tries of a read that trims keep overtaking. */
+const triesMax = 3;
+
 /** The result of a read. */
 export interface ReadOutput {
   readonly batches: readonly BatchSlice[];
@@ -49,9 +52,26 @@ export interface ReadOutput {
 
 /** Reads committed records once. Waits up to the query's `waitMs` for the first record. */
 export async function read(api: ApiContext, query: ReadQuery, call: Call): Promise<ReadOutput> {
+  const endMs = api.clock.monotonicMs() + query.waitMs;
+  for (let tries = 1; ; tries++) {
+    try {
+      return await resolveAndRead(api, query, endMs, call);
+    } catch (error) {
+      // A reader from an offset or the end would miss records. Other starts move with the log start.
+      if (!isTrimmed(error) || query.start.at === "offset" || query.start.at === "latest" || tries === triesMax)
+        throw error;
+      api.responseMemory.correct(call, 0);
+    }
+  }
+}
+
+export function isTrimmed(error: unknown): error is TailraceError {
+  return error instanceof TailraceError && error.reason === "below_log_start";
+}
+
+async function resolveAndRead(api: ApiContext, query: ReadQuery, endMs: number, call: Call): Promise<ReadOutput> {
   const { sending } = query;
   let stream = query.found ?? (await call.race(openStreams(api).find(query.stream, query.streamId, call)));
-  const endMs = api.clock.monotonicMs() + query.waitMs;
   let startOffset: number | undefined;
   for (let isLast = query.streamId !== undefined; startOffset === undefined; isLast = true) {
     try {

@@ -26,6 +26,7 @@ import { noDigest } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
+import { isTrimmed } from "./read.ts";
 import { readBoundBytes } from "./read-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { framesOf, responseMaxBytes } from "./response-size.ts";
@@ -816,8 +817,4 @@ async function find(tail: Tail, number: number, request: TailedStream): Promise<
 
 function isNotReady(error: unknown): boolean {
   return error instanceof TailraceError && error.reason === "not_ready";
-}
-
-function isTrimmed(error: unknown): error is TailraceError {
-  return error instanceof TailraceError && error.reason === "below_log_start";
 }

@@ -303,6 +303,23 @@ describe("an entry", () => {
   });
 });
 
+test("a client's attempt to find the nodes is recorded only if the caller is not admitted", {
+  timeout: 30_000,
+}, async () => {
+  const node = await startAudited("discovery");
+  const method = "ClusterService/GetServers";
+  const outcomes = () =>
+    node
+      .logged()
+      .filter((entry) => entry.method === method)
+      .map(({ outcome }) => outcome);
+  assert.equal(await call(node, caller, method, {}), "permission_denied");
+  await call(node, known.none, method, {});
+  await call(node, blocked, method, {});
+  await until(() => outcomes().length >= 2);
+  assert.deepEqual(outcomes(), ["unauthenticated", "denied"]);
+});
+
 test("callers without a credential are recorded with the stream, if the policy grants them any permission", {
   timeout: 30_000,
 }, async () => {

@@ -1,5 +1,5 @@
 /**
- * Decides which calls are audited: all denied calls, and all attempts to change something, whether or not they succeed.
+ * Decides which calls are audited: denied calls, and all attempts to change something, whether or not they succeed.
  * Appending records doesn't count as a change, but a close does. A call is audited on the node that the client called.
  * @module
  */
@@ -33,12 +33,15 @@ interface EndedCall extends RequestIds {
 /** Stands for all requests to the peer port. */
 const peerRequest: Endpoint = { name: "request to the peer port", needs: { of: "admission" } };
 
+/** Clients try this call by themselves to find the nodes, so a missing permission says nothing about their users. */
+const discovery = "ClusterService/GetServers";
+
 export class CallAudit {
   readonly #log: AuditLog | undefined;
-  readonly #callers: Pick<Callers, "isOpen">;
+  readonly #callers: Pick<Callers, "isOpen" | "isUnadmitted">;
 
   /** @param log If undefined, nothing is recorded. */
-  constructor(log: AuditLog | undefined, callers: Pick<Callers, "isOpen">) {
+  constructor(log: AuditLog | undefined, callers: Pick<Callers, "isOpen" | "isUnadmitted">) {
     this.#log = log;
     this.#callers = callers;
   }
@@ -65,6 +68,7 @@ export class CallAudit {
     const isDenied =
       failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
     if (!isDenied && !endpoint.isChange) return;
+    if (endpoint.name === discovery && !this.#callers.isUnadmitted(channel)) return;
     const detail = failure && detailOf(failure);
     const pattern = caller === undefined ? endpoint.pattern : undefined;
     this.#add(call, {

@@ -166,7 +166,7 @@ function read(stream: PageStream<string>, streamId: bigint, skipCharacters?: num
     };
     // A caller that encodes each chunk by itself would corrupt a split surrogate pair.
     let half = "";
-    for await (const { value } of stream.read({ streamId, follow: true, onClose, signal })) {
+    for await (const { value } of stream.read({ streamId, from: 0, follow: true, onClose, signal })) {
       const text = half + value.slice(Math.max(0, toSkip));
       toSkip -= value.length;
       half = /[\ud800-\udbff]/.test(text.slice(-1)) ? text.slice(-1) : "";

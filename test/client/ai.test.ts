@@ -200,6 +200,20 @@ test("a chat that is gone or another user's is an error, but a new chat is not",
   for (const { name } of (await admin.list(alice.prefix)).streams) await admin.stream(name).delete();
   await ended;
   assert.deepEqual([stateOf(alice.chat), await resumed(await alice.load())], [["gone", "q", "a"], ["gone"]]);
+  assert.match(String(alice.chat.error), /This answer/);
+});
+
+test("an answer that was trimmed is gone, but its chat is not", async () => {
+  const { ask, load, prefix } = application();
+  const { model, ended } = await ask("q", "a");
+  const name = (await admin.list(`${prefix}answers/`)).streams[0]?.name ?? "";
+  await admin.services.streams.trimStream({ name, logStart: 2n });
+  const chat = await load();
+  assert.deepEqual(await resumed(chat), ["gone", "q"]);
+  assert.match(String(chat.error), /This answer/);
+  model.close();
+  await ended;
+  assert.deepEqual(await resumed(await load()), ["gone", "q"]);
 });
 
 test("a quota is reported during an answer, and before the model is called", async () => {

@@ -51,6 +51,22 @@ test("a stream of any id is missing, then resumable after its first reader has l
   }
 });
 
+test("a trimmed stream is not resumed without its beginning", async () => {
+  const tailrace = connect(dev.urls);
+  const source = manualSource<string>();
+  const own = createResumableStreamContext({ waitUntil: null, keyPrefix: "trimmed", tailrace });
+  const reader = (await own.resumableStream("s", () => source.stream))?.getReader();
+  source.push("a");
+  await reader?.read();
+  await tailrace.services.streams.trimStream({ name: "trimmed/s", logStart: 2n });
+  source.push("b");
+  await reader?.read();
+  await assert.rejects(chunksOf(await own.resumeExistingStream("s")), { reason: "BELOW_LOG_START" });
+  source.close();
+  await reader?.read();
+  await tailrace.close();
+});
+
 test("a chunk may be larger than a record", async () => {
   const source = manualSource<string>();
   const stream = await context.resumableStream("large", () => source.stream);

@@ -32,6 +32,14 @@ export function toChatError(cause: unknown): ChatError {
   return cause instanceof ChatError ? cause : new ChatError(reasonOf(cause), { cause });
 }
 
+/** For a failed read of an answer, whose chat may still exist. */
+export function toAnswerError(cause: unknown): ChatError {
+  const isGone = cause instanceof RequestError && (isDeletion(cause) || cause.reason === "BELOW_LOG_START");
+  return isGone
+    ? new ChatError("gone", { cause, message: "This answer has expired, or was deleted." })
+    : toChatError(cause);
+}
+
 function reasonOf(error: unknown): ChatErrorReason {
   if (!(error instanceof RequestError)) return "failed";
   if (isDeletion(error)) return "gone";

@@ -19,7 +19,7 @@ import { backoffMs, pause } from "../common/retry.ts";
 import type { ListOptions } from "../list.ts";
 import type { PageClient } from "../page-client.ts";
 import type { PageStream } from "../stream.ts";
-import { ChatError, isChatErrorReason, toChatError } from "./chat-error.ts";
+import { ChatError, isChatErrorReason, toAnswerError, toChatError } from "./chat-error.ts";
 import { chunksOf } from "./replay.ts";
 import { answerIdHeader, answerName, chatName, chatsPrefix, messagesOf, readValues, type Turn } from "./turns.ts";
 
@@ -214,6 +214,7 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
       if (answer.continued) yield* chunksOf(answer.continued);
       try {
         for await (const { value } of stream.read({
+          from: 0,
           waitForStreamMs: newStreamWaitMs,
           follow: true,
           onClose,
@@ -224,7 +225,7 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
           else yield value;
         }
       } catch (error) {
-        throw toChatError(error);
+        throw toAnswerError(error);
       }
       const { reason, error } = end;
       if (reason === "done" || signal.aborted) return;

@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { pushHandler } from "../../src/client/push.ts";
 import { PushEvents } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
-import { runOk } from "../support/backups.ts";
+import { run, runOk } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
@@ -106,6 +106,7 @@ test("beside an older node, a subscription can send records, but not closes, and
   const program = [process.execPath, `${released}/src/cli/main.ts`];
   const mixed = await startCluster({ nodes: ["a", { role: "observer" }], program, args: pushArgs(released) });
   t.after(() => mixed.close());
+  await expectUpgradeHints(mixed.node("a").url);
   await mixed.node("a").restart({ program: cliCommand });
   await using client = connect(mixed.node("a").url);
   const set = (name: string, events: PushEvents) =>
@@ -116,6 +117,22 @@ test("beside an older node, a subscription can send records, but not closes, and
   const counting = client.services.push.setSubscription({ name: "records", countUnavailable: true });
   await assert.rejects(counting, /with count_unavailable.*these nodes can't: b /);
 });
+
+async function expectUpgradeHints(oldUrl: string): Promise<void> {
+  await using old = connect(oldUrl);
+  const stream = old.stream("old", { codec: text });
+  await stream.append("a");
+  for await (const { position } of stream.read())
+    await assert.rejects(stream.saveSnapshot("a", { position, codec: text }), /upgrade all nodes/);
+  for (const args of [
+    ["push", "set", "closes", "s", endpoint(), "--events", "closes"],
+    ["acl", "allow", "jwt:backend:*", "view", "users/{sub}/*"],
+  ]) {
+    const { code, stderr } = await run(oldUrl, args);
+    assert.match(`${code} ${stderr}`, /^1 tailrace: the node is too old for .* Upgrade all nodes/);
+  }
+  assert.deepEqual((await old.services.push.listSubscriptions({})).subscriptions, []);
+}
 
 test("unsent closes survive a crash of all nodes, and those before the start stay unsent", options, async () => {
   const { push, streams } = tailrace.services;

@@ -3,9 +3,11 @@
  * @module
  */
 
+import { Code } from "@connectrpc/connect";
 import { checkOperation, isClusterOperation, type Operation } from "../../access/operations.ts";
 import {
   blockedCaller,
+  featuresOfPolicy,
   formatPolicy,
   namedSubject,
   noPolicy,
@@ -16,12 +18,14 @@ import {
 import type { RuleOptions } from "../../access/rule.ts";
 import { decodeText } from "../../base/text-file.ts";
 import { administratorRole } from "../../certs/identity.ts";
+import { toRequestError } from "../../client/common/errors.ts";
 import type { AccessPolicy } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { openSources } from "../append/line-source.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { predatesQuotas } from "../common/node-version.ts";
 import { notice } from "../common/notice.ts";
 import type { Addresses } from "../common/options.ts";
 import { standardOutput } from "../common/output.ts";
@@ -170,14 +174,23 @@ async function changePolicy(
   warningsOf: (before: Policy, after: Policy) => readonly string[] = () => [],
   expectVersion?: number,
 ): Promise<number> {
-  const { before, after } = await withCluster(server, async ({ access, cluster }) => {
+  const { before, after } = await withCluster(server, async ({ access, cluster, streams }) => {
     const { policy: before } = await access.getPolicy({});
     const text = changed(policyOf(before));
     const expectedVersion = expectVersion === undefined ? (before?.version ?? 0n) : BigInt(expectVersion);
     if (before?.json === text && before.version === expectedVersion) return { before, after: before };
     // Ask first, because the policy may take away the caller's permission to observe.
     const nodes = before === undefined ? await cluster.getServers({}).catch(() => undefined) : undefined;
-    const { policy: after } = await access.setPolicy({ policy: text, expectedVersion });
+    const { policy: after } = await access
+      .setPolicy({ policy: text, expectedVersion })
+      .catch(async (error: unknown) => {
+        const isInvalid = toRequestError(error).code === Code.InvalidArgument;
+        if (!(isInvalid && featuresOfPolicy(text).includes("user_rules") && (await predatesQuotas(streams))))
+          throw error;
+        throw new CommandError(
+          'the node is too old for a rule with a variable, an option or "contribute". Upgrade all nodes first.',
+        );
+      });
     for (const { id, state } of nodes?.servers ?? []) {
       if (state === ServerState.ALIVE || state === ServerState.LEFT) continue;
       notice(

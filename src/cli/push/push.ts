@@ -15,6 +15,7 @@ import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { isOlderNode, sentences, whatFailed } from "../common/failure.ts";
 import { shortTime } from "../common/iso-of.ts";
+import { predatesQuotas } from "../common/node-version.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { printResult, printResults } from "../common/output.ts";
@@ -42,6 +43,7 @@ interface ReplayOptions extends ClientOptions {
   readonly deadLetters?: boolean;
 }
 
+const tooOldForEvents = "the node is too old for --events, and would send records instead. Upgrade all nodes first.";
 const pageSize = 1_000;
 const orders = { key: PushOrder.KEY, stream: PushOrder.STREAM };
 
@@ -80,19 +82,29 @@ export async function setSubscription([name = "", ...words]: readonly string[], 
     ...(deliveries === undefined ? {} : { deliveriesMax: deliveries }),
     ...(countUnavailable === undefined ? {} : { countUnavailable }),
   };
+  const sendsCloses = events !== undefined && events !== "records";
+  if (sendsCloses && (await withCluster(options.server, ({ streams }) => predatesQuotas(streams)))) {
+    throw new CommandError(tooOldForEvents);
+  }
   const lostSecret = request.secret === "" ? ` If it was created, get a secret with ${commandFor("rotate", name)}` : "";
   const check = `It may have been set: check with ${commandFor("show", name)}.${lostSecret}`;
   const response = await change(options, check, (push) => push.setSubscription(request));
   const { created, secret, headersDropped } = response;
   const subscription = subscriptionIn(response);
+  // Behind a load balancer, another node may have answered the check.
+  if (sendsCloses && subscription.events !== pushEvents[events]) {
+    const outcome = created
+      ? "was created, and may have sent records. Removing it"
+      : "was changed, and still sends records";
+    notice(`${name} ${outcome}.`);
+    if (created) await withPush(options, (push) => push.deleteSubscription({ name }));
+    throw new CommandError(tooOldForEvents);
+  }
   const facts = { ...subscriptionJson(subscription), isNew: created, headersDropped, secret: secret || undefined };
   if (options.json || secret !== "") await printResult(options, facts, onOneLine(secret));
   if (!options.json) {
     const keep = secret === "" ? "" : " Keep its signing secret, which is shown only once.";
     notice(`${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${subscription.origin}.${keep}`);
-  }
-  if (events !== undefined && events !== "records" && subscription.events !== pushEvents[events]) {
-    notice(`the node is too old for --events, so ${name} sends only records. Remove it, and upgrade the cluster.`);
   }
   if (countUnavailable && !subscription.countUnavailable) {
     notice("the node is too old for --count-unavailable, and has ignored it. Upgrade the cluster.");

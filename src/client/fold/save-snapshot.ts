@@ -2,6 +2,7 @@
  * Stores a state as the snapshot of its stream.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import { isBytes } from "../append/new-record.ts";
 import type { Codec } from "../common/codec.ts";
 import { checkOpen, inContext, type RequestError } from "../common/errors.ts";
@@ -64,7 +65,9 @@ export async function saveSnapshot<State>(
     }
     return true;
   } catch (error) {
-    if ((error as RequestError).reason !== "STALE_SNAPSHOT") throw error;
+    const failure = error as RequestError;
+    if (failure.code === Code.Unimplemented) throw inContext(`Cannot ${call} until you upgrade all nodes`, failure);
+    if (failure.reason !== "STALE_SNAPSHOT") throw error;
     return false;
   } finally {
     stop();

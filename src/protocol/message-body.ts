@@ -184,7 +184,7 @@ export class PlainBody implements MessageBody {
 /** The error for a request that exceeds the limit, compressed or decompressed. */
 export function tooLarge(maxBytes: number, actual?: number): TailraceError {
   const limit = { name: "request_max_bytes", value: maxBytes, ...(actual === undefined ? {} : { actual }) };
-  const hint = "Split the request into smaller ones";
+  const hint = "Send less at once: fewer records, or a smaller record or snapshot";
   return limitExceeded("Cannot accept the request", limit, hint, { fate: "nothing_written" });
 }
 

@@ -262,8 +262,8 @@ export function planLines(plan: RepairPlan): string[] {
     );
     if (catalogue.facts.policy) {
       lines.push(
-        `access policy: version ${catalogue.facts.policy.version} is the newest in this folder. Any later blocks are lifted: ` +
-          'check "tailrace acl show" before you let clients connect',
+        `access policy: version ${catalogue.facts.policy.version} is the newest in this folder. Any later blocks are lifted, and later changes of quotas are lost: ` +
+          'check "tailrace acl show" and "tailrace quotas ls" before you let clients connect',
       );
     }
   }

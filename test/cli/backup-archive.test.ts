@@ -85,6 +85,7 @@ test("a restored node reads its whole history at once, from the archive or from 
   ] as const) {
     const copy = await restoredAt(location, place);
     assert.ok(copy.stdout.includes(`Start every node with --archive ${place}`), copy.stdout);
+    assert.match(copy.stdout, /may lack records that were trimmed or deleted after the backup.*archive check/);
     assert.deepEqual(await valuesOf(copy.client, "s"), values);
     assert.equal((await copy.client.services.streams.getStream({ name: "s" })).stream?.archive?.localStart, 12n);
   }

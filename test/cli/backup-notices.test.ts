@@ -39,6 +39,15 @@ test("restore and --check say which cluster's backup they take, and restore says
   assert.match(stderr, /^tailrace: Purge any CDN or caching proxy[^\n]*\n$/);
 });
 
+test("restore warns that closes may be pushed again, if the backup has consumers", async () => {
+  const [node, location] = [await start(), newPath()];
+  const stream = connect(node.url).stream("s", { codec: text });
+  await stream.append("a");
+  await stream.cursor("c").commit(1);
+  await backUp(node, location);
+  assert.match(await runOk("", ["restore", location, newPath()]), /push resume.*must not overwrite/);
+});
+
 test("restore warns of the records that retention will delete, and --no-retention keeps them", async () => {
   const [node, location] = [await start(), newPath()];
   const client = connect(node.url);

@@ -317,7 +317,7 @@ test("a secured node's backup needs an administrator, and has the policy but no 
   const flags = /with --tls-cert, --tls-key and --client-ca/;
   const said = await runOk("", ["restore", location, data]);
   assert.match(said, flags);
-  assert.match(said, /blocks that were added after the backup are lifted/);
+  assert.match(said, /blocks that were added after the backup are lifted.*quotas are lost/);
   const withoutCertificates = await start(data);
   assert.match(withoutCertificates.output(), flags);
   assert.match((await run(withoutCertificates.url, ["read", "s"])).stderr, flags);

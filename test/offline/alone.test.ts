@@ -96,7 +96,7 @@ describe("a folder whose cluster is lost", () => {
     });
     const { code, stdout } = await runCli(nowhere, ["repair", data, "--alone"]);
     assert.equal(code, 0);
-    assert.match(stdout.toString(), /access policy: version 2 .* later blocks are lifted/);
+    assert.match(stdout.toString(), /access policy: version 2 .* later blocks are lifted.*quotas are lost/);
     assert.deepEqual(await withStreams(data, async ({ catalogue }) => catalogue.facts.policy), policies[1]);
   });
 

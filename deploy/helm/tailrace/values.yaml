@@ -160,6 +160,8 @@ restore:
   credentialsSecretName: ""
   # The backup to restore, as shown by "tailrace backup --list". By default the newest.
   backup: ""
+  # Further flags of "tailrace restore", such as --no-lifetimes or --cluster=ID.
+  extraArgs: []
 
 # For the pods of nodes.
 podAnnotations: {}

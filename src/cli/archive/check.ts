@@ -41,6 +41,10 @@ interface Checked {
 /** A check takes hours, so it must outlast an election. */
 const triesMax = 6;
 const slowNoticeMs = 10_000;
+const faultsHint =
+  "Objects whose records are still on the disks are replaced before those leave. Copy the others from a backup, which has them under the same keys, and check again. " +
+  'For one object, run "aws s3 cp BACKUP/KEY ARCHIVE/KEY". For all missing ones of a stream, run "rclone copy --ignore-existing BACKUP/archive/ID ARCHIVE/archive/ID". ' +
+  "Without a backup, trim the streams past those offsets";
 
 /** Resolves with the exit code. */
 export function checkArchive(
@@ -65,10 +69,7 @@ export function checkArchive(
     const faults = total.faults + runs.length;
     const scope = `${counted(total.objects, "object")} (${formatBytes(total.bytes)}) of ${counted(targets.length, "stream")}`;
     const incomplete = total.incomplete === 0 ? "" : `; ${counted(total.incomplete, "stream")} could not be checked`;
-    const hint =
-      total.faults === 0
-        ? ""
-        : ". Objects whose records are still on the disks are replaced before those leave. Copy the others from a backup, or trim the streams past those offsets.";
+    const hint = total.faults === 0 ? "" : `. ${faultsHint}.`;
     if (!options.json)
       notice(
         `checked ${scope}: ${counted(faults, "fault")}${incomplete}${outcome === "complete" ? "" : "; stranded objects may be missed"}${hint}`,

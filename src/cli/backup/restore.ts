@@ -8,6 +8,7 @@ import { chooseBackup } from "../../backup/choice.ts";
 import { damageJson, damageLines, salvageHint } from "../../backup/damage-report.ts";
 import { expiryWarnings, idleWarnings } from "../../backup/expiry.ts";
 import { restoreFolder } from "../../backup/restore-folder.ts";
+import { consumersName } from "../../backup/selection.ts";
 import { findArchive, strandedWarnings } from "../../backup/stranded.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
@@ -33,6 +34,8 @@ interface RestoreOptions extends CheckOptions {
   readonly lifetimes: boolean;
 }
 
+const pushHint =
+  'Any subscriptions are paused until "tailrace push resume". They may then send a close again, with another reason and fewer records: receivers must not overwrite what they have saved';
 const purgeHint =
   "Purge any CDN or caching proxy in front of the cluster: it may serve the lost records at reused offsets for a year";
 
@@ -58,7 +61,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     notice(`The backup has ${countOf(restored)}. Start every node with --streams-max ${streams} or more.`);
   const start = policy
     ? "The backup has an access policy: start a node on the folder with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
-    : "The backup has no access policy, so later rules and blocks are gone. Start a node on the folder";
+    : "The backup has no access policy, so later rules and blocks are gone, as are later changes of quotas. Start a node on the folder";
   const loss = damaged.length === 0 ? "" : `, ${counted(damaged.length, "log")} damaged`;
   const lines = [
     ...damageLines(damaged, options.part),
@@ -69,6 +72,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
   const hints = [
     ...(archiveId === undefined ? [] : archiveHints(place, restored, options)),
     ...(policy ? [policyHint(policy)] : []),
+    ...(restored.logs.some(({ name }) => name === consumersName) ? [pushHint] : []),
     purgeHint,
   ];
   await printResult(options, facts, [...lines, ...hints].join("\n"));
@@ -76,16 +80,19 @@ export async function restore(place: string, dataFolder: string, options: Restor
 }
 
 function policyHint({ version }: StoredPolicy): string {
-  return `The access policy is back at version ${version}: blocks that were added after the backup are lifted, and rules that were removed apply again. Before you let clients connect or resume subscriptions, check "tailrace acl show", and repeat each "tailrace acl block"`;
+  return `The access policy is back at version ${version}: blocks that were added after the backup are lifted, and rules that were removed apply again. Later changes of quotas are lost too. Before you let clients connect or resume subscriptions, check "tailrace acl show" and "tailrace quotas ls", and repeat each "tailrace acl block"`;
 }
 
 function archiveHints(place: string, { logs }: Manifest, { archive }: RestoreOptions): string[] {
-  const guess = logs.some(({ archived }) => archived)
-    ? `Archived records are not in the folder. Start every node with --archive ${shellWord(place)}, or with the location of the old cluster's archive if that is another`
+  const hasObjects = logs.some(({ archived }) => archived);
+  const elsewhere = `An archive at another location than ${place} may lack records that were trimmed or deleted after the backup. If you use one, run "tailrace archive check" before you adopt it, and copy the missing objects as it says`;
+  const guess = hasObjects
+    ? `Archived records are not in the folder. Start every node with --archive ${shellWord(place)}, where the backup keeps them`
     : "The old cluster has an archive. Start every node with --archive and its location";
   return [
     archive === undefined ? guess : `Start every node with --archive ${shellWord(archive)}`,
+    ...(hasObjects ? [elsewhere] : []),
     'The new cluster only reads the archive, and its disks fill up, until you run "tailrace archive adopt". Adopt the archive of the old cluster only if that cluster is gone for good',
-    'That archive may have records that are newer than the backup: "tailrace archive check" names them',
+    'The old archive may have records that are newer than the backup: "tailrace archive check" names them',
   ];
 }

@@ -327,6 +327,13 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     assert.equal(variable(manifests, "TAILRACE_BOOTSTRAP_EXPECT"), undefined);
   });
 
+  test("a restore takes further flags", () => {
+    const manifests = render({ restore: { from: backup.to, extraArgs: ["--no-lifetimes"] } });
+    const restore = only(manifests, "StatefulSet").spec.template.spec.initContainers?.at(-1);
+    assert.deepEqual(restore?.args, ["restore", "--no-lifetimes"]);
+    assert.match(String(restore?.command), /exec tailrace restore .* "\$@"/);
+  });
+
   test("the longest release name yields names that Kubernetes accepts", () => {
     for (const { metadata, kind } of render({ backup }, "r".repeat(53))) {
       assert.ok(metadata.name.length <= (["CronJob", "StatefulSet"].includes(kind) ? 52 : 63), metadata.name);

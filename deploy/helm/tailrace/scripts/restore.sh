@@ -8,5 +8,5 @@ case "$code:$said" in
   [01]:*) echo "Not restoring: a cluster answers at $CLUSTER_URL. This node will join it." ;;
   # The code is 3 as well if a node presents a certificate that can't be verified, or if the name server fails.
   3:*certificate* | 3:*TLS* | 3:*"host name"* | [!3]*) echo "Cannot tell whether a cluster runs: $said" >&2 && exit 1 ;;
-  *) exec tailrace restore "$RESTORE_FROM" /data --node-id "$POD_NAME" ${RESTORE_BACKUP:+--backup "$RESTORE_BACKUP"} ;;
+  *) exec tailrace restore "$RESTORE_FROM" /data --node-id "$POD_NAME" ${RESTORE_BACKUP:+--backup "$RESTORE_BACKUP"} "$@" ;;
 esac

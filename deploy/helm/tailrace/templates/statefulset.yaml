@@ -78,6 +78,10 @@ spec:
             - -ec
             - |
               {{- .Files.Get "scripts/restore.sh" | trim | nindent 14 }}
+          {{- with .Values.restore.extraArgs }}
+          # The shell takes its first argument as the script's name.
+          args: {{ prepend . "restore" | toJson }}
+          {{- end }}
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: FIRST_POD, value: {{ $name }}-0 }

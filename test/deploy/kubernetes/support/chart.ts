@@ -18,6 +18,7 @@ export interface Probe {
 }
 
 export interface Container {
+  readonly args?: readonly string[];
   readonly name: string;
   readonly command: readonly string[];
   readonly env?: readonly {

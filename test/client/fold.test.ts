@@ -40,6 +40,36 @@ test("a fold starts again after a restore, whether the history is shorter or dif
   }
 });
 
+test("a fold drops lost records if a restored stream is trimmed exactly to its position", { timeout }, async () => {
+  const [data, copy] = [temporaryFolder(), temporaryFolder()];
+  let node = await startNode({ data });
+  const args = ["--listen", new URL(node.url).host];
+  try {
+    await using tailrace = connect(node.url);
+    const stream = tailrace.stream("s", { codec: text });
+    await stream.append("a");
+    await node.end("SIGTERM");
+    fs.cpSync(data, copy, { recursive: true });
+    node = await startNode({ data, args });
+    const beforeTail = stream.fold({ ...joined, follow: true });
+    const beforeRead = stream.fold({ ...joined, follow: true });
+    await next(beforeTail);
+    await stream.append("b");
+    assert.deepEqual([(await next(beforeTail)).state, (await next(beforeRead)).state], ["ab", "ab"]);
+
+    await node.end("SIGKILL");
+    node = await startNode({ data: copy, args });
+    for (const value of "xy") {
+      await stream.append(value);
+      const { state, position } = await next(stream.fold(joined));
+      await stream.saveSnapshot(state, { position, codec: text, trim: true });
+    }
+    assert.deepEqual([(await next(beforeTail)).state, (await next(beforeRead)).state], ["axy", "axy"]);
+  } finally {
+    await node.end("SIGKILL");
+  }
+});
+
 test("a fold replays at a node without snapshots", { timeout, ...needsRelease(thirdReleasedCommit) }, async () => {
   const sources = temporaryFolder();
   unpackReleased(sources, thirdReleasedCommit);

@@ -87,8 +87,9 @@ async function* statesOf<State, Value>(
     into: Progress<State>,
     how: StreamReadOptions,
     yieldsParts: boolean,
+    checkedAbove = 0,
   ): AsyncGenerator<Folded<State>, void> {
-    const origin = { start: atOffset(into.nextOffset), streamId, previousDigest: into.digest };
+    const origin = { start: atOffset(into.nextOffset), streamId, previousDigest: into.digest, checkedAbove };
     for await (const part of partsOf(context, origin, { ...options, ...plainRead, ...how }, signal)) {
       ({ streamId, closeReason } = part);
       await into.advance(part, records, options.apply, signal);
@@ -103,15 +104,18 @@ async function* statesOf<State, Value>(
       const linearizable = options.linearizable || (reloads > 0 && !atLeastOffset);
       const found = await getSnapshot(context, { streamId, linearizable, atLeastOffset }, { signal, headers });
       streamId ??= found?.streamId;
+      // A snapshot that was just loaded needs no check, so a trim to its offset causes no reload.
+      let loadedOffset = 0;
       if (!progress || Number(found?.snapshot?.offset ?? 0) > progress.nextOffset) {
         progress = await load(context.name, options, found);
+        loadedOffset = progress.nextOffset;
       }
       // The read may reach a node that lags behind the one that has just answered.
       const nextOffset = Math.max(Number(found?.highWatermark ?? 0), after?.nextOffset ?? 0);
       const freshness = found ? { after: { nextOffset } } : { after, linearizable };
       // A snapshot at the end is shown before the first read. Only a read reports a close.
       const isCurrent = found && progress.nextOffset >= nextOffset && (follow || !options.onClose);
-      if (!isCurrent) yield* read(progress, freshness, false);
+      if (!isCurrent) yield* read(progress, freshness, false, loadedOffset);
       signal.throwIfAborted();
       [reloads, failures, trimmedAt] = [0, 0, undefined];
       // The read that reported an outage has ended, so it can't report the recovery.

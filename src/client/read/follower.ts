@@ -22,7 +22,15 @@ import {
 } from "../common/errors.ts";
 import { toPosition } from "../common/position.ts";
 import { backoffMs, lastTryMs, patientTriesMax, pause, progressListeners, Watchdog } from "../common/retry.ts";
-import { atOffset, type Freshness, type ReadPart, readParts, recordsOf, type StartPosition } from "./reader.ts";
+import {
+  atOffset,
+  type Freshness,
+  type ReadPart,
+  readParts,
+  recordsOf,
+  requireChecked,
+  type StartPosition,
+} from "./reader.ts";
 
 /** The `Freshness` options apply to the first read request of each connection. */
 export interface FollowOptions extends Freshness {
@@ -32,6 +40,8 @@ export interface FollowOptions extends Freshness {
   readonly streamId?: bigint | undefined;
   /** As in `ReadOptions`. */
   readonly previousDigest?: Uint8Array | undefined;
+  /** As in `ReadOptions`. */
+  readonly checkedAbove?: number | undefined;
   /** As in `ReadOptions`. */
   readonly compress?: boolean | undefined;
   /** If no node is reachable at the start, keep retrying for about a minute. */
@@ -152,6 +162,7 @@ async function* partsOfConnection(
   {
     stream,
     compress,
+    checkedAbove,
     onCaughtUp,
     onStaleness,
     tail = (from, ...call) => openTail(client, [from], ...call),
@@ -166,7 +177,7 @@ async function* partsOfConnection(
     position.start = atOffset(nextOffset);
     position.previousDigest = digest;
   };
-  for await (const part of readParts(client, { stream, compress, ...position, signal })) {
+  for await (const part of readParts(client, { stream, compress, checkedAbove, ...position, signal })) {
     next = part.nextOffset;
     streamId = part.streamId;
     isClosed = part.isClosed === true;
@@ -178,7 +189,8 @@ async function* partsOfConnection(
   await onCaughtUp?.();
   if (isClosed) return;
   const { previousDigest } = position;
-  for await (const part of tailParts(tail, { stream, next, streamId, previousDigest }, signal, onStaleness)) {
+  const from = { stream, next, streamId, previousDigest };
+  for await (const part of tailParts(tail, from, signal, { onStaleness, checkedAbove })) {
     advance(part);
     yield part;
   }
@@ -199,9 +211,10 @@ async function* tailParts(
   tail: NonNullable<FollowOptions["tail"]>,
   from: TailPosition,
   callerSignal: AbortSignal,
-  onStaleness: FollowOptions["onStaleness"],
+  { onStaleness, checkedAbove }: Pick<FollowOptions, "onStaleness" | "checkedAbove">,
 ): AsyncGenerator<ReadPart, void> {
   const { stream, streamId } = from;
+  let isFirst = true;
   let { next, previousDigest: digest } = from;
   const watchdog = new Watchdog(callerSignal);
   try {
@@ -214,6 +227,8 @@ async function* tailParts(
         return;
       }
       if (frame.case === "end") throw endOf(stream, frame.value);
+      if (isFirst && frame.case === "heartbeat") requireChecked({ stream, checkedAbove }, next, frame.value.logStart);
+      isFirst = false;
       if (frame.case === "heartbeat") onStaleness?.(stalenessOf(frame.value));
       if (frame.case !== "batch") continue;
       const part = partOf(frame.value, next, streamId);

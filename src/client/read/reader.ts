@@ -40,6 +40,8 @@ export interface ReadOptions extends Freshness {
    * the read fails with the reason HISTORY_CHANGED.
    */
   readonly previousDigest?: Uint8Array | undefined;
+  /** Above this offset, fail with BELOW_LOG_START rather than continue at a position whose record is trimmed. */
+  readonly checkedAbove?: number | undefined;
   /** With false, never ask for compressed responses. */
   readonly compress?: boolean | undefined;
   /** At most this many records. */
@@ -145,8 +147,9 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
       }
       // Copy the digest, so that it doesn't keep the response in memory.
       digest = new Uint8Array(batches.at(-1)?.digest ?? response.digest ?? digest);
-      const following = isLast ? undefined : ask({ case: "offset", value: nextOffset }, streamId, end);
       const next = toPosition(nextOffset, "next_offset");
+      requireChecked(options, next - records, response.logStart);
+      const following = isLast ? undefined : ask({ case: "offset", value: nextOffset }, streamId, end);
       yield {
         batches,
         streamId,
@@ -181,6 +184,17 @@ async function whenBegun(send: () => Promise<ReadResponse>, signal: AbortSignal)
     await pause(retryAfterMs, signal);
     return await whenAnswered(send, signal);
   }
+}
+
+/** A node can't check a position at the log start, so the reader may have records that a restore has replaced. */
+export function requireChecked(
+  { stream, checkedAbove }: Pick<ReadOptions, "stream" | "checkedAbove">,
+  offset: number,
+  logStart: bigint,
+): void {
+  if (checkedAbove === undefined || offset <= checkedAbove || offset > logStart) return;
+  const detail = create(ErrorDetailSchema, { reason: Reason.BELOW_LOG_START, stream, logStart });
+  throw new RequestError("refused", Code.OutOfRange, `record ${offset - 1} is trimmed`, detail);
 }
 
 /** Checks `previousDigest` for an older node, which has ignored it. */

@@ -88,6 +88,8 @@ interface ReadStart {
   /** Read only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
   readonly previousDigest?: Uint8Array | undefined;
+  /** As in `ReadOptions`. */
+  readonly checkedAbove?: number;
 }
 
 /** Limit on the pause between two checks for a missing stream. */
@@ -270,7 +272,7 @@ export async function* partsOf(
         : readParts(client, { ...request, maxRecords: limit });
       try {
         for await (const part of parts) {
-          origin = { start: atOffset(part.nextOffset), streamId: part.streamId, previousDigest: part.digest };
+          origin = { ...first, start: atOffset(part.nextOffset), streamId: part.streamId, previousDigest: part.digest };
           yield part;
         }
         return;

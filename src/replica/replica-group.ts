@@ -40,6 +40,7 @@ import { ControlProposal } from "./control-proposal.ts";
 import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
 import type { LoadedGroup } from "./load-group.ts";
+import { moveBase } from "./move-base.ts";
 import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
 import type { Consensus, FailedRepair, Leadership, ReplicaMachine } from "./types.ts";
 
@@ -516,10 +517,11 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (this.isDormant) return this.wake();
     this.#trimming += 1;
     try {
-      await log.truncatePrefix(baseIndex);
-      const { index } = log.base;
-      const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-      if (base?.index === index) this.submit({ kind: "baseMoved", index, before: beforeOf(base.payload) });
+      await moveBase(log, baseIndex, async () => {
+        const { index } = log.base;
+        const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
+        if (base?.index === index) this.submit({ kind: "baseMoved", index, before: beforeOf(base.payload) });
+      });
     } finally {
       this.#trimming -= 1;
     }

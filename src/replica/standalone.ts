@@ -22,6 +22,7 @@ import {
 } from "../wire/checkpoint.ts";
 import { createdStateOf, creationOf } from "./checkpoints.ts";
 import { ControlProposal } from "./control-proposal.ts";
+import { moveBase } from "./move-base.ts";
 import { Replica, type SharedLimits, sharedLimits } from "./replica.ts";
 import { NotLeaderError } from "./replica-errors.ts";
 import type { NewLog, NewStream, Replicas } from "./replicas.ts";
@@ -149,7 +150,7 @@ class SoleVoter implements Consensus, StateMachine {
   }
 
   truncatePrefix(baseIndex: number): Promise<void> {
-    return this.log.truncatePrefix(baseIndex);
+    return moveBase(this.log, baseIndex);
   }
 
   /**
@@ -161,7 +162,7 @@ class SoleVoter implements Consensus, StateMachine {
     if (log.corruption !== undefined) return;
     try {
       const baseIndex = await log.segmentBelow(logStart);
-      if (baseIndex > log.base.index) await log.truncatePrefix(baseIndex);
+      if (baseIndex > log.base.index) await moveBase(log, baseIndex);
     } catch (error) {
       // On a full disk, the files stay until the node restarts.
       if (!(error instanceof NoSpaceError)) throw error;

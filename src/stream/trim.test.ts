@@ -5,6 +5,7 @@ import fc from "../../test/support/properties.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../model/batch.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { LocalStream } from "./local-stream.ts";
@@ -115,6 +116,22 @@ describe("trim()", () => {
     folder.isFull = true;
     await assertRejectsWith(stream.append(payloadOf("x")), { reason: "disk_full" });
     assert.equal(await stream.trim(2), 2);
+  });
+
+  test("removes older segments first if the disk has no space to flush the new base", async () => {
+    const folder = new MemoryFolder();
+    folder.rollAfterBatches = 3;
+    const stream = await streamOf(folder);
+    await appendMany(stream, 20);
+    const log = folder.log(stream.id) ?? assert.fail();
+    const [flushed, wanted] = [await log.segmentBelow(4), await log.segmentBelow(19)];
+    const truncatePrefix = log.truncatePrefix.bind(log);
+    log.truncatePrefix = async (index) => {
+      if (index > flushed && log.base.index === 0) throw new NoSpaceError("the disk is full");
+      await truncatePrefix(index);
+    };
+    await stream.trim(19);
+    assert.equal(log.base.index, wanted);
   });
 
   test("of all records also removes the active segment, even on a full disk", async () => {

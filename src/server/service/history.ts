@@ -64,16 +64,8 @@ export class History {
    */
   async check(stream: ServedStream, offset: number, expected: Uint8Array): Promise<CheckedPosition> {
     const position = await this.#positionAt(stream, offset);
-    const { digest } = position;
-    if (digest.length === 0) return { digest: expected };
-    if (expected.every((byte, at) => byte === digest[at])) return position;
-    const { name, logStart, highWatermark: nextOffset } = stream;
-    const words = {
-      what: `Stream "${name}" has lost records`,
-      why: `it has a different record at offset ${offset - 1} than before`,
-      todo: "Find out at which offset the cluster was restored or recovered, and reread from there",
-    };
-    throw new TailraceError("history_changed", words, { stream: name, logStart, nextOffset });
+    if (position.digest.length === 0) return { digest: expected };
+    return matching(stream, offset, position, expected);
   }
 
   /** Notes the digest of a position that a read has just reached. Returns a copy, which retains no read buffer. */
@@ -96,8 +88,28 @@ export class History {
   }
 }
 
+/** Like `History.check`, but waits for the archive, and fails if the record before the position can't be read. */
+export async function proveHistory(stream: ServedStream, offset: number, expected: Uint8Array): Promise<void> {
+  matching(stream, offset, await readRecordBefore(stream, offset), expected);
+}
+
+function matching(
+  stream: ServedStream,
+  offset: number,
+  position: CheckedPosition,
+  expected: Uint8Array,
+): CheckedPosition {
+  if (expected.every((byte, at) => byte === position.digest[at])) return position;
+  const { name, logStart, highWatermark: nextOffset } = stream;
+  const words = {
+    what: `Stream "${name}" has lost records`,
+    why: `it has a different record at offset ${offset - 1} than before`,
+    todo: "Find out at which offset the cluster was restored or recovered, and reread from there",
+  };
+  throw new TailraceError("history_changed", words, { stream: name, logStart, nextOffset });
+}
+
 async function readPosition(stream: ServedStream, offset: number): Promise<CheckedPosition> {
-  const read = () => stream.read({ startOffset: offset - 1, maxRecords: 1, maxBytes: 1, controlBatches: false });
   try {
     if (stream.readPatienceMs(offset - 1) !== undefined) {
       // A read of local records must not wait for the archive, which may have the record before them. Only a node with
@@ -107,15 +119,20 @@ async function readPosition(stream: ServedStream, offset: number): Promise<Check
       if (digest !== undefined) return { digest: new Uint8Array(digest) };
       if (stream.readPatienceMs(offset) === undefined) return unknown;
     }
-    // If this node lags, the first read finds nothing.
-    const slice = (await read()).batches[0] ?? (await stream.confirm().then(read)).batches[0];
-    if (slice !== undefined) return positionAfter(slice.batch);
-    throw nodeLags(stream.name, offset, { logStart: stream.logStart, nextOffset: stream.highWatermark });
+    return await readRecordBefore(stream, offset);
   } catch (error) {
     // The reader doesn't need that record, so it may continue.
     if (error instanceof TailraceError && ["below_log_start", "damaged"].includes(error.reason)) return unknown;
     throw error;
   }
+}
+
+async function readRecordBefore(stream: ServedStream, offset: number): Promise<CheckedPosition> {
+  const read = () => stream.read({ startOffset: offset - 1, maxRecords: 1, maxBytes: 1, controlBatches: false });
+  // If this node lags, the first read finds nothing.
+  const slice = (await read()).batches[0] ?? (await stream.confirm().then(read)).batches[0];
+  if (slice !== undefined) return positionAfter(slice.batch);
+  throw nodeLags(stream.name, offset, { logStart: stream.logStart, nextOffset: stream.highWatermark });
 }
 
 function positionAfter({ digest, term, index }: StoredBatch): CheckedPosition {

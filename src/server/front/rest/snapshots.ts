@@ -66,12 +66,7 @@ export async function putSnapshot(web: WebRequest, api: FrontContext, call: Http
 function positionIn(query: Query): Pick<SetSnapshotRequest, "offset" | "streamId" | "previousDigest"> {
   const eventId = query.get("last_event_id");
   if (eventId !== undefined) {
-    if (query.size > 1)
-      throw invalidField(
-        "last_event_id",
-        "it replaces offset, stream_id and previous_digest",
-        "Omit the other parameters",
-      );
+    if (query.size > 1) throw invalidField("last_event_id", "it includes the offset", "Omit the other parameters");
     const [position = "end"] = parseEventId(eventId, 1);
     if (position === "end") throw invalidField("last_event_id", "it has no offset", "Use the id of the last record");
     const { nextOffset, streamId, digest = "" } = position;

@@ -26,7 +26,7 @@ import { fromPosition, toPosition } from "../../../wire/position.ts";
 import { snapshotMessage } from "../../../wire/snapshot.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
-import { noDigest, previousDigestOf } from "../history.ts";
+import { noDigest, previousDigestOf, proveHistory } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
@@ -50,7 +50,11 @@ export async function setSnapshot(
     if (digest.length > 0) {
       await stream.confirm();
       checkSnapshotOffset(stream, offset);
-      await api.history.check(stream, offset, digest);
+      await proveHistory(stream, offset, digest).catch((error: unknown) => {
+        // Another caller may have saved and trimmed meanwhile.
+        checkSnapshotOffset(stream, offset);
+        throw error;
+      });
     }
     const saved = await stream.setSnapshot({ offset, contentType, value });
     return create(SetSnapshotResponseSchema, {

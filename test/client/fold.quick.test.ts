@@ -146,6 +146,15 @@ describe("fold", () => {
     }
   });
 
+  test("a follower fails if its stream is emptied, because nothing can confirm its state", async () => {
+    const stream = newStream();
+    await append(stream, "ab");
+    const states = stream.fold(following);
+    await next(states);
+    await stream.trim(2);
+    await assert.rejects(next(states), { reason: "BELOW_LOG_START", message: /no snapshot covers/ });
+  });
+
   test("loads again after trims during the load, and while it follows", async () => {
     const stream = await saved(newStream(), "a");
     await append(stream, "b");

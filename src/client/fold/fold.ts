@@ -114,7 +114,7 @@ async function* statesOf<State, Value>(
       const nextOffset = Math.max(Number(found?.highWatermark ?? 0), after?.nextOffset ?? 0);
       const freshness = found ? { after: { nextOffset } } : { after, linearizable };
       // A snapshot at the end is shown before the first read. Only a read reports a close.
-      const isCurrent = found && progress.nextOffset >= nextOffset && (follow || !options.onClose);
+      const isCurrent = found && loadedOffset >= nextOffset && (follow || !options.onClose);
       if (!isCurrent) yield* read(progress, freshness, false, loadedOffset);
       signal.throwIfAborted();
       [reloads, failures, trimmedAt] = [0, 0, undefined];

@@ -214,7 +214,6 @@ async function* tailParts(
   { onStaleness, checkedAbove }: Pick<FollowOptions, "onStaleness" | "checkedAbove">,
 ): AsyncGenerator<ReadPart, void> {
   const { stream, streamId } = from;
-  let isFirst = true;
   let { next, previousDigest: digest } = from;
   const watchdog = new Watchdog(callerSignal);
   try {
@@ -227,8 +226,8 @@ async function* tailParts(
         return;
       }
       if (frame.case === "end") throw endOf(stream, frame.value);
-      if (isFirst && frame.case === "heartbeat") requireChecked({ stream, checkedAbove }, next, frame.value.logStart);
-      isFirst = false;
+      // Each call begins with a heartbeat, and a shared tail may begin a new call at any time.
+      if (frame.case === "heartbeat") requireChecked({ stream, checkedAbove }, next, frame.value.logStart);
       if (frame.case === "heartbeat") onStaleness?.(stalenessOf(frame.value));
       if (frame.case !== "batch") continue;
       const part = partOf(frame.value, next, streamId);

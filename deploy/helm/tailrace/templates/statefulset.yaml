@@ -78,7 +78,7 @@ spec:
             - -ec
             - |
               {{- .Files.Get "scripts/restore.sh" | trim | nindent 14 }}
-          {{- with .Values.restore.extraArgs }}
+          {{- with .Values.restore.extraArgs | default list | compact }}
           # The shell takes its first argument as the script's name.
           args: {{ prepend . "restore" | toJson }}
           {{- end }}

@@ -144,7 +144,10 @@ export class Quotas {
   rejectionOfFirst(name: string, payloadBytes: number): TailraceError | undefined {
     const added = payloadBytes && batchHeaderBytes + payloadBytes;
     const full = this.usageOf(name).find(({ quota, bytes }) => quota.maxBytes > 0 && bytes + added > quota.maxBytes);
-    return full && overQuota("create", name, full, "maxBytes");
+    if (full === undefined) return undefined;
+    // As in `checkCreation`, the number of streams comes first.
+    const { maxStreams } = full.quota;
+    return overQuota("create", name, full, maxStreams > 0 && full.streams >= maxStreams ? "maxStreams" : "maxBytes");
   }
 
   /** The error for a stream that has no room for any batch, as far as this node knows. */

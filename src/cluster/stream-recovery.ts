@@ -66,6 +66,9 @@ export async function recoverStreams(
   checkLost(context, lostNodes, answers, found);
   if (!acceptLoss) return found.filter(({ stream }) => !stream.isDeleting).map((loss) => recovered(loss, false));
   checkDisksKnown(context, lostNodes, answers, found);
+  // Moving these streams off the lost nodes would recover none, and the next attempt would have to name their new holders.
+  const mustWait = (loss: LostMajority) => !loss.best && loss.missing.length > 0 && !loss.stream.isDeleting;
+  if (found.length > 0 && found.every(mustWait)) return found.map((loss) => recovered(loss, false));
   const placedBefore = new Map([...context.streams.catalogue.streams()].map(({ id, nodes }) => [id, nodes]));
   await declareLost(context, lostNodes, answers);
   return await resumeStreams(context, { lostNodes, placedBefore }, found, [...answers.keys()]);

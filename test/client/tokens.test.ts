@@ -12,12 +12,12 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 
 const folder = temporaryFolder();
+const permissions = new Permissions();
+const rule = { subject: `jwt:${issuer}:*`, allow: ["append", "read", "create"], streams: ["*"] } as const;
 let known: Credentials;
 let node: TestNode;
 before(async () => {
   known = await Credentials.create(folder);
-  const permissions = new Permissions();
-  const rule = { subject: `jwt:${issuer}:*`, allow: ["append", "read", "create"], streams: ["*"] } as const;
   permissions.use({ roles: new Map(), rules: [rule] });
   const openCalls = new OpenCalls(systemClock, permissions);
   node = await startTestNode({ tokens: known.verifier(systemClock), permissions, openCalls });
@@ -83,6 +83,32 @@ test("pipelined appends continue when their token expires, and each is stored on
     offsets,
     offsets.map((_, i) => i * records.length),
   );
+});
+
+test("the signal of an idle writer aborts when its right is withdrawn", async () => {
+  await using tailrace = connect(node.url, { token: await tokenOf("idle") });
+  const streams = [tailrace.stream("idle/plain"), tailrace.stream("idle/timed", { writerTimeoutMs: 60_000 })];
+  for (const stream of streams) await stream.create();
+  const signals = streams.map((stream) => stream.writable().signal);
+  permissions.use({ roles: new Map(), rules: [{ ...rule, allow: ["read"] }] });
+  await until(() => signals.every(({ aborted }) => aborted)).finally(() =>
+    permissions.use({ roles: new Map(), rules: [rule] }),
+  );
+  assert.deepEqual(
+    signals.map(({ reason }) => reason.reason),
+    ["DENIED", "DENIED"],
+  );
+});
+
+test("the signal of an idle writer aborts when its token expires, unless it gets new ones", async () => {
+  let asked = 0;
+  await using renewed = connect(node.url, { token: () => tokenOf(`renewed-${asked++}`, 2) });
+  await using fixed = connect(node.url, { token: await tokenOf("fixed", 2) });
+  await renewed.stream("idle/expiring").create();
+  const kept = renewed.stream("idle/expiring").writable().signal;
+  const lost = fixed.stream("idle/expiring").writable().signal;
+  await until(() => lost.aborted && (kept.aborted || asked > 2));
+  assert.deepEqual([kept.aborted, lost.reason.reason], [false, "UNAUTHENTICATED"]);
 });
 
 test("a token that stays rejected is an error, not a loop", async () => {

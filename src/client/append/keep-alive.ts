@@ -36,8 +36,9 @@ const lateMinMs = 300;
 const firstLateMs = 2_000;
 
 /**
- * Resolves with the error that says how the stream has ended. Resolves with undefined if the signal aborts, if there is
- * nothing to keep alive or to watch, or if the node can't serve the call.
+ * Resolves with the error that says how the stream has ended, or why a watching writer may no longer write to it.
+ * Resolves with undefined if the signal aborts, if there is nothing to keep alive or to watch, or if the node can't
+ * serve the call.
  */
 export async function keepAlive(
   { streams }: TailraceClient,
@@ -72,7 +73,11 @@ export async function keepAlive(
     } catch (error) {
       const failure = toRequestError(error, signal);
       if (failure.reason === "STREAM_CLOSED" || isDeletion(failure)) return failure;
-      if (!failure.isPassing && !failure.retryAfterMs && !hasTimeout) break;
+      const isPermanent = !failure.isPassing && !failure.retryAfterMs;
+      if (isPermanent && kept.isWatched && (failure.reason === "DENIED" || failure.reason === "UNAUTHENTICATED")) {
+        // A token may have expired during the wait. The retry doesn't wait, so it fails only if a write would.
+        if (failedTries) return failure;
+      } else if (isPermanent && !hasTimeout) break;
       pauseMs = Math.min(backoffMs(failedTries++), intervalMs || firstLateMs);
     }
     await pause(pauseMs, signal, true);

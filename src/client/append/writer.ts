@@ -40,9 +40,9 @@ export interface WriteOptions extends RecordFields, Fenced {
 
 export interface StreamWriter<In> extends WritableStream<In> {
   /**
-   * Aborts when somebody else closes or deletes the stream, when the writer fails or is aborted, or when the client is
-   * closed. After the stream's close, its reason is a `RequestError` with the reason STREAM_CLOSED; after a deletion,
-   * STREAM_NOT_FOUND or STREAM_REPLACED.
+   * Aborts when somebody else closes or deletes the stream, when the writer fails, is aborted or loses its permission,
+   * or when the client is closed. After the stream's close, its reason is a `RequestError` with the reason
+   * STREAM_CLOSED; after a deletion, STREAM_NOT_FOUND or STREAM_REPLACED.
    */
   readonly signal: AbortSignal;
 }

@@ -284,7 +284,9 @@ export function withoutState(error: TailraceError): TailraceError {
     "To see the stream's settings and offsets, ask an administrator of the cluster for permission to read it";
   const { stream, field, fate } = facts;
   const known = { ...(stream && { stream }), ...(field && { field }), ...(fate && { fate }) };
-  return new TailraceError(reason, { what: error.what, why, todo }, known);
+  // Without its name, a permanent limit would look temporary.
+  const limit = facts.limit && { name: facts.limit.name, value: 0 };
+  return new TailraceError(reason, { what: error.what, why, todo }, { ...known, ...(limit && { limit }) });
 }
 
 /** A trim has removed the file with this batch. */

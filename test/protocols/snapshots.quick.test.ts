@@ -1,13 +1,20 @@
 /** Snapshots on a standalone node, by REST and RPC. */
+
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
+import { systemClock } from "../../src/host/clock.ts";
+import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { ResponseMemory } from "../../src/server/service/response-memory.ts";
 import { LocalStream } from "../../src/stream/local-stream.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
 import { watchCalls } from "../support/method-calls.ts";
 import { startRealNode } from "./support/real-node.ts";
+import { Credentials, issuer } from "./support/secured-node.ts";
+import { startTestNode } from "./support/test-node.ts";
 
+const folder = temporaryFolder();
 const node = await startRealNode();
 after(() => node.close());
 const rpcs = new JsonRpcs(() => node.url);
@@ -195,4 +202,20 @@ test("snapshots count against a client's rate of appended bytes", async () => {
   } finally {
     await slow.close();
   }
+});
+
+test("a caller who may not view the stream is not told to retry a value that retention rejects", async (t) => {
+  const known = await Credentials.create(folder);
+  const permissions = new Permissions();
+  const rule = { subject: `jwt:${issuer}:*`, allow: ["create", "append", "configure"], streams: ["*"] } as const;
+  permissions.use({ roles: new Map(), rules: [rule] });
+  const secured = await startTestNode({ tokens: known.verifier(systemClock), permissions });
+  t.after(() => secured.close());
+  const { headers } = await known.token("saver");
+  const send = (path: string, body: string) => fetch(`${secured.url}/v1/${path}`, { method: "PUT", body, headers });
+  await secured.streams.create("unseen", { retentionBytes: 1 << 20 });
+  assert.equal(await outcomeOf(send("streams/unseen/records", "a")), "ok");
+  const response = await send("snapshots/unseen?offset=1", "x".repeat(600_000));
+  assert.doesNotMatch(await response.text(), /1048576/);
+  assert.equal(response.status, 413);
 });

@@ -245,7 +245,7 @@ export type Limit = Message<"tailrace.v1.Limit"> & {
 
   /**
    * Its value, in the unit that the name ends with. If the limit is a setting of a stream that the caller may not view,
-   * this is only a size below `actual` to try next.
+   * this is only a size below `actual` to try next, or 0.
    *
    * @generated from field: uint64 value = 2;
    */

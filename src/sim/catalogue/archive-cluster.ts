@@ -12,6 +12,7 @@ import { controlKinds } from "../../wire/control-kinds.ts";
 import { archiveFeature } from "../../wire/features.ts";
 import { payloadOf } from "../cluster/payload.ts";
 import { must } from "../must.ts";
+import type { SimRandom } from "../random.ts";
 import type { SimStore } from "../store.ts";
 import { ArchiveLedger } from "./archive-ledger.ts";
 import type { CatalogueProcess, CatalogueWorld } from "./node.ts";
@@ -168,4 +169,8 @@ export class ArchiveCluster {
       fail(error);
     }
   }
+}
+
+export function anyOf(streams: readonly LocalStream[], random: SimRandom): LocalStream | undefined {
+  return streams[random.between(0, Math.max(streams.length - 1, 0))];
 }

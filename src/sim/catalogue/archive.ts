@@ -16,14 +16,22 @@ import { HistoryUnknownError } from "../../stream/stream-errors.ts";
 import { count } from "../cluster/world.ts";
 import { Broken, must } from "../must.ts";
 import { SimRandom } from "../random.ts";
-import type { SimulationOptions, SimulationReport } from "../simulation.ts";
 import { noStoreFaults, storeEvents } from "../store.ts";
-import { ArchiveCluster, smallArchive } from "./archive-cluster.ts";
+import { ArchiveCluster, anyOf, smallArchive } from "./archive-cluster.ts";
 import type { ArchiveLedger } from "./archive-ledger.ts";
 import { founder } from "./founding.ts";
 import { endFaults, injectFaults } from "./lifecycle-faults.ts";
 import type { CatalogueWorld } from "./node.ts";
-import { type Episodes, outcomeOf, progressMs, runWorld, type Scenario, wait } from "./world.ts";
+import {
+  type EpisodeRunner,
+  type Episodes,
+  episodeRunner,
+  flakyNetwork,
+  outcomeOf,
+  progressMs,
+  type Scenario,
+  wait,
+} from "./world.ts";
 
 export const archiveEvents = {
   ...storeEvents,
@@ -42,27 +50,15 @@ const faultsMs = 15_000;
 const localSegmentsMax = 5;
 
 export const archiveScenario: Omit<Scenario, "play"> = {
-  network: (random) => ({
-    lost: random.pick([0, 0.02]),
-    doubled: random.pick([0, 0.02]),
-    late: random.pick([0, 0.02]),
-  }),
+  network: flakyNetwork,
   founder: (nodeCount, random) => founder(nodeCount, [], random.fork()),
   retentionIntervalMs: 500,
   archive: smallArchive,
 };
 
-export function runArchive(
-  seed: number,
-  options: SimulationOptions<Episodes, never> = {},
-): Promise<SimulationReport<Episodes>> {
-  const { script = allEpisodes } = options;
-  return runWorld(
-    seed,
-    { ...options, script },
-    { ...archiveScenario, play: (world) => new Run(world).play(seed, script) },
-  );
-}
+export const runArchive: EpisodeRunner = episodeRunner(allEpisodes, archiveScenario, (world, seed, episodes) =>
+  new Run(world).play(seed, episodes),
+);
 
 class Run {
   readonly #world: CatalogueWorld;
@@ -136,8 +132,7 @@ class Run {
 
   /** Reads at any replica, whatever its state. */
   async #read(ledger: ArchiveLedger, random: SimRandom): Promise<void> {
-    const replicas = this.#cluster.replicasOf(ledger.id);
-    const stream = replicas[random.between(0, Math.max(replicas.length - 1, 0))];
+    const stream = anyOf(this.#cluster.replicasOf(ledger.id), random);
     const record = ledger.records.get(random.between(ledger.logStart, Math.max(ledger.end, ledger.logStart)));
     if (stream === undefined || record === undefined || record.offset >= stream.highWatermark) return;
     const isArchived = stream.readPatienceMs(record.offset) !== undefined;

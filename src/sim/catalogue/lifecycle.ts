@@ -17,13 +17,20 @@ import { count } from "../cluster/world.ts";
 import { must } from "../must.ts";
 
 import { SimRandom } from "../random.ts";
-import type { SimulationOptions, SimulationReport } from "../simulation.ts";
 import { founder } from "./founding.ts";
 import { Ledger } from "./ledger.ts";
 import { endFaults, faultEvents, injectFaults } from "./lifecycle-faults.ts";
 import { type CatalogueProcess, type CatalogueWorld, startMicros } from "./node.ts";
 import { TimedWriter } from "./timed-writer.ts";
-import { type Episodes, outcomeOf, progressMs, runWorld, wait } from "./world.ts";
+import {
+  type EpisodeRunner,
+  type Episodes,
+  episodeRunner,
+  flakyNetwork,
+  outcomeOf,
+  progressMs,
+  wait,
+} from "./world.ts";
 
 export const lifecycleEvents = {
   ...faultEvents,
@@ -44,26 +51,15 @@ const checkEveryMs = 25;
 /** Two segments, and those that began since the last check of retention. */
 const metaSegmentsMax = 4;
 
-export function runLifecycle(
-  seed: number,
-  options: SimulationOptions<Episodes, never> = {},
-): Promise<SimulationReport<Episodes>> {
-  const { script = allEpisodes } = options;
-  return runWorld(
-    seed,
-    { ...options, script },
-    {
-      network: (random) => ({
-        lost: random.pick([0, 0.02]),
-        doubled: random.pick([0, 0.02]),
-        late: random.pick([0, 0.02]),
-      }),
-      founder: (nodeCount, random) => founder(nodeCount, [], random.fork(), 3_000),
-      retentionIntervalMs: 1_000,
-      play: (world) => new Run(world).play(seed, script),
-    },
-  );
-}
+export const runLifecycle: EpisodeRunner = episodeRunner(
+  allEpisodes,
+  {
+    network: flakyNetwork,
+    founder: (nodeCount, random) => founder(nodeCount, [], random.fork(), 3_000),
+    retentionIntervalMs: 1_000,
+  },
+  (world, seed, episodes) => new Run(world).play(seed, episodes),
+);
 
 class Run {
   readonly #world: CatalogueWorld;

@@ -12,11 +12,10 @@ import { payloadOf } from "../cluster/payload.ts";
 import { count } from "../cluster/world.ts";
 import { Broken, must } from "../must.ts";
 import { SimRandom } from "../random.ts";
-import type { SimulationOptions, SimulationReport } from "../simulation.ts";
 import { founder } from "./founding.ts";
 import type { CatalogueNode, CatalogueProcess, CatalogueWorld } from "./node.ts";
 
-import { type Episodes, outcomeOf, progressMs, runWorld, wait } from "./world.ts";
+import { type EpisodeRunner, type Episodes, episodeRunner, outcomeOf, progressMs, wait } from "./world.ts";
 
 /** The events that a run counts. */
 export const events = {
@@ -33,23 +32,16 @@ const faultsMs = 4_000;
 const startMs = 400;
 const pollMs = 20;
 
-export function runCatalogue(
-  seed: number,
-  options: SimulationOptions<Episodes, never> = {},
-): Promise<SimulationReport<Episodes>> {
-  const { script = allEpisodes } = options;
-  return runWorld(
-    seed,
-    { ...options, script },
-    {
-      network: () => ({ lost: 0, doubled: 0, late: 0 }),
-      founder: (nodeCount, random) =>
-        founder(nodeCount, random.chance(0.3) ? allEpisodes.map(nameOf) : [], random.fork()),
-      retentionIntervalMs: 10_000,
-      play: (world) => new Run(world).play(seed, script),
-    },
-  );
-}
+export const runCatalogue: EpisodeRunner = episodeRunner(
+  allEpisodes,
+  {
+    network: () => ({ lost: 0, doubled: 0, late: 0 }),
+    founder: (nodeCount, random) =>
+      founder(nodeCount, random.chance(0.3) ? allEpisodes.map(nameOf) : [], random.fork()),
+    retentionIntervalMs: 10_000,
+  },
+  (world, seed, episodes) => new Run(world).play(seed, episodes),
+);
 
 function nameOf(episode: number): string {
   return `s${episode}`;

@@ -15,13 +15,12 @@ import { snapshotsFeature } from "../../wire/features.ts";
 import { count } from "../cluster/world.ts";
 import { Broken, must } from "../must.ts";
 import { SimRandom } from "../random.ts";
-import type { SimulationOptions, SimulationReport } from "../simulation.ts";
 import { archiveScenario } from "./archive.ts";
-import { ArchiveCluster } from "./archive-cluster.ts";
+import { ArchiveCluster, anyOf } from "./archive-cluster.ts";
 import { endFaults, injectFaults } from "./lifecycle-faults.ts";
 import type { CatalogueWorld } from "./node.ts";
 import { SnapshotLedger } from "./snapshot-ledger.ts";
-import { type Episodes, outcomeOf, runWorld, wait } from "./world.ts";
+import { type EpisodeRunner, type Episodes, episodeRunner, outcomeOf, wait } from "./world.ts";
 
 export const snapshotEvents = {
   saved: "a snapshot was saved",
@@ -36,17 +35,9 @@ export const snapshotEvents = {
 const allEpisodes: Episodes = [0, 1];
 const faultsMs = 10_000;
 
-export function runSnapshots(
-  seed: number,
-  options: SimulationOptions<Episodes, never> = {},
-): Promise<SimulationReport<Episodes>> {
-  const { script = allEpisodes } = options;
-  return runWorld(
-    seed,
-    { ...options, script },
-    { ...archiveScenario, play: (world) => new Run(world).play(seed, script) },
-  );
-}
+export const runSnapshots: EpisodeRunner = episodeRunner(allEpisodes, archiveScenario, (world, seed, episodes) =>
+  new Run(world).play(seed, episodes),
+);
 
 class Run {
   readonly #world: CatalogueWorld;
@@ -188,8 +179,4 @@ class Run {
       }
     });
   }
-}
-
-function anyOf(streams: readonly LocalStream[], random: SimRandom): LocalStream | undefined {
-  return streams[random.between(0, Math.max(streams.length - 1, 0))];
 }

@@ -9,7 +9,7 @@ import { SimNetwork } from "../cluster/network.ts";
 import { count } from "../cluster/world.ts";
 import type { Tally } from "../disk.ts";
 import { SimRandom } from "../random.ts";
-import type { SimulationOptions, SimulationReport } from "../simulation.ts";
+import type { Simulation, SimulationOptions, SimulationReport } from "../simulation.ts";
 import { SimStore } from "../store.ts";
 import { passTime, Timeline } from "../timeline.ts";
 import { type ArchiveSettings, CatalogueNode, type CatalogueWorld } from "./node.ts";
@@ -28,6 +28,24 @@ export interface Scenario extends Pick<CatalogueWorld, "retentionIntervalMs" | "
 export const progressMs = 30_000;
 /** Timeout of one request. */
 const requestMs = 2_000;
+
+export type EpisodeRunner = Simulation<Episodes, never>["run"];
+
+/** The `run` of a simulator that plays `allEpisodes` unless a script chooses others. */
+export function episodeRunner(
+  allEpisodes: Episodes,
+  scenario: Omit<Scenario, "play">,
+  play: (world: CatalogueWorld, seed: number, episodes: Episodes) => Promise<void>,
+): EpisodeRunner {
+  return (seed, options = {}) => {
+    const { script = allEpisodes } = options;
+    return runWorld(seed, { ...options, script }, { ...scenario, play: (world) => play(world, seed, script) });
+  };
+}
+
+export function flakyNetwork(random: SimRandom): ReturnType<Scenario["network"]> {
+  return { lost: random.pick([0, 0.02]), doubled: random.pick([0, 0.02]), late: random.pick([0, 0.02]) };
+}
 
 export async function runWorld(
   seed: number,

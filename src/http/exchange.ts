@@ -5,6 +5,7 @@
  * @module
  */
 
+import { byteLengthOf } from "../base/bytes.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
 import type { ClientUsage } from "../model/client-usage.ts";
@@ -281,7 +282,7 @@ export abstract class Exchange {
 
   /** Sends a complete response with its length. */
   async send(status: number, headers: ResponseHeaders, chunks: readonly Uint8Array[]): Promise<void> {
-    const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+    const length = byteLengthOf(chunks);
     this.writeHead(status, { ...headers, "content-length": String(length) });
     await this.finish(chunks);
   }

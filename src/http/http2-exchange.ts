@@ -3,7 +3,7 @@
  * @module
  */
 
-import { joinBytes } from "../base/bytes.ts";
+import { byteLengthOf, joinBytes } from "../base/bytes.ts";
 import { addChunk } from "../base/chunks.ts";
 import type { Clock } from "../host/clock.ts";
 import {
@@ -83,7 +83,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   }
 
   override get unreadBytes(): number {
-    return this.#unread.reduce((sum, { length }) => sum + length, 0);
+    return byteLengthOf(this.#unread);
   }
 
   get isReceived(): boolean {

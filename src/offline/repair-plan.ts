@@ -270,7 +270,7 @@ export function planLines(plan: RepairPlan): string[] {
   for (const { group, base, recordedBase } of logs.map(({ log }) => log.known)) {
     if (recordedBase === undefined || recordedBase.offset === base.offset) continue;
     const offsets = `offsets ${recordedBase.offset} to ${base.offset - 1}`;
-    const outcome = checked.names.archives.get(group)?.reaches(base.offset)
+    const outcome = checked.names.streamFacts.get(group)?.reaches(base.offset)
       ? "are in the archive"
       : "were trimmed, or are lost";
     lines.push(`${describeStream(checked, group)}: ${offsets} ${outcome}`);
@@ -287,7 +287,7 @@ function archiveLines({ checked, logs, catalogue, emptied, bare, isAlone }: Repa
   for (const plan of logs) {
     const { group, base, recordedBase } = plan.log.known;
     if (group === metaGroup || !(isChanged(plan) || isAlone || recordedBase !== undefined)) continue;
-    const seen = checked.names.archives.get(group);
+    const seen = checked.names.streamFacts.get(group);
     const listedEnd = plan.end && seen?.offsets?.endOffset;
     const firstOffset = listedEnd ?? seen?.logStart ?? 0;
     const endOffset = Math.max(base.offset, plan.end ? 0 : (seen?.offsets?.endOffset ?? 0));
@@ -345,8 +345,8 @@ function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan 
   if (lost !== undefined && !isOrphan && isRefilled(plan, log.known.group))
     parts.push("the node copies the lost batches from the other replicas, and consumers keep their positions");
   else if (end !== undefined && lost !== undefined) {
-    const { archives, features } = plan.checked.names;
-    const seen = archives.get(log.known.group);
+    const { streamFacts, features } = plan.checked.names;
+    const seen = streamFacts.get(log.known.group);
     if (seen && features.has(snapshotsFeature)) parts.push(seen.keptSnapshotText);
     parts.push(`offsets from ${end.offset} on will be reused for new records`);
   }

@@ -13,7 +13,7 @@ import {
 } from "@connectrpc/connect/protocol-connect";
 import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 import { writeUint32 } from "../base/big-endian.ts";
-import { joinBytes } from "../base/bytes.ts";
+import { byteLengthOf, joinBytes } from "../base/bytes.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { isWebText, textTypeOf } from "./grpc-web-text.ts";
 import { prefixBytes } from "./message-body.ts";
@@ -153,7 +153,7 @@ export function enveloped(message: Uint8Array): Uint8Array {
  */
 function envelopedParts(message: Serialized): Uint8Array[] {
   const parts = partsOf(message);
-  const length = parts.reduce((sum, part) => sum + part.length, 0);
+  const length = byteLengthOf(parts);
   const all = [envelope(length, 0), ...parts];
   return length <= copyMaxBytes ? [joinBytes(all)] : all;
 }

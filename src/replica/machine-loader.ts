@@ -26,7 +26,7 @@ export class MachineLoader {
   voters: readonly StoredReplica[] = none;
   /** The index at which each Raft term begins. Checkpoints store these indexes too. */
   termStarts: readonly TermStart[] = none;
-  /** Index of the `closed` batch, after which the stream accepts no appends. */
+  /** Index of the `deleting` batch, after which the stream accepts no appends. */
   deletingAt: number | undefined;
   /** Whether the log's producer state has been loaded into the machine too. */
   hasProducers = false;

@@ -152,8 +152,8 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: LogSummary):
     records,
     bytes,
     base,
-    ...archiveView(checked.names.archives.get(group)),
-    snapshot: snapshotView(checked.names.archives.get(group)),
+    ...archiveView(checked.names.streamFacts.get(group)),
+    snapshot: snapshotView(checked.names.streamFacts.get(group)),
     end: end && { index: end.index, offset: end.offset, term: end.term, digest: hex(end.digest) },
     mark: {
       index: flushed.end.index,

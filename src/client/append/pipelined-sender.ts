@@ -3,7 +3,7 @@
  * Only `http2()` imports this module, so that browser bundles don't include it.
  * @module
  */
-import { joinBytes } from "../../base/bytes.ts";
+import { byteLengthOf, joinBytes } from "../../base/bytes.ts";
 import { Waker } from "../../base/waker.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { TailraceClient } from "../common/client.ts";
@@ -92,8 +92,7 @@ function joined(
   const fence = first?.fence;
   const payloads = appends.map(({ payload }) => payload);
   const records = appends.reduce((sum, append) => sum + append.records, 0);
-  if (payloads.reduce((sum, { length }) => sum + length, 0) > memoryBytes)
-    return { payload: joinBytes(payloads), records, fence };
+  if (byteLengthOf(payloads) > memoryBytes) return { payload: joinBytes(payloads), records, fence };
   const memory = spare.pop() ?? new ArrayBuffer(memoryBytes);
   return { payload: joinBytes(payloads, memory), records, fence, memory };
 }

@@ -4,6 +4,7 @@
  * `post` supplies an HTTP/2 client to use instead of `fetch`, request streams work too.
  * @module
  */
+
 import {
   create,
   type DescMessage,
@@ -17,7 +18,7 @@ import {
 } from "@bufbuild/protobuf";
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { codeFromHttpStatus } from "@connectrpc/connect/protocol-connect";
-import { joinBytes } from "../../base/bytes.ts";
+import { byteLengthOf, joinBytes } from "../../base/bytes.ts";
 import { varintBytes, writeVarint } from "../../base/varint.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import type { AppendRequest } from "../../wire/gen/tailrace/v1/log_pb.ts";
@@ -317,7 +318,7 @@ async function* enveloped<I extends DescMessage>(
   for await (const message of input) {
     const parts = serialized(schema, message);
     const prefix = new Uint8Array(prefixBytes);
-    const messageBytes = parts.reduce((sum, { length }) => sum + length, 0);
+    const messageBytes = byteLengthOf(parts);
     new DataView(prefix.buffer).setUint32(1, messageBytes);
     yield* [prefix, ...parts];
   }

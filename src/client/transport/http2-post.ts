@@ -6,7 +6,7 @@
 import { promisify } from "node:util";
 import { gunzip } from "node:zlib";
 import { borrowBytes } from "../../base/buffer-pool.ts";
-import { joinBytes, plainBytes } from "../../base/bytes.ts";
+import { byteLengthOf, joinBytes, plainBytes } from "../../base/bytes.ts";
 import { NotReachedError } from "../../base/http2-errors.ts";
 import type { ClientRequest, Http2Client } from "../../http/http2-client.ts";
 import { decompressedMaxBytes, type PostRequest, type PostResponse } from "./fetch-transport.ts";
@@ -146,5 +146,5 @@ async function wholeBody(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
 
 /** Joins a body in a pooled buffer, which the caller may return to the pool. */
 function pooled(parts: readonly Uint8Array[]): Uint8Array {
-  return joinBytes(parts, borrowBytes(parts.reduce((sum, { length }) => sum + length, 0)).buffer);
+  return joinBytes(parts, borrowBytes(byteLengthOf(parts)).buffer);
 }

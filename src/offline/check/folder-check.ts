@@ -210,10 +210,10 @@ function withLaterBase(recorded: KnownLog, { logNumber, base, flushed }: KnownLo
 }
 
 /** Reports the segments that `withLaterBase` has skipped. */
-function missingPrefix(log: KnownLog, { archives }: StreamsSeen): Finding[] {
+function missingPrefix(log: KnownLog, { streamFacts }: StreamsSeen): Finding[] {
   const { group, base, recordedBase } = log;
   if (recordedBase === undefined) return [];
-  const what = archives.get(group)?.reaches(base.offset)
+  const what = streamFacts.get(group)?.reaches(base.offset)
     ? `the file is missing, so this disk has the stream from offset ${base.offset} on. Earlier records are in the archive`
     : `the file is missing, so the stream begins at offset ${base.offset}. Earlier records were trimmed, or are lost`;
   return [{ kind: "damage", file: segmentPath(log, recordedBase.index), position: 0, group, what }];

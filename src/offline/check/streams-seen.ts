@@ -45,7 +45,7 @@ export class StreamsSeen {
   /** The gated features that the catalogue lists, or that a batch needs. */
   readonly features = new Set<GatedFeature>();
   /** The archive and the snapshot of each stream, according to the intact prefix of its log. */
-  readonly archives = new Map<number, FactsSeen>();
+  readonly streamFacts = new Map<number, FactsSeen>();
 
   /** Undefined if it is lost. */
   get clusterId(): Uint8Array | undefined {
@@ -72,8 +72,7 @@ export class StreamsSeen {
     this.noteFeatures(batch);
     if (isConnected && closeReasonOf(batch)) this.closed.add(batch.group);
     try {
-      if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup)
-        this.#archiveOf(batch.group).visit(batch);
+      if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup) this.#factsOf(batch.group).visit(batch);
       if (batch.kind === BatchKind.checkpoint) this.#checkpoint(batch, isConnected);
       else if (batch.group !== metaGroup) return;
       else if (batch.kind === BatchKind.records) this.#change(batch, isConnected);
@@ -103,9 +102,9 @@ export class StreamsSeen {
     return this.#seen.get(group)?.creation.name;
   }
 
-  #archiveOf(group: number): FactsSeen {
-    const seen = this.archives.get(group) ?? new FactsSeen();
-    this.archives.set(group, seen);
+  #factsOf(group: number): FactsSeen {
+    const seen = this.streamFacts.get(group) ?? new FactsSeen();
+    this.streamFacts.set(group, seen);
     return seen;
   }
 

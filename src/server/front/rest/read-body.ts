@@ -6,7 +6,7 @@
  */
 
 import { type JsonValue, toJson } from "@bufbuild/protobuf";
-import { joinBytes } from "../../../base/bytes.ts";
+import { byteLengthOf, joinBytes } from "../../../base/bytes.ts";
 import type { EventLoopTurns } from "../../../http/event-loop-turns.ts";
 import { eachRecord, recordValue, sliceRecords } from "../../../model/records.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
@@ -71,7 +71,7 @@ export async function recordsResponse(
     if (value === undefined) return new WebResponse(204, { ...headers });
     return new WebResponse(200, { ...headers, "content-type": "application/octet-stream" }, new Uint8Array(value));
   }
-  const encode = () => contentOf(answer, { format, values }, options);
+  const encode = () => contentOf(answer, { format, values }, options.turns);
   const { shared, logStart, highWatermark, lagMs, closeReason, isStale, digest } = answer;
   if (shared === undefined) {
     const content = await packed(await encode(), gzip);
@@ -87,7 +87,7 @@ export async function recordsResponse(
 async function contentOf(
   answer: ReadOutput,
   { format, values }: Representation & { readonly format: "json" | "ndjson" | "text" },
-  { turns }: BodyOptions,
+  turns: BodyOptions["turns"],
 ): Promise<Content> {
   const slices = inTurns(answer, turns);
   switch (format) {
@@ -185,7 +185,7 @@ class TextParts {
 
   take(): Body {
     this.#encode();
-    return { parts: released(this.#parts), length: this.#parts.reduce((sum, part) => sum + part.length, 0) };
+    return { parts: released(this.#parts), length: byteLengthOf(this.#parts) };
   }
 
   #encode(): void {

@@ -316,7 +316,7 @@ test("a secured node's backup needs an administrator, and has the policy but no 
   const data = newPath();
   const flags = /with --tls-cert, --tls-key and --client-ca/;
   const said = await runOk("", ["restore", location, data]);
-  assert.match(said, flags);
+  assert.match(said, /--client-ca for certificates, or with --jwt-keys for JWTs/);
   assert.match(said, /blocks that were added after the backup are lifted.*quotas are lost/);
   const withoutCertificates = await start(data);
   assert.match(withoutCertificates.output(), flags);

@@ -60,7 +60,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
   if (streams > defaultLimits.streamsMax)
     notice(`The backup has ${countOf(restored)}. Start every node with --streams-max ${streams} or more.`);
   const start = policy
-    ? "The backup has an access policy: start a node on the folder with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
+    ? "The backup has an access policy. Start a node on the folder, and let it authenticate callers as before: with --tls-cert, --tls-key and --client-ca for certificates, or with --jwt-keys for JWTs. Add --peer-cert, --peer-key and --peer-ca if it has a peer port"
     : "The backup has no access policy, so later rules and blocks are gone, as are later changes of quotas. Start a node on the folder";
   const loss = damaged.length === 0 ? "" : `, ${counted(damaged.length, "log")} damaged`;
   const lines = [

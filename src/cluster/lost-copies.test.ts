@@ -13,7 +13,10 @@ function copy(replica: string, voters: readonly string[], changed: Partial<Strea
 interface Case {
   readonly name: string;
   readonly nodes?: readonly string[];
-  readonly placedBefore?: readonly string[];
+  /** The disks that may have held the stream, according to `_meta`. */
+  readonly holders?: readonly string[];
+  readonly isTrimmed?: true;
+  readonly lostDisks?: readonly string[];
   readonly soleVoter?: SoleVoter;
   readonly lost?: readonly string[];
   /** The copy that each responding node reports. Undefined if the node has none. */
@@ -31,7 +34,7 @@ describe("recovery of a stream with copies on lost disks", () => {
   const five = [a, b, c, d, e];
   /** A new, empty replica. Its log names only the stream's first voter. */
   const blank = copy("a/01/1", [b], { term: 0, endIndex: 1, endOffset: 0 });
-  const moved = { nodes: ["a"], placedBefore: ["d"], lost: ["d"], disks: { b: "02" } };
+  const moved = { nodes: ["a"], holders: [b, d, a], lost: ["d"], disks: { b: "02" } };
   const cases: readonly Case[] = [
     { name: "the surviving copy continues", copies: { a: copy(a, three) }, expected: { best: a } },
     {
@@ -109,6 +112,7 @@ describe("recovery of a stream with copies on lost disks", () => {
     },
     {
       name: "recovery doesn't wait for an earlier disk whose successor votes",
+      holders: ["a/00/0", ...three],
       copies: { a: copy(a, ["a/00/0", ...three]) },
       expected: { best: a },
     },
@@ -141,12 +145,38 @@ describe("recovery of a stream with copies on lost disks", () => {
     ...[b, d].map(
       (first): Case => ({
         name: `a stream that has moved from ${first} is not emptied unless its new node is named`,
+        holders: [first, "a/00/0", a],
         nodes: ["a"],
         copies: { a: { ...blank, voters: [first] }, b: undefined },
         disks: { b: "02" },
         expected: { missing: ["a"], isPending: true },
       }),
     ),
+    ...[blank, undefined].flatMap((left): Case[] => {
+      const kind = left ? "a blank copy" : "no copy";
+      const lostOnD = { ...moved, nodes: [left ? "a" : "d"], copies: { a: left, b: undefined, c: undefined } };
+      const setAside = { ...lostOnD, holders: [b, c, d], disks: { b: "02", c: "13" } };
+      const waitsFor = (...missing: string[]) => ({ missing, isPending: true as const });
+      return [
+        { name: `a stream with ${kind} waits for the disk that it was leaving`, ...setAside, expected: waitsFor("c") },
+        { name: `a stream with ${kind} doesn't wait for a named node`, ...setAside, lost: ["c", "d"], expected: {} },
+        { name: `a stream with ${kind} doesn't wait for a lost disk`, ...setAside, lostDisks: ["c/03"], expected: {} },
+        {
+          name: `a stream with ${kind} and an unknown past waits for all nodes`,
+          ...lostOnD,
+          holders: [],
+          isTrimmed: true,
+          expected: waitsFor("a", "b", "c"),
+        },
+      ];
+    }),
+    {
+      name: "an outdated copy waits for an earlier disk that it doesn't know",
+      holders: [...three, c],
+      copies: { a: copy(a, three), c: undefined },
+      disks: { c: "13" },
+      expected: { best: a, missing: ["c"], isPending: true },
+    },
     {
       name: "a blank copy continues on the disk on which the stream was created",
       copies: { a: { ...blank, replica: a, voters: three } },
@@ -228,8 +258,11 @@ describe("recovery of a stream with copies on lost disks", () => {
         const disk = disks[node] ?? found?.replica.split("/")[1];
         answers.set(node, { disk: `${node}/${disk}`, copies: found ? [found] : [] });
       }
-      const placedBefore = new Map([[stream.id, one.placedBefore ?? nodes]]);
-      const [found] = lostMajorities({ streams: [stream], lostNodes: lost, answers, unsure, placedBefore });
+      const { holders = [], isTrimmed, lostDisks = [] } = one;
+      const history = { voters: holders, holders: () => holders, covers: () => !isTrimmed };
+      const everVoted = ["a", "b", "c", "d", "e"];
+      const seen = { streams: [stream], lostNodes: lost, answers, unsure, history, everVoted, lostDisks };
+      const [found] = lostMajorities(seen);
       const actual = found && {
         ...(copyLeft(found) && { best: copyLeft(found)?.replica }),
         ...(found.missing.length > 0 && { missing: found.missing }),

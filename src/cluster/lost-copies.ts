@@ -11,6 +11,7 @@
 import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
+import type { DiskHistory } from "./disk-history.ts";
 
 /** The streams of the cluster, and the copies that the nodes have reported. */
 export interface CopiesSeen {
@@ -21,8 +22,11 @@ export interface CopiesSeen {
   readonly answers: ReadonlyMap<NodeId, NodeCopies>;
   /** Nodes that aren't lost, but are down or still starting. They may have copies that are missing from `answers`. */
   readonly unsure: readonly NodeId[];
-  /** The placements by stream id, before the recovery moved streams off the lost nodes. Default: the current ones. */
-  readonly placedBefore?: ReadonlyMap<number, readonly NodeId[]>;
+  readonly history: DiskHistory;
+  /** The cluster's voters and removed nodes. No stream was ever placed on another node. */
+  readonly everVoted: readonly NodeId[];
+  /** The disks that recoveries have already given up. */
+  readonly lostDisks: readonly string[];
 }
 
 /** A stream that lost a majority of its copies. */
@@ -106,7 +110,7 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
     if (chosen === undefined) return { stream, best: undefined, lost, ...unseen(seen, [soleVoter.replica]) };
     if (chosen.endIndex === soleVoter.endIndex) return { stream, best: chosen, lost, missing: [], isPending: true };
   }
-  const holders = [...silentHolders(stream, newest, seen), ...emptyHolders(stream, newest, seen)];
+  const holders = [...silentHolders(stream, newest, seen), ...formerHolders(stream, newest, seen)];
   if (hasMajority) {
     // The stream may never have left the earlier disk of a node that the operator hasn't named.
     const missing = [...new Set([...replaced.map(nodeOf), ...seen.unsure, ...holders])];
@@ -136,14 +140,22 @@ function silentHolders(stream: StoredStream, newest: StreamCopy, seen: CopiesSee
 }
 
 /**
- * The nodes that should hold a stream of which only blank copies are left, and that the operator hasn't named. The
- * stream may have moved to an earlier disk of such a node, and no surviving log would name that disk.
+ * The nodes that the operator hasn't named, and that may have the stream on a disk that is not running. No surviving
+ * copy needs to know that disk. The current placement is ignored, because a recovery changes it.
  */
-function emptyHolders(stream: StoredStream, newest: StreamCopy, seen: CopiesSeen): readonly NodeId[] {
-  if (stream.isDeleting || !isBlank(newest, stream)) return [];
-  const hasFirstDisk = (node: NodeId) => newest.voters.some((voter) => diskOf(voter) === seen.answers.get(node)?.disk);
-  const nodes = seen.placedBefore?.get(stream.id) ?? stream.nodes;
-  return nodes.filter((node) => !seen.lostNodes.includes(node) && !hasFirstDisk(node));
+function formerHolders(stream: StoredStream, newest: StreamCopy | undefined, seen: CopiesSeen): readonly NodeId[] {
+  if (stream.isDeleting) return [];
+  const { answers, history, everVoted, lostDisks, lostNodes } = seen;
+  const isRunning = (replica: ReplicaId) => diskOf(replica) === answers.get(nodeOf(replica))?.disk;
+  const absent = history.holders(stream.id).filter((one) => !isRunning(one) && !lostDisks.includes(diskOf(one)));
+  const hasAbsentDisk = (node: NodeId) => absent.some((replica) => nodeOf(replica) === node);
+  const unnamed = everVoted.filter((node) => !lostNodes.includes(node));
+  if (newest === undefined || isBlank(newest, stream)) {
+    return unnamed.filter((node) => hasAbsentDisk(node) || (answers.has(node) && !history.covers(stream.id)));
+  }
+  // A log that names a node's current disk is newer than the node's earlier disks.
+  const superseded = newest.voters.filter(isRunning).map(nodeOf);
+  return unnamed.filter((node) => hasAbsentDisk(node) && answers.has(node) && !superseded.includes(node));
 }
 
 /**
@@ -172,14 +184,16 @@ function unseen({ answers }: CopiesSeen, replicas: readonly ReplicaId[]): Pick<L
  * lost and none of them answers. If at least half of them were declared lost and another one doesn't answer, the result
  * is pending, because that node may still have a copy.
  */
-function withoutCopies(stream: StoredStream, { lostNodes, answers, unsure }: CopiesSeen): LostMajority | undefined {
+function withoutCopies(stream: StoredStream, seen: CopiesSeen): LostMajority | undefined {
+  const { lostNodes, answers, unsure } = seen;
   const { nodes } = stream;
   const lost = nodes.filter((node) => lostNodes.includes(node));
   const isSilent = (node: NodeId) => !lostNodes.includes(node) && !answers.has(node);
   const isLost = nodes.some(isSilent) ? 2 * lost.length >= nodes.length : !nodes.some((node) => answers.has(node));
   if (lost.length === 0 || !isLost) return undefined;
   // The stream may never have arrived at its placement.
-  const missing = [...new Set(stream.isDeleting ? nodes : [...nodes, ...unsure])].filter(isSilent);
+  const silent = (stream.isDeleting ? nodes : [...nodes, ...unsure]).filter(isSilent);
+  const missing = [...new Set([...silent, ...formerHolders(stream, undefined, seen)])];
   return { stream, best: undefined, lost: lost.map(replicaSomewhere), missing, isPending: missing.length > 0 };
 }
 

@@ -53,6 +53,7 @@ function clusterWith(
         return catalogueOf(streams);
       },
       meta: {
+        async *batches() {},
         chooseVoters: async () => {},
         async append({ placements }: { readonly placements: readonly Placement[] }) {
           for (const { id, soleVoter } of placements) {

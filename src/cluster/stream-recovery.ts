@@ -20,6 +20,7 @@ import { consumersName } from "../stream/consumer-settings.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
 import { currentLevel, isGuaranteed } from "../wire/features.ts";
 import { type AdminContext, notReady, rejected } from "./admin-context.ts";
+import { readDiskHistory } from "./disk-history.ts";
 import { nodesOf } from "./group-status.ts";
 import { type CopiesSeen, copyLeft, isLostReplica, type LostMajority, lostMajorities } from "./lost-copies.ts";
 import { revokeVote } from "./voter-changes.ts";
@@ -35,18 +36,19 @@ const gossipMaxMs = 5_000;
 /** Maximum number of decisions in one batch of `_meta`. */
 const decisionsMax = 500;
 
+/** The input that stays the same throughout a recovery. */
+type Recovery = Pick<CopiesSeen, "lostNodes" | "history">;
+
 /** Resolves with the streams that lost their majority, and the result for each. @throws {TailraceError} */
 export async function recoverStreams(
   context: AdminContext,
   lostNodes: readonly NodeId[],
   acceptLoss: boolean,
 ): Promise<readonly RecoveredStream[]> {
+  const recovery = { lostNodes, history: await readDiskHistory(context.streams.meta.batches(0)) };
   const scan = async () => {
-    const { answers, unsure } = await askAll(context, lostNodes);
-    return {
-      answers,
-      found: lostMajorities({ streams: context.streams.catalogue.streams(), lostNodes, answers, unsure }),
-    };
+    const seen = { ...(await askAll(context, recovery)), streams: [...context.streams.catalogue.streams()] };
+    return { ...seen, found: lostMajorities(seen) };
   };
   // Right after startup, gossip doesn't know all nodes yet. Wait for it, so that a live node isn't taken for lost.
   const isKnown = (node: NodeId) => context.members().some(({ id, state }) => id === node && state !== "suspect");
@@ -63,15 +65,14 @@ export async function recoverStreams(
   const { answers, found } = seen;
   const silent = silentNode(context, answers);
   if (silent !== undefined) throw notReported(silent);
-  checkLost(context, lostNodes, answers, found);
+  checkLost(context, seen, found);
   if (!acceptLoss) return found.filter(({ stream }) => !stream.isDeleting).map((loss) => recovered(loss, false));
-  checkDisksKnown(context, lostNodes, answers, found);
-  // Moving these streams off the lost nodes would recover none, and the next attempt would have to name their new holders.
+  checkDisksKnown(context, seen, found);
+  // Giving up the disks can't be undone, and would recover none of these streams.
   const mustWait = (loss: LostMajority) => !loss.best && loss.missing.length > 0 && !loss.stream.isDeleting;
   if (found.length > 0 && found.every(mustWait)) return found.map((loss) => recovered(loss, false));
-  const placedBefore = new Map([...context.streams.catalogue.streams()].map(({ id, nodes }) => [id, nodes]));
-  await declareLost(context, lostNodes, answers);
-  return await resumeStreams(context, { lostNodes, placedBefore }, found, [...answers.keys()]);
+  await declareLost(context, seen);
+  return await resumeStreams(context, recovery, found, [...answers.keys()]);
 }
 
 /** A running node that hasn't listed its copies. It may have the best one, even if it is an observer. */
@@ -105,7 +106,7 @@ function consumersIdOf({ streams }: AdminContext): number | undefined {
  */
 async function resumeStreams(
   context: AdminContext,
-  { lostNodes, placedBefore }: Required<Pick<CopiesSeen, "lostNodes" | "placedBefore">>,
+  recovery: Recovery,
   found: readonly LostMajority[],
   running: readonly NodeId[],
 ): Promise<readonly RecoveredStream[]> {
@@ -120,10 +121,10 @@ async function resumeStreams(
   let obstacle: TailraceError | undefined;
   await context.until(async () => {
     const streams = [...context.streams.catalogue.streams()];
-    const { answers, unsure } = await askAll(context, lostNodes);
+    const seen = { ...(await askAll(context, recovery)), streams };
+    const { answers, unsure } = seen;
     // One missed answer must not discard a copy. For a named node, it would even make its current disk count as lost.
     if (running.some((node) => !answers.has(node))) return false;
-    const seen = { streams, lostNodes, answers, unsure, placedBefore };
     const left = new Map(lostMajorities(seen).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) losses.set(id, { ...(losses.get(id) ?? loss), missing: loss.missing });
     obstacle = await decide(context, [...left.values()]);
@@ -158,10 +159,7 @@ async function resumeStreams(
 }
 
 /** Asks all nodes, including this one, for their copies. */
-async function askAll(
-  context: AdminContext,
-  lostNodes: readonly NodeId[],
-): Promise<Pick<CopiesSeen, "answers" | "unsure">> {
+async function askAll(context: AdminContext, { lostNodes, history }: Recovery): Promise<Omit<CopiesSeen, "streams">> {
   const answers = new Map<NodeId, NodeCopies>();
   const started = new Set<NodeId>();
   const members = context.members().map(({ id }) => id);
@@ -182,8 +180,10 @@ async function askAll(
   const isUnsure = (node: NodeId) => (answers.has(node) ? !started.has(node) : !isLost(node));
   const mayVote = context.members().flatMap(({ id, role }) => (role === "voter" ? id : []));
   // Gossip forgets a removed node, which may have stopped before its streams had moved.
-  const { removed } = context.streams.catalogue.facts.chosen;
-  return { answers, unsure: [...new Set([...mayVote, ...voters, ...removed])].filter(isUnsure) };
+  const { removed, lostDisks } = context.streams.catalogue.facts.chosen;
+  const everVoted = [...new Set([...voters, ...removed])];
+  const unsure = [...new Set([...mayVote, ...everVoted])].filter(isUnsure);
+  return { lostNodes, history, answers, unsure, everVoted, lostDisks };
 }
 
 function wasDeclaredLost(context: AdminContext, node: NodeId): boolean {
@@ -191,21 +191,16 @@ function wasDeclaredLost(context: AdminContext, node: NodeId): boolean {
 }
 
 /** Rejects the request if one of `lostNodes` is unknown or still has its data. */
-function checkLost(
-  context: AdminContext,
-  lostNodes: readonly NodeId[],
-  answers: ReadonlyMap<NodeId, NodeCopies>,
-  found: readonly LostMajority[],
-): void {
-  const replicas = replicasKnown(context, answers);
-  const seen = { lostNodes, answers };
+function checkLost(context: AdminContext, seen: CopiesSeen, found: readonly LostMajority[]): void {
+  const replicas = replicasKnown(context, seen);
+  const { lostNodes, answers, history } = seen;
   for (const node of lostNodes) {
     const ofNode = replicas.filter((replica) => nodeOf(replica) === node);
     const wasLost = wasDeclaredLost(context, node);
     const wasRemoved = context.streams.catalogue.facts.chosen.removed.includes(node);
     if (ofNode.length === 0 && !wasLost && !wasRemoved) context.member(node);
     // The node may have had such a stream on an earlier disk that no log names.
-    if (found.some((loss) => loss.stream.nodes.includes(node) && loss.best && !copyLeft(loss))) continue;
+    if (found.some((loss) => !history.covers(loss.stream.id) && !copyLeft(loss))) continue;
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
       const why = `node "${node}" is running and still has its data`;
       const hint = "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong";
@@ -218,17 +213,15 @@ function checkLost(
  * Rejects the request if a stream had a copy on a lost node, and no log has that node's disk id. Such a disk can't be
  * recorded as lost, so it could come back and accept appends alongside the recovered copy.
  */
-function checkDisksKnown(
-  context: AdminContext,
-  lostNodes: readonly NodeId[],
-  answers: ReadonlyMap<NodeId, NodeCopies>,
-  found: readonly LostMajority[],
-): void {
-  const known = new Set(replicasKnown(context, answers).map(nodeOf));
+function checkDisksKnown(context: AdminContext, seen: CopiesSeen, found: readonly LostMajority[]): void {
+  const { lostNodes, answers } = seen;
+  const known = new Set(replicasKnown(context, seen).map(nodeOf));
   const unknown = lostNodes.filter((named) => !known.has(named) && !wasDeclaredLost(context, named));
   for (const node of unknown) {
-    // A node that is long gone must be named too, but shouldn't force the deletion of streams that another node lost.
-    if (unknown.length < lostNodes.length && !context.members().some(({ id }) => id === node)) continue;
+    // A node that is running or long gone may have to be named too, but shouldn't force the deletion of streams that
+    // another node lost.
+    const isDown = !answers.has(node) && context.members().some(({ id }) => id === node);
+    if (unknown.length < lostNodes.length && !isDown) continue;
     const loss = found.find(({ stream, lost }) => !stream.isDeleting && lost.some((one) => nodeOf(one) === node));
     if (loss === undefined) continue;
     throw rejected(
@@ -241,13 +234,9 @@ function checkDisksKnown(
 }
 
 /** Records the lost disks, so that they can't come back, and removes the lost nodes from the voters. */
-async function declareLost(
-  context: AdminContext,
-  lostNodes: readonly NodeId[],
-  answers: ReadonlyMap<NodeId, NodeCopies>,
-): Promise<void> {
-  const seen = { lostNodes, answers };
-  const disks = replicasKnown(context, answers)
+async function declareLost(context: AdminContext, seen: CopiesSeen): Promise<void> {
+  const { lostNodes, answers } = seen;
+  const disks = replicasKnown(context, seen)
     .filter((replica) => isLostReplica(seen, replica))
     .map(diskOf);
   const { lostDisks: known } = context.streams.catalogue.facts.chosen;
@@ -263,9 +252,9 @@ async function declareLost(
   for (const node of gone) if (context.voters().includes(node)) await revokeVote(context, node, true);
 }
 
-function replicasKnown(context: AdminContext, answers: ReadonlyMap<NodeId, NodeCopies>): readonly string[] {
+function replicasKnown(context: AdminContext, { answers, history }: CopiesSeen): readonly string[] {
   const voters = [...answers.values()].flatMap(({ copies }) => copies.flatMap((copy) => copy.voters));
-  return [...new Set([...context.metaVoters(), ...voters])];
+  return [...new Set([...context.metaVoters(), ...history.voters, ...voters])];
 }
 
 /**

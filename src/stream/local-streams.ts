@@ -228,7 +228,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly renew: Renew = (ids) => this.#renewals.renewHere(ids);
 
   /** The log of the catalogue, for its leader's changes. */
-  get meta(): Pick<MetaLog, "append" | "chooseVoters" | "deletions"> {
+  get meta(): Pick<MetaLog, "append" | "chooseVoters" | "deletions" | "batches"> {
     return this.#meta;
   }
 

@@ -8,7 +8,7 @@ import { present } from "../base/assert.ts";
 import { Catalogue, type CatalogueEvent, differences, unreadable } from "../catalogue/catalogue.ts";
 import { decodeMetaChange, encodeMetaChange, kindOf, type MetaChange } from "../catalogue/change.ts";
 import type { DeletedExtent } from "../catalogue/change-kinds.ts";
-import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { metaGroup, metaName } from "../model/stream-name.ts";
@@ -168,26 +168,28 @@ export class MetaLog {
     }
   }
 
-  /**
-   * Reads the deletions from `startIndex` to the catalogue's end at the time of the call. Skips the
-   * trimmed part of the log.
-   */
+  /** The deletions among `batches(startIndex)`. */
   async deletions(startIndex: number): Promise<Deletion[]> {
-    const { replica } = this;
-    const belowIndex = this.catalogue.end;
     // Around a leader change, a stream can be deleted twice.
     const found = new Map<number, Deletion>();
+    for await (const { kind, index, payload } of this.batches(startIndex)) {
+      const change = kind === BatchKind.records ? decodeMetaChange(payload) : undefined;
+      if (change?.kind === "deleted" && !found.has(change.id))
+        found.set(change.id, { extent: change.extent, index, streamId: change.id });
+    }
+    return [...found.values()];
+  }
+
+  /** Reads from `startIndex` to the catalogue's end as of the first read. Skips the trimmed part of the log. */
+  async *batches(startIndex: number): AsyncIterable<StoredBatch> {
+    const { replica } = this;
+    const belowIndex = this.catalogue.end;
     for (let next = startIndex; Math.max(next, replica.base.index) < belowIndex; ) {
       const from = { index: Math.max(next, replica.base.index) };
       const batches = await replica.read({ from, belowIndex, maxBytes: readMaxBytes });
-      for (const { kind, index, payload } of batches) {
-        const change = kind === BatchKind.records ? decodeMetaChange(payload) : undefined;
-        if (change?.kind === "deleted" && !found.has(change.id))
-          found.set(change.id, { extent: change.extent, index, streamId: change.id });
-      }
+      yield* batches;
       next = present(batches.at(-1), "committed batches can be read").index + 1;
     }
-    return [...found.values()];
   }
 
   /** Loads the catalogue if it is not loaded, as happens after the log was replaced by a checkpoint. */

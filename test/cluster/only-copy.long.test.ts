@@ -94,10 +94,6 @@ test("a stream that has moved to a disk that is set aside is emptied only if tha
   timeout: 400_000,
 }, async () => {
   await withCluster({ nodes: 4, args: ["--voters-wanted", "5"] }, async (cluster) => {
-    const holderAmong = async (nodes: readonly ClusterNode[]) => {
-      const votes = await Promise.all(nodes.map((node) => votesIn(node, stream)));
-      return nodes[votes.indexOf(true)] ?? assert.fail();
-    };
     await runCli(cluster.node("a").url, ["streams", "create", stream, "--replication-factor", "1"]);
     await append(cluster.node("a"), 0n);
     const first = await holderAmong(cluster.nodes);
@@ -118,6 +114,62 @@ test("a stream that has moved to a disk that is set aside is emptied only if tha
     await append(second, 0n);
   });
 });
+
+test("a stream that was moving off a disk that is set aside waits for that node alone, also after a partial recovery", {
+  timeout: 400_000,
+}, async () => {
+  await withCluster({ nodes: 5, args: ["--voters-wanted", "5"] }, async (cluster) => {
+    const remove = (asked: ClusterNode, { id }: ClusterNode) =>
+      until(async () => (await runCli(asked.url, ["cluster", "remove", id])).code === 0);
+    await runCli(cluster.node("a").url, ["streams", "create", stream, "--replication-factor", "1"]);
+    await append(cluster.node("a"), 0n);
+    const first = await holderAmong(cluster.nodes);
+    await remove(first, first);
+    await until(() => first.output.includes("the copy on this node was removed"));
+    const second = await holderAmong(cluster.others(first));
+    await second.end("SIGTERM");
+    fs.renameSync(second.data, `${second.data}-aside`);
+    second.start();
+    await until(() => votesIn(second, "_meta").catch(() => false));
+    await remove(first, second);
+
+    // The stream's new node never gets the records. It is lost with other streams, which don't have to wait.
+    const voters = cluster.others(first).filter((node) => node !== second);
+    let placed: ClusterNode | undefined;
+    await until(async () => {
+      for (const node of voters) {
+        await using client = connect(node.url);
+        const { cluster: view } = await client.services.cluster.getServers({});
+        if (view?.leaderlessStreams.some(({ placement }) => placement.join() === node.id)) placed = node;
+      }
+      return placed !== undefined;
+    });
+    const third = placed ?? assert.fail();
+    const asked = voters.find((node) => node !== third) ?? assert.fail();
+    await using client = connect(asked.url);
+    for (const name of ["pair-0", "pair-1", "pair-2"]) {
+      await client.services.streams.createStream({ name, settings: { replicationFactor: 2n } });
+      await client.services.log.append({ stream: name, records: [{}] });
+    }
+    await third.end("SIGKILL");
+
+    const recover = async (...args: string[]) =>
+      String((await runCli(asked.url, ["cluster", "recover", third.id, ...args])).stdout);
+    const waits = new RegExp(`^single .* waiting for ${second.id}$`, "m");
+    await until(async () => (await recover()).includes("all records"));
+    const partial = await recover("--accept-loss");
+    assert.match(partial, /^pair-.* accepts appends$/m);
+    assert.match(partial, waits);
+    await until(async () => waits.test(await recover()));
+    assert.match(await recover(second.id, "--accept-loss"), /^single .* accepts appends$/m);
+    await append(asked, 0n);
+  });
+});
+
+async function holderAmong(nodes: readonly ClusterNode[]): Promise<ClusterNode> {
+  const votes = await Promise.all(nodes.map((node) => votesIn(node, stream)));
+  return nodes[votes.indexOf(true)] ?? assert.fail();
+}
 
 async function append({ url }: ClusterNode, expectedOffset: bigint): Promise<void> {
   await using client = connect(url);

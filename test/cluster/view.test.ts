@@ -136,7 +136,12 @@ class ViewedNode {
         known.facts = { ...known.facts, policy: catalogue.policy, tokens: catalogue.tokens };
         return known;
       },
-      meta: { append, chooseVoters, deletions: () => assert.fail("no test asks for it") },
+      meta: {
+        append,
+        chooseVoters,
+        deletions: () => assert.fail("no test asks for it"),
+        batches: () => assert.fail("no test asks for it"),
+      },
       endDeletion: async () => {},
       onChange: () => () => {},
     };

@@ -19,6 +19,8 @@ interface World {
   readonly disks: ReadonlyMap<string, string>;
   /** The copies on those disks. */
   readonly copies: readonly StreamCopy[];
+  /** All replicas that have had records. */
+  readonly holders: readonly string[];
   readonly down: readonly string[];
 }
 
@@ -43,17 +45,19 @@ const worlds = fc
         endOffset: term,
         isLed: false,
       });
+    const holders: string[] = [];
     const firstVoters = steps[0]?.placement.map(replicaOn) ?? [];
     for (const [at, { placement, wiped }] of steps.entries()) {
       // The nodes that the stream leaves keep their outdated copies.
       for (const node of placement) store(node, placement.map(replicaOn), at + 1);
+      holders.push(...placement.map(replicaOn));
       for (const node of wiped) {
         disks.set(node, `${node}/${at}`);
         if (placement.includes(node)) store(node, firstVoters, 0);
         else copies.delete(node);
       }
     }
-    return { placement: steps.at(-1)?.placement ?? [], disks, copies: [...copies.values()], down };
+    return { placement: steps.at(-1)?.placement ?? [], disks, copies: [...copies.values()], holders, down };
   });
 
 test("following the status discards no running copy, and no better copy on a node that it didn't name", () => {
@@ -105,7 +109,7 @@ function advisedNodes({ placement, disks, copies, down }: World): string[] {
 }
 
 /** Returns whether a copy is chosen. Fails if it is the wrong one. */
-function recoversSafely({ placement, disks, copies, down }: World, lostNodes: readonly string[]): boolean {
+function recoversSafely({ placement, disks, copies, holders, down }: World, lostNodes: readonly string[]): boolean {
   const on = (node: string) => copies.filter(({ replica }) => nodeOf(replica) === node);
   const running = [...disks].filter(([node]) => !down.includes(node));
   const answers = new Map(running.map(([node, disk]) => [node, { disk, copies: on(node) }]));
@@ -114,10 +118,11 @@ function recoversSafely({ placement, disks, copies, down }: World, lostNodes: re
   const streams = [{ id: 1, createdMicros: 0, creation, nodes: placement, isDeleting: false }];
   const kept = [...answers.keys(), ...unsure.filter((node) => placement.includes(node))].flatMap(on);
   assert.ok(!kept.some(({ replica }) => isLostReplica({ lostNodes, answers }, replica)));
-  const [loss] = lostMajorities({ streams, lostNodes, answers, unsure });
+  const history = { voters: holders, holders: () => holders, covers: () => true };
+  const [loss] = lostMajorities({ streams, lostNodes, answers, unsure, history, everVoted: nodes, lostDisks: [] });
   if (loss?.best === undefined || loss.isPending) return false;
   assert.equal(loss.best.endOffset, Math.max(...kept.map(({ endOffset }) => endOffset)));
-  const unnamed = placement.filter((node) => !lostNodes.includes(node));
+  const unnamed = holders.map(nodeOf).filter((node) => !lostNodes.includes(node));
   if (loss.best.endOffset === 0) assert.deepEqual(unnamed, [], "the records may be on their earlier disks");
   return true;
 }

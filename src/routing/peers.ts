@@ -66,6 +66,8 @@ export interface ServedReadResult extends ReadResult {
   readonly response?: Uint8Array;
   /** The digest of `nextOffset`, if the other node has checked the client's `previous_digest`, or for `wantsDigest`. */
   readonly digest?: Uint8Array | undefined;
+  /** The other node could not find the digest of the start. */
+  readonly unchecked?: true;
 }
 
 /** A read at another node. */

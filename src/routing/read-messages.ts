@@ -62,7 +62,7 @@ function startPosition(start: Start): NonNullable<MessageInitShape<typeof Positi
 
 /** Decodes all fields of a serialized ReadResponse except its batches. */
 export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"> {
-  const { nextOffset, logStart, highWatermark, lagMs, digest, closed, closeReason, stale } = fromBinary(
+  const { nextOffset, logStart, highWatermark, lagMs, digest, unchecked, closed, closeReason, stale } = fromBinary(
     ReadResponseSchema,
     splitRecords(response).rest,
   );
@@ -72,6 +72,7 @@ export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"
     highWatermark: toPosition(highWatermark, "high_watermark"),
     lagMs,
     ...(digest && { digest }),
+    ...(unchecked && { unchecked }),
     ...(closed && { closeReason: toCloseReason(closeReason) }),
     ...(stale && { stale }),
   };

@@ -24,11 +24,12 @@ import { toPosition } from "../common/position.ts";
 import { backoffMs, lastTryMs, patientTriesMax, pause, progressListeners, Watchdog } from "../common/retry.ts";
 import {
   atOffset,
+  checkByReading,
   type Freshness,
+  mustCheck,
   type ReadPart,
   readParts,
   recordsOf,
-  requireChecked,
   type StartPosition,
 } from "./reader.ts";
 
@@ -190,7 +191,7 @@ async function* partsOfConnection(
   if (isClosed) return;
   const { previousDigest } = position;
   const from = { stream, next, streamId, previousDigest };
-  for await (const part of tailParts(tail, from, signal, { onStaleness, checkedAbove })) {
+  for await (const part of tailParts(client, tail, from, signal, { onStaleness, checkedAbove })) {
     advance(part);
     yield part;
   }
@@ -208,6 +209,7 @@ export function openTail(
 }
 
 async function* tailParts(
+  client: TailraceClient,
   tail: NonNullable<FollowOptions["tail"]>,
   from: TailPosition,
   callerSignal: AbortSignal,
@@ -227,7 +229,11 @@ async function* tailParts(
       }
       if (frame.case === "end") throw endOf(stream, frame.value);
       // Each call begins with a heartbeat, and a shared tail may begin a new call at any time.
-      if (frame.case === "heartbeat") requireChecked({ stream, checkedAbove }, next, frame.value.logStart);
+      if (frame.case === "heartbeat" && mustCheck({ checkedAbove }, next, frame.value)) {
+        watchdog.rest();
+        await checkByReading(client, { stream, streamId, signal: callerSignal }, next, digest);
+        watchdog.reset();
+      }
       if (frame.case === "heartbeat") onStaleness?.(stalenessOf(frame.value));
       if (frame.case !== "batch") continue;
       const part = partOf(frame.value, next, streamId);

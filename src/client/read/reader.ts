@@ -40,7 +40,7 @@ export interface ReadOptions extends Freshness {
    * the read fails with the reason HISTORY_CHANGED.
    */
   readonly previousDigest?: Uint8Array | undefined;
-  /** Above this offset, fail with BELOW_LOG_START rather than continue at a position whose record is trimmed. */
+  /** Above this offset, fail rather than continue at a position that can't be checked. */
   readonly checkedAbove?: number | undefined;
   /** With false, never ask for compressed responses. */
   readonly compress?: boolean | undefined;
@@ -134,7 +134,6 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
   };
   try {
     let response = await ask(options.start, options.streamId);
-    if (response.digest === undefined) await checkByReading(client, options, signal);
     const end = response.highWatermark;
     for (let isFirst = true; ; isFirst = false) {
       const { batches, streamId, nextOffset } = response;
@@ -145,10 +144,18 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
         const message = `the node sent no records from offset ${nextOffset} to ${end}`;
         throw new RequestError("refused", Code.Internal, message);
       }
+      const next = toPosition(nextOffset, "next_offset");
+      const isStrict = mustCheck(options, next - records, response);
+      // An older node ignores `previousDigest`.
+      if (isStrict || (isFirst && !response.digest && digest.length > 0)) {
+        const read = { stream: options.stream, streamId, isPatient: options.isPatient, signal };
+        response.digest = await checkByReading(client, read, next - records, digest).catch((error: RequestError) => {
+          if (isStrict || error.reason !== "BELOW_LOG_START") throw error;
+          return digest;
+        });
+      }
       // Copy the digest, so that it doesn't keep the response in memory.
       digest = new Uint8Array(batches.at(-1)?.digest ?? response.digest ?? digest);
-      const next = toPosition(nextOffset, "next_offset");
-      requireChecked(options, next - records, response.logStart);
       const following = isLast ? undefined : ask({ case: "offset", value: nextOffset }, streamId, end);
       yield {
         batches,
@@ -186,34 +193,34 @@ async function whenBegun(send: () => Promise<ReadResponse>, signal: AbortSignal)
   }
 }
 
-/** A node can't check a position at the log start, so the reader may have records that a restore has replaced. */
-export function requireChecked(
-  { stream, checkedAbove }: Pick<ReadOptions, "stream" | "checkedAbove">,
+/** Whether the reader must check a position itself: it may have records that a restore has replaced. */
+export function mustCheck(
+  { checkedAbove = Number.POSITIVE_INFINITY }: Pick<ReadOptions, "checkedAbove">,
   offset: number,
-  logStart: bigint,
-): void {
-  if (checkedAbove === undefined || offset <= checkedAbove || offset > logStart) return;
-  const detail = create(ErrorDetailSchema, { reason: Reason.BELOW_LOG_START, stream, logStart });
-  throw new RequestError("refused", Code.OutOfRange, `record ${offset - 1} is trimmed`, detail);
+  { unchecked, logStart }: Pick<ReadResponse, "unchecked" | "logStart">,
+): boolean {
+  return offset > checkedAbove && (unchecked || offset <= logStart);
 }
 
-/** Checks `previousDigest` for an older node, which has ignored it. */
-async function checkByReading(client: TailraceClient, options: ReadOptions, signal: AbortSignal): Promise<void> {
-  const { stream, streamId, start, previousDigest = noDigest } = options;
-  if (previousDigest.length === 0 || start.case !== "offset") return;
-  const offset = Number(start.value) - 1;
-  const request = { stream, streamId, start: atOffset(offset), maxRecords: 1, signal };
-  try {
-    for await (const { batches } of readParts(client, request)) {
-      if (batches.every(({ digest }) => previousDigest.every((byte, at) => byte === digest[at]))) return;
-      const message = `Stream "${stream}" has lost records: it has a different record at offset ${offset} than before`;
-      const todo = "Find out at which offset the cluster was restored or recovered, and reread from there";
-      const detail = create(ErrorDetailSchema, { reason: Reason.HISTORY_CHANGED, stream, todo });
-      throw new RequestError("refused", Code.DataLoss, message, detail);
-    }
-  } catch (error) {
-    if (toRequestError(error).reason !== "BELOW_LOG_START") throw error;
+/**
+ * Checks a position by reading the record before it, which waits for the archive. Returns the position's digest.
+ * @throws {RequestError}
+ */
+export async function checkByReading(
+  client: TailraceClient,
+  read: Pick<ReadOptions, "stream" | "streamId" | "isPatient" | "signal">,
+  offset: number,
+  expected: Uint8Array = noDigest,
+): Promise<Uint8Array> {
+  const request = { ...read, start: atOffset(offset - 1), atLeastOffset: offset, maxRecords: 1 };
+  for await (const { digest = noDigest } of readParts(client, request)) {
+    if (expected.every((byte, at) => byte === digest[at])) return digest;
   }
+  const { stream } = read;
+  const message = `Stream "${stream}" has lost records: it has a different record at offset ${offset - 1} than before`;
+  const todo = "Find out at which offset the cluster was restored or recovered, and reread from there";
+  const detail = create(ErrorDetailSchema, { reason: Reason.HISTORY_CHANGED, stream, todo });
+  throw new RequestError("refused", Code.DataLoss, message, detail);
 }
 
 /**

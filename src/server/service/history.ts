@@ -29,6 +29,8 @@ export interface CheckedPosition {
   readonly digest: Uint8Array;
   /** Undefined if this node has not read the record before the position. */
   readonly batch?: Pick<StoredBatch, "term" | "index">;
+  /** `digest` is only what the reader has claimed. */
+  readonly unchecked?: true;
 }
 
 const unknown: CheckedPosition = { digest: noDigest };
@@ -64,7 +66,7 @@ export class History {
    */
   async check(stream: ServedStream, offset: number, expected: Uint8Array): Promise<CheckedPosition> {
     const position = await this.#positionAt(stream, offset);
-    if (position.digest.length === 0) return { digest: expected };
+    if (position.digest.length === 0) return { digest: expected, ...(offset > 0 && { unchecked: true }) };
     return matching(stream, offset, position, expected);
   }
 

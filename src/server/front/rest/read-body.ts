@@ -72,14 +72,16 @@ export async function recordsResponse(
     return new WebResponse(200, { ...headers, "content-type": "application/octet-stream" }, new Uint8Array(value));
   }
   const encode = () => contentOf(answer, { format, values }, options.turns);
-  const { shared, logStart, highWatermark, lagMs, closeReason, isStale, digest } = answer;
+  const { shared, logStart, highWatermark, lagMs, closeReason, isStale, digest, unchecked } = answer;
   if (shared === undefined) {
     const content = await packed(await encode(), gzip);
     return content.length < streamedMinBytes ? inOnePiece(joined(content), headers) : streamed(content, headers);
   }
   // JSON also reports the state of the stream, which may differ between long polls.
   const state =
-    format === "json" ? [logStart, highWatermark, lagMs && Math.ceil(lagMs), closeReason, isStale, !digest] : [];
+    format === "json"
+      ? [logStart, highWatermark, lagMs && Math.ceil(lagMs), closeReason, isStale, !digest, unchecked]
+      : [];
   const form = `rest ${format} ${values} ${state}`;
   return inOnePiece(await encodedOnce(shared, form, () => encode().then(joined)), headers);
 }

@@ -34,6 +34,8 @@ export interface ReadOutput {
   readonly nextOffset: number;
   /** The digest of `nextOffset` (see `history.ts`), if the query has a `previousDigest`. */
   readonly digest?: Uint8Array | undefined;
+  /** The digest of the start is unknown. */
+  readonly unchecked?: true | undefined;
   readonly logStart: number;
   readonly highWatermark: number;
   /** How long ago this node last had all committed records. Undefined if no leader is known. */
@@ -175,10 +177,11 @@ async function readOnce(
   const { previousDigest } = query;
   const last = batches.findLast(({ take }) => take > 0)?.batch;
   let digest: Uint8Array | undefined;
+  let unchecked: true | undefined;
   if (previousDigest !== undefined) {
     // Check after the read, so that the check also covers a recovery during the wait.
     const isDue = found.digest === undefined && (previousDigest.length > 0 || nextOffset === startOffset);
-    digest = isDue ? (await api.history.check(stream, startOffset, previousDigest)).digest : found.digest;
+    ({ digest, unchecked } = isDue ? await api.history.check(stream, startOffset, previousDigest) : found);
     if (last !== undefined) digest = api.history.reached(stream, nextOffset, last);
   }
   const { id, logStart, highWatermark, lagMs } = stream;
@@ -194,7 +197,7 @@ async function readOnce(
   const isImmutable =
     (isWhole || (hasFixedStart && (wasClosed || isAtClose))) && batches.length > 0 && !query.isLinearizable;
   const { response } = found;
-  const position = { streamId: id, nextOffset, digest, logStart, highWatermark };
+  const position = { streamId: id, nextOffset, digest, unchecked, logStart, highWatermark };
   return {
     batches,
     response,

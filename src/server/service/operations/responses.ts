@@ -63,6 +63,7 @@ export function readResponse(result: ReadOutput, form: ResponseForm, encoding: E
     streamId: fromPosition(result.streamId),
     nextOffset: fromPosition(result.nextOffset),
     digest: result.digest,
+    unchecked: result.unchecked,
     logStart: fromPosition(result.logStart),
     highWatermark: fromPosition(result.highWatermark),
     lagMs: result.lagMs === undefined ? undefined : Math.min(Math.ceil(result.lagMs), uint32Max),
@@ -90,7 +91,7 @@ export function tailResponses(frame: TailFrame, form: ResponseForm, encoding: En
 function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
   switch (frame.kind) {
     case "heartbeat": {
-      const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest, stale } = frame.heartbeat;
+      const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest, unchecked, stale } = frame.heartbeat;
       const value = {
         streamId: fromPosition(streamId),
         nextOffset: fromPosition(nextOffset),
@@ -98,6 +99,7 @@ function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
         caughtUp,
         logStart: fromPosition(logStart),
         digest,
+        unchecked,
         stale,
       };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });

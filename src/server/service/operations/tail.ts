@@ -22,7 +22,7 @@ import type { BatchSlice, ReadRequest, ReadResult } from "../../../stream/types.
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.ts";
-import { noDigest } from "../history.ts";
+import { type CheckedPosition, noDigest } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
@@ -100,6 +100,8 @@ export interface TailHeartbeat {
   readonly logStart: number;
   /** The digest of `nextOffset` (see `history.ts`), if the request has a `previousDigest`. */
   readonly digest?: Uint8Array | undefined;
+  /** The digest of the start is unknown. Only in the first heartbeat. */
+  readonly unchecked?: true | undefined;
   /** See `ServedStream.isStale`. */
   readonly stale?: true | undefined;
 }
@@ -323,6 +325,8 @@ class FollowedStream implements FeedReader {
   #nextIndex: number | undefined;
   /** The digest of `#nextOffset`. Undefined if the client didn't ask for digests. */
   #digest: Uint8Array | undefined;
+  /** For the first heartbeat. */
+  #unchecked: true | undefined;
   /** The term and the index of the last batch that was sent or checked. */
   #lastTerm: number | undefined;
   #lastIndex: number | undefined;
@@ -385,7 +389,10 @@ class FollowedStream implements FeedReader {
     if (!expected) return;
     const checking = call.race(api.history.check(this.stream, this.#nextOffset, expected));
     const isLate = maxMs !== undefined && !(await settlesWithin(api.clock, checking, maxMs));
-    const { digest, batch } = isLate ? { digest: expected, batch: undefined } : await checking;
+    const { digest, batch, unchecked }: CheckedPosition = isLate
+      ? { digest: expected, unchecked: true }
+      : await checking;
+    if (this.#digest === undefined) this.#unchecked = unchecked;
     this.#digest = digest;
     this.#lastTerm = batch?.term;
     this.#lastIndex = batch?.index;
@@ -416,8 +423,10 @@ class FollowedStream implements FeedReader {
       caughtUp,
       logStart,
       digest: this.#digest,
+      unchecked: this.#unchecked,
       stale,
     };
+    this.#unchecked = undefined;
     return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });
   }
 

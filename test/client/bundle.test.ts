@@ -44,20 +44,21 @@ test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }
 });
 
 test("a page doesn't load the exports that it doesn't import", { timeout: 60_000 }, () => {
-  const bytesOf = (names: string) => gzipSync(bundlePage(folder, `export { ${names} } from "tailrace/client";`)).length;
-  assert.doesNotMatch(bundlePage(folder, 'export { connect } from "tailrace/client";'), /ES256|"administer"/);
-  const basic = bytesOf("connect, json");
+  const codeOf = (names: string) => bundlePage(folder, `export { ${names} } from "tailrace/client";`);
+  assert.doesNotMatch(codeOf("connect"), /ES256|"administer"/);
+  // Not compressed, because other short names change the compressed size by more than a small export does.
+  const basic = codeOf("connect, json").length;
   for (const [name, bytesMin] of Object.entries({
-    Appender: 1000,
-    offlineOutbox: 1000,
-    signToken: 2500,
-    protobuf: 10,
+    Appender: 3000,
+    offlineOutbox: 3000,
+    signToken: 5000,
+    protobuf: 40,
   })) {
-    const added = bytesOf(`connect, json, ${name}`) - basic;
+    const added = codeOf(`connect, json, ${name}`).length - basic;
     assert.ok(added > bytesMin, `${name} adds only ${added} bytes, so the page has it anyway`);
   }
   for (const [name, bytesMax] of Object.entries({ json: 2500, RequestError: 12_000 })) {
-    const bytes = bytesOf(name);
+    const bytes = gzipSync(codeOf(name)).length;
     assert.ok(bytes < bytesMax, `${name} takes ${bytes} bytes`);
   }
 });

@@ -5,6 +5,7 @@
  * @module
  */
 import { assert } from "../base/assert.ts";
+import type { Clock } from "../host/clock.ts";
 import { claimsIn, fillTemplate, hasVariable } from "../model/pattern-template.ts";
 import { coversStream } from "../model/stream-pattern.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
@@ -33,10 +34,11 @@ export class Access {
   /** Only for subjects with a scope, and rights no larger than a scope, so that the cache of tokens bounds this one. */
   readonly #rights = new WeakMap<Subject, Rights>();
 
-  constructor(policy: Policy) {
+  /** @param clock Lets a long-lived instance drop old decisions before its cache is full. */
+  constructor(policy: Policy, clock?: Pick<Clock, "monotonicMs">) {
     this.namedClaims = namedClaims(policy.rules);
     this.#blocked = new BlockedCallers(policy.blocked);
-    this.#rules = new Rules(policy);
+    this.#rules = new Rules(policy, new RecentDecisions(clock));
   }
 
   /** Whether the subject may perform the operation. */
@@ -117,7 +119,7 @@ interface Grant {
 
 /** Evaluates the rules of a policy. Administrators need no rule. */
 class Rules {
-  readonly #recent = new RecentDecisions();
+  readonly #recent: RecentDecisions;
   readonly #keys = new WeakMap<Subject, string>();
   readonly #rules: Policy["rules"];
   /** The grants, keyed by the subject of the rule that they come from. */
@@ -129,7 +131,8 @@ class Rules {
   readonly #names = new Map<string, Set<string>>();
   readonly #wildcards: readonly string[];
 
-  constructor({ roles, rules }: Policy) {
+  constructor({ roles, rules }: Policy, recent: RecentDecisions) {
+    this.#recent = recent;
     this.#rules = rules;
     for (const [rule, { subject, allow, streams, requireScope = false }] of rules.entries()) {
       const grants = this.#grants.get(subject) ?? [];

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { decisionKeyMaxLength, decisionsMax, RecentDecisions } from "./recent-decisions.ts";
+import { decisionKeyMaxLength, decisionMaxAgeMs, decisionsMax, RecentDecisions } from "./recent-decisions.ts";
 
 describe("RecentDecisions", () => {
   test("keeps the most recently used decisions, and never more than decisionsMax", () => {
@@ -17,6 +17,13 @@ describe("RecentDecisions", () => {
     for (let at = 3 * decisionsMax - decisionsMax / 2 + 1; at < 3 * decisionsMax; at++) {
       assert.equal(decisions.get(String(at)), at % 2 === 0);
     }
+  });
+
+  test("drops old decisions before it is full", () => {
+    let nowMs = 0;
+    const decisions = new RecentDecisions({ monotonicMs: () => nowMs });
+    for (; nowMs < 10 * decisionMaxAgeMs; nowMs += decisionMaxAgeMs / 100) decisions.add(String(nowMs), true);
+    assert.ok(decisions.size >= 100 && decisions.size <= 120, `${decisions.size}`);
   });
 
   test("keeps no decision with a huge key", () => {

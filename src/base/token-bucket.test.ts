@@ -17,8 +17,15 @@ describe("TokenBucket", () => {
     assert.equal(bucket.take(5000, 4001), 0);
   });
 
+  test("is full only when all that was taken has been refilled", () => {
+    const bucket = new TokenBucket(1000, 0);
+    bucket.take(5000, 0);
+    assert.deepEqual([bucket.isFull(4999), bucket.isFull(5000)], [false, true]);
+  });
+
   test("grants everything if there is no limit", () => {
     const bucket = new TokenBucket(0, 0);
     assert.deepEqual([bucket.take(1e12, 0), bucket.take(1e12, 0)], [0, 0]);
+    assert.ok(bucket.isFull(0));
   });
 });

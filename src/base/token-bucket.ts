@@ -21,12 +21,21 @@ export class TokenBucket {
     return waitMs;
   }
 
+  /** A full bucket acts like a new one, so its owner may forget it. */
+  isFull(nowMs: number): boolean {
+    return this.#perSecond === 0 || this.#leftAt(nowMs) === this.#perSecond;
+  }
+
   /** Milliseconds until a token is available. */
   waitMs(nowMs: number): number {
     const perSecond = this.#perSecond;
     if (perSecond === 0) return 0;
-    this.#left = Math.min(perSecond, this.#left + ((nowMs - this.#atMs) * perSecond) / 1000);
+    this.#left = this.#leftAt(nowMs);
     this.#atMs = nowMs;
     return this.#left >= 1 ? 0 : Math.ceil(((1 - this.#left) * 1000) / perSecond);
+  }
+
+  #leftAt(nowMs: number): number {
+    return Math.min(this.#perSecond, this.#left + ((nowMs - this.#atMs) * this.#perSecond) / 1000);
   }
 }

@@ -19,4 +19,10 @@ export class ClientUsage {
     this.requests = new TokenBucket(limits.clientRequestsMaxPerS, nowMs);
     this.appendedBytes = new TokenBucket(limits.clientAppendsMaxBytesPerS, nowMs);
   }
+
+  /** Whether the client has nothing open and its whole allowance, like one that the node has never seen. */
+  isUnused(nowMs: number): boolean {
+    if (this.connections + this.calls + this.tails > 0) return false;
+    return this.requests.isFull(nowMs) && this.appendedBytes.isFull(nowMs);
+  }
 }

@@ -78,7 +78,7 @@ export async function openPorts(
 export function createGuard(context: NodeContext, { tls, tokens, peerTls }: Credentials): Guard {
   const { options, logger, dataFolder, disposal } = context;
   const checked = { certificates: options.tls?.ca !== undefined, tokens: tokens !== undefined };
-  const permissions = new Permissions(checked);
+  const permissions = new Permissions(checked, systemClock);
   const isSecured = checked.certificates || checked.tokens || peerTls !== undefined;
   const policy = new PolicyWatch({ dataFolder, isSecured, permissions, clock: systemClock, logger });
   disposal.defer("background", () => policy.stop());

@@ -34,7 +34,10 @@ export class CreationRate {
     const nowMs = this.#clock.monotonicMs();
     const known = this.#clients.get(client);
     const allowance = known ?? new TokenBucket(perSecond, nowMs);
-    if (known === undefined) this.#clients.set(client, allowance);
+    if (known === undefined) {
+      this.#clients.sweep((each) => each.isFull(nowMs));
+      this.#clients.set(client, allowance);
+    }
     const retryAfterMs = allowance.take(1, nowMs);
     if (retryAfterMs === 0) return;
     const limit = { name: limitName("streamCreationsMaxPerS"), value: perSecond };

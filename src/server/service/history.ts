@@ -73,7 +73,7 @@ export class History {
   /** Notes the digest of a position that a read has just reached. Returns a copy, which retains no read buffer. */
   reached(stream: ServedStream, offset: number, batch: StoredBatch): Uint8Array {
     const position = positionAfter(batch);
-    this.#known.set(`${stream.id} ${offset}`, { atMs: this.#clock.monotonicMs(), position: Promise.resolve(position) });
+    this.#remember(`${stream.id} ${offset}`, { atMs: this.#clock.monotonicMs(), position: Promise.resolve(position) });
     return position.digest;
   }
 
@@ -85,8 +85,13 @@ export class History {
     const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.position.catch(() => undefined) : undefined;
     if (shared !== undefined) return shared;
     const position = readPosition(stream, offset);
-    this.#known.set(key, { atMs, position });
+    this.#remember(key, { atMs, position });
     return await position;
+  }
+
+  #remember(key: string, known: KnownPosition): void {
+    this.#known.sweep(({ atMs }) => known.atMs - atMs >= knownMaxAgeMs);
+    this.#known.set(key, known);
   }
 }
 

@@ -69,3 +69,29 @@ test("a request is rejected if its body outgrows the memory while its token is c
   endChecks();
   assert.deepEqual(outcomes, [["served"], ["rejected"]]);
 });
+
+test("a client is forgotten once it has nothing open and its whole allowance", async () => {
+  const clock = new ManualClock();
+  const clients = new ClientLimits({
+    clock,
+    limits: { ...defaultLimits, clientRequestsMaxPerS: 10, clientAppendsMaxBytesPerS: 10 },
+    callsMaxBytes: 8e6,
+    callers: { of() {} } as never,
+    proxies: undefined,
+  });
+  const call = (host: number) => {
+    const request = upload("", `192.0.2.${host}`);
+    clients.admitAnonymous(request, () => {}, assert.ifError);
+    return request;
+  };
+  const requests = [0, 1, 2, 3, 4].map(call);
+  const usages = requests.map(({ client }) => client);
+  for (const request of requests.slice(1)) request.destroy();
+  clients.connected("192.0.2.1");
+  usages[2]?.requests.take(100, clock.monotonicMs());
+  usages[3]?.appendedBytes.take(100, clock.monotonicMs());
+  await clock.pass(9_500);
+  call(5);
+  const areKept = usages.map((usage, host) => call(host).client === usage);
+  assert.deepEqual(areKept, [true, true, true, true, false]);
+});

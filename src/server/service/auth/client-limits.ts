@@ -234,7 +234,7 @@ export class ClientLimits {
       return;
     }
     const accepted = () => {
-      this.#failedLogins.accepted(login);
+      this.#failedLogins.accepted(login, this.#callers.of(channel)?.expiresAtMicros);
       serve();
     };
     const failed = (error: unknown) => {
@@ -315,7 +315,9 @@ export class ClientLimits {
   #byName(name: string): ClientUsage {
     const known = this.#clients.get(name);
     if (known !== undefined) return known;
-    const client = new ClientUsage(name, this.#limits, this.#clock.monotonicMs());
+    const nowMs = this.#clock.monotonicMs();
+    const client = new ClientUsage(name, this.#limits, nowMs);
+    this.#clients.sweep((each) => each.isUnused(nowMs));
     this.#clients.set(name, client);
     return client;
   }

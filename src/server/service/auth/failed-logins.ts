@@ -21,7 +21,7 @@ interface Allowances {
   readonly repeated: TokenBucket;
 }
 
-type Outcome = "accepted" | "failed";
+type Outcome = { readonly kind: "accepted"; readonly expiresAtMicros: number } | { readonly kind: "failed" };
 
 export interface Login {
   readonly network: string;
@@ -48,12 +48,16 @@ export class FailedLogins {
     const allowances = this.#networks.get(login.network);
     if (allowances === undefined) return 0;
     const last = this.#outcomes.get(keyOf(login));
-    if (last === "accepted") return 0;
+    if (last?.kind === "accepted") return 0;
     return allowances[this.#allowanceFor(login, last)].waitMs(this.#clock.monotonicMs());
   }
 
-  accepted(login: Login): void {
-    if (this.#networks.get(login.network) !== undefined) this.#outcomes.set(keyOf(login), "accepted");
+  /** Remembers a credential until it expires. */
+  accepted(login: Login, expiresAtMicros = Number.POSITIVE_INFINITY): void {
+    if (this.#networks.get(login.network) === undefined) return;
+    const nowMicros = this.#clock.nowMicros();
+    this.#outcomes.sweep((each) => each.kind === "accepted" && each.expiresAtMicros <= nowMicros);
+    this.#outcomes.set(keyOf(login), { kind: "accepted", expiresAtMicros });
   }
 
   /** Counts a failed login. Returns how many milliseconds the client must wait; 0 within the allowance. */
@@ -66,13 +70,13 @@ export class FailedLogins {
     this.#networks.set(login.network, allowances);
     const key = keyOf(login);
     const allowance = allowances[this.#allowanceFor(login, this.#outcomes.get(key))];
-    this.#outcomes.set(key, "failed");
+    this.#outcomes.set(key, { kind: "failed" });
     return allowance.take(1, nowMs);
   }
 
   /** A client whose clock is wrong may sign a new, expired token for each request. */
   #allowanceFor({ credential }: Login, last: Outcome | undefined): keyof Allowances {
-    return last === "failed" || claimsToHaveExpired(credential, this.#clock) ? "repeated" : "first";
+    return last?.kind === "failed" || claimsToHaveExpired(credential, this.#clock) ? "repeated" : "first";
   }
 }
 

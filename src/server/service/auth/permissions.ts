@@ -11,6 +11,7 @@ import { allRights, commonRights, type Rights } from "../../../access/rights.ts"
 import { serialNumberOf, serialPrefix } from "../../../access/serial-number.ts";
 import { anonymous, nodeItself, type Subject } from "../../../access/subject.ts";
 import type { NamedClaims } from "../../../access/user-rules.ts";
+import type { Clock } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import type { Call } from "../call/call.ts";
@@ -36,7 +37,8 @@ export class Permissions {
   readonly checkedCredentials: CheckedCredentials;
   /** True if the node doesn't join its cluster, because its data folder is a copy. */
   isOnCopy = false;
-  #access = new Access(noPolicy);
+  readonly #clock: Clock | undefined;
+  #access: Access;
   /** A newer policy that is in the node's log, and not known to be committed. */
   #pending: Access | undefined;
   #knowledge: PolicyKnowledge = "current";
@@ -46,8 +48,10 @@ export class Permissions {
   /** Called after each change of the policy. */
   onChange: () => void = () => {};
 
-  constructor(checked: CheckedCredentials = { certificates: true, tokens: true }) {
+  constructor(checked: CheckedCredentials = { certificates: true, tokens: true }, clock?: Clock) {
     this.checkedCredentials = checked;
+    this.#clock = clock;
+    this.#access = new Access(noPolicy, clock);
   }
 
   get knowledge(): PolicyKnowledge {
@@ -117,7 +121,7 @@ export class Permissions {
 
   /** @param policy Undefined if there is none. */
   use(policy: Policy | undefined): void {
-    this.#access = new Access(policy ?? noPolicy);
+    this.#access = new Access(policy ?? noPolicy, this.#clock);
     this.#anonymousMay = policy && operationsOf(anonymous.name, policy);
     this.#namesAdministrators = policy?.rules.some(({ allow }) => allow.includes("administer")) ?? false;
     this.#changes++;
@@ -129,7 +133,7 @@ export class Permissions {
    * committed and acknowledged it.
    */
   expect(policy: Policy | undefined): void {
-    this.#pending = policy && new Access(policy);
+    this.#pending = policy && new Access(policy, this.#clock);
     this.#changes++;
     // Open watches have left out the streams that it denied.
     if (policy === undefined) this.onChange();

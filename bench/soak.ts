@@ -16,16 +16,35 @@ import { compileForNode, programsOf, removeCompiled } from "../test/support/runt
 import { type S3Server, startS3Server } from "../test/support/s3-servers.ts";
 import { chosen } from "./chosen.ts";
 import { cpuS, residentBytes } from "./cluster/usage.ts";
-import { startLoad } from "./soak/load.ts";
+import { startLoad, tokenLifetimeS } from "./soak/load.ts";
 
 const nodeSource = "bench/soak/node.ts";
 const warmUpMinutes = 4;
+/** Nodes remember a token until shortly after it expires, so the number of objects rises for that long. */
+const objectsWarmUpMinutes = tokenLifetimeS / 60 + warmUpMinutes;
 const logShownBytes = 8_000;
 const samplesPerMinute = 12;
 /** `disk MB` excludes `_meta`. */
-const resources = ["resident MB", "heap MB", "handles", "disk MB", "files", "bucket MB", "_meta MB"] as const;
+const resources = [
+  "resident MB",
+  "heap MB",
+  "objects",
+  "handles",
+  "disk MB",
+  "files",
+  "bucket MB",
+  "_meta MB",
+] as const;
 /** By how much the last window may exceed the early one. Collectors move resident memory most. */
-const growthMax = { "resident MB": 1.2, "heap MB": 1.1, handles: 1.2, "disk MB": 1.1, files: 1.2, "bucket MB": 1.2 };
+const growthMax = {
+  "resident MB": 1.2,
+  "heap MB": 1.1,
+  objects: 1.04,
+  handles: 1.2,
+  "disk MB": 1.1,
+  files: 1.2,
+  "bucket MB": 1.2,
+};
 /** `_meta` keeps two segments of 4 MiB, which this load fills only after the warm-up. So it has a limit instead. */
 const metaMaxMegabytes = 9;
 
@@ -88,7 +107,7 @@ async function watch(nodes: ClusterNode[], bucket: S3Server, minutes: number): P
       for (const { id, process: server } of nodes) {
         // The first and the last line may be incomplete.
         for (const line of server.output().split("\n").slice(1, -1)) {
-          if (/^(\{"level":30,|live heap)/.test(line) || printed.has(line)) continue;
+          if (/^(\{"level":30,|live )/.test(line) || printed.has(line)) continue;
           printed.add(line);
           console.log(`soak: ${id} logs: ${line}`);
         }
@@ -112,7 +131,8 @@ function sampleNodes(nodes: readonly ClusterNode[]): Omit<Sample, "bucket MB"> {
   const meta = nodes.map(({ data }) => megabytes(fileSizes(path.join(data, "groups", "0"))));
   return {
     "resident MB": nodes.map(({ pid }) => residentBytes(pid) / 1e6),
-    "heap MB": nodes.map((node) => liveHeapBytes(node.process.output()) / 1e6),
+    "heap MB": nodes.map((node) => lastReport(node, "heap") / 1e6),
+    objects: nodes.map((node) => lastReport(node, "objects")),
     handles: nodes.map(({ pid }) => fs.readdirSync(`/proc/${pid}/fd`).length),
     "disk MB": meta.map((metaMegabytes, at) => megabytes(sizes[at] ?? []) - metaMegabytes),
     "_meta MB": meta,
@@ -121,8 +141,13 @@ function sampleNodes(nodes: readonly ClusterNode[]): Omit<Sample, "bucket MB"> {
 }
 
 /** 0 before the node's first report. */
-function liveHeapBytes(output: string): number {
-  return Number(output.match(/(?<=^live heap: )\d+/gm)?.at(-1) ?? 0);
+function lastReport(node: ClusterNode, figure: "heap" | "objects"): number {
+  return Number(
+    node.process
+      .output()
+      .match(new RegExp(`(?<=^live ${figure}: )\\d+`, "gm"))
+      ?.at(-1) ?? 0,
+  );
 }
 
 function megabytes(sizes: readonly number[]): number {
@@ -151,13 +176,17 @@ function combine(samples: readonly Sample[], reduce: (values: number[]) => numbe
 
 /** Compares the first third of the minutes after the warm-up with the last third. */
 function judge(peaks: readonly Sample[]): void {
-  const minutes = Math.ceil((peaks.length - warmUpMinutes) / 3);
   const median = (values: number[]) => present(values.sort((a, b) => a - b)[values.length >> 1], "there is a sample");
-  const early = combine(peaks.slice(warmUpMinutes, warmUpMinutes + minutes), median);
-  const late = combine(peaks.slice(-minutes), median);
-  console.log(`soak: medians of the ${minutes} minutes after the warm-up, and of the last ${minutes}:`);
+  console.log("soak: medians of the first and the last third of the minutes after the warm-up:");
   const grown = resources.filter((name) => {
-    const [before, after] = [early[name], late[name]];
+    const warm = peaks.slice(name === "objects" ? objectsWarmUpMinutes : warmUpMinutes);
+    if (warm.length < 2) {
+      console.log(`soak: ${name}:`.padEnd(20), "not compared, because the run is too short");
+      return false;
+    }
+    const minutes = Math.ceil(warm.length / 3);
+    const before = combine(warm.slice(0, minutes), median)[name];
+    const after = combine(warm.slice(-minutes), median)[name];
     // Compare the highest nodes, because the leader's work can move to another node.
     const limit = name === "_meta MB" ? metaMaxMegabytes : growthMax[name] * Math.max(...before);
     console.log(`soak: ${name}:`.padEnd(20), `${format(before)} to ${format(after)} (limit: ${format([limit])})`);

@@ -31,7 +31,7 @@ const endings = ["done", "done", "stopped", "done", "done", "done", "abandoned"]
 const idleTtlMs = 30_000;
 const ownStreams = "users/{sub}/*";
 const ownRights = { allow: ["view", "create", "append"], streams: [ownStreams] };
-const tokenLifetimeS = 900;
+export const tokenLifetimeS = 900;
 const documentKeys = 20;
 const taskMaxMs = 60_000;
 /** A busy machine causes a few elections, which may fail a call. Wrong records always fail the run. */

@@ -373,3 +373,24 @@ test("a chat works under a quota's short lifetime, and stores no trimmed message
   await edited;
   assert.deepEqual(textsOf(await load()), ["a1", "edit", "a4"]);
 });
+
+test("listing chats renews their answers, but reads none of their records, which may be archived", async (t) => {
+  const { prefix, ask, transport, page, reasons } = application();
+  const { model, ended } = await ask("q", "a");
+  model.close();
+  await ended;
+  const name = (await admin.list(`${prefix}answers/`)).streams[0]?.name ?? "";
+  const settings = { idleTtlS: 3n };
+  await admin.stream(name).delete();
+  await admin.services.streams.createStream({ name, settings });
+  await admin.stream(name).append(new TextEncoder().encode("{}"), { close: true });
+  await admin.services.streams.createStream({ name: `${prefix}unused`, settings });
+  const reads = t.mock.method(page.services.log, "read");
+  await until(async () => {
+    await transport.list();
+    return (await admin.list(`${prefix}unused`)).streams.length === 0;
+  });
+  assert.deepEqual(await reasons(), ["done"]);
+  const read = reads.mock.calls.find((call) => call.arguments[0].stream === name);
+  assert.deepEqual((await read?.result)?.batches, []);
+});

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { after, before, describe, test } from "node:test";
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { lastTryMs } from "../../src/client/common/retry.ts";
 import {
   bytes,
   connect,
@@ -15,6 +16,7 @@ import {
   text,
 } from "../../src/client/index.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
+import { ErrorDetailSchema, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { until } from "../support/until.ts";
 
@@ -237,6 +239,18 @@ describe("fold", () => {
     await next(states);
     await saved(stream, "b", "c");
     assert.deepEqual([await shown(states), seen], ["abc", [true, false]]);
+  });
+
+  test("a follower waits for an archived snapshot beyond the time limit of retries", async (t) => {
+    const stream = await saved(newStream(), "a");
+    const now = Date.now;
+    let loads = 0;
+    t.mock.method(Date, "now", () => now() + loads * lastTryMs);
+    const detail = { desc: ErrorDetailSchema, value: { reason: Reason.NOT_READY, needsArchive: true } };
+    const states = through(stream, (method) => {
+      if (method === "GetSnapshot" && ++loads < 3) throw new ConnectError("no bucket", Code.Unavailable, {}, [detail]);
+    }).fold(following);
+    assert.equal(await shown(states), "a");
   });
 
   test("doesn't take the result of push or delete for the next state", async () => {

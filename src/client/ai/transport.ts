@@ -147,8 +147,8 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
     const reading = page.streams.map(async ({ name, created }) => {
       const [turn] = await readValues(this.#turnsOf(name), { from: { last: 1 }, signal });
       if (turn === undefined) return [];
-      // That read has renewed the chat, which must not outlive its last answer.
-      await readValues(this.#chunksOf(turn), { limit: 1, linearizable: false, signal });
+      // That read has renewed the chat, which must not outlive its last answer. A read at the end needs no archive.
+      await readValues(this.#chunksOf(turn), { from: "latest", linearizable: false, signal });
       return [{ id: turn.chatId, title: turn.title, created }];
     });
     const chats = (await Promise.all(reading)).flat();

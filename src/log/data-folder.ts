@@ -123,7 +123,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   readonly #logs = new Map<number, JournaledLog>();
   readonly #commitListeners = new Set<(group: number) => void>();
   readonly #freeSpace: FreeSpaceWatch;
-  #unflushedAtCheck = { bytes: 0, appendedBytes: 0 };
+  #neededAtCheck = { bytes: 0, appendedBytes: 0 };
   readonly #reclamation: JournalReclamation;
   readonly flushedPositions = new FlushedPositions((group) => this.#logs.get(group)?.state);
   #snapshotBytes = 0;
@@ -164,7 +164,14 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const activeLogs = new ActiveLogs(settings.activeLogsMax);
     // The unflushed bytes are summed only at each check, because there may be thousands of logs.
     this.#freeSpace.onCheck = () => {
-      this.#unflushedAtCheck = { bytes: activeLogs.unflushedBytes, appendedBytes: counters.appendedBytes };
+      // Elections and trims go through the journal. If appends took its space, nothing could free the disk again.
+      const journalBytes = settings.freeSpaceReserve > 0 ? this.#journal.unallocatedBytes : 0;
+      const bytes = activeLogs.unflushedBytes + journalBytes;
+      // Count from the start of the check, because its result may miss any write after that.
+      const { appendedBytes } = counters;
+      return () => {
+        this.#neededAtCheck = { bytes, appendedBytes };
+      };
     };
     this.#context = {
       disk,
@@ -186,7 +193,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       rejection: (reserveUsable) =>
         this.#failure ??
         (this.#closing ? stopping() : undefined) ??
-        (reserveUsable === 1 ? undefined : this.#freeSpace.rejection(this.#unflushedBytes(), reserveUsable)),
+        (reserveUsable === 1 ? undefined : this.#freeSpace.rejection(this.#neededBytes(), reserveUsable)),
       rejected: (error) => this.#freeSpace.rejected(error),
       flushedPositionMoved: (group) => {
         this.flushedPositions.add(group);
@@ -252,12 +259,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
       ringWaits: this.#journal.timesWaited,
       corruptLogs: activeLogs.corruptCount,
       isFull: this.noSpace !== undefined,
-      ...this.#freeSpace.usage(this.#unflushedBytes()),
+      ...this.#freeSpace.usage(this.#neededBytes()),
     };
   }
 
   get noSpace(): NoSpaceError | undefined {
-    return this.#freeSpace.lack(this.#unflushedBytes());
+    return this.#freeSpace.lack(this.#neededBytes());
   }
 
   get isSnapshotFull(): boolean {
@@ -470,12 +477,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   /**
-   * Upper bound on the space that future flushes need: the unflushed bytes at the last check, plus everything queued or
-   * appended since.
+   * Upper bound on the space that the journal and future flushes need: their need at the last check, plus everything
+   * queued or appended since.
    */
-  #unflushedBytes(): number {
+  #neededBytes(): number {
     const { queuedBytes, appendedBytes } = this.#context.counters;
-    return queuedBytes + this.#unflushedAtCheck.bytes + appendedBytes - this.#unflushedAtCheck.appendedBytes;
+    return queuedBytes + this.#neededAtCheck.bytes + appendedBytes - this.#neededAtCheck.appendedBytes;
   }
 
   #failPermanently(error: Error): void {

@@ -89,8 +89,8 @@ const justWokenMs = 5_000;
 const readerReturnsMs = 250;
 /** A replica with uncommitted batches seeks a leader for ever, and would hold up retention and the archive. */
 const findLeaderMaxMs = 30_000;
-/** After it has left because of a full disk, a leader of an archived stream doesn't do so again for this time. */
-const archivingLeaderMinMs = 60_000;
+/** How long a leader that has left because of a full disk stays the next time, if other disks seem to be full too. */
+const fullLeaderMinMs = 60_000;
 /** Long, because on a full disk the trims of thousands of logs may be waiting. */
 const trimRetryMs = 5_000;
 
@@ -146,8 +146,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   #wokeAtMs = 0;
   #readAtMs = 0;
   #mayHaveLostBatches = false;
-  /** When this replica last transferred leadership because its disk was full. */
-  #leftFullAtMs: number | undefined;
+  /** When this replica last transferred leadership because its disk was full, and the end of the log then. */
+  #leftFull: { readonly atMs: number; readonly offset: number } | undefined;
   /** Caches `voters` while the group is not open. */
   #storedVoters: readonly ReplicaId[] | undefined;
   #change: Pending<void> | undefined;
@@ -719,11 +719,14 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const { state } = this;
     if (this.#transfer || state?.role.kind !== "leader" || state.log.voters.length === 1) return;
     const nowMs = this.driver.options.clock.monotonicMs();
-    // If all disks are full, each rejected append would move the leader, and no upload could finish and free them.
-    const hasJustLeft = this.#leftFullAtMs !== undefined && nowMs - this.#leftFullAtMs < archivingLeaderMinMs;
-    if (hasJustLeft && this.#replica?.isArchiving) return;
+    // If all disks are full, each rejected append would move the leader. The elections would use up the reserve, and
+    // no upload could finish and free the disks.
+    const { offset } = this.log.end;
+    const last = this.#leftFull;
+    const hasJustLeft = last !== undefined && nowMs - last.atMs < fullLeaderMinMs;
+    if (hasJustLeft && (last.offset === offset || this.#replica?.isArchiving)) return;
     const left = () => {
-      this.#leftFullAtMs = nowMs;
+      this.#leftFull = { atMs: nowMs, offset };
     };
     // The transfer fails if no voter has caught up. The next append that finds the disk full tries again.
     this.transfer().then(left, () => {});

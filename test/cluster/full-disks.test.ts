@@ -30,11 +30,11 @@ test("a producer learns that the disks are full, without repeated elections", {
   const termNow = () => Math.max(...nodes.map(({ driver }) => driver.core.group(stream.id)?.term ?? 0));
   await assert.rejects(stream.append(payloadOf("b"), producer(1)), { reason: "disk_full" });
   const term = termNow();
-  const appends = 10;
+  const appends = 20;
   for (let i = 0; i < appends; i++) {
     await assert.rejects(stream.append(payloadOf("b"), producer(1)), { reason: "disk_full" });
   }
-  assert.ok(termNow() - term < 1.5 * appends, `${termNow() - term} elections`);
+  assert.ok(termNow() - term < appends / 2, `${termNow() - term} elections`);
   assert.deepEqual(await stream.append(payloadOf("a"), producer(0)), { ...first, duplicate: true });
   for (const node of nodes) await node.kill();
   await fs.rm(cluster.path, { recursive: true });

@@ -111,7 +111,8 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     assert.deepEqual(await metrics(), { isAlmostFull: false, isFull: false });
 
     const { bavail, bsize } = fs.statfsSync(volume);
-    fs.writeFileSync(path.join(volume, "filler"), Buffer.alloc(bavail * bsize - (3 << 20), 1));
+    // Half of the remaining space is kept for the journal.
+    fs.writeFileSync(path.join(volume, "filler"), Buffer.alloc(bavail * bsize - (6 << 20), 1));
     await until(async () => (await metrics()).isAlmostFull);
     assert.deepEqual([await append(url, "second"), (await metrics()).isFull], [200, false]);
 

@@ -18,6 +18,7 @@ import {
   journal,
   labels,
   large,
+  mebibyte,
   nothingSurvives,
   readAll,
   type Survival,
@@ -87,7 +88,7 @@ describe("a volume that is nearly full", () => {
       };
       const [a, b] = verifyStored(joinBytes(bytes), { after: log.end, group: 1, hash: systemHash }).batches;
       assert.ok(a && b);
-      await leave(256 << 10);
+      await leave(512 << 10);
       await assert.rejects(append(log, "x"), /free_space_reserve/);
       await log.appendStored(a);
       await leave(40 << 10);
@@ -96,6 +97,39 @@ describe("a volume that is nearly full", () => {
     },
     { settings: { freeSpaceReserve: 0.9 } },
   );
+
+  execution(
+    "still stores elections and a trim after appends that bypass the journal have filled it",
+    async (machine) => {
+      machine.disk.totalBytes = 16 * mebibyte;
+      machine.segmentMaxBytes = mebibyte;
+      const { folder, log } = await machine.open();
+      await assert.rejects(appendAll(log, Array(256).fill("a"), 64 << 10), /free_space_reserve/);
+      // Each takes a frame, so together they need more than the journal's first file.
+      const election = { kind: BatchKind.leaderChange, payload: new Uint8Array(1), recordCount: 0, freesSpace: true };
+      for (let i = 0; i < 300; i++) await log.append(election);
+      log.setCommit(log.durableEnd.index);
+      await log.truncatePrefix(log.segmentSizes()[5]?.firstIndex ?? 0);
+      await machine.until("appends are accepted", () => folder.noSpace === undefined);
+      await append(log, "b", 64 << 10);
+    },
+    { settings: { freeSpaceReserve: 0.01, journalFiles: 4, journalFileBytes: mebibyte, journalUnitBytes: mebibyte } },
+  );
+
+  execution("counts the appends that a slow check of the free space has missed", async (machine) => {
+    const { folder, disk, log } = await machine.open();
+    await append(log, "a", large);
+    await machine.pass(600);
+    disk.space = async () => {
+      const { space } = machine.disk;
+      await machine.pass(400);
+      return space;
+    };
+    await append(log, "b", mebibyte);
+    await machine.pass(400);
+    const { availableBytes, reserveBytes } = folder.metrics;
+    assert.ok(availableBytes + reserveBytes < machine.disk.space.freeBytes + mebibyte / 2);
+  });
 });
 
 describe("too many open files", () => {

@@ -37,35 +37,35 @@ export class FreeSpaceWatch {
     this.#failed = failed;
   }
 
-  /** Called at each check. */
-  onCheck: () => void = () => {};
+  /** Called when a check begins. The returned function is called when the result takes effect. */
+  onCheck: () => () => void = () => () => {};
 
   /**
    * Returns the error to reject appends with, or `undefined` if there is enough space.
-   * @param unflushedBytes Space that segments will need for batches that are only in the journal.
+   * @param neededBytes Space that the journal will grow into, and that segments will need for unflushed batches.
    * @param reserveUsable Fraction of the reserve that the appends may use, from 0 to 1.
    */
-  rejection(unflushedBytes: number, reserveUsable = 0): NoSpaceError | undefined {
+  rejection(neededBytes: number, reserveUsable = 0): NoSpaceError | undefined {
     if (this.#clock.monotonicMs() - this.#checkedMs >= checkEveryMs && !this.#isChecking) {
       this.check().catch((error: Error) => this.#failed(error));
     }
     if (!this.#space) return undefined;
     const { freeBytes, totalBytes } = this.#space;
     const reserveBytes = reserveBytesOf(totalBytes, this.#reserve) * (1 - reserveUsable);
-    if (freeBytes - unflushedBytes >= reserveBytes) return undefined;
+    if (freeBytes - neededBytes >= reserveBytes) return undefined;
     const kept = Math.ceil(reserveBytes);
     return new NoSpaceError(
-      `the volume of ${this.#path} has ${freeBytes} bytes free. ${unflushedBytes} of them are needed for ` +
-        `unflushed batches, and the limit free_space_reserve keeps ${kept} free`,
+      `the volume of ${this.#path} has ${freeBytes} bytes free. ${neededBytes} of them are needed for ` +
+        `the journal and unflushed batches, and the limit free_space_reserve keeps ${kept} free`,
       freeSpaceReserve,
     );
   }
 
   /** The size of the volume, and how much of it appends may still use, as of the last check. */
-  usage(unflushedBytes: number): { volumeBytes: number; reserveBytes: number; availableBytes: number } {
+  usage(neededBytes: number): { volumeBytes: number; reserveBytes: number; availableBytes: number } {
     const { freeBytes = 0, totalBytes = 0 } = this.#space ?? {};
     const reserveBytes = Math.ceil(reserveBytesOf(totalBytes, this.#reserve));
-    const availableBytes = freeBytes - unflushedBytes - reserveBytes;
+    const availableBytes = freeBytes - neededBytes - reserveBytes;
     return { volumeBytes: totalBytes, reserveBytes, availableBytes: Math.max(availableBytes, 0) };
   }
 
@@ -75,8 +75,8 @@ export class FreeSpaceWatch {
   }
 
   /** Why some or all appends are rejected now. Without free inodes, only appends that need a new file fail. */
-  lack(unflushedBytes: number): NoSpaceError | undefined {
-    const rejection = this.rejection(unflushedBytes);
+  lack(neededBytes: number): NoSpaceError | undefined {
+    const rejection = this.rejection(neededBytes);
     if (rejection) return rejection;
     if (this.#space?.freeInodes === 0) {
       return new NoSpaceError(`the volume of ${this.#path} has no free inodes for new files`, noInodes);
@@ -88,8 +88,9 @@ export class FreeSpaceWatch {
   async check(): Promise<void> {
     this.#isChecking = true;
     try {
+      const checked = this.onCheck();
       this.#space = await this.#disk.space(this.#path);
-      this.onCheck();
+      checked();
       this.#checkedMs = this.#clock.monotonicMs();
     } finally {
       this.#isChecking = false;

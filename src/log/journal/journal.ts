@@ -121,6 +121,11 @@ export class Journal {
     return Math.max(journalFiles, this.#ring.files) * journalFileBytes;
   }
 
+  /** Disk space that the ring still needs to reach its full size. */
+  get unallocatedBytes(): number {
+    return this.maxBytes - this.#ring.allocatedBytes;
+  }
+
   /** Size of the files that are in use. */
   get usedBytes(): number {
     return this.#ring.usedBytes;

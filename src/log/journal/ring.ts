@@ -120,6 +120,11 @@ export class Ring {
     return (this.#live.length - 1) * this.#context.settings.journalFileBytes + this.#head;
   }
 
+  /** Disk space that the files have so far. */
+  get allocatedBytes(): number {
+    return this.#files.reduce((sum, { filledBytes }) => sum + filledBytes, 0);
+  }
+
   get freeFile(): RingFile | undefined {
     return this.#files.find((file) => file.firstFrame === 0);
   }

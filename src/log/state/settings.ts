@@ -41,7 +41,10 @@ export interface LogSettings {
   readonly indexMemoryBytes: number;
   /** Maximum bytes of queued appends: the limit `append_queue_max_bytes`. */
   readonly appendQueueMaxBytes: number;
-  /** Fraction of the volume that appends leave free; at least 64 MiB on volumes of 1 GiB or more. */
+  /**
+   * Fraction of the volume that appends leave free; at least 64 MiB on volumes of 1 GiB or more. Unless it is 0, they
+   * also leave the space that the journal will grow into.
+   */
   readonly freeSpaceReserve: number;
 }
 

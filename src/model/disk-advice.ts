@@ -11,6 +11,9 @@ export const noInodes = "ENOSPC_INODES";
 /** Code of a `NoSpaceError` when appends would use the space that is reserved for deletions and restarts. */
 export const freeSpaceReserve = "free_space_reserve";
 
+/** Code of a `NoSpaceError` when a leader could only commit an append by using that space on its followers. */
+export const votersAtReserve = "voters_at_reserve";
+
 /** Code of a `DiskError` when the program that locks a data folder is not installed. */
 export const noFlock = "no_flock";
 
@@ -24,6 +27,11 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
   switch (code) {
     case freeSpaceReserve:
       return { why: "the node's disk has less free space than the limit free_space_reserve", todo: freeUpSpace };
+    case votersAtReserve:
+      return {
+        why: "no majority of the stream's voters is reachable and has more free space than the limit free_space_reserve",
+        todo: "Free up space on the full nodes, then try again. Reads and deletions still work",
+      };
     case "ENOSPC":
       return { why: "the node's disk is full (ENOSPC)", todo: freeUpSpace };
     case noInodes:

@@ -134,7 +134,7 @@ export class FollowerSession implements StreamReader, BatchReader {
     atTurnEnd(() => {
       this.#isFlushDue = false;
       if (!this.#call.isWritable || (this.#unsent.length === 0 && this.#receipt === 0)) return;
-      this.#call.write(encodeRequest(this.#unsent, this.#receipt));
+      this.#call.write(encodeRequest(this.#unsent, this.#receipt, this.#options.driver.space.isAtReserve));
       this.#unsent = [];
       this.#receipt = 0;
     });

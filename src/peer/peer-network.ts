@@ -107,7 +107,7 @@ export class PeerNetwork implements PeerNet {
   async #send(to: NodeId, calls: readonly RaftCall[]): Promise<void> {
     const { clusterId, node: nodeId } = this.#options;
     await this.#reach(to)?.service.call(
-      { clusterId, nodeId, calls: calls.map(callMessage) },
+      { clusterId, nodeId, calls: calls.map(callMessage), atReserve: this.#driver().space.isAtReserve },
       { timeoutMs: callTimeoutMs },
     );
   }

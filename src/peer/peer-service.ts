@@ -47,7 +47,7 @@ export class PeerSessions {
 
   /** The RPCs on the peer port. */
   readonly service = {
-    call: ({ clusterId, nodeId, calls }: CallRequest, sender: PeerCall) => {
+    call: ({ clusterId, nodeId, calls, atReserve }: CallRequest, sender: PeerCall) => {
       this.#checkCluster(clusterId, nodeId);
       checkSender(sender, nodeId);
       const read = calls.map(readCall);
@@ -55,6 +55,7 @@ export class PeerSessions {
         checkSender(sender, nodeOfReplica(from));
         this.#checkReplica(from);
       }
+      this.#driver().space.reported(nodeId, atReserve);
       this.#driver().called(nodeId, read);
       return {};
     },
@@ -113,7 +114,8 @@ export class PeerSessions {
     driver.accepted(hello);
     return {
       onMessage(request) {
-        const { messages, receipt } = decodeRequest(request);
+        const { messages, receipt, atReserve } = decodeRequest(request);
+        driver.space.reported(hello.from, atReserve);
         if (receipt > 0) outbox.receipt(receipt);
         for (const message of messages) {
           if (endsFetch(message)) outbox.drop(message.group);

@@ -59,11 +59,12 @@ describe("the codec of sessions agrees with the generated code", () => {
   test("on requests", () => {
     for (let seed = 0; seed < 1000; seed++) {
       const { ofFollower: messages, receipt, variants } = generator(seed);
-      const bytes = encodeRequest(messages, receipt);
-      const request = { messages: messages.map(followerMessage), receipt: BigInt(receipt) };
+      const atReserve = seed % 3 === 0;
+      const bytes = encodeRequest(messages, receipt, atReserve);
+      const request = { messages: messages.map(followerMessage), receipt: BigInt(receipt), atReserve };
       assert.deepEqual(bytes, toBinary(SessionRequestSchema, create(SessionRequestSchema, request)));
       const read = decodeRequest(bytes);
-      assert.deepEqual([read.messages, read.receipt], [messages, receipt]);
+      assert.deepEqual([read.messages, read.receipt, read.atReserve], [messages, receipt, atReserve]);
       for (const variant of variants(bytes)) {
         const generated = () => {
           const { messages, receipt } = fromBinary(SessionRequestSchema, variant);

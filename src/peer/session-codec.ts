@@ -32,6 +32,7 @@ export interface FromFollower {
   readonly hello?: Hello | undefined;
   readonly messages: readonly FollowerMessage[];
   readonly receipt: number;
+  readonly atReserve: boolean;
 }
 
 export interface FromLeader {
@@ -49,7 +50,7 @@ export interface BatchReader {
 const varint = (field: number) => field << 3;
 const delimited = (field: number) => (field << 3) | 2;
 const tags = {
-  request: { messages: delimited(2), receipt: varint(3) },
+  request: { messages: delimited(2), receipt: varint(3), atReserve: varint(4) },
   response: { messages: delimited(1), piece: delimited(2), receipt: varint(3) },
   group: varint(1),
   term: varint(2),
@@ -60,7 +61,7 @@ const tags = {
   beat: { n: varint(1), echoed: varint(2) },
 } as const;
 
-export function encodeRequest(messages: readonly FollowerMessage[], receipt: number): Uint8Array {
+export function encodeRequest(messages: readonly FollowerMessage[], receipt: number, atReserve: boolean): Uint8Array {
   const out = new FieldWriter();
   for (const message of messages) {
     const begun = out.begin(tags.request.messages);
@@ -68,6 +69,7 @@ export function encodeRequest(messages: readonly FollowerMessage[], receipt: num
     out.end(begun);
   }
   out.unlessZero(tags.request.receipt, receipt);
+  if (atReserve) out.number(tags.request.atReserve, 1);
   return out.finish();
 }
 
@@ -93,10 +95,11 @@ export function decodeRequest(bytes: Uint8Array): FromFollower {
   }
   const { at } = from;
   const receipt = from.number(tags.request.receipt) ?? 0;
-  if (from.isDone) return { messages, receipt };
+  const atReserve = Boolean(from.number(tags.request.atReserve));
+  if (from.isDone) return { messages, receipt, atReserve };
   const rest = fromBinary(SessionRequestSchema, bytes.subarray(at));
   for (const message of rest.messages) messages.push(readFollowerMessage(message));
-  return { hello: rest.hello, messages, receipt: toPosition(rest.receipt, "receipt") };
+  return { hello: rest.hello, messages, receipt: toPosition(rest.receipt, "receipt"), atReserve: rest.atReserve };
 }
 
 function frequentOfFollower(from: Reader): FollowerMessage | undefined {

@@ -183,6 +183,7 @@ interface Transfer {
 
 export interface LeaderRole {
   readonly kind: "leader";
+  readonly electedAtMs: number;
   readonly progress: Map<ReplicaId, Progress>;
   /** The commit index covers everything that earlier leaders committed, so reads can be answered. */
   confirmed: boolean;

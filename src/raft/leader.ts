@@ -26,6 +26,7 @@ export function becomeLeader(g: Group, context: StepContext): void {
   const confirmed = g.log.end === g.log.commit;
   const role: LeaderRole = {
     kind: "leader",
+    electedAtMs: context.nowMs,
     progress: new Map(),
     confirmed: false,
     leaderChange: "none",

@@ -23,6 +23,7 @@ import type { RaftDriverOptions } from "./driver-options.ts";
 import { createdGroup, loadGroup, storedVoters } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { StoredRange } from "./peer-net.ts";
+import { PeerSpace } from "./peer-space.ts";
 import { type GroupDriver, ReplicaGroup } from "./replica-group.ts";
 import { SleepRounds } from "./sleep-rounds.ts";
 
@@ -47,6 +48,7 @@ const sharedVotersMax = 4096;
 export class RaftDriver implements GroupDriver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;
+  readonly space: PeerSpace;
   /** Tells this process from the node's earlier ones, even if its data folder was restored from an older copy. */
   readonly startedMicros: number;
   /** Called if a dormant replica can't be loaded. It stays dormant, unless the callback closes it. */
@@ -70,6 +72,7 @@ export class RaftDriver implements GroupDriver {
     const isDormant = (group: number) => this.#groups.get(group)?.isDormant === true;
     const isOpening = (group: number) => this.#groups.get(group)?.isOpening === true;
     this.core = new RaftNode({ settings: options.settings, random: options.random, isDormant, isOpening });
+    this.space = new PeerSpace(this.core, options);
   }
 
   /** From now on idle replicas sleep, and new ones begin dormant. */

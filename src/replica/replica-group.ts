@@ -16,8 +16,10 @@ import { noteMaxBytes } from "../log/format/format.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
 import { RolledBackError } from "../log/write/rolled-back.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import { votersAtReserve } from "../model/disk-advice.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded } from "../model/errors.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import type { Effect } from "../raft/effects.ts";
 import { expectedLeader } from "../raft/first-election.ts";
 import type { Group } from "../raft/group.ts";
@@ -41,6 +43,7 @@ import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
 import type { RaftDriverOptions } from "./driver-options.ts";
 import type { LoadedGroup } from "./load-group.ts";
 import { moveBase } from "./move-base.ts";
+import type { PeerSpace } from "./peer-space.ts";
 import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
 import type { Consensus, FailedRepair, Leadership, ReplicaMachine } from "./types.ts";
 
@@ -66,6 +69,7 @@ export interface HeldBatches {
 export interface GroupDriver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;
+  readonly space: PeerSpace;
   readonly isStopped: boolean;
   readonly hasDormancy: boolean;
   readonly isAtRest: boolean;
@@ -411,6 +415,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
    * @throws {NotLeaderError} Nothing was written.
    * @throws {OutcomeUnknownError}
    * @throws {TailraceError} `limit`: too many batches are uncommitted.
+   * @throws {NoSpaceError} No majority of the voters has space. Nothing was written.
    * @throws {Error} See `GroupLog.append`.
    */
   append(proposal: Proposal): Promise<AppendedBatch> {
@@ -418,11 +423,20 @@ export class ReplicaGroup implements StateMachine, Consensus {
       const { state } = this;
       if (!state || !takesAppends(state) || this.hasEnded) throw this.notLeader();
       this.requestLeader();
+      if (!proposal.freesSpace && this.#needsFullVoter(state)) {
+        proposal.notQueued?.();
+        throw new NoSpaceError(`no majority of the voters of group ${this.group} has space`, votersAtReserve);
+      }
       this.log.append(proposal).then(
         (appended) => this.#awaitCommit({ appended, resolve, reject }),
         (error: unknown) => reject(this.#appendFailed(proposal, error)),
       );
     });
+  }
+
+  #needsFullVoter(state: Group): boolean {
+    // Followers may use their whole reserve for the catalogue.
+    return this.group !== metaGroup && this.driver.space.needsFullVoter(state);
   }
 
   #awaitCommit(waiting: WaitingAppend): void {
@@ -718,6 +732,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   transferAway(): void {
     const { state } = this;
     if (this.#transfer || state?.role.kind !== "leader" || state.log.voters.length === 1) return;
+    // Another leader would have to reject the appends too.
+    if (this.#needsFullVoter(state)) return;
     const nowMs = this.driver.options.clock.monotonicMs();
     // If all disks are full, each rejected append would move the leader. The elections would use up the reserve, and
     // no upload could finish and free the disks.

@@ -1,4 +1,4 @@
-/** When the disks of all voters are full, every append fails promptly, and trims and deletions still work. */
+/** When the disks of most or all voters are full, every append fails promptly, and trims and deletions still work. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { test } from "node:test";
@@ -38,6 +38,58 @@ test("a producer learns that the disks are full, without repeated elections", {
   assert.deepEqual(await stream.append(payloadOf("a"), producer(0)), { ...first, duplicate: true });
   for (const node of nodes) await node.kill();
   await fs.rm(cluster.path, { recursive: true });
+});
+
+test("a leader with space accepts records only while a majority has space", { timeout: 60_000 }, async (t) => {
+  const cluster = await newCluster(await temporaryFolder(), ids);
+  const disk = nodeDisk();
+  let full: ServedNode[] = [];
+  const freeBytes = (path: string) => (full.some(({ id }) => path.endsWith(`/${id}`)) ? 4096 : 1 << 30);
+  cluster.disk = {
+    ...disk,
+    space: async (path) => ({ ...(await disk.space(path)), totalBytes: 1 << 30, freeBytes: freeBytes(path) }),
+  };
+  let nodes = await Promise.all(ids.map((id) => ServedNode.start(cluster, id)));
+  t.after(async () => {
+    for (const node of nodes) await node.kill();
+    await fs.rm(cluster.path, { recursive: true });
+  });
+  const producer = (sequence: number) => ({ producer: { id: new Uint8Array(16).fill(1), epoch: 0, sequence } });
+  const created = await present(nodes[0], "there are three").streams.getForAppend("s", undefined, client);
+  const first = await created.append(payloadOf("a"), producer(0));
+  const leader = nodes.find((node) => node.leads("s"));
+  const [one, other] = nodes.filter((node) => node !== leader);
+  assert.ok(leader && one && other);
+  const stream = leader.local.get("s");
+  const group = present(leader.driver.core.group(stream.id), "the leader is awake");
+  const { term } = group;
+  const needsFullVoter = () => leader.driver.space.needsFullVoter(group);
+  const allHave = (end: number) => nodes.every(({ local }) => local.byId(stream.id)?.highWatermark === end);
+  const rejection = { reason: "disk_full", message: /no majority/ };
+
+  await until(() => allHave(1));
+  full = [one, other];
+  await until(needsFullVoter);
+  await assert.rejects(stream.append(payloadOf("b"), {}), rejection);
+  await assert.rejects(stream.append(payloadOf("b"), producer(1)), rejection);
+  assert.deepEqual(await stream.append(payloadOf("a"), producer(0)), { ...first, duplicate: true });
+  assert.equal(await stream.trim(1), 1);
+  assert.equal(group.term, term);
+
+  full = [one];
+  await until(() => !needsFullVoter());
+  await stream.append(payloadOf("b"), producer(1));
+  full = [];
+  await until(() => allHave(2));
+
+  // A voter that is down has no space to offer.
+  full = [one];
+  nodes = [leader, one];
+  await other.kill();
+  await until(needsFullVoter);
+  await assert.rejects(stream.append(payloadOf("c"), {}), rejection);
+  await one.streams.delete("s", undefined, client);
+  await until(() => nodes.every((node) => !node.holds(stream.id)));
 });
 
 test("trims and deletions reach followers that have used their share of the reserve", { timeout: 60_000 }, async () => {

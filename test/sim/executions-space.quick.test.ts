@@ -7,6 +7,7 @@ import { describe } from "node:test";
 import { joinBytes } from "../../src/base/bytes.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { verifyStored } from "../../src/log/format/stored-batch.ts";
+import { logSettings } from "../../src/log/state/settings.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import {
@@ -130,6 +131,27 @@ describe("a volume that is nearly full", () => {
     const { availableBytes, reserveBytes } = folder.metrics;
     assert.ok(availableBytes + reserveBytes < machine.disk.space.freeBytes + mebibyte / 2);
   });
+});
+
+describe("a new folder with the default journal", () => {
+  for (const [volume, needed] of [
+    [100, 5],
+    [1024, 128],
+    [10_240, 359],
+    [102_400, 1280],
+  ] as const) {
+    execution(
+      `needs ${needed} MiB free on a volume of ${volume} MiB`,
+      async (machine) => {
+        machine.disk.totalBytes = volume * mebibyte;
+        const { folder, log } = await machine.open();
+        await append(log, "a");
+        const kept = volume - folder.metrics.availableBytes / mebibyte;
+        assert.ok(Math.abs(kept - needed) < 1, `${kept} MiB`);
+      },
+      { settings: logSettings() },
+    );
+  }
 });
 
 describe("too many open files", () => {

@@ -62,3 +62,30 @@ test("a request has at most 256 calls, and the oldest are dropped when more than
   await answer();
   assert.deepEqual([sent[2]?.length, sent[2]?.[0]], [256, 13]);
 });
+
+test("a repeated call takes the place of the queued one, but not of another kind or recipient", async () => {
+  const others = [lead(2), vote(0, { pre: false }), vote(0, { pre: true }), { ...lead(0), to: "b/00/1" }];
+  const newer = { ...lead(0), term: 2 };
+  assert.deepEqual(await requestsFor([lead(0), ...others, newer]), [[newer, ...others]]);
+});
+
+test("pre-votes wait behind other calls, except for the catalogue's and 32 in each request", async () => {
+  const groups = Array.from({ length: 250 }, (_, at) => at + 1);
+  const preVotes = groups.map((group) => vote(group, { pre: true }));
+  const urgent = [vote(0, { pre: true }), vote(1, { pre: false }), ...groups.map(lead)];
+  assert.deepEqual(await requestsFor([...preVotes, ...urgent]), [
+    [...preVotes.slice(0, 32), ...urgent.slice(0, 224)],
+    [...preVotes.slice(32), ...urgent.slice(224)],
+  ]);
+});
+
+function vote(group: number, { pre }: { pre: boolean }): RaftCall {
+  return { ...lead(group), kind: "vote", pre, last: { term: 0, end: 1 } };
+}
+
+async function requestsFor(calls: readonly RaftCall[]): Promise<(readonly RaftCall[])[]> {
+  const requests: (readonly RaftCall[])[] = [];
+  new RaftCallQueue(async (request) => requests.push(request)).add(calls);
+  await new Promise((resolve) => setImmediate(resolve));
+  return requests;
+}

@@ -104,3 +104,19 @@ test("neither an outage nor a node that has missed the creation makes a stream l
   await cluster.start(["a", "b"]);
   assert.deepEqual(await reads, [["a"], ["a"]]);
 });
+
+test("a shared tail gives no record to a reader with another history than its first reader", options, async () => {
+  const stream = tailrace.stream("histories", { codec: text });
+  await stream.append("a");
+  await stream.append("b");
+  const { streamId } = await stream.append("c", { close: true });
+  const tails = new SharedTails(() => tailrace.services);
+  const batchesFrom = async (next: number, previousDigest: Uint8Array) => {
+    const position = { stream: "histories", streamId, next, previousDigest };
+    const frames = await all(tails.tail(position, new AbortController().signal));
+    return frames.filter(({ frame }) => frame.case === "batch").length;
+  };
+  const [none, foreign] = [new Uint8Array(0), new Uint8Array(8)];
+  const counts = [batchesFrom(1, none), batchesFrom(1, foreign), batchesFrom(2, foreign), batchesFrom(2, none)];
+  assert.deepEqual(await Promise.all(counts), [2, 0, 0, 1]);
+});

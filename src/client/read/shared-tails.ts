@@ -183,6 +183,12 @@ export class SharedTails {
     const { position } = reader;
     this.#tokens?.for(position).refresh();
     let { frame } = response;
+    // The node checks only the first reader's history. Without its tail, a reader reads again and learns of the change.
+    const digest = digestAt(position.next, response);
+    if (digest && position.previousDigest?.some((byte, at) => byte !== (digest[at] ?? byte))) {
+      this.#end(reader);
+      return;
+    }
     if (frame.case === "batch") {
       const batch = frame.value;
       const startOffset = Number(batch.startOffset) + batch.skip;
@@ -208,6 +214,14 @@ export class SharedTails {
     reader.end = { error };
     reader.waker.wake();
   }
+}
+
+/** The digest of a position, if the frame shows it. */
+function digestAt(next: number, { frame }: TailResponse): Uint8Array | undefined {
+  if (frame.case === "heartbeat") return Number(frame.value.nextOffset) === next ? frame.value.digest : undefined;
+  if (frame.case !== "batch") return undefined;
+  const before = next - Number(frame.value.startOffset);
+  return before > 0 && before <= frame.value.recordCount ? frame.value.digest : undefined;
 }
 
 function bytesOf({ frame }: TailResponse): number {

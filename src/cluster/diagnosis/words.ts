@@ -10,7 +10,7 @@ import { isOnNewDisk, type Overview } from "./overview.ts";
 export function roleWords(server: Server): string {
   if (server.isLeader) return "leader";
   if (server.isVoter) return "voter";
-  if (server.isRemoved) return "not a voter (removed)";
+  if (server.isRemoved && server.role !== ServerRole.OBSERVER) return "not a voter (removed)";
   return server.role === ServerRole.VOTER ? "not a voter" : roleName(server);
 }
 

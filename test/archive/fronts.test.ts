@@ -86,7 +86,7 @@ test("listings, descriptions, lags and metrics don't call the bucket", options, 
   await client.cluster.getServers({});
   for (const url of ["/metrics", "/readyz", "/v1/streams"]) await (await fetch(node.url + url)).arrayBuffer();
   for (const url of ["/v1/stream/cold", "/v1/streams/cold"]) await fetch(node.url + url, { method: "HEAD" });
-  const local = { stream: "cold", start: at(base), previousDigest: receiptAt(base - 1).digest };
+  const local = { stream: "cold", start: at(base), previousDigest: new Uint8Array(0) };
   assert.equal((await client.log.read(local)).nextOffset, BigInt(end));
   assert.deepEqual(bucket.requests, []);
 });
@@ -156,7 +156,7 @@ test("a read starts at the beginning, at a time or before the end, and checks it
     assert.equal(await firstOf({ start: { at: { case: "appendTime", value } } }), offset);
     assert.equal(await firstOf({ start: at(offset), previousDigest: receiptAt(offset - 1).digest }), offset);
   }
-  for (const offset of [10, second]) {
+  for (const offset of [10, second, base]) {
     const changed = firstOf({ start: at(offset), previousDigest: receiptAt(offset).digest });
     await assert.rejects(changed, (error) => toRequestError(error).reason === "HISTORY_CHANGED");
   }

@@ -246,7 +246,7 @@ describe("fold", () => {
     const now = Date.now;
     let loads = 0;
     t.mock.method(Date, "now", () => now() + loads * lastTryMs);
-    const detail = { desc: ErrorDetailSchema, value: { reason: Reason.NOT_READY, needsArchive: true } };
+    const detail = { desc: ErrorDetailSchema, value: { reason: Reason.NOT_READY } };
     const states = through(stream, (method) => {
       if (method === "GetSnapshot" && ++loads < 3) throw new ConnectError("no bucket", Code.Unavailable, {}, [detail]);
     }).fold(following);

@@ -104,7 +104,7 @@ test("a fold drops lost records if a restored stream is evicted exactly to its p
     await stream.append("y".repeat((1 << 20) - 100));
     await until(async () => (await rpcs.get("s")).stream.archive?.localStart === "2");
     const read = { stream: "s", start: { offset: 2 }, previousDigest: btoa("12345678") };
-    assert.equal((await rpcs.call("LogService/Read", read)).unchecked, true);
+    assert.match((await rpcs.call("LogService/Read", read)).message, /different record/);
     for (const fold of folds) assert.equal((await next(fold)).state, "axy");
   }),
 );

@@ -112,7 +112,7 @@ test("a node without a replica checks the digests of archived and live positions
   const following = new AbortController();
   const tail = all(log.tail({ streams: [{ stream: "single", start: at(end) }] }, { signal: following.signal }));
   const receipts = [...single.receipts, ...(await fill(clientOf("a"), "single", end, end + 10))];
-  for (const offset of [10, end + 10, end]) {
+  for (const offset of [10, base, end + 10, end]) {
     assert.equal(await open(offset, receipts[offset / 10 - 1]?.digest), "heartbeat");
     await assert.rejects(
       open(offset, new Uint8Array(32)),
@@ -131,7 +131,13 @@ test("a node without a replica serves local records while its archived reads wai
   await until(() => bucket.requests.some(({ line }) => isDownload(line)));
   const previousDigest = held.receipts[base / 10 - 1]?.digest;
   assert.deepEqual(await readOffsets(client, "held", base), range(base, end));
-  for await (const _ of client.log.tail({ streams: [{ stream: "held", start: at(base), previousDigest }] })) break;
+  const border = { stream: "held", start: at(base), previousDigest };
+  const { nextOffset, unchecked } = await client.log.read(border);
+  assert.deepEqual([Number(nextOffset), unchecked], [end, true]);
+  for await (const { frame } of client.log.tail({ streams: [border] })) {
+    assert.equal(frame.case === "heartbeat" && frame.value.unchecked, true);
+    break;
+  }
   release();
   for (const offsets of await Promise.all(reads)) assert.deepEqual(offsets, range(0, end));
 });

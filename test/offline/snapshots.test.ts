@@ -96,7 +96,7 @@ test("an archived snapshot is served, forked and restored, and doesn't stop rete
   await until(async () => Number((await rpcs.get("old")).stream.archive?.localStart) >= 6);
   assert.equal(await rpcs.snapshot("old"), "2:<archived>");
   assert.equal((await rpcs.records("old")).length, 8);
-  // A save is checked also at the border of the archive, where a read isn't.
+  // A save is checked also at the border of the archive.
   const offset = (await rpcs.get("old")).stream.archive.localStart;
   const foreign = { name: "old", offset, previousDigest: btoa("12345678"), value: btoa("lost") };
   assert.match((await rpcs.call("StreamService/SetSnapshot", foreign)).message, /different record/);

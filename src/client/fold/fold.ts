@@ -136,7 +136,7 @@ async function* statesOf<State, Value>(
       } else if (mayWait && streamId === undefined && (error.reason === "STREAM_NOT_FOUND" || mayBeStarting(error))) {
         mayWait = false;
         await waitForStream(context, signal, after ? 0 : waitForStreamMs, waitForStreamMs === undefined);
-      } else if (follow && (progress || reloads > 0 || error.detail?.needsArchive) && mayBeStarting(error)) {
+      } else if (follow && (progress || reloads > 0 || error.reason === "NOT_READY") && mayBeStarting(error)) {
         if (!isStale) Promise.resolve(error).then(onStaleness).catch(console.error);
         await pause(Math.max(error.retryAfterMs, backoffMs(failures++)), signal);
       } else {

@@ -6,6 +6,7 @@
  */
 
 import { RecentValues } from "../../base/recent-values.ts";
+import { settlesWithin } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
@@ -23,6 +24,8 @@ const digestBytes = 32;
 const knownMax = 10_000;
 /** Shorter than any recovery, which can change a stream's history while this node is running. */
 const knownMaxAgeMs = 1_000;
+/** How long a read of local records waits for the archive, if that has the record before them. */
+const borderMaxWaitMs = 2_000;
 
 /** A position's digest, and the place in the log of the batch that it belongs to. */
 export interface CheckedPosition {
@@ -38,6 +41,8 @@ const unknown: CheckedPosition = { digest: noDigest };
 interface KnownPosition {
   readonly atMs: number;
   readonly position: Promise<CheckedPosition>;
+  /** No record followed, so the archive was not asked. */
+  readonly wasEnd?: boolean;
 }
 
 /** Validates a request's `previous_digest`. @param isAtOffset Whether the request's position is an offset. */
@@ -50,11 +55,11 @@ export function previousDigestOf(digest: Uint8Array | undefined, isAtOffset: boo
 }
 
 export class History {
-  readonly #clock: Pick<Clock, "monotonicMs">;
+  readonly #clock: Clock;
   /** By stream id and offset. Saves a read for the next page of a reader, and for readers at the same position. */
   readonly #known = new RecentValues<KnownPosition>(knownMax);
 
-  constructor(clock: Pick<Clock, "monotonicMs">) {
+  constructor(clock: Clock) {
     this.#clock = clock;
   }
 
@@ -83,9 +88,10 @@ export class History {
     const known = this.#known.get(key);
     // Another caller's read may have failed for reasons of its own, such as its deadline.
     const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.position.catch(() => undefined) : undefined;
-    if (shared !== undefined) return shared;
-    const position = readPosition(stream, offset);
-    this.#remember(key, { atMs, position });
+    const isEnd = offset >= stream.highWatermark;
+    if (shared !== undefined && (shared.digest.length > 0 || known?.wasEnd === isEnd)) return shared;
+    const position = readPosition(this.#clock, stream, offset);
+    this.#remember(key, { atMs, position, wasEnd: isEnd });
     return await position;
   }
 
@@ -116,15 +122,15 @@ function matching(
   throw new TailraceError("history_changed", words, { stream: name, logStart, nextOffset });
 }
 
-async function readPosition(stream: ServedStream, offset: number): Promise<CheckedPosition> {
+async function readPosition(clock: Clock, stream: ServedStream, offset: number): Promise<CheckedPosition> {
   try {
     if (stream.readPatienceMs(offset - 1) !== undefined) {
-      // A read of local records must not wait for the archive, which may have the record before them. Only a node with
+      // A read of local records must not depend on the archive, which may have the record before them. Only a node with
       // a replica knows whether that is so.
       const asked = { startOffset: offset, endOffset: offset, maxBytes: 1, controlBatches: false, wantsDigest: true };
       const { digest }: ServedReadResult = await stream.read(asked);
       if (digest !== undefined) return { digest: new Uint8Array(digest) };
-      if (stream.readPatienceMs(offset) === undefined) return unknown;
+      if (stream.readPatienceMs(offset) === undefined) return await readAtBorder(clock, stream, offset);
     }
     return await readRecordBefore(stream, offset);
   } catch (error) {
@@ -132,6 +138,13 @@ async function readPosition(stream: ServedStream, offset: number): Promise<Check
     if (error instanceof TailraceError && ["below_log_start", "damaged"].includes(error.reason)) return unknown;
     throw error;
   }
+}
+
+/** The readers of an idle stream all wait at this border, so the archive is asked only once they have a record to get. */
+async function readAtBorder(clock: Clock, stream: ServedStream, offset: number): Promise<CheckedPosition> {
+  if (offset >= stream.highWatermark) return unknown;
+  const reading = readRecordBefore(stream, offset).catch(() => unknown);
+  return (await settlesWithin(clock, reading, borderMaxWaitMs)) ? await reading : unknown;
 }
 
 async function readRecordBefore(stream: ServedStream, offset: number): Promise<CheckedPosition> {

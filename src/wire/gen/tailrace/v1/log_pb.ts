@@ -664,7 +664,7 @@ export type ReadResponse = Message<"tailrace.v1.ReadResponse"> & {
 
   /**
    * True if the node could not check `previous_digest`, or find `digest`: the record before the start is trimmed or
-   * corrupt, or is the last one that has left the disk for the archive. To check it yourself, read that record.
+   * corrupt, or the node has not waited for the archive to return it. To check it yourself, read that record.
    *
    * @generated from field: optional bool unchecked = 11;
    */

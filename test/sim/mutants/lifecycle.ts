@@ -18,7 +18,7 @@ export const lifecycle: Mutants = {
       rule: "new-term-times-afresh",
       instead: "watch.term = term;",
       fails: `${directed} > a new leader gives the writer time`,
-      runs: { seeds: 30, says: /abandoned early/ },
+      runs: { seeds: 200, says: /abandoned early/ },
     },
     {
       broken: "writer timeouts: an open stream stays dormant",

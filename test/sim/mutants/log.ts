@@ -386,7 +386,7 @@ export const log: Mutants = {
       rule: "flush-needs-earlier-ones",
       instead: "return true;",
       fails: "test/sim/executions-flushes.quick.test.ts > a flush after a failed one does not count",
-      runs: { seeds: 1000, profile: "kept" },
+      runs: { seeds: 10_000, profile: "kept" },
     },
     {
       broken: "two flushes sync a file at the same time",

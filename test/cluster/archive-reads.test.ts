@@ -53,9 +53,11 @@ function clientOf(id: string): NodeClient {
 }
 
 /** Gives a stream an archived and a local part. `stranger` is a voter without a replica, if there is one. */
-async function archived(name: string) {
+async function archived(name: string, snapshot?: Uint8Array) {
   const client = clientOf("a");
-  const receipts = await fill(client, name);
+  const receipts = await fill(client, name, 0, 10);
+  if (snapshot) await client.streams.setSnapshot({ name, offset: 10n, value: snapshot });
+  receipts.push(...(await fill(client, name, 10, base)));
   await evict(client, name);
   receipts.push(...(await fill(client, name, base, end)));
   const { stream } = await client.streams.getStream({ name });
@@ -64,9 +66,14 @@ async function archived(name: string) {
 }
 
 // The nodes get equal numbers of replicas, so that no stream is moved.
-for (const name of ["single", "held", "third"])
+for (const name of ["single", "held", "saved"])
   await clientOf("a").streams.createStream({ name, settings: { replicationFactor: 1n } });
-const [single, held, replicated] = await Promise.all([archived("single"), archived("held"), archived("replicated")]);
+const [single, held, saved, replicated] = await Promise.all([
+  archived("single"),
+  archived("held"),
+  archived("saved", Uint8Array.of(7)),
+  archived("replicated"),
+]);
 
 async function checkReaders(id: string, { name: stream, receipts }: typeof single): Promise<void> {
   const client = clientOf(id);
@@ -140,6 +147,15 @@ test("a node without a replica serves local records while its archived reads wai
   }
   release();
   for (const offsets of await Promise.all(reads)) assert.deepEqual(offsets, range(0, end));
+});
+
+test("a node without a replica blames the archive if a snapshot's download hangs", options, async () => {
+  const release = holdDownloads(bucket);
+  const load = () => clientOf(saved.stranger).streams.getSnapshot({ name: "saved" });
+  await assert.rejects(load().finally(release), (error) => toRequestError(error).detail?.needsArchive === true);
+  await until(() => load().then(Boolean, () => false));
+  const { value, digest } = await load();
+  assert.deepEqual([[...value], [...digest]], [[7], [...(saved.receipts[0]?.digest ?? [])]]);
 });
 
 test("an observer serves the whole history", options, async () => {

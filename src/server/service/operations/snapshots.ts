@@ -116,11 +116,12 @@ async function loadSnapshot(
   const mayHaveOlderNodes = !openCluster(api).features.isGuaranteed(snapshotsFeature);
   const none = mayHaveOlderNodes && (await call.race(describedWithoutSnapshot(stream, request)));
   if (none) return none;
-  const described = await call.race(ask(api, stream, { ...request, omitValue: true }));
+  // The digest may wait for the archive. A node that has forwarded the call has no time for two such waits.
+  const described = await call.race(ask(api, stream, { ...request, omitValue: true }, request.omitValue));
   const { snapshot } = described;
   if (snapshot === undefined || request.omitValue || isTooOld(described, request)) return described;
   return await readWithinMemory(api, call, {
-    read: () => ask(api, stream, request),
+    read: () => ask(api, stream, request, true),
     boundBytes: memoryPerByte * Number(snapshot.sizeBytes),
     bytesOf: ({ value }) => memoryPerByte * value.length,
     patienceMs: () => stream.readPatienceMs(Number(snapshot.offset) - 1),
@@ -148,10 +149,15 @@ function isTooOld(
   return !linearizable && (snapshot?.offset ?? 0n) < atLeastOffset;
 }
 
-async function ask(api: ApiContext, stream: ServedStream, request: GetSnapshotRequest): Promise<GetSnapshotResponse> {
+async function ask(
+  api: ApiContext,
+  stream: ServedStream,
+  request: GetSnapshotRequest,
+  needsDigest: boolean,
+): Promise<GetSnapshotResponse> {
   const routed = {
     verb: "read the snapshot of stream",
-    here: (local: Stream) => localSnapshot(api, local, request),
+    here: (local: Stream) => localSnapshot(api, local, request, needsDigest),
     there: forwarded(StreamService.method.getSnapshot, { ...request, atLeastOffset: undefined }),
   };
   // A snapshot takes no offset, so the end of another copy doesn't show whether it has the latest one.
@@ -165,6 +171,7 @@ async function localSnapshot(
   api: ApiContext,
   stream: Stream,
   request: GetSnapshotRequest,
+  needsDigest: boolean,
 ): Promise<GetSnapshotResponse> {
   await (request.linearizable ? stream.confirm() : stream.ready());
   const known = request.omitValue ? stream.snapshotPointer : undefined;
@@ -179,7 +186,7 @@ async function localSnapshot(
     ...(pointer && {
       snapshot: snapshotMessage(pointer),
       contentType: pointer.contentType,
-      digest: (await api.history.check(stream, pointer.offset, noDigest)).digest,
+      digest: needsDigest ? (await api.history.check(stream, pointer.offset, noDigest)).digest : noDigest,
     }),
   });
 }

@@ -21,7 +21,7 @@ import type { Store } from "../archive/store.ts";
 import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import { counted, hex } from "../base/units.ts";
-import { metaName } from "../model/stream-name.ts";
+import { consumersName, metaName } from "../model/stream-name.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { BackupError } from "./backup-error.ts";
 import { readCatalogue } from "./catalogue.ts";
@@ -30,7 +30,7 @@ import { forEachLog } from "./for-each-log.ts";
 import { type Hold, hasArchived } from "./hold.ts";
 import { LogCopier } from "./log-copier.ts";
 import { type LogRange, type LogSource, NoLeaderError } from "./log-source.ts";
-import { checkMatches, consumersName, isChosen } from "./selection.ts";
+import { checkMatches, isChosen } from "./selection.ts";
 
 interface Copied {
   readonly manifest: Manifest;

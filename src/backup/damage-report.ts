@@ -8,9 +8,9 @@ import { backupNames, type Manifest } from "../archive/manifest.ts";
 import type { Store } from "../archive/store.ts";
 import { coldCode, coldFault, coldHint } from "../archive/unreadable-error.ts";
 import { endOf } from "../model/archive-list.ts";
+import { consumersName } from "../model/stream-name.ts";
 import { metaGroup } from "../offline/check/streams-seen.ts";
 import { BackupError, isBackupFailure } from "./backup-error.ts";
-import { consumersName } from "./selection.ts";
 import { allDamageOf, continuesArchive, keptPart, type Offsets, type PartChoice, type Survey } from "./survey.ts";
 
 export const salvageHint =

@@ -15,12 +15,11 @@ import { readBatch } from "../log/format/batch-reader.ts";
 import { positionAfter } from "../log/format/stored-batch.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { type ArchiveList, type ArchiveObject, endOf } from "../model/archive-list.ts";
-import { metaName } from "../model/stream-name.ts";
+import { consumersName, metaName } from "../model/stream-name.ts";
 import { decodeList } from "../wire/archive-list.ts";
 import { fromPosition, optionalPosition, toPosition } from "../wire/position.ts";
 import { BackupError } from "./backup-error.ts";
 import type { SegmentedRange } from "./copy-plan.ts";
-import { consumersName } from "./selection.ts";
 
 /** The range of a log's committed batches at one moment. */
 export interface LogRange extends SegmentedRange {

@@ -17,6 +17,7 @@ import type { SnapshotLog } from "../log/recovery/new-journal.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import type { ArchiveList } from "../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
+import { consumersName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { FactsSeen } from "../offline/check/facts-seen.ts";
 import { metaGroup, type StreamsSeen } from "../offline/check/streams-seen.ts";
@@ -33,7 +34,6 @@ import { damageLines, reportFiles } from "./damage-report.ts";
 import { type Expiring, ExpirySeen } from "./expiry.ts";
 import { forEachLog } from "./for-each-log.ts";
 import { type NewBatch, writeLog } from "./log-writer.ts";
-import { consumersName } from "./selection.ts";
 import { allDamageOf, keptPart, type Part, type PartChoice, type Survey, surveyLog } from "./survey.ts";
 import type { Tally } from "./tally.ts";
 

@@ -8,8 +8,6 @@ import { isSystemName, metaName } from "../model/stream-name.ts";
 import { coversStream } from "../model/stream-pattern.ts";
 import { BackupError } from "./backup-error.ts";
 
-export const consumersName = "_consumers";
-
 /** Undefined if the flags choose all streams. */
 export function selectionOf({ streams = ["*"], exclude = [] }: Partial<Selection>): Selection | undefined {
   if (exclude.includes(metaName)) {

@@ -9,7 +9,7 @@ import type { Store } from "../archive/store.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { endOf } from "../model/archive-list.ts";
 import { BatchKind } from "../model/batch.ts";
-import { consumersName } from "./selection.ts";
+import { consumersName } from "../model/stream-name.ts";
 
 export interface Offsets {
   /** Undefined if the range begins with the log's first record, whose offset is lost. */

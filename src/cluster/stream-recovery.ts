@@ -13,10 +13,10 @@
  */
 
 import { TailraceError } from "../model/errors.ts";
+import { consumersName } from "../model/stream-name.ts";
 import type { NodeCopies } from "../peer/copies.ts";
 import { diskOf, type NodeId, nodeOf } from "../raft/types.ts";
 import type { RecoveredStream } from "../routing/cluster-view.ts";
-import { consumersName } from "../stream/consumer-settings.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
 import { currentLevel, isGuaranteed } from "../wire/features.ts";
 import { type AdminContext, notReady, rejected } from "./admin-context.ts";

@@ -6,6 +6,8 @@ export const streamNameMaxBytes = 255;
 /** Name and id of the catalogue's stream. A stream's id is also the number of its Raft group. */
 export const metaName = "_meta";
 export const metaGroup = 0;
+/** Name of the stream with the cursors and groups of consumers. Only the nodes append to it and trim it. */
+export const consumersName = "_consumers";
 
 export const streamNameHint =
   `Use a name of 1 to ${streamNameMaxBytes} characters (a-z A-Z 0-9 . _ / -). ` +

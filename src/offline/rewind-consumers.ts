@@ -3,11 +3,12 @@
  * changes of voters, so a repair that is killed and run again doesn't miss it.
  * @module
  */
+
 import { concurrently } from "../base/concurrently.ts";
 import { counted } from "../base/units.ts";
 import { ConsumersSeen, type NewEnds } from "../consumer/rewind.ts";
 import type { DataFolder } from "../log/state/types.ts";
-import { consumersName } from "../stream/consumer-settings.ts";
+import { consumersName } from "../model/stream-name.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import { isOnlyVoter } from "./check/voters.ts";
 import { isRefilled, type RepairPlan } from "./repair-plan.ts";

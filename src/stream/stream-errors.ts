@@ -9,9 +9,9 @@ import { diskAdvice } from "../model/disk-advice.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { type ErrorFacts, invalidField, type Reason, TailraceError } from "../model/errors.ts";
 import { settingName } from "../model/setting-name.ts";
+import { consumersName } from "../model/stream-name.ts";
 import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import { auditName } from "./audit-settings.ts";
-import { consumersName } from "./consumer-settings.ts";
 import type { Verdict } from "./producers.ts";
 import { differentSettings, shownSetting } from "./settings.ts";
 

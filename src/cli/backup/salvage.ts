@@ -6,9 +6,9 @@
 
 import { chooseBackup } from "../../backup/choice.ts";
 import { lostBatches } from "../../backup/lost-batches.ts";
-import { consumersName } from "../../backup/selection.ts";
 import { counted } from "../../base/units.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import { consumersName } from "../../model/stream-name.ts";
 import { metaGroup } from "../../offline/check/streams-seen.ts";
 import { fromPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";

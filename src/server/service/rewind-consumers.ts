@@ -2,11 +2,12 @@
  * The step of `cluster recover` that the leader of `_consumers` serves. See `consumer/rewind.ts`.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import type { NewEnds } from "../../consumer/rewind.ts";
+import { consumersName } from "../../model/stream-name.ts";
 import { itself } from "../../routing/peers.ts";
 import { forwardedUnchanged } from "../../routing/served-stream.ts";
-import { consumersName } from "../../stream/consumer-settings.ts";
 import type { Requester } from "../../stream/types.ts";
 import {
   LeaseService,

@@ -3,15 +3,16 @@
  * checks the permission, and checks it again in the transaction of each change.
  * @module
  */
+
 import type { DescMethod, Message } from "@bufbuild/protobuf";
 import type { StreamOperation } from "../../access/operations.ts";
 import { type ErrorWords, invalidField, TailraceError } from "../../model/errors.ts";
+import { consumersName } from "../../model/stream-name.ts";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import { moveFailed } from "../../push/courier.ts";
 import type { Sender } from "../../push/sender.ts";
 import type { Subscription } from "../../push/subscriptions.ts";
 import { type ForwardedRequest, forwardedUnchanged, type ServedStream } from "../../routing/served-stream.ts";
-import { consumersName } from "../../stream/consumer-settings.ts";
 import type { Subscription as SubscriptionMessage } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import type { Call } from "./call/call.ts";
 import { type ApiContext, openStreams } from "./context.ts";

@@ -53,11 +53,9 @@ function clientOf(id: string): NodeClient {
 }
 
 /** Gives a stream an archived and a local part. `stranger` is a voter without a replica, if there is one. */
-async function archived(name: string, snapshot?: Uint8Array) {
+async function archived(name: string) {
   const client = clientOf("a");
-  const receipts = await fill(client, name, 0, 10);
-  if (snapshot) await client.streams.setSnapshot({ name, offset: 10n, value: snapshot });
-  receipts.push(...(await fill(client, name, 10, base)));
+  const receipts = await fill(client, name);
   await evict(client, name);
   receipts.push(...(await fill(client, name, base, end)));
   const { stream } = await client.streams.getStream({ name });
@@ -66,14 +64,9 @@ async function archived(name: string, snapshot?: Uint8Array) {
 }
 
 // The nodes get equal numbers of replicas, so that no stream is moved.
-for (const name of ["single", "held", "saved"])
+for (const name of ["single", "held", "inside", "border", "fifth", "sixth"])
   await clientOf("a").streams.createStream({ name, settings: { replicationFactor: 1n } });
-const [single, held, saved, replicated] = await Promise.all([
-  archived("single"),
-  archived("held"),
-  archived("saved", Uint8Array.of(7)),
-  archived("replicated"),
-]);
+const [single, held, replicated] = await Promise.all([archived("single"), archived("held"), archived("replicated")]);
 
 async function checkReaders(id: string, { name: stream, receipts }: typeof single): Promise<void> {
   const client = clientOf(id);
@@ -149,13 +142,24 @@ test("a node without a replica serves local records while its archived reads wai
   for (const offsets of await Promise.all(reads)) assert.deepEqual(offsets, range(0, end));
 });
 
-test("a node without a replica blames the archive if a snapshot's download hangs", options, async () => {
+test("a node without a replica blames the archive if the download of a snapshot hangs", options, async () => {
+  const client = clientOf("a");
+  const saved = async (name: string, offset: bigint) => {
+    await fill(client, name, 0, 100);
+    await client.streams.setSnapshot({ name, offset, value: new Uint8Array(60_000) });
+    await evict(client, name);
+    await fill(client, name, 100, 110);
+  };
+  await Promise.all([saved("inside", 10n), saved("border", 100n)]);
+  const load = () =>
+    voters.flatMap((id) => ["inside", "border"].map((name) => clientOf(id).streams.getSnapshot({ name })));
   const release = holdDownloads(bucket);
-  const load = () => clientOf(saved.stranger).streams.getSnapshot({ name: "saved" });
-  await assert.rejects(load().finally(release), (error) => toRequestError(error).detail?.needsArchive === true);
-  await until(() => load().then(Boolean, () => false));
-  const { value, digest } = await load();
-  assert.deepEqual([[...value], [...digest]], [[7], [...(saved.receipts[0]?.digest ?? [])]]);
+  const results = await Promise.allSettled(load()).finally(release);
+  assert.deepEqual(
+    results.map((result) => result.status === "rejected" && toRequestError(result.reason).detail?.needsArchive),
+    Array(6).fill(true),
+  );
+  await until(() => Promise.all(load()).then(Boolean, () => false));
 });
 
 test("an observer serves the whole history", options, async () => {

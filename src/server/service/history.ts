@@ -11,7 +11,7 @@ import type { Clock } from "../../host/clock.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import type { ServedReadResult } from "../../routing/peers.ts";
-import { nodeLags } from "../../routing/rejections.ts";
+import { isArchiveFailure, nodeLags } from "../../routing/rejections.ts";
 import type { ServedStream } from "../../routing/served-stream.ts";
 
 /** The digest of a position that has none: the record before it was trimmed, or never existed. */
@@ -86,8 +86,12 @@ export class History {
     if (offset <= stream.logStart) return unknown;
     const [key, atMs] = [`${stream.id} ${offset}`, this.#clock.monotonicMs()];
     const known = this.#known.get(key);
-    // Another caller's read may have failed for reasons of its own, such as its deadline.
-    const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.position.catch(() => undefined) : undefined;
+    // Another caller's read may have failed for reasons of its own, such as its deadline. But a second wait for the
+    // archive would outlast a forwarded call.
+    const retry = (error: unknown): undefined => {
+      if (isArchiveFailure(error) && this.#clock.monotonicMs() - atMs >= knownMaxAgeMs) throw error;
+    };
+    const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.position.catch(retry) : undefined;
     const isEnd = offset >= stream.highWatermark;
     if (shared !== undefined && (shared.digest.length > 0 || known?.wasEnd === isEnd)) return shared;
     const position = readPosition(this.#clock, stream, offset);

@@ -18,6 +18,13 @@ export interface ArchivePosition {
   readonly bytes: number;
 }
 
+/** The end of the records that have left the disk. */
+export interface EvictedEnd {
+  readonly offset: number;
+  /** Digest of the batch with the record before `offset`. */
+  readonly digest: Uint8Array;
+}
+
 export interface ArchiveEntry {
   readonly end: ArchivePosition;
   /** 0 for a piece. A page has entries of the next lower level. */

@@ -10,6 +10,7 @@
  */
 
 import { sleep } from "../base/sleep.ts";
+import type { EvictedEnd } from "../model/archive-list.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
@@ -239,6 +240,10 @@ export class ClusterStream implements ServedStream {
       },
       () => this.#view().read(label, { start: { at: "offset", offset: startOffset }, ...rest }, this.#requester),
     );
+  }
+
+  get evicted(): EvictedEnd | undefined {
+    return this.#replica && this.#local.evicted;
   }
 
   localBytesFrom(offset: number): number | undefined {

@@ -6,6 +6,7 @@
  */
 
 import { sameBytes } from "../base/bytes.ts";
+import type { EvictedEnd } from "../model/archive-list.ts";
 import { type ArchivePage, endOf, keptStartOf } from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
@@ -202,6 +203,10 @@ export class LocalStream implements Stream, RetainedStream {
     const { base } = replica;
     const needsControls = read?.controlBatches && offset === base.offset && (read.startIndex ?? 0) < base.index;
     return offset < base.offset || needsControls ? cachedReadMaxMs : undefined;
+  }
+
+  get evicted(): EvictedEnd | undefined {
+    return this.log.machine.facts.evicted;
   }
 
   localBytesFrom(offset: number): number {

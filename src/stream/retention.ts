@@ -236,7 +236,10 @@ function newestOf(replica: Replica): number | undefined {
  * First offset of a segment. Undefined if the segment was truncated or dropped, which happens when another node has
  * become the leader.
  */
-export async function offsetOf(replica: Replica, { firstIndex }: SegmentSize): Promise<number | undefined> {
+export async function offsetOf(
+  replica: Replica,
+  { firstIndex }: Pick<SegmentSize, "firstIndex">,
+): Promise<number | undefined> {
   const request = { from: { index: firstIndex }, belowIndex: firstIndex + 1, maxBytes: 1 };
   const [checkpoint] = await replica.read(request);
   return checkpoint?.baseOffset;

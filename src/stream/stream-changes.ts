@@ -6,18 +6,20 @@
 
 import { createHash } from "node:crypto";
 import { present } from "../base/assert.ts";
-import { type ArchiveList, endOf } from "../model/archive-list.ts";
+import { type ArchiveList, type EvictedEnd, endOf } from "../model/archive-list.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { NewSnapshot, SnapshotPointer } from "../model/snapshot.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
-import { RejectedError } from "../replica/replica-errors.ts";
+import { isCorruption, RejectedError } from "../replica/replica-errors.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
 import { controlKinds, type StateChange, type StoredTrim } from "../wire/control-kinds.ts";
 import { featuresOf } from "../wire/features.ts";
+import { offsetOf } from "./retention.ts";
 import { changeSettings, sameSettings } from "./settings.ts";
+import { readSlices } from "./slices.ts";
 import { admitSnapshot, checkSnapshotOffset, isStored, trimKeepingSnapshot } from "./snapshots.ts";
 import { explainNoSpace, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
@@ -95,7 +97,9 @@ export class StreamChanges {
       const { archive, logStart } = this.#log.machine.facts;
       // rule evict-only-committed-list: an upload counts only once every later leader knows of it
       const isArchived = archive !== undefined && baseIndex <= endOf(archive).index;
-      if (isArchived && baseIndex > replica.base.index) await this.#moveStart(replica, { logStart, baseIndex });
+      if (!isArchived || baseIndex <= replica.base.index) return;
+      const evicted = await this.#log.unlessDeleted(recordsEndBefore(replica, baseIndex));
+      await this.#moveStart(replica, { logStart, baseIndex, ...(evicted && { evicted }) });
     });
   }
 
@@ -261,8 +265,8 @@ export class StreamChanges {
     if (baseIndex > replica.base.index) await this.#moveStart(replica, { logStart, baseIndex });
   }
 
-  async #moveStart(replica: Replica, { logStart, baseIndex }: StoredTrim): Promise<void> {
-    await this.#append(replica, controlKinds.trim, { logStart, baseIndex: Math.max(baseIndex, replica.base.index) });
+  async #moveStart(replica: Replica, { baseIndex, ...trim }: StoredTrim): Promise<void> {
+    await this.#append(replica, controlKinds.trim, { ...trim, baseIndex: Math.max(baseIndex, replica.base.index) });
     this.#log.watchers.wake();
     if (baseIndex <= replica.base.index) return;
     await this.#truncatePrefix(replica, baseIndex);
@@ -311,4 +315,16 @@ export class StreamChanges {
       if (!isExpected && !this.#log.isDeleted && !this.#log.context.isStopped) throw error;
     }
   }
+}
+
+/** Undefined if the disk has no record before this segment, or the last one is corrupt. */
+async function recordsEndBefore(replica: Replica, firstIndex: number): Promise<EvictedEnd | undefined> {
+  const offset = await offsetOf(replica, { firstIndex });
+  if (offset === undefined || offset <= replica.base.offset) return undefined;
+  const request = { startOffset: offset - 1, endOffset: offset, maxBytes: 1, controlBatches: false };
+  const read = await readSlices(replica, request).catch((error: unknown) => {
+    if (!isCorruption(error)) throw error;
+  });
+  const batch = read?.batches[0]?.batch;
+  return batch && batch.index < firstIndex ? { offset, digest: batch.digest } : undefined;
 }

@@ -8,7 +8,7 @@
  */
 
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
-import type { ArchiveList, ArchivePage } from "../model/archive-list.ts";
+import type { ArchiveList, ArchivePage, EvictedEnd } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import type { Fork } from "../model/fork.ts";
@@ -236,6 +236,8 @@ export interface Stream {
    * readers may be waiting for, such as its share of memory.
    */
   readPatienceMs(offset: number, read?: Pick<ReadRequest, "startIndex" | "controlBatches">): number | undefined;
+  /** Undefined if this node has no replica, or the log doesn't say. */
+  readonly evicted: EvictedEnd | undefined;
   /** Upper bound for the size of the batches from `offset` on. Undefined if another node would serve them. */
   localBytesFrom(offset: number): number | undefined;
   /** The offset at which reading from `start` begins. Throws `below_log_start` and `past_end`. */

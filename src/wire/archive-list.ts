@@ -2,13 +2,17 @@
  * Converts the list of a stream's archived pieces, and its pages, to and from `tailrace.storage.v1`.
  * @module
  */
+
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import type { EvictedEnd } from "../model/archive-list.ts";
 import { type ArchiveList, type ArchivePage, type ArchivePosition, noHash } from "../model/archive-list.ts";
 import {
   ArchiveEntrySchema,
   ArchiveListSchema,
   ArchivePageSchema,
   ArchivePositionSchema,
+  EvictedEndSchema,
+  type EvictedEnd as StoredEvicted,
   type ArchiveList as StoredList,
   type ArchivePage as StoredPage,
   type ArchivePosition as StoredPosition,
@@ -57,6 +61,14 @@ export function encodePage(page: ArchivePage): Uint8Array {
 /** Throws on invalid bytes. */
 export function decodePage(bytes: Uint8Array): ArchivePage {
   return fromStoredPage(fromBinary(ArchivePageSchema, bytes));
+}
+
+export function toStoredEvicted({ offset, digest }: EvictedEnd): StoredEvicted {
+  return create(EvictedEndSchema, { offset: fromPosition(offset), digest });
+}
+
+export function fromStoredEvicted({ offset, digest }: StoredEvicted): EvictedEnd {
+  return { offset: toPosition(offset, "evicted.offset"), digest: new Uint8Array(digest) };
 }
 
 function toStoredPage({ start, entries }: ArchivePage): StoredPage {

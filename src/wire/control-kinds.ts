@@ -15,11 +15,11 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
-import type { ArchiveList } from "../model/archive-list.ts";
+import type { ArchiveList, EvictedEnd } from "../model/archive-list.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import type { SnapshotPointer, StoredSnapshot } from "../model/snapshot.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
-import { fromStoredList, toStoredList } from "./archive-list.ts";
+import { fromStoredEvicted, fromStoredList, toStoredEvicted, toStoredList } from "./archive-list.ts";
 import {
   ArchiveListSchema,
   type Checkpoint,
@@ -44,6 +44,8 @@ export interface StreamFacts {
   readonly fence: Uint8Array;
   /** Absent if the stream was never archived. */
   readonly archive?: ArchiveList;
+  /** May be absent or outdated after an older version has led the stream. */
+  readonly evicted?: EvictedEnd;
   /** Absent if the stream has no snapshot. Its offset is above `logStart`. */
   readonly snapshot?: SnapshotPointer;
 }
@@ -52,8 +54,15 @@ export interface StreamFacts {
 export const initialFacts: Omit<StreamFacts, "settings"> = { logStart: 0, fence: new Uint8Array(0) };
 
 /** Omits the other parts of a checkpoint's state, so that they aren't retained. */
-export function factsIn({ settings, logStart, fence, archive, snapshot }: StreamFacts): StreamFacts {
-  return { settings, logStart, fence, ...(archive && { archive }), ...(snapshot && { snapshot }) };
+export function factsIn({ settings, logStart, fence, archive, evicted, snapshot }: StreamFacts): StreamFacts {
+  return {
+    settings,
+    logStart,
+    fence,
+    ...(archive && { archive }),
+    ...(evicted && { evicted }),
+    ...(snapshot && { snapshot }),
+  };
 }
 
 export function toStoredFacts(facts: StreamFacts): Required<Pick<Checkpoint, keyof StreamFacts>> {
@@ -62,6 +71,7 @@ export function toStoredFacts(facts: StreamFacts): Required<Pick<Checkpoint, key
     logStart: fromPosition(facts.logStart),
     fence: facts.fence,
     archive: facts.archive && toStoredList(facts.archive),
+    evicted: facts.evicted && toStoredEvicted(facts.evicted),
     snapshot: facts.snapshot && toStoredPointer(facts.snapshot),
   };
 }
@@ -73,6 +83,7 @@ export function fromStoredFacts(stored: Checkpoint): StreamFacts {
     // A copy, because a view would retain the whole read buffer.
     fence: stored.fence.length === 0 ? initialFacts.fence : new Uint8Array(stored.fence),
     ...(stored.archive && { archive: fromStoredList(stored.archive) }),
+    ...(stored.evicted && { evicted: fromStoredEvicted(stored.evicted) }),
     // rule checkpoint-restores-snapshot
     ...(stored.snapshot && { snapshot: fromStoredPointer(stored.snapshot) }),
   };
@@ -105,6 +116,7 @@ export interface StoredTrim {
   readonly logStart: number;
   /** Index of the checkpoint at which the log's files start. */
   readonly baseIndex: number;
+  readonly evicted?: EvictedEnd;
 }
 
 export const controlKinds = {
@@ -123,16 +135,19 @@ export const controlKinds = {
     number: BatchKind.trim,
     message: TrimSchema,
     words: { verb: "trim", participle: "trimmed" },
-    toMessage: ({ logStart, baseIndex }: StoredTrim) => ({
+    toMessage: ({ logStart, baseIndex, evicted }: StoredTrim) => ({
       logStart: fromPosition(logStart),
       baseIndex: fromPosition(baseIndex),
+      evicted: evicted && toStoredEvicted(evicted),
     }),
-    fromMessage: ({ logStart, baseIndex }) => ({
+    fromMessage: ({ logStart, baseIndex, evicted }) => ({
       logStart: toPosition(logStart, "log_start"),
       baseIndex: toPosition(baseIndex, "base_index"),
+      ...(evicted && { evicted: fromStoredEvicted(evicted) }),
     }),
-    change: ({ snapshot, ...facts }, { logStart }) => ({
+    change: ({ snapshot, ...facts }, { logStart, evicted }) => ({
       ...facts,
+      ...(evicted && evicted.offset > (facts.evicted?.offset ?? 0) && { evicted }),
       logStart: Math.max(logStart, facts.logStart),
       ...(snapshot && snapshot.offset > logStart && { snapshot }),
     }),

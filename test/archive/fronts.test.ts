@@ -86,7 +86,7 @@ test("listings, descriptions, lags and metrics don't call the bucket", options, 
   await client.cluster.getServers({});
   for (const url of ["/metrics", "/readyz", "/v1/streams"]) await (await fetch(node.url + url)).arrayBuffer();
   for (const url of ["/v1/stream/cold", "/v1/streams/cold"]) await fetch(node.url + url, { method: "HEAD" });
-  const local = { stream: "cold", start: at(base), previousDigest: new Uint8Array(0) };
+  const local = { stream: "cold", start: at(base), previousDigest: receiptAt(base - 1).digest };
   assert.equal((await client.log.read(local)).nextOffset, BigInt(end));
   assert.deepEqual(bucket.requests, []);
 });

@@ -133,10 +133,12 @@ test("a node without a replica serves local records while its archived reads wai
   assert.deepEqual(await readOffsets(client, "held", base), range(base, end));
   const border = { stream: "held", start: at(base), previousDigest };
   const { nextOffset, unchecked } = await client.log.read(border);
-  assert.deepEqual([Number(nextOffset), unchecked], [end, true]);
-  for await (const { frame } of client.log.tail({ streams: [border] })) {
-    assert.equal(frame.case === "heartbeat" && frame.value.unchecked, true);
-    break;
+  assert.deepEqual([Number(nextOffset), unchecked], [end, undefined]);
+  const foreign = { ...border, previousDigest: new Uint8Array(32) };
+  for (const id of voters) {
+    const { log } = clientOf(id);
+    await assert.rejects(log.read(foreign), /different record/);
+    await assert.rejects(all(log.tail({ streams: [{ ...foreign, endOffset: BigInt(end) }] })), /different record/);
   }
   release();
   for (const offsets of await Promise.all(reads)) assert.deepEqual(offsets, range(0, end));

@@ -6,7 +6,6 @@
  */
 
 import { RecentValues } from "../../base/recent-values.ts";
-import { settlesWithin } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
@@ -24,8 +23,6 @@ const digestBytes = 32;
 const knownMax = 10_000;
 /** Shorter than any recovery, which can change a stream's history while this node is running. */
 const knownMaxAgeMs = 1_000;
-/** How long a read of local records waits for the archive, if that has the record before them. */
-const borderMaxWaitMs = 2_000;
 
 /** A position's digest, and the place in the log of the batch that it belongs to. */
 export interface CheckedPosition {
@@ -41,8 +38,6 @@ const unknown: CheckedPosition = { digest: noDigest };
 interface KnownPosition {
   readonly atMs: number;
   readonly position: Promise<CheckedPosition>;
-  /** No record followed, so the archive was not asked. */
-  readonly wasEnd?: boolean;
 }
 
 /** Validates a request's `previous_digest`. @param isAtOffset Whether the request's position is an offset. */
@@ -92,10 +87,9 @@ export class History {
       if (isArchiveFailure(error) && this.#clock.monotonicMs() - atMs >= knownMaxAgeMs) throw error;
     };
     const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.position.catch(retry) : undefined;
-    const isEnd = offset >= stream.highWatermark;
-    if (shared !== undefined && (shared.digest.length > 0 || known?.wasEnd === isEnd)) return shared;
-    const position = readPosition(this.#clock, stream, offset);
-    this.#remember(key, { atMs, position, wasEnd: isEnd });
+    if (shared !== undefined) return shared;
+    const position = readPosition(stream, offset);
+    this.#remember(key, { atMs, position });
     return await position;
   }
 
@@ -126,7 +120,7 @@ function matching(
   throw new TailraceError("history_changed", words, { stream: name, logStart, nextOffset });
 }
 
-async function readPosition(clock: Clock, stream: ServedStream, offset: number): Promise<CheckedPosition> {
+async function readPosition(stream: ServedStream, offset: number): Promise<CheckedPosition> {
   try {
     if (stream.readPatienceMs(offset - 1) !== undefined) {
       // A read of local records must not depend on the archive, which may have the record before them. Only a node with
@@ -134,7 +128,10 @@ async function readPosition(clock: Clock, stream: ServedStream, offset: number):
       const asked = { startOffset: offset, endOffset: offset, maxBytes: 1, controlBatches: false, wantsDigest: true };
       const { digest }: ServedReadResult = await stream.read(asked);
       if (digest !== undefined) return { digest: new Uint8Array(digest) };
-      if (stream.readPatienceMs(offset) === undefined) return await readAtBorder(clock, stream, offset);
+      const { evicted } = stream;
+      if (evicted?.offset === offset) return { digest: evicted.digest };
+      // The record is trimmed, or an older version has evicted it without noting its digest.
+      if (offset > (evicted?.offset ?? 0) && stream.readPatienceMs(offset) === undefined) return unknown;
     }
     return await readRecordBefore(stream, offset);
   } catch (error) {
@@ -142,13 +139,6 @@ async function readPosition(clock: Clock, stream: ServedStream, offset: number):
     if (error instanceof TailraceError && ["below_log_start", "damaged"].includes(error.reason)) return unknown;
     throw error;
   }
-}
-
-/** The readers of an idle stream all wait at this border, so the archive is asked only once they have a record to get. */
-async function readAtBorder(clock: Clock, stream: ServedStream, offset: number): Promise<CheckedPosition> {
-  if (offset >= stream.highWatermark) return unknown;
-  const reading = readRecordBefore(stream, offset).catch(() => unknown);
-  return (await settlesWithin(clock, reading, borderMaxWaitMs)) ? await reading : unknown;
 }
 
 async function readRecordBefore(stream: ServedStream, offset: number): Promise<CheckedPosition> {

@@ -71,6 +71,21 @@ function makeOld(file: string): void {
   fs.utimesSync(file, time, time);
 }
 
+test("a restored node checks a position at the end of a closed stream that no eviction has reached", async () => {
+  const { archive, node, streams } = await original();
+  await streams.updateStream({ name: "s", settings: { localRetentionBytes: 1n << 30n } });
+  const records = [{ value: new Uint8Array(600_000) }];
+  const { digest, nextOffset = 0n } = await node.client.services.log.append({ stream: "s", records, close: true });
+  await until(async () => (await streams.getStream({ name: "s" })).stream?.archive?.endOffset === nextOffset);
+  await backUp(node, archive);
+  const { services } = (await restoredAt(archive, archive)).client;
+  assert.equal((await services.streams.getStream({ name: "s" })).stream?.archive?.localStart, nextOffset);
+  const read = (previousDigest: Uint8Array) =>
+    services.log.read({ stream: "s", start: { at: { case: "offset", value: nextOffset } }, previousDigest });
+  await until(async () => !(await read(digest)).unchecked);
+  await assert.rejects(read(new Uint8Array(32)), /different record/);
+});
+
 test("a restored node reads its whole history at once, from the archive or from a backup's copy of it", async () => {
   const { archive, node, values } = await original();
   const elsewhere = newPath();

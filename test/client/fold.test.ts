@@ -96,8 +96,10 @@ test("a fold drops lost records if a restored stream is trimmed exactly to its p
   }),
 );
 
+const archive = temporaryFolder();
+
 test("a fold drops lost records if a restored stream is evicted exactly to its position", { timeout }, () =>
-  restoredUnderFolds(archiveArgs(temporaryFolder()), async ({ stream, folds, rpcs, restart }) => {
+  restoredUnderFolds(archiveArgs(archive), async ({ stream, folds, rpcs, restart }) => {
     const settings = { segmentMaxBytes: 1 << 20, localRetentionBytes: 1 << 20 };
     await rpcs.call("StreamService/UpdateStream", { name: "s", settings });
     await stream.append("x".repeat((1 << 20) - 100));
@@ -106,10 +108,10 @@ test("a fold drops lost records if a restored stream is evicted exactly to its p
     const read = { stream: "s", start: { offset: 2 }, previousDigest: btoa("12345678") };
     assert.match((await rpcs.call("LogService/Read", read)).message, /different record/);
     for (const fold of folds) assert.equal((await next(fold)).state, "axy");
-    // Later checkpoints keep the digest.
+    // Later checkpoints keep the digest, so the check needs no archive.
     await rpcs.call("StreamService/UpdateStream", { name: "s", settings: { localRetentionBytes: 1 << 30 } });
     for (const value of "zz") await stream.append(value.repeat((1 << 20) - 100));
-    await restart();
+    await restart(() => fs.rmSync(path.join(archive, "archive"), { recursive: true }));
     assert.match((await rpcs.call("LogService/Read", read)).message, /different record/);
   }),
 );

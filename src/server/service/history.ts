@@ -6,6 +6,7 @@
  */
 
 import { RecentValues } from "../../base/recent-values.ts";
+import { settlesWithin } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
@@ -23,6 +24,8 @@ const digestBytes = 32;
 const knownMax = 10_000;
 /** Shorter than any recovery, which can change a stream's history while this node is running. */
 const knownMaxAgeMs = 1_000;
+/** How long a read of local records waits for the archive, if that has the record before them. */
+const borderMaxWaitMs = 2_000;
 
 /** A position's digest, and the place in the log of the batch that it belongs to. */
 export interface CheckedPosition {
@@ -38,6 +41,8 @@ const unknown: CheckedPosition = { digest: noDigest };
 interface KnownPosition {
   readonly atMs: number;
   readonly position: Promise<CheckedPosition>;
+  /** Nothing followed, so the archive was not asked. */
+  readonly wasEnd?: boolean;
 }
 
 /** Validates a request's `previous_digest`. @param isAtOffset Whether the request's position is an offset. */
@@ -87,9 +92,10 @@ export class History {
       if (isArchiveFailure(error) && this.#clock.monotonicMs() - atMs >= knownMaxAgeMs) throw error;
     };
     const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.position.catch(retry) : undefined;
-    if (shared !== undefined) return shared;
-    const position = readPosition(stream, offset);
-    this.#remember(key, { atMs, position });
+    const isEnd = isOpenEnd(stream, offset);
+    if (shared !== undefined && (shared.digest.length > 0 || known?.wasEnd === isEnd)) return shared;
+    const position = readPosition(this.#clock, stream, offset);
+    this.#remember(key, { atMs, position, wasEnd: isEnd });
     return await position;
   }
 
@@ -120,7 +126,7 @@ function matching(
   throw new TailraceError("history_changed", words, { stream: name, logStart, nextOffset });
 }
 
-async function readPosition(stream: ServedStream, offset: number): Promise<CheckedPosition> {
+async function readPosition(clock: Clock, stream: ServedStream, offset: number): Promise<CheckedPosition> {
   try {
     if (stream.readPatienceMs(offset - 1) !== undefined) {
       // A read of local records must not depend on the archive, which may have the record before them. Only a node with
@@ -130,8 +136,7 @@ async function readPosition(stream: ServedStream, offset: number): Promise<Check
       if (digest !== undefined) return { digest: new Uint8Array(digest) };
       const { evicted } = stream;
       if (evicted?.offset === offset) return { digest: evicted.digest };
-      // The record is trimmed, or an older version has evicted it without noting its digest.
-      if (offset > (evicted?.offset ?? 0) && stream.readPatienceMs(offset) === undefined) return unknown;
+      if (stream.readPatienceMs(offset) === undefined) return await readAtBorder(clock, stream, offset);
     }
     return await readRecordBefore(stream, offset);
   } catch (error) {
@@ -139,6 +144,20 @@ async function readPosition(stream: ServedStream, offset: number): Promise<Check
     if (error instanceof TailraceError && ["below_log_start", "damaged"].includes(error.reason)) return unknown;
     throw error;
   }
+}
+
+/**
+ * For a border whose digest the log lacks, because a restore or an older version has set it. The readers of an idle
+ * stream all wait there, so the archive is asked only once they have a record or a close to get.
+ */
+async function readAtBorder(clock: Clock, stream: ServedStream, offset: number): Promise<CheckedPosition> {
+  if (isOpenEnd(stream, offset)) return unknown;
+  const reading = readRecordBefore(stream, offset).catch(() => unknown);
+  return (await settlesWithin(clock, reading, borderMaxWaitMs)) ? await reading : unknown;
+}
+
+function isOpenEnd(stream: ServedStream, offset: number): boolean {
+  return offset >= stream.highWatermark && !stream.closed;
 }
 
 async function readRecordBefore(stream: ServedStream, offset: number): Promise<CheckedPosition> {

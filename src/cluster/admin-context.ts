@@ -121,11 +121,14 @@ export class AdminContext {
   }
 
   /** Waits for a write to `_meta`, and converts replication errors into errors for the client. */
-  async committed(what: string, change: Promise<unknown>): Promise<void> {
+  async committed(
+    what: string,
+    change: Promise<unknown>,
+    todo = "Try again in a moment, or see tailrace cluster status",
+  ): Promise<void> {
     try {
       await change;
     } catch (error) {
-      const todo = "Try again in a moment, or see tailrace cluster status";
       if (error instanceof RejectedError) throw rejected(what, error.message, todo);
       if (error instanceof NotLeaderError) throw notReady(what, "the leader of the cluster has changed", todo);
       if (error instanceof OutcomeUnknownError)

@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import { systemClock } from "../host/clock.ts";
 import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
+import { OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { Placement, SoleVoter, StoredStream } from "../wire/catalogue.ts";
 import { AdminContext } from "./admin-context.ts";
 import { recoverStreams } from "./stream-recovery.ts";
@@ -115,6 +116,14 @@ describe("streams that lost a majority are all recovered", () => {
       );
     });
   }
+});
+
+test("a recovery that loses the leader says that it is unfinished", async (t) => {
+  const { context, decided } = clusterWith([]);
+  const { mock } = t.mock.method(context.streams.meta, "append");
+  mock.mockImplementationOnce(() => Promise.reject(new OutcomeUnknownError("the leader has changed")), 1);
+  await assert.rejects(recoverStreams(context, lostNodes, true), { message: /Cannot finish/, todo: /nodes' logs/ });
+  assert.equal(decided.get(1)?.replica, "a/disk/0");
 });
 
 test("consumers move back after `_consumers` is recovered, and before their stream is", async () => {

@@ -26,6 +26,9 @@ import { type CopiesSeen, copyLeft, isLostReplica, type LostMajority, lostMajori
 import { revokeVote } from "./voter-changes.ts";
 
 const what = "Cannot recover streams";
+const unfinished = "Cannot finish the recovery";
+const unfinishedHint =
+  'Run the command again. It omits the streams that are already recovered: find their offsets in the nodes\' logs, at "continues with the copy"';
 /** Time to wait for the recovered streams. There may be thousands, and each needs an election. */
 const recoveryMaxMs = 30_000;
 /**
@@ -302,10 +305,8 @@ async function completeDecisions(context: AdminContext, streams: readonly Stored
 
 async function place(context: AdminContext, placements: readonly Placement[]): Promise<void> {
   for (let at = 0; at < placements.length; at += decisionsMax) {
-    await context.committed(
-      what,
-      context.streams.meta.append({ kind: "placed", placements: placements.slice(at, at + decisionsMax) }),
-    );
+    const change = { kind: "placed", placements: placements.slice(at, at + decisionsMax) } as const;
+    await context.committed(unfinished, context.streams.meta.append(change), unfinishedHint);
   }
 }
 
@@ -319,7 +320,9 @@ async function completeDeletions(context: AdminContext, losses: readonly LostMaj
     ({ isDeleting, nodes }) => isDeleting && nodes.length === 0,
   );
   const ids = new Set([...stuck.map(({ stream }) => stream), ...unplaced].map(({ id }) => id));
-  await Promise.all([...ids].map((id) => context.committed(what, context.streams.endDeletion(id))));
+  await Promise.all(
+    [...ids].map((id) => context.committed(unfinished, context.streams.endDeletion(id), unfinishedHint)),
+  );
 }
 
 function recovered(loss: LostMajority, isRecovered: boolean): RecoveredStream {

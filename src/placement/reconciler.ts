@@ -231,9 +231,10 @@ export class Reconciler {
     // ago.
     if (isQuiet && this.#hasCaughtUp) {
       this.#start(id, async () => {
+        const endOffset = driver.group(id)?.log.durableEnd.offset;
         await streams.byId(id)?.log.forceSoleVoter();
-        const what = `The stream "${creation.name}" continues with the copy on this node: most of its other replicas were declared lost`;
-        logger.warn({ streamId: id, endIndex: log.end }, what);
+        const what = `The stream "${creation.name}" continues with the copy on this node: most of its other replicas were declared lost. Records from offset ${endOffset} on may be lost`;
+        logger.warn({ streamId: id, endIndex: log.end, endOffset }, what);
       });
     }
     return true;

@@ -26,6 +26,7 @@ test("the archived records of a stream that a recovery has emptied outlast a tri
   const [one = "", other = ""] = ids.filter((id) => id !== lost).map((id) => cluster.node(id).url);
   await cluster.node(lost).end("SIGKILL");
   await until(async () => (await run(one, ["cluster", "recover", lost, "--accept-loss"])).code === 0);
+  await until(() => cluster.nodes.some(({ output }) => /continues with the copy.*from offset 0 on/.test(output)));
   await sweeps(archive);
 
   await using client = connect(one);

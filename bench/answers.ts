@@ -26,6 +26,8 @@ export interface AnswersOptions extends WebOptions {
 /** Loads with the same number of nodes share them. */
 interface SharedLoad {
   readonly nodes: number;
+  /** The streams of the earlier loads remain, and together with its own would reach `streams_max`. */
+  readonly needsNewNodes?: true;
   readonly servers: readonly Contender["server"][];
   measure(running: Running, rounds: Rounds): Promise<Figure[]>;
 }
@@ -42,7 +44,7 @@ const loads: Readonly<Record<string, SharedLoad | SeparateLoad>> = {
   "three-40": { nodes: 3, servers: replicated, measure: measureSteady("three nodes", 40) },
   lives: { nodes: 3, servers: replicated, measure: measureLives },
   capacity: { nodes: 3, servers: ["durable-streams", "ursula"], measure: measureCapacity },
-  overload: { nodes: 3, servers: ["durable-streams"], measure: measureOverload },
+  overload: { nodes: 3, needsNewNodes: true, servers: ["durable-streams"], measure: measureOverload },
   "one-500": { nodes: 1, servers: [...replicated, "electric"], measure: measureSteady("one node", 500) },
   "five-40": { nodes: 5, servers: ["durable-streams"], measure: measureSteady("five nodes", 40) },
   far: { by: "client", measure: measureRoundTrips },
@@ -66,10 +68,12 @@ export async function compareAnswers(
   for (const nodes of new Set(shared.map((load) => load.nodes))) {
     for (const { name, by, server, start } of contenders) {
       const own = shared.filter((load) => load.nodes === nodes && load.servers.includes(server));
-      if (own.length === 0) continue;
-      console.error(`measuring: answers on ${nodes} × ${name}${by ? `, by ${by}` : ""}`);
-      const figures = await measureAlone(await start(nodes, newFolder()), own, options);
-      results.push(...figures.map((figure) => ({ ...figure, name, by })));
+      for (const some of [own.filter((load) => !load.needsNewNodes), own.filter((load) => load.needsNewNodes)]) {
+        if (some.length === 0) continue;
+        console.error(`measuring: answers on ${nodes} × ${name}${by ? `, by ${by}` : ""}`);
+        const figures = await measureAlone(await start(nodes, newFolder()), some, options);
+        results.push(...figures.map((figure) => ({ ...figure, name, by })));
+      }
     }
   }
   for (const { by, measure } of due.filter((load) => "by" in load)) {

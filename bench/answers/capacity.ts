@@ -6,7 +6,6 @@ import { Metrics } from "../../test/support/metrics.ts";
 import { measureAtRate, percentiles } from "../cluster/load.ts";
 import type { Rounds } from "../peers/compare.ts";
 import { StatusError } from "../peers/http1-load.ts";
-import { median } from "../peers/report.ts";
 import { Answers, answerRecords, finishing, recordsPerS } from "./load.ts";
 import { delayRows, type Figure, figuresOf, type Row, type Running, sum, withAnswers } from "./steady.ts";
 
@@ -21,7 +20,6 @@ export async function measureCapacity(running: Running, { rounds, seconds }: Rou
   const from = await search(running, coarse, seconds);
   const counts: number[] = [];
   while (counts.length < rounds) counts.push(await search(running, { from, factor: fineFactor }, seconds));
-  running.capacity = median(counts);
   const work = `most answers at once with a 99th percentile below ${delayMaxMs} ms`;
   return figuresOf(
     "three nodes",
@@ -55,8 +53,9 @@ async function search(running: Running, { from, factor }: typeof coarse, seconds
 
 /** Answers arrive at a fixed rate, however the earlier ones fare. A rejected one doesn't return. */
 export async function measureOverload(running: Running, { rounds, seconds }: Rounds): Promise<Figure[]> {
-  if (running.capacity === undefined) await measureCapacity(running, { rounds: 1, seconds });
-  const arrivalsPerS = (2 * (running.capacity ?? 0) * recordsPerS) / answerRecords;
+  const from = await search(running, coarse, seconds);
+  const capacity = await search(running, { from, factor: fineFactor }, seconds);
+  const arrivalsPerS = (2 * capacity * recordsPerS) / answerRecords;
   const rows: Row[] = [];
   for (let round = 0; round < rounds; round++) {
     const electionsBefore = await reelections(running);

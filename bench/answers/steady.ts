@@ -12,8 +12,6 @@ import { Answers, type Protocol, type Samples } from "./load.ts";
 export interface Running {
   readonly nodes: readonly Pick<DurableServer, "base" | "process">[];
   readonly protocol: Protocol;
-  /** The most answers at once, if that has been measured. */
-  capacity?: number;
 }
 
 /** One figure of one round. */

@@ -48,7 +48,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     const { body } = await fetch(`${asked.url}/metrics`).then(async (answer) => ({ body: await answer.text() }));
     assert.match(body, /^tailrace_gossip_members\{state="dead"\} 0$/m, "nodes that were removed are not down");
     const again = await run(asked, ["cluster", "recover", "d", "e", "--accept-loss"]);
-    assert.match(again.stdout, /^The loss of .* has not cost any stream a majority/);
+    assert.match(again.stdout, /^The loss of .* has not cost any stream a majority.*an earlier run/);
 
     // The disks were not lost after all. Together they are a majority of these streams' old voters.
     for (const node of lost) node.start();

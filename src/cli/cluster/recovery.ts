@@ -18,7 +18,7 @@ export function recoveryText(
     const outcome = isDone
       ? "The loss is recorded: lost disks can't rejoin, lost nodes that are down are no longer voters, and deletions no longer wait for them."
       : "Nothing was changed. With --accept-loss, lost disks can't rejoin, lost nodes that are down stop being voters, and deletions stop waiting for them.";
-    return `The loss of ${nodes} has not cost any stream a majority of its copies.\n${outcome}`;
+    return `The loss of ${nodes} has not cost any stream a majority of its copies, apart from any that an earlier run has recovered.\n${outcome}`;
   }
   const rows = streams.map((stream) => [
     stream.stream,

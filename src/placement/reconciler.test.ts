@@ -182,7 +182,7 @@ test("a replica becomes the sole voter only after the catalogue has caught up, b
   const driver = {
     options: { node: "a", settings: lanSettings },
     core: coreOf(groups),
-    group: (id: number) => (id === 7 ? { changing: 0 } : undefined),
+    group: (id: number) => (id === 7 ? { changing: 0, log: { durableEnd: { offset: 9 } } } : undefined),
   };
   const reconciler = new Reconciler({
     driver: driver as never,

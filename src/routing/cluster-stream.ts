@@ -22,6 +22,7 @@ import type {
   AppendOptions,
   AppendResult,
   PipelineState,
+  ReadNeeds,
   Receipt,
   Requester,
   Start,
@@ -250,9 +251,9 @@ export class ClusterStream implements ServedStream {
     return this.#replica && this.#local.localBytesFrom(offset);
   }
 
-  readPatienceMs(offset: number, read?: Pick<ServedRead, "startIndex" | "controlBatches">): number | undefined {
+  readPatienceMs(offset: number, read?: ReadNeeds): number | undefined {
     if (this.#replica) return this.#local.readPatienceMs(offset, read);
-    return this.#local.log.context.mayBeArchived() ? this.#view().readPatienceMs(offset) : undefined;
+    return this.#local.log.context.mayBeArchived() ? this.#view().readPatienceMs(offset, read) : undefined;
   }
 
   async resolve(start: Start): Promise<number> {

@@ -10,7 +10,7 @@ import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { isCorruption } from "../replica/replica-errors.ts";
 import type { StreamLog } from "../stream/stream-log.ts";
-import type { Requester } from "../stream/types.ts";
+import type { ReadNeeds, Requester } from "../stream/types.ts";
 import { LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { staleAfterMs } from "./contacts.ts";
 import { isDown, otherHolders, type RouteContext, silentHolders, withinDeadline } from "./leader-route.ts";
@@ -147,8 +147,8 @@ export class RemoteView {
   }
 
   /** See `Stream.readPatienceMs`. This node doesn't know which records are only in the archive. */
-  readPatienceMs(offset: number): number | undefined {
-    if (this.follows(offset)) return undefined;
+  readPatienceMs(offset: number, read?: ReadNeeds): number | undefined {
+    if (!read?.isChecked && this.follows(offset)) return undefined;
     const [oldest] = this.#reads;
     const isStalled = oldest !== undefined && this.#context.clock.monotonicMs() - oldest.sinceMs >= readMaxMs;
     return isStalled && offset < this.#highWatermark ? stalledReadMaxMs : readMaxMs;

@@ -6,8 +6,7 @@
  */
 
 import { sameBytes } from "../base/bytes.ts";
-import type { EvictedEnd } from "../model/archive-list.ts";
-import { type ArchivePage, endOf, keptStartOf } from "../model/archive-list.ts";
+import { type ArchivePage, type EvictedEnd, endOf, keptStartOf } from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -31,6 +30,7 @@ import type {
   LocalRequest,
   LogExtent,
   PageRange,
+  ReadNeeds,
   ReadRequest,
   ReadResult,
   Receipt,
@@ -197,12 +197,14 @@ export class LocalStream implements Stream, RetainedStream {
     }
   }
 
-  readPatienceMs(offset: number, read?: Pick<ReadRequest, "startIndex" | "controlBatches">): number | undefined {
+  readPatienceMs(offset: number, read?: ReadNeeds): number | undefined {
     const { replica, context } = this.log;
     if (replica === undefined || !context.mayBeArchived()) return undefined;
     const { base } = replica;
-    const needsControls = read?.controlBatches && offset === base.offset && (read.startIndex ?? 0) < base.index;
-    return offset < base.offset || needsControls ? cachedReadMaxMs : undefined;
+    if (offset > base.offset) return undefined;
+    const needsControls = read?.controlBatches && (read.startIndex ?? 0) < base.index;
+    const needsDigest = read?.isChecked && offset > this.logStart && this.evicted?.offset !== offset;
+    return offset < base.offset || needsControls || needsDigest ? cachedReadMaxMs : undefined;
   }
 
   get evicted(): EvictedEnd | undefined {

@@ -117,6 +117,12 @@ export interface ReadResult {
   readonly nextOffset: number;
 }
 
+/** What a read needs besides the records from its offset on. */
+export interface ReadNeeds extends Partial<Pick<ReadRequest, "startIndex" | "controlBatches">> {
+  /** The reader's position is checked, which takes the digest of the record before it. */
+  readonly isChecked?: boolean;
+}
+
 /** Where to start reading. */
 export type Start =
   | { readonly at: "offset"; readonly offset: number }
@@ -235,7 +241,7 @@ export interface Stream {
    * Defined if a read from `offset` may wait for the archive. After this time, the caller should release whatever other
    * readers may be waiting for, such as its share of memory.
    */
-  readPatienceMs(offset: number, read?: Pick<ReadRequest, "startIndex" | "controlBatches">): number | undefined;
+  readPatienceMs(offset: number, read?: ReadNeeds): number | undefined;
   /** Undefined if this node has no replica, or the log doesn't say. */
   readonly evicted: EvictedEnd | undefined;
   /** Upper bound for the size of the batches from `offset` on. Undefined if another node would serve them. */

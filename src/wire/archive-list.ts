@@ -4,8 +4,13 @@
  */
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { EvictedEnd } from "../model/archive-list.ts";
-import { type ArchiveList, type ArchivePage, type ArchivePosition, noHash } from "../model/archive-list.ts";
+import {
+  type ArchiveList,
+  type ArchivePage,
+  type ArchivePosition,
+  type EvictedEnd,
+  noHash,
+} from "../model/archive-list.ts";
 import {
   ArchiveEntrySchema,
   ArchiveListSchema,

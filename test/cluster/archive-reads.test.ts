@@ -144,6 +144,23 @@ test("a node without a replica serves local records while its archived reads wai
   for (const offsets of await Promise.all(reads)) assert.deepEqual(offsets, range(0, end));
 });
 
+test("a node without a replica needs no archive to check the end that it has followed", options, async () => {
+  const stream = "fifth";
+  const holders = (await clientOf("a").streams.getStream({ name: stream })).stream?.replicas?.voters;
+  const client = clientOf(voters.find((id) => !holders?.includes(id)) ?? "");
+  await fill(client, stream);
+  const tail = all(client.log.tail({ streams: [{ stream, start: at(base), endOffset: BigInt(base + 2) }] }));
+  await client.log.read({ stream, start: at(base), waitMs: 500 });
+  const [last] = await fill(client, stream, base, base + 1);
+  await evict(clientOf(holders?.[0] ?? ""), stream);
+  const release = holdDownloads(bucket);
+  const border = { stream, start: at(base + 1), endOffset: BigInt(base + 1), previousDigest: last?.digest };
+  const [first] = await all(client.log.tail({ streams: [border] })).finally(release);
+  assert.ok(first?.frame.case === "heartbeat" && !first.frame.value.unchecked);
+  await fill(client, stream, base + 1, base + 2);
+  await tail;
+});
+
 test("a node without a replica blames the archive if the download of a snapshot hangs", options, async () => {
   const client = clientOf("a");
   const saved = async (name: string, offset: bigint) => {

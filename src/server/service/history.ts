@@ -6,7 +6,6 @@
  */
 
 import { RecentValues } from "../../base/recent-values.ts";
-import { settlesWithin } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
@@ -24,8 +23,6 @@ const digestBytes = 32;
 const knownMax = 10_000;
 /** Shorter than any recovery, which can change a stream's history while this node is running. */
 const knownMaxAgeMs = 1_000;
-/** How long a read of local records waits for the archive, if that has the record before them. */
-const borderMaxWaitMs = 2_000;
 
 /** A position's digest, and the place in the log of the batch that it belongs to. */
 export interface CheckedPosition {
@@ -94,7 +91,7 @@ export class History {
     const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.position.catch(retry) : undefined;
     const isEnd = isOpenEnd(stream, offset);
     if (shared !== undefined && (shared.digest.length > 0 || known?.wasEnd === isEnd)) return shared;
-    const position = readPosition(this.#clock, stream, offset);
+    const position = readPosition(stream, offset);
     this.#remember(key, { atMs, position, wasEnd: isEnd });
     return await position;
   }
@@ -105,7 +102,13 @@ export class History {
   }
 }
 
-/** Like `History.check`, but waits for the archive, and fails if the record before the position can't be read. */
+/** Whether only the check needs the archive. A reader then checks before it reads, so that it waits without batches. */
+export function mustCheckFirst(stream: ServedStream, offset: number): boolean {
+  const needsArchive = stream.readPatienceMs(offset, { isChecked: true }) !== undefined;
+  return needsArchive && Number.isFinite(stream.localBytesFrom(offset));
+}
+
+/** Like `History.check`, but always reads, and fails if the record before the position can't be read. */
 export async function proveHistory(stream: ServedStream, offset: number, expected: Uint8Array): Promise<void> {
   matching(stream, offset, await readRecordBefore(stream, offset), expected);
 }
@@ -126,9 +129,9 @@ function matching(
   throw new TailraceError("history_changed", words, { stream: name, logStart, nextOffset });
 }
 
-async function readPosition(clock: Clock, stream: ServedStream, offset: number): Promise<CheckedPosition> {
+async function readPosition(stream: ServedStream, offset: number): Promise<CheckedPosition> {
   try {
-    if (stream.readPatienceMs(offset - 1) !== undefined) {
+    if (stream.evicted?.offset === offset || stream.readPatienceMs(offset, { isChecked: true }) !== undefined) {
       // A read of local records must not depend on the archive, which may have the record before them. Only a node with
       // a replica knows whether that is so.
       const asked = { startOffset: offset, endOffset: offset, maxBytes: 1, controlBatches: false, wantsDigest: true };
@@ -136,7 +139,9 @@ async function readPosition(clock: Clock, stream: ServedStream, offset: number):
       if (digest !== undefined) return { digest: new Uint8Array(digest) };
       const { evicted } = stream;
       if (evicted?.offset === offset) return { digest: evicted.digest };
-      if (stream.readPatienceMs(offset) === undefined) return await readAtBorder(clock, stream, offset);
+      // A restore or an older version leaves no digest. The readers of an idle stream all wait here, so the archive is
+      // asked only once they have a record or a close to get.
+      if (isOpenEnd(stream, offset)) return unknown;
     }
     return await readRecordBefore(stream, offset);
   } catch (error) {
@@ -144,16 +149,6 @@ async function readPosition(clock: Clock, stream: ServedStream, offset: number):
     if (error instanceof TailraceError && ["below_log_start", "damaged"].includes(error.reason)) return unknown;
     throw error;
   }
-}
-
-/**
- * For a border whose digest the log lacks, because a restore or an older version has set it. The readers of an idle
- * stream all wait there, so the archive is asked only once they have a record or a close to get.
- */
-async function readAtBorder(clock: Clock, stream: ServedStream, offset: number): Promise<CheckedPosition> {
-  if (isOpenEnd(stream, offset)) return unknown;
-  const reading = readRecordBefore(stream, offset).catch(() => unknown);
-  return (await settlesWithin(clock, reading, borderMaxWaitMs)) ? await reading : unknown;
 }
 
 function isOpenEnd(stream: ServedStream, offset: number): boolean {

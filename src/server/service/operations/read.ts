@@ -9,6 +9,7 @@ import type { BatchSlice } from "../../../stream/types.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { isWithin, type SharedRead } from "../feeds.ts";
+import { mustCheckFirst } from "../history.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
@@ -93,6 +94,8 @@ async function resolveAndRead(api: ApiContext, query: ReadQuery, endMs: number, 
   const shared =
     offer?.startOffset === startOffset && waitsAt !== undefined && isWithin(offer, query) ? offer : undefined;
   if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
+  if (query.previousDigest?.length && mustCheckFirst(stream, startOffset))
+    await call.race(api.history.check(stream, startOffset, query.previousDigest));
   // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
   const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
   const copies = sending === "encoded" ? memoryPerByte : 1;

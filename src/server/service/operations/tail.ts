@@ -22,7 +22,7 @@ import type { BatchSlice, ReadRequest, ReadResult } from "../../../stream/types.
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.ts";
-import { type CheckedPosition, noDigest } from "../history.ts";
+import { type CheckedPosition, mustCheckFirst, noDigest } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
@@ -486,14 +486,13 @@ class FollowedStream implements FeedReader {
     const tail = this.#tail;
     const { api, call, query, memory } = tail;
     const { onSent } = query;
-    const slices = offer?.slices ?? (await this.#read());
+    const slices = offer && !this.#needsCheck(offer.slices) ? offer.slices : await this.#read(offer);
     if ("kind" in slices) {
       await tail.send(slices);
       return 0;
     }
     if (slices.length === 0) return 0;
     if (slices.some(({ take }) => take > 0)) this.stream.use();
-    if (offer !== undefined && this.#needsCheck(slices)) await this.checkHistory();
     const bytes = payloadBytes(slices);
     this.#isBulk = onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
     if (!memory.keep(this, this.#isBulk ? bytes : memoryPerByte * bytes)) {
@@ -546,7 +545,7 @@ class FollowedStream implements FeedReader {
   }
 
   /** The next batches, or a frame if the stream has ended or has a gap. */
-  async #read(): Promise<readonly BatchSlice[] | TailFrame> {
+  async #read(offer: SharedRead | undefined): Promise<readonly BatchSlice[] | TailFrame> {
     const { api, call, query, hasSeveralStreams } = this.#tail;
     const { maxBytes, form } = query;
     const { endOffset } = this.#request;
@@ -559,9 +558,9 @@ class FollowedStream implements FeedReader {
       maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
       controlBatches: isStored,
     };
-    const patienceMs = this.stream.readPatienceMs(startOffset, request);
+    const patienceMs = this.stream.readPatienceMs(startOffset, { ...request, isChecked: !!this.#digest?.length });
     try {
-      const read = this.#takeLate() ?? this.#readChecked(request);
+      const read = this.#takeLate() ?? this.#readChecked(request, offer);
       const isInTime =
         patienceMs === undefined || (await api.responseMemory.pin(call, settlesWithin(api.clock, read, patienceMs)));
       if (!isInTime) return this.#passOver(read);
@@ -584,8 +583,9 @@ class FollowedStream implements FeedReader {
   }
 
   /** The check is part of the read, because it may need the archive too. */
-  async #readChecked(request: ReadRequest): Promise<ReadResult> {
-    const result = await this.stream.read(request);
+  async #readChecked(request: ReadRequest, offer: SharedRead | undefined): Promise<ReadResult> {
+    if (this.#digest?.length && mustCheckFirst(this.stream, this.#nextOffset)) await this.checkHistory();
+    const result = offer ? { batches: offer.slices, nextOffset: offer.nextOffset } : await this.stream.read(request);
     if (this.#needsCheck(result.batches)) await this.checkHistory();
     return result;
   }
@@ -811,7 +811,7 @@ async function find(tail: Tail, number: number, request: TailedStream): Promise<
       try {
         // The tail's other streams must not wait for the archive.
         const mayDefer = tail.query.streams.length > 1 && startOffset < stream.highWatermark;
-        await followed.checkHistory(mayDefer ? stream.readPatienceMs(startOffset) : undefined);
+        await followed.checkHistory(mayDefer ? stream.readPatienceMs(startOffset, { isChecked: true }) : undefined);
         return followed;
       } catch (error) {
         followed.stop();

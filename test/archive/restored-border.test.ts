@@ -1,0 +1,57 @@
+/** A restored log begins at the end of its uploads, so only the archive knows the digest of its first offset. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../src/client/index.ts";
+import { all } from "../client/support/all.ts";
+import { backupScene, runOk } from "../support/backups.ts";
+import { MemoryBucket } from "../support/memory-bucket.ts";
+import { startNode } from "../support/node-process.ts";
+import { until } from "../support/until.ts";
+import { archiveArgs, at, fill, holdDownloads, readOffsets } from "./support/archived-streams.ts";
+
+const { newPath, running } = backupScene();
+const bucket = await MemoryBucket.start();
+
+async function start(data: string) {
+  // The memory is enough for one read at a time.
+  const args = [...archiveArgs(bucket.place), "--answers-max-bytes", "1MiB"];
+  const node = await startNode({ data, program: bucket.program(), args });
+  running.push(node);
+  return { node, client: connect(node.url).services };
+}
+
+test("readers at a restored border wait for a slow bucket, and delay no others", { timeout: 120_000 }, async () => {
+  const original = await start(newPath());
+  const { streams } = original.client;
+  const settings = { segmentMaxBytes: 1n << 20n, localRetentionBytes: 1n << 30n };
+  await streams.createStream({ name: "s", settings });
+  const receipts = await fill(original.client, "s", 0, 150);
+  await until(async () => Boolean((await streams.getStream({ name: "s" })).stream?.archive?.endOffset));
+  await runOk(original.node.url, ["backup", bucket.place], bucket.program());
+  await original.node.end("SIGTERM");
+  const data = newPath();
+  await runOk("", ["restore", bucket.place, data], bucket.program());
+  const release = holdDownloads(bucket);
+  const { client } = await start(data);
+  const border = Number((await client.streams.getStream({ name: "s" })).stream?.archive?.localStart);
+  assert.ok(border > 0);
+  await fill(client, "live", 0, 1);
+
+  const own = { stream: "s", start: at(border), endOffset: 150n, previousDigest: receipts[border / 10 - 1]?.digest };
+  const foreign = { ...own, previousDigest: new Uint8Array(32) };
+  const rejected = Promise.allSettled([client.log.read(foreign), all(client.log.tail({ streams: [foreign] }))]);
+  const reads = Promise.all([1, 2, 3, 4].map(() => client.log.read(own)));
+  const both = [own, { stream: "live", start: at(0), endOffset: 1n }];
+  const order: (number | string)[] = [];
+  let heartbeats = 0;
+  for await (const { stream, frame } of client.log.tail({ streams: both, heartbeatMs: 100 })) {
+    if (frame.case === "batch") order.push(stream);
+    if (frame.case !== "heartbeat" || ++heartbeats !== 30) continue;
+    assert.equal((await readOffsets(client, "s", border)).length, 150 - border);
+    order.push("released");
+    release();
+  }
+  assert.deepEqual([...new Set(order)], [1, "released", 0]);
+  for (const { nextOffset, unchecked } of await reads) assert.deepEqual([nextOffset, unchecked], [150n, undefined]);
+  for (const result of await rejected) assert.match(String("reason" in result && result.reason), /different record/);
+});

@@ -67,6 +67,8 @@ function inTurn<T>(all: readonly T[], turn: number): T {
 
 function rejectionOf(error: unknown): Rejection {
   if (!(error instanceof StatusError && error.isBusy)) throw error;
+  if (error.message.includes("streams_max"))
+    throw new Error("Cannot measure: the load has filled streams_max. Lower --rounds or --seconds", { cause: error });
   const seconds = error.header("retry-after");
   return { retryAfterMs: seconds === undefined ? undefined : 1_000 * Number(seconds) };
 }

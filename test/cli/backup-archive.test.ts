@@ -82,7 +82,7 @@ test("a restored node checks a position at the end of a closed stream that no ev
   assert.equal((await services.streams.getStream({ name: "s" })).stream?.archive?.localStart, nextOffset);
   const read = (previousDigest: Uint8Array) =>
     services.log.read({ stream: "s", start: { at: { case: "offset", value: nextOffset } }, previousDigest });
-  await until(async () => !(await read(digest)).unchecked);
+  assert.equal((await read(digest)).unchecked, undefined);
   await assert.rejects(read(new Uint8Array(32)), /different record/);
 });
 

@@ -102,12 +102,6 @@ export class History {
   }
 }
 
-/** Whether only the check needs the archive. A reader then checks before it reads, so that it waits without batches. */
-export function mustCheckFirst(stream: ServedStream, offset: number): boolean {
-  const needsArchive = stream.readPatienceMs(offset, { isChecked: true }) !== undefined;
-  return needsArchive && Number.isFinite(stream.localBytesFrom(offset));
-}
-
 /** Like `History.check`, but always reads, and fails if the record before the position can't be read. */
 export async function proveHistory(stream: ServedStream, offset: number, expected: Uint8Array): Promise<void> {
   matching(stream, offset, await readRecordBefore(stream, offset), expected);
@@ -136,7 +130,7 @@ async function readPosition(stream: ServedStream, offset: number): Promise<Check
       // a replica knows whether that is so.
       const asked = { startOffset: offset, endOffset: offset, maxBytes: 1, controlBatches: false, wantsDigest: true };
       const { digest }: ServedReadResult = await stream.read(asked);
-      if (digest !== undefined) return { digest: new Uint8Array(digest) };
+      if (digest?.length) return { digest: new Uint8Array(digest) };
       const { evicted } = stream;
       if (evicted?.offset === offset) return { digest: evicted.digest };
       // A restore or an older version leaves no digest. The readers of an idle stream all wait here, so the archive is
@@ -151,7 +145,8 @@ async function readPosition(stream: ServedStream, offset: number): Promise<Check
   }
 }
 
-function isOpenEnd(stream: ServedStream, offset: number): boolean {
+/** Whether neither a record nor a close follows. A check that needs the archive is left for later then. */
+export function isOpenEnd(stream: ServedStream, offset: number): boolean {
   return offset >= stream.highWatermark && !stream.closed;
 }
 

@@ -9,7 +9,6 @@ import type { BatchSlice } from "../../../stream/types.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { isWithin, type SharedRead } from "../feeds.ts";
-import { mustCheckFirst } from "../history.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
@@ -106,7 +105,7 @@ async function resolveAndRead(api: ApiContext, query: ReadQuery, endMs: number, 
     : readBoundBytes(api, stream, startOffset, maxBytes, { copies, controlBatches });
   const bytesOf = (read: ReadOutput) => Math.max(sizeOf(read), retainedBytes(read)) + (copies - 1) * sizeOf(read);
   const readNow = () => readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query);
-  const controls = { startIndex: query.startIndex, controlBatches };
+  const controls = { startIndex: query.startIndex, controlBatches, isChecked: query.previousDigest !== undefined };
   const patienceMs = () => (shared ? undefined : stream.readPatienceMs(startOffset, controls));
   const answer = await asUse(stream, readWithinMemory(api, call, { read: readNow, boundBytes, bytesOf, patienceMs }));
   const bytes = sizeOf(answer);
@@ -120,6 +119,12 @@ async function resolveAndRead(api: ApiContext, query: ReadQuery, endMs: number, 
   const turn = takeTurn(api, call, bytes);
   if (turn !== undefined) await turn;
   return answer;
+}
+
+/** Whether only the check needs the archive. After the read, it would wait with batches that no budget counts. */
+function mustCheckFirst(stream: ServedStream, offset: number): boolean {
+  const needsArchive = stream.readPatienceMs(offset, { isChecked: true }) !== undefined;
+  return needsArchive && Number.isFinite(stream.localBytesFrom(offset));
 }
 
 function sizeOf({ response, batches }: ReadOutput): number {

@@ -22,7 +22,7 @@ import type { BatchSlice, ReadRequest, ReadResult } from "../../../stream/types.
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.ts";
-import { type CheckedPosition, mustCheckFirst, noDigest } from "../history.ts";
+import { type CheckedPosition, isOpenEnd, noDigest } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
 import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
@@ -327,6 +327,8 @@ class FollowedStream implements FeedReader {
   #digest: Uint8Array | undefined;
   /** For the first heartbeat. */
   #unchecked: true | undefined;
+  /** The check of the position was deferred. It must pass before a record or the close is sent. */
+  #owesCheck = false;
   /** The term and the index of the last batch that was sent or checked. */
   #lastTerm: number | undefined;
   #lastIndex: number | undefined;
@@ -380,19 +382,23 @@ class FollowedStream implements FeedReader {
 
   /**
    * Checks that the position belongs to the stream's history.
-   * @param maxMs After this time, the check is left to the next read of batches.
+   * @param maxMs After this time, the check is left to the next read.
    * @throws {TailraceError} `history_changed`
    */
   async checkHistory(maxMs?: number): Promise<void> {
     const { api, call } = this.#tail;
     const expected = this.#digest ?? this.#request.previousDigest;
     if (!expected) return;
+    const wasEnd = isOpenEnd(this.stream, this.#nextOffset);
     const checking = call.race(api.history.check(this.stream, this.#nextOffset, expected));
-    const isLate = maxMs !== undefined && !(await settlesWithin(api.clock, checking, maxMs));
+    const isLate =
+      maxMs !== undefined &&
+      (!(await settlesWithin(api.clock, checking, maxMs)) || (await checking.then(() => false, isNotReady)));
     const { digest, batch, unchecked }: CheckedPosition = isLate
       ? { digest: expected, unchecked: true }
       : await checking;
     if (this.#digest === undefined) this.#unchecked = unchecked;
+    this.#owesCheck = expected.length > 0 && (isLate || (wasEnd && unchecked === true));
     this.#digest = digest;
     this.#lastTerm = batch?.term;
     this.#lastIndex = batch?.index;
@@ -446,7 +452,7 @@ class FollowedStream implements FeedReader {
       await tail.call.race(stream.resolve({ at: "offset", offset: this.#nextOffset }));
     // The close must be known before the read, or the read could miss the control batch that closes the stream.
     const { closeReason } = stream;
-    this.#isDrained = tail.query.form !== "stored";
+    this.#isDrained = tail.query.form !== "stored" && !this.#owesCheck;
     const sentBytes = this.#mayRead() ? await this.#sendBatches() : 0;
     const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closeReason);
     if (last !== undefined) await tail.send(last);
@@ -468,7 +474,8 @@ class FollowedStream implements FeedReader {
     const { endOffset } = this.#request;
     if (endOffset !== undefined && this.#nextOffset >= endOffset) return false;
     const controlBatches = query.form === "stored";
-    if (!controlBatches && this.#nextOffset >= this.stream.highWatermark) return false;
+    const readsAtEnd = controlBatches || (this.#owesCheck && this.stream.closed);
+    if (!readsAtEnd && this.#nextOffset >= this.stream.highWatermark) return false;
     if (this.#late === "waiting") return false;
     const offeredBytes = this.#offer && memoryPerByte * this.#offer.bytes;
     const hasMemory = memory.take(
@@ -526,7 +533,7 @@ class FollowedStream implements FeedReader {
   #needsCheck(slices: readonly BatchSlice[]): boolean {
     const first = slices[0]?.batch;
     if (first === undefined || !this.#digest?.length) return false;
-    return first.term !== this.#lastTerm || first.index - 1 !== this.#lastIndex;
+    return this.#owesCheck || first.term !== this.#lastTerm || first.index - 1 !== this.#lastIndex;
   }
 
   /** Moves the position past these batches, and returns their frame. */
@@ -558,7 +565,8 @@ class FollowedStream implements FeedReader {
       maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
       controlBatches: isStored,
     };
-    const patienceMs = this.stream.readPatienceMs(startOffset, { ...request, isChecked: !!this.#digest?.length });
+    const isChecked = !!this.#digest?.length && !isOpenEnd(this.stream, startOffset);
+    const patienceMs = this.stream.readPatienceMs(startOffset, { ...request, isChecked });
     try {
       const read = this.#takeLate() ?? this.#readChecked(request, offer);
       const isInTime =
@@ -584,7 +592,7 @@ class FollowedStream implements FeedReader {
 
   /** The check is part of the read, because it may need the archive too. */
   async #readChecked(request: ReadRequest, offer: SharedRead | undefined): Promise<ReadResult> {
-    if (this.#digest?.length && mustCheckFirst(this.stream, this.#nextOffset)) await this.checkHistory();
+    if (this.#owesCheck) await this.checkHistory();
     const result = offer ? { batches: offer.slices, nextOffset: offer.nextOffset } : await this.stream.read(request);
     if (this.#needsCheck(result.batches)) await this.checkHistory();
     return result;
@@ -810,7 +818,7 @@ async function find(tail: Tail, number: number, request: TailedStream): Promise<
       const followed = new FollowedStream(tail, number, request, stream, startOffset);
       try {
         // The tail's other streams must not wait for the archive.
-        const mayDefer = tail.query.streams.length > 1 && startOffset < stream.highWatermark;
+        const mayDefer = tail.query.streams.length > 1 && !isOpenEnd(stream, startOffset);
         await followed.checkHistory(mayDefer ? stream.readPatienceMs(startOffset, { isChecked: true }) : undefined);
         return followed;
       } catch (error) {

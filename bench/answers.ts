@@ -117,7 +117,7 @@ function measurementsOf(results: readonly Result[]): Measurement[] {
       figures: same.filter((result) => result.name === name).map(({ value }) => value),
     }));
     const title = `${work}, by ${by}`;
-    measurements.set(title, { work: title, unit, showsSpread: true, sides });
+    measurements.set(title, { work: title, unit, isUnpaired: true, sides });
   }
   return [...measurements.values()];
 }

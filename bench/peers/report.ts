@@ -7,8 +7,8 @@
 export interface Measurement {
   readonly work: string;
   readonly unit: Unit;
-  /** Whether tables show the lowest and the highest round beside the median. */
-  readonly showsSpread?: boolean;
+  /** Instead, each side took all its rounds alone. Tables then also show the lowest and the highest round. */
+  readonly isUnpaired?: boolean;
   /** tailrace comes first. */
   readonly sides: readonly Side[];
 }
@@ -64,7 +64,7 @@ function comparisonsOf(measurement: Measurement): string[][] {
     formatSide(ours, measurement),
     other.name,
     formatSide(other, measurement),
-    Number.isFinite(ratioOf(ours, other)) ? ratioOf(ours, other).toFixed(2) : "",
+    Number.isFinite(ratioOf(measurement, other)) ? ratioOf(measurement, other).toFixed(2) : "",
   ]);
 }
 
@@ -88,16 +88,16 @@ function withMedians(report: Report): Report {
       name: side.name,
       median: median(side.figures),
       figures: side.figures,
-      ...(i > 0 && { ratio: ratioOf(sides[0], side) }),
+      ...(i > 0 && { ratio: ratioOf({ ...measurement, sides }, side) }),
     })),
   }));
   return { ...report, measurements };
 }
 
-export function formatSide(side: Side | undefined, { unit, showsSpread }: Measurement): string {
+export function formatSide(side: Side | undefined, { unit, isUnpaired }: Measurement): string {
   const figures = side?.figures ?? [];
   const [low, high] = [Math.min(...figures), Math.max(...figures)].map(formatNumber);
-  return formatMedian(side, unit) + (showsSpread && low !== high ? ` (${low}–${high})` : "");
+  return formatMedian(side, unit) + (isUnpaired && low !== high ? ` (${low}–${high})` : "");
 }
 
 export function formatMedian(side: Side | undefined, unit: Unit): string {
@@ -110,8 +110,9 @@ function formatNumber(value: number): string {
   return value.toLocaleString("en", { minimumFractionDigits: digits, maximumFractionDigits: digits });
 }
 
-/** The median of the per-round ratios, so that a change of the machine's speed between rounds affects both sides. */
-export function ratioOf(ours: Side | undefined, other: Side): number {
+/** For paired rounds, the median of their ratios: a change of the machine's speed affects both sides of a round. */
+export function ratioOf({ sides: [ours], isUnpaired }: Measurement, other: Side): number {
+  if (isUnpaired) return median(ours?.figures ?? []) / median(other.figures);
   return median(other.figures.map((figure, round) => (ours?.figures[round] ?? Number.NaN) / figure));
 }
 

@@ -104,10 +104,10 @@ export function runsOf(reports: Reports): string {
 }
 
 export function headlineParts(reports: Reports): Parts {
-  const rows = headlinesOf(reports).map(({ work, unit, sides: [ours, ...others] }) => [
-    isLowerBetter(unit) ? `${work} (lower is better)` : work,
-    formatMedian(ours, unit),
-    others.map((other) => `${ratioOf(ours, other).toPrecision(2)} × ${other.name}`).join(", "),
-  ]);
+  const rows = headlinesOf(reports).map((measurement) => {
+    const { work, unit, sides } = measurement;
+    const ratios = sides.slice(1).map((other) => `${ratioOf(measurement, other).toPrecision(2)} × ${other.name}`);
+    return [isLowerBetter(unit) ? `${work} (lower is better)` : work, formatMedian(sides[0], unit), ratios.join(", ")];
+  });
   return { "headline figures": table(["work", "tailrace", "in the same run"], rows) };
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { jsonOf, type Report, tablesOf } from "../../bench/peers/report.ts";
+import { jsonOf, type Report, ratioOf, tablesOf } from "../../bench/peers/report.ts";
 
 const report: Report = {
   command: "npm run bench -- --peers",
@@ -59,4 +59,10 @@ describe("the report of `npm run bench -- --peers`", () => {
       ],
     });
   });
+});
+
+test("rounds that the systems took alone are compared by their medians", () => {
+  const other = { name: "other", figures: [40, 20, 50] };
+  const sides = [{ name: "tailrace", figures: [40, 100, 60] }, other];
+  assert.equal(ratioOf({ work: "delay", unit: "ms", isUnpaired: true, sides }, other), 1.5);
 });

@@ -26,6 +26,8 @@ interface FollowerSession {
   readonly held: Map<number, { readonly fetch: Fetch; readonly untilMs: number }>;
   /** When the last message arrived. */
   contactAtMs: number;
+  /** When the timeout began: at the last message, or later if this node was late with the next heartbeat. */
+  waitsSinceMs: number;
   /** Number of the latest heartbeat that the follower has acknowledged. */
   lastAcked: number;
   /** No message has arrived for an election timeout. */
@@ -189,6 +191,7 @@ export class FollowerSessions implements Followers {
       groups,
       held,
       contactAtMs,
+      waitsSinceMs: contactAtMs,
       lastAcked: 0,
       isSilent: false,
       windows,
@@ -209,6 +212,7 @@ export class FollowerSessions implements Followers {
     // A newer session has replaced this one.
     if (!session || !isSameSession(session.hello, hello)) return;
     session.contactAtMs = this.#node.nowMs;
+    session.waitsSinceMs = session.contactAtMs;
     if (session.isSilent) {
       session.isSilent = false;
       this.#updateNextMs(session);
@@ -225,9 +229,9 @@ export class FollowerSessions implements Followers {
     if (nowMs < this.#nextMs) return;
     for (const session of this.#sessions.values()) {
       this.#expireHeld(session);
-      if (session.groups.size > 0 && !session.isSilent && nowMs >= session.contactAtMs + settings.electionMaxMs) {
+      if (session.groups.size > 0 && !session.isSilent && nowMs >= session.waitsSinceMs + settings.electionMaxMs) {
         session.isSilent = true;
-        this.#quorumChanged(session, session.contactAtMs);
+        this.#quorumChanged(session, session.waitsSinceMs);
       }
     }
     this.#nextMs = Number.POSITIVE_INFINITY;
@@ -258,6 +262,9 @@ export class FollowerSessions implements Followers {
       // Even the periodic ones of a few sessions would take an eighth of 256 kbit/s.
       const gapMs = Math.min(roundTripMs / 5, 2.5 * settings.heartbeatMs);
       if (roundTripMs > nearRoundTripMaxMs && (!isPeriodic || nowMs < session.heartbeatAtMs + gapMs)) continue;
+      const isFirstSinceContact = session.heartbeatAtMs <= session.contactAtMs;
+      // rule late-heartbeat-is-no-silence: a follower only responds, so this node's pause would add to the follower's
+      if (isFirstSinceContact) session.waitsSinceMs = Math.max(session.contactAtMs, nowMs - settings.heartbeatMs);
       session.heartbeatAtMs = nowMs;
       session.heartbeats.sent(this.#heartbeat, nowMs);
       this.#queue(session, { kind: "heartbeat", n: this.#heartbeat, lastAcked: session.lastAcked });
@@ -355,9 +362,9 @@ export class FollowerSessions implements Followers {
     }
   }
 
-  #updateNextMs({ groups, isSilent, contactAtMs }: FollowerSession): void {
+  #updateNextMs({ groups, isSilent, waitsSinceMs }: FollowerSession): void {
     if (isSilent || groups.size === 0) return;
-    this.#nextMs = Math.min(this.#nextMs, contactAtMs + this.#node.settings.electionMaxMs);
+    this.#nextMs = Math.min(this.#nextMs, waitsSinceMs + this.#node.settings.electionMaxMs);
   }
 }
 

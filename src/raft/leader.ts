@@ -7,7 +7,7 @@ import { BatchKind } from "../model/batch.ts";
 import { announce, proposeLeaderChange } from "./announce.ts";
 import { advanceCommit, confirmCommit } from "./commit.ts";
 import { type Group, isMajority, type LeaderRole } from "./group.ts";
-import { checkQuorum } from "./quorum.ts";
+import { checkQuorum, isActive } from "./quorum.ts";
 import { sendBatchesToAll } from "./send-batches.ts";
 import { earlyElectionDelay, emitEvent, type StepContext } from "./step-context.ts";
 import { stepDown } from "./step-down.ts";
@@ -141,9 +141,15 @@ export function leaderDeadline(role: LeaderRole, electionMaxMs: number): number 
 }
 
 /**
- * Called when this node's disk hangs while the disks of other voters work. The leader steps down if the other voters
+ * Called when this node's disk hangs while the disks of other voters work. The leader steps down if its followers
  * form a majority by themselves. It does so even in an idle group, because the next append would hang.
  */
 export function stepDownForDisk(g: Group, context: StepContext): void {
-  if (isMajority(g.log.voters, (voter) => voter !== g.self)) stepDown(g, "stepped down: cannot write", context);
+  const { role } = g;
+  if (role.kind !== "leader") return;
+  // rule needed-disk-keeps-leading: if the live voters need this disk for a majority, an election only adds an outage
+  const isReplaceable = isMajority(g.log.voters, (voter) => voter !== g.self && isActive(g, role, voter, context));
+  if (isReplaceable) stepDown(g, "stepped down: cannot write", context);
+  // Check again after another timeout, because a voter may return.
+  else if (role.diskBehindSinceMs !== undefined) role.diskBehindSinceMs = context.nowMs;
 }

@@ -60,6 +60,7 @@ export class RaftNode implements NodeContext {
   #steppedAtMs = 0;
   /** When the timers run again after a stall. Undefined while they run. */
   #resumeAtMs: number | undefined;
+  #isGraceExtended = false;
   /** Above all numbers that replicas used before they fell asleep. */
   #firstNumbers: FirstNumbers = { fetchId: 0, generation: 0 };
 
@@ -293,12 +294,17 @@ export class RaftNode implements NodeContext {
 
   /**
    * A late timer shows that this node didn't run, so the silence of its peers and its disk means nothing yet. The grace
-   * isn't extended: a node that stalls all the time must still notice failures.
+   * is extended only once: a node that stalls all the time must still notice failures.
    */
   #noticeStall(nowMs: number): void {
     const { heartbeatMs, electionMinMs } = this.settings;
     const hasStalled = nowMs > this.#steppedAtMs + electionMinMs / 2 && nowMs > this.#wakeAtMs + heartbeatMs / 2;
     this.#steppedAtMs = nowMs;
+    if (hasStalled && this.#resumeAtMs !== undefined && !this.#isGraceExtended) {
+      this.#isGraceExtended = true;
+      // rule second-stall-extends-grace: just long enough to read messages, so that it ends before a third stall
+      this.#resumeAtMs = nowMs + heartbeatMs / 4;
+    }
     // rule own-stall-is-no-timeout: otherwise timeouts would depose leaders whose messages are waiting to be read
     if (hasStalled) this.#resumeAtMs ??= nowMs + stallGraceHeartbeats * heartbeatMs;
   }
@@ -306,6 +312,7 @@ export class RaftNode implements NodeContext {
   #passTime(): void {
     if (this.#resumeAtMs !== undefined && this.nowMs < this.#resumeAtMs) return;
     this.#resumeAtMs = undefined;
+    this.#isGraceExtended = false;
     this.upstreams.passTime();
     this.followers.passTime();
     // The groups' timers run after those of the sessions, because a lost upstream can make a campaign due at once.

@@ -267,6 +267,24 @@ export const cluster: Mutants = {
       runs: { seeds: 5, profile: "stalled machine", says: /a stall caused an election/ },
     },
     {
+      broken: "a node that stalls twice acts on timeouts before it reads its messages",
+      rule: "second-stall-extends-grace",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > own-stall",
+    },
+    {
+      broken: "a leader counts the delay of its own heartbeat as the silence of a follower",
+      rule: "late-heartbeat-is-no-silence",
+      instead: "",
+      fails: "src/raft/scripts.slow.test.ts > late-heartbeat",
+    },
+    {
+      broken: "a leader with a slow disk steps down in favor of dead voters",
+      rule: "needed-disk-keeps-leading",
+      instead: "const isReplaceable = isMajority(g.log.voters, (voter) => voter !== g.self);",
+      fails: "src/raft/scripts.slow.test.ts > disk-hangs-but-is-needed",
+    },
+    {
       broken: "a leader with a full disk does not step down",
       rule: "full-disk-ends-leadership",
       instead: "",

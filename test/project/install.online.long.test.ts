@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { describe, test } from "node:test";
+import { afterEach, describe, test } from "node:test";
 import { ifChromium, startPages } from "../browser/support/pages.ts";
 import { ChatPage } from "../examples/support/chat-page.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -26,6 +26,12 @@ const blockedInstalls = [
   "pnpm add --ignore-scripts GIT-URL",
   "bun add GIT-URL",
 ];
+
+// Removing all projects at the end takes minutes, and Bun ignores a longer timeout for `after`.
+afterEach(() => {
+  for (const name of fs.readdirSync(folder))
+    if (name.startsWith("project-")) fs.rmSync(path.join(folder, name), { recursive: true });
+});
 
 test("these tests read every row of the table", () => {
   assert.equal(rows.length + 2, read(page).match(/^\|/gm)?.length);

@@ -17,8 +17,7 @@ export const smallLog: LogOptions = { journalFileBytes: 4 << 20, journalFiles: 4
 /** A new folder that is removed when the tests of the file are done. */
 export function temporaryFolder(): string {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-test-"));
-  // Removing installed packages can take minutes.
-  after(() => fs.rmSync(folder, { recursive: true, force: true }), { timeout: 900_000 });
+  after(() => fs.rmSync(folder, { recursive: true, force: true }));
   return folder;
 }
 

@@ -240,6 +240,8 @@ export function onBatches(g: Group, upstream: Upstream, message: Of<"batches">, 
     return;
   }
   for (const batch of batches) g.log.append(batch);
+  // A replica that becomes a voter keeps its fetch, so the leader never announces itself to it.
+  if (g.leaderHint === null && upstream.leads && g.log.voters.includes(g.self)) g.leaderHint = upstream.replica;
   g.activeAtMs = context.nowMs;
   if (first) context.effect({ kind: "write", group: g.group, generation: g.log.generation, batches });
   upstream.matched = g.log.end;

@@ -17,6 +17,12 @@ const names = Array.from({ length: isLong ? 2_000 : 20 }, (_, at) => `s${at}`);
 const callsAtOnce = 50;
 const wanting = (voters: number) => ({ args: ["--voters-wanted", String(voters)] });
 
+test("a node that has just become a voter knows the leader, so its requests don't wait for one", options, async () => {
+  await withCluster({ nodes: 3, voters: 1 }, async ({ nodes }) => {
+    for (const node of nodes) assert.equal((await serversAt(node))?.cluster?.leader, "a");
+  });
+});
+
 test("one node grows to three and to five, and can be killed as soon as the new nodes are ready", options, async () => {
   const nodes = [wanting(1), wanting(3), wanting(3), wanting(5), wanting(5), wanting(5)];
   await withCluster({ nodes, voters: 1, start: 1 }, async (cluster) => {

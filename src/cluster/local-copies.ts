@@ -1,34 +1,55 @@
+import type { GroupLog } from "../log/state/types.ts";
 import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
-import { type NodeId, nodeOf } from "../raft/types.ts";
+import type { Group } from "../raft/group.ts";
+import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import type { ReplicaGroup } from "../replica/replica-group.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
+import { metaGroup } from "../stream/meta-log.ts";
+import type { SoleVoter, StoredStream } from "../wire/catalogue.ts";
 import { leaderOf } from "./group-status.ts";
 
 /**
  * The local copies of the streams that have a voter on one of `nodes`, in order of id. Wakes nothing.
+ * They include logs that a starting node has not loaded yet: a recovery could otherwise continue with an empty copy.
  * @param page.maxCount Default: all.
  */
 export function localCopies(
   driver: RaftDriver,
-  streams: Iterable<StoredStream>,
+  catalogue: { stream(id: number): StoredStream | undefined } | undefined,
   nodes: readonly NodeId[],
   { fromGroup = 0, maxCount = Number.POSITIVE_INFINITY } = {},
 ): NodeCopies {
+  const { folder, node, disk } = driver.options;
+  const ids = nodes.length > 0 ? [...folder.groups()].filter((id) => id >= fromGroup && id !== metaGroup) : [];
   const copies: StreamCopy[] = [];
-  for (const { id } of nodes.length > 0 ? streams : []) {
+  for (const id of ids.sort((a, b) => a - b)) {
     if (copies.length === maxCount) break;
-    const replica = id < fromGroup ? undefined : driver.group(id);
-    if (!replica || !(replica.state || replica.isDormant)) continue;
-    if (replica.voters.some((voter) => nodes.includes(nodeOf(voter)))) copies.push(copyOf(replica));
+    const [log, state] = [folder.log(id), driver.group(id)?.state];
+    const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)?.soleVoter));
+    if (copy?.voters.some((voter) => nodes.includes(nodeOf(voter)))) copies.push(copy);
   }
-  return { disk: `${driver.options.node}/${driver.options.disk}`, copies };
+  return { disk: `${node}/${disk}`, copies };
 }
 
-function copyOf({ group, self, voters, state, last, log }: ReplicaGroup): StreamCopy {
-  const { term, end: endIndex } = state?.log.last ?? last;
+function loadedCopy(g: Group, { durableEnd }: GroupLog): StreamCopy {
+  const { group, self: replica } = g;
+  const { voters, last } = g.log;
   // Only a voter can tell whether there is a leader. A non-voter may be fetching from another follower, even when
   // that follower has no leader.
-  const isLed = voters.includes(self) && (state ? leaderOf(state) !== undefined : voters.length === 1);
-  return { group, replica: self, voters, term, endIndex, endOffset: log.durableEnd.offset, isLed };
+  const isLed = voters.includes(replica) && leaderOf(g) !== undefined;
+  return { group, replica, voters, term: last.term, endIndex: last.end, endOffset: durableEnd.offset, isLed };
+}
+
+/** Undefined for a log that may never be loaded as it is, because it is empty or corrupt. */
+function storedCopy(driver: RaftDriver, log: GroupLog, chosen: SoleVoter | undefined): StreamCopy | undefined {
+  const { group, generation, corruption } = log;
+  const { term, index, offset: endOffset } = log.durableEnd;
+  const added = driver.group(group);
+  const isDormant = added?.isDormant === true;
+  if (!isDormant && (index <= 1 || corruption !== undefined)) return undefined;
+  const replica = added?.self ?? replicaId(driver.options.node, driver.options.disk, generation);
+  const voters = isDormant ? added.voters : driver.votersOf(log, replica);
+  const isLed = isDormant && voters.length === 1 && voters.includes(replica);
+  // The log grows while it is closed to become the sole voter. That must not void the recovery's decision.
+  const endIndex = !added && chosen?.replica === replica ? chosen.endIndex : index;
+  return { group, replica, voters, term, endIndex, endOffset, isLed };
 }

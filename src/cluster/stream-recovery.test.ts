@@ -95,7 +95,9 @@ function clusterWith(
 describe("streams that lost a majority are all recovered", () => {
   const led = (copy: StreamCopy): NodeCopies => ({ disk: "c/disk", copies: [{ ...copy, isLed: true }] });
   const silent = () => undefined;
+  const blank = (copy: StreamCopy) => led({ ...copy, term: 0, endIndex: 1, endOffset: 0 });
   const cases = [
+    { name: "when the copy that continues was empty at first", answers: [blank] },
     { name: "when a leader has not noticed the loss yet", answers: [led, led, led] },
     { name: "when a node that is up did not answer at once", answers: [silent, silent] },
     { name: "when a node stops answering after the first scan", answers: [led, silent, led] },

@@ -114,8 +114,8 @@ async function resumeStreams(
   running: readonly NodeId[],
 ): Promise<readonly RecoveredStream[]> {
   /**
-   * The streams that lost their majority, as first reported. More streams may be added later, because a leader needs a
-   * moment to notice that it has lost its majority.
+   * The streams that lost their majority, with the copy that was last seen. More may be added later, because a leader
+   * needs a moment to notice that it has lost its majority.
    */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
   const open = new Set(losses.keys());
@@ -129,7 +129,9 @@ async function resumeStreams(
     // One missed answer must not discard a copy. For a named node, it would even make its current disk count as lost.
     if (running.some((node) => !answers.has(node))) return false;
     const left = new Map(lostMajorities(seen).map((loss) => [loss.stream.id, loss]));
-    for (const [id, loss] of left) losses.set(id, { ...(losses.get(id) ?? loss), missing: loss.missing });
+    for (const [id, loss] of left) {
+      losses.set(id, copyLeft(loss) ? loss : { ...(losses.get(id) ?? loss), missing: loss.missing });
+    }
     obstacle = await decide(context, [...left.values()]);
     await completeDeletions(context, [...left.values()]);
     const led = new Set(
@@ -170,7 +172,7 @@ async function askAll(context: AdminContext, { lostNodes, history }: Recovery): 
   const voters = context.voters();
   const all = [...new Set([...members, ...voters, ...lostNodes])];
   const ask = async (node: NodeId) => {
-    // Note which nodes have finished starting: a starting node lists only the copies that it has opened so far.
+    // Note which nodes have finished starting: a node of an older version lists only the copies that it has opened.
     const health = await context.healthOf(node);
     if (health?.kind === "serving" || health?.kind === "degraded") started.add(node);
     const copies = await context.dependencies.copiesOf(node, all);

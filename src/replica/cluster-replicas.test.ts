@@ -4,6 +4,7 @@ import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { idleMachine } from "../../test/support/replica-node.ts";
 import { until } from "../../test/support/until.ts";
 import { present } from "../base/assert.ts";
+import { localCopies } from "../cluster/local-copies.ts";
 import { systemClock } from "../host/clock.ts";
 import { systemHash } from "../host/hash.ts";
 import { noteMaxBytes } from "../log/format/format.ts";
@@ -125,6 +126,20 @@ describe("ClusterReplicas", () => {
     await logs.forceSoleVoter(stream);
     const log = present(driver.options.folder.log(group), "it is here");
     assert.deepEqual([decodeVoters(log.note).length, log.durableEnd.term], [1, 1_000_001]);
+    driver.stop();
+  });
+
+  test("a recovery learns of a log before it is loaded", async () => {
+    const { logs, driver, stream } = await logsOf(() => ({}));
+    const copies = () => localCopies(driver, undefined, ["1"]).copies.map(({ isLed: _, ...copy }) => copy);
+    assert.deepEqual(copies(), []);
+    await logs.forceSoleVoter(stream);
+    const closed = copies();
+    assert.ok(logs.open(stream, idleMachine));
+    const loading = copies();
+    await until(() => driver.core.group(group) !== undefined);
+    assert.equal(copies().length, 1);
+    assert.deepEqual([closed, loading], [copies(), copies()]);
     driver.stop();
   });
 

@@ -111,7 +111,7 @@ function servicesOf(
     copies(clusterId, nodes, page) {
       const { replicating, routing } = current;
       if (replicating?.clusterId !== clusterId) return undefined;
-      return localCopies(replicating.driver, routing?.streams.catalogue.streams() ?? [], nodes, page);
+      return localCopies(replicating.driver, routing?.streams.catalogue, nodes, page);
     },
     systemStreams: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing.streams : undefined),
     ends: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing : undefined),

@@ -91,7 +91,7 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): ClusterVi
     askPushKeys: (node) => others.ask(node, (transport) => askPushKeys(transport, node)),
     copiesOf: async (node, voters) =>
       node === routing.node
-        ? localCopies(driver, streams.catalogue.streams(), voters)
+        ? localCopies(driver, streams.catalogue, voters)
         : await others.ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
     votersWanted: cluster.votersWanted,
     watch,

@@ -66,6 +66,18 @@ describe("the audit stream", () => {
     assert.equal(stream.dropped, 0);
   });
 
+  test("continues after a recovery has lost its last batches", async () => {
+    const stored: string[] = [];
+    const { clock, stream } = streamOf(async (payload, { sequence }) => {
+      if (sequence > 0) throw new TailraceError("sequence_gap", words);
+      stored.push(...entriesIn(payload));
+    });
+    for (const entry of ["a", "b"]) stream.add(entry);
+    await turn();
+    await clock.pass(10_000);
+    assert.deepEqual(stored, ["a", "b"]);
+  });
+
   test("holds a limited number of entries while it can't be written, and counts the others", async () => {
     let isBroken = true;
     let stored = 0;

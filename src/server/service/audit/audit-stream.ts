@@ -121,8 +121,9 @@ export class AuditStream {
     } catch (error) {
       const isTooLarge = isOverSize(error);
       if (isTooLarge && entries.length > 1) return "too large";
-      // The stream forgets the producer if the node has nothing to audit for a long time. Switch to a new producer.
-      if (error instanceof TailraceError && error.reason === "unknown_producer") this.#producer = this.#newProducer();
+      // The stream forgets the producer if the node has long had nothing to audit, and a recovery can lose its batches.
+      if (error instanceof TailraceError && ["unknown_producer", "sequence_gap"].includes(error.reason))
+        this.#producer = this.#newProducer();
       else if (!this.#isFailing) {
         this.#isFailing = true;
         logger.warn(

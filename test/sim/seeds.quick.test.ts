@@ -15,6 +15,11 @@ const seeds: Record<SimulationName, number> = {
   gossip: 5,
 };
 
+const cluster = await loadSimulation("cluster");
+describe("a restored replica that regains its batches from a follower", () => {
+  randomRuns(cluster, { from: 1348672916, seeds: 1, profile: "copies", mustCover: [], longFactor: 1 });
+});
+
 for (const name of simulationNames) {
   const simulation = await loadSimulation(name);
   describe(`the ${name} simulator`, () => {

@@ -6,7 +6,7 @@
  */
 
 import type { Effect } from "../../raft/effects.ts";
-import { type Group, type HardState, isMajority } from "../../raft/group.ts";
+import { type Group, type HardState, isMajority, upstreamOf } from "../../raft/group.ts";
 import type { GroupInput, Input } from "../../raft/inputs.ts";
 import {
   type BatchInfo,
@@ -395,12 +395,16 @@ export class Invariants {
     const watched = this.#watchedOf(node, g);
     if (!watched) return;
     const name = `${node}, group ${g.group}`;
-    const { chain } = this.#factsOf(g.group);
+    const { chain, forgot } = this.#factsOf(g.group);
     const { commit, base, durable } = g.log;
     must(g.term >= watched.term, `invariant 4: the term of ${name} goes from ${watched.term} to ${g.term}`);
     must(commit >= watched.commit, `invariant 4: the commit index of ${name} goes from ${watched.commit} to ${commit}`);
     must(base.index >= watched.base, `invariant 4: the base of ${name} goes from ${watched.base} to ${base.index}`);
     must(base.index < commit, `invariant 10: ${name} starts at batch ${base.index}, but the commit index is ${commit}`);
+    // An old copy without a vote can regain its batches from a follower. The leader then never sees a shorter log.
+    const lostEnd = forgot.get(g.self)?.end ?? 0;
+    const isRegained = watched.durable < lostEnd && lostEnd <= durable;
+    if (isRegained && g.leaderHint === null && upstreamOf(g)?.leads === false) forgot.delete(g.self);
     watched.durable = durable;
     if (commit > watched.commit) {
       if (g.role.kind === "leader") this.#checkHeld(name, g, watched.digests);

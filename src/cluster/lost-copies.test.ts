@@ -91,6 +91,12 @@ describe("recovery of a stream with copies on lost disks", () => {
       expected: { best: a },
     },
     {
+      name: "another copy continues if the chosen one was rebuilt after corruption",
+      soleVoter: { replica: a, endIndex: 100, number: 1 },
+      copies: { a: { ...blank, voters: three }, o: copy("o/09/0", three) },
+      expected: { best: "o/09/0" },
+    },
+    {
       name: "nothing is decided while the chosen copy is being opened",
       soleVoter: { replica: a, endIndex: 100, number: 1 },
       copies: { a: undefined, o: copy("o/09/0", three) },

@@ -87,10 +87,8 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
   const newest = mostComplete(copies);
   if (newest === undefined) return withoutCopies(stream, seen);
   const lostVoters = newest.voters.filter((voter) => isLostReplica(seen, voter));
-  // A replica that was rebuilt, as after corruption, is gone although its disk is not.
-  const isRebuilt = (voter: ReplicaId) =>
-    lostVoters.length > 0 && copies.some(({ replica }) => replica !== voter && diskOf(replica) === diskOf(voter));
-  const left = newest.voters.filter((voter) => !lostVoters.includes(voter) && !isRebuilt(voter));
+  const isGone = (replica: ReplicaId) => isLostReplica(seen, replica) || wasRebuilt(copies, replica);
+  const left = lostVoters.length > 0 ? newest.voters.filter((voter) => !isGone(voter)) : newest.voters;
   const hasMajority = 2 * left.length > newest.voters.length;
   const replaced = left.filter((voter) => isOnEarlierDisk(seen, voter));
   if (hasMajority && lostVoters.length > 0 && 2 * (left.length - replaced.length) <= newest.voters.length) {
@@ -104,7 +102,7 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
   if (copies.some(({ isLed }) => isLed)) return { stream, best: newest, lost, missing: [], isPending: true };
   const { soleVoter } = stream;
   const chosen = copies.find(({ replica }) => replica === soleVoter?.replica);
-  if (soleVoter && soleVoter.replica !== "" && !isLostReplica(seen, soleVoter.replica)) {
+  if (soleVoter && soleVoter.replica !== "" && !isGone(soleVoter.replica)) {
     // An earlier recovery has chosen a copy. Only that copy knows whether it has resumed, and two copies must never
     // both resume.
     if (chosen === undefined) return { stream, best: undefined, lost, ...unseen(seen, [soleVoter.replica]) };
@@ -121,6 +119,11 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
     replaced.includes(voter) && newest.voters.some((other) => diskOf(other) === seen.answers.get(nodeOf(voter))?.disk);
   const others = left.filter((voter) => !isSuperseded(voter) && !copies.some(({ replica }) => replica === voter));
   return { stream, best: newest, lost, ...unseen(seen, [...others, ...holders.map(replicaSomewhere)]) };
+}
+
+/** A replica that was rebuilt, as after corruption, is gone although its disk is not. */
+function wasRebuilt(copies: readonly StreamCopy[], replica: ReplicaId): boolean {
+  return copies.some((copy) => copy.replica !== replica && diskOf(copy.replica) === diskOf(replica));
 }
 
 function isOnEarlierDisk({ answers }: CopiesSeen, replica: ReplicaId): boolean {

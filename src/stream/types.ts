@@ -117,7 +117,7 @@ export interface ReadResult {
   readonly nextOffset: number;
 }
 
-/** What a read needs besides the records from its offset on. */
+/** The options with which a read can need batches before its offset. */
 export interface ReadNeeds extends Partial<Pick<ReadRequest, "startIndex" | "controlBatches">> {
   /** The reader's position is checked, which takes the digest of the record before it. */
   readonly isChecked?: boolean;

@@ -66,15 +66,14 @@ describe("the audit stream", () => {
     assert.equal(stream.dropped, 0);
   });
 
-  test("continues after a recovery has lost its last batches", async () => {
+  test("continues after a recovery has lost its last batches, even while it closes", async () => {
     const stored: string[] = [];
-    const { clock, stream } = streamOf(async (payload, { sequence }) => {
+    const { stream } = streamOf(async (payload, { sequence }) => {
       if (sequence > 0) throw new TailraceError("sequence_gap", words);
       stored.push(...entriesIn(payload));
     });
     for (const entry of ["a", "b"]) stream.add(entry);
-    await turn();
-    await clock.pass(10_000);
+    await stream.close(10_000);
     assert.deepEqual(stored, ["a", "b"]);
   });
 

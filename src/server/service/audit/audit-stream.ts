@@ -122,9 +122,12 @@ export class AuditStream {
       const isTooLarge = isOverSize(error);
       if (isTooLarge && entries.length > 1) return "too large";
       // The stream forgets the producer if the node has long had nothing to audit, and a recovery can lose its batches.
-      if (error instanceof TailraceError && ["unknown_producer", "sequence_gap"].includes(error.reason))
+      if (error instanceof TailraceError && ["unknown_producer", "sequence_gap"].includes(error.reason)) {
+        const wasUsed = this.#producer.sequence > 0;
         this.#producer = this.#newProducer();
-      else if (!this.#isFailing) {
+        if (wasUsed) return await this.#append(entries);
+      }
+      if (!this.#isFailing) {
         this.#isFailing = true;
         logger.warn(
           { err: error },

@@ -83,3 +83,11 @@ test("readers at a restored border wait for a slow bucket, and delay no others",
   assert.deepEqual((await asked).digest, own.previousDigest);
   for (const result of await rejected) assert.match(String("reason" in result && result.reason), /different record/);
 });
+
+test("a new tail at a restored border gets the local records without the bucket", options, async () => {
+  const { client, position, release } = await restored({ isClosed: false });
+  const streams = [{ ...position, previousDigest: new Uint8Array(0), endOffset: 150n }];
+  const frames = await all(client.log.tail({ streams }, { timeoutMs: 20_000 })).finally(release);
+  const last = frames.at(-1)?.frame;
+  assert.equal(last?.case === "end" && last.value.nextOffset, 150n);
+});

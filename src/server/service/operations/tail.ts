@@ -817,8 +817,9 @@ async function find(tail: Tail, number: number, request: TailedStream): Promise<
       );
       const followed = new FollowedStream(tail, number, request, stream, startOffset);
       try {
-        // The tail's other streams must not wait for the archive.
-        const mayDefer = tail.query.streams.length > 1 && !isOpenEnd(stream, startOffset);
+        // The tail's other streams must not wait for the archive, nor must a new reader of local records.
+        const isNewAndLocal = !request.previousDigest?.length && stream.readPatienceMs(startOffset) === undefined;
+        const mayDefer = (tail.query.streams.length > 1 || isNewAndLocal) && !isOpenEnd(stream, startOffset);
         await followed.checkHistory(mayDefer ? stream.readPatienceMs(startOffset, { isChecked: true }) : undefined);
         return followed;
       } catch (error) {

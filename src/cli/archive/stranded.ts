@@ -2,6 +2,7 @@ import { type StrandedRun, strandedLine } from "../../archive/stranded.ts";
 import { counted } from "../../base/units.ts";
 import { toRequestError } from "../../client/common/errors.ts";
 import { streamNameMaxBytes } from "../../model/stream-name.ts";
+import { StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { type CommandClient, pagesOf } from "../common/connection.ts";
 import { isUnknownServer, requestMessage } from "../common/failure.ts";
 import { notice } from "../common/notice.ts";
@@ -83,10 +84,11 @@ async function copiesOf(client: CommandClient, prefix: string, run: StrandedRun)
   try {
     for (const folder of new Set(folders)) {
       for await (const page of pagesOf((pageToken) => client.streams.listStreams({ prefix: folder, pageToken }))) {
-        for (const { name, logStart, highWatermark } of page.streams) {
+        for (const { name, state, logStart, highWatermark } of page.streams) {
           const first = Number.parseInt(name.slice(folder.length), 10);
-          if (run.keys.some((key) => copyNameOf(prefix, run, key, first) === name))
-            copies.push({ name, start: first + Number(logStart), end: first + Number(highWatermark) });
+          if (!run.keys.some((key) => copyNameOf(prefix, run, key, first) === name)) continue;
+          if (state === StreamState.UNAVAILABLE) return undefined;
+          copies.push({ name, start: first + Number(logStart), end: first + Number(highWatermark) });
         }
       }
     }

@@ -127,8 +127,9 @@ async function watchCatchUp(cluster: Cluster, far: ClusterNode, link: SlowLink):
       await passed(pollMs);
       assert.ok(!(await suspectsAny(cluster.node("a"))), "a near node suspects the far one");
       const lag = await lagOf(cluster, far);
-      if (lag === undefined) batches = 0;
-      else if (lag.stream === "large") batches = Number(lag.batches ?? batches);
+      // While the stream changes its leader, no node reports an observer's lag.
+      if (lag === undefined && (await isReady(far))) batches = 0;
+      else if (lag?.stream === "large") batches = Number(lag.batches ?? batches);
       return batches < before;
     });
     if (performance.now() > fromMs && Number.isFinite(before)) steps.push({ atMs: performance.now(), batches });
@@ -145,9 +146,13 @@ async function checkMeanwhile(cluster: Cluster, far: ClusterNode): Promise<void>
   await until(async () => {
     await passed(pollMs);
     const lag = await lagOf(cluster, far);
-    assert.ok(lag, "the small stream has waited for the large one");
-    return lag.stream === "large" && lag.streams === 1n;
+    assert.ok(lag || !(await isReady(far)), "the small stream has waited for the large one");
+    return lag?.stream === "large" && lag.streams === 1n;
   });
-  const { stdout } = await runCli(near.url, ["cluster", "status"]);
-  assert.match(stdout.toString(), new RegExp(`^${far.id} .* alive .* large: \\d+ batches`, "m"));
+  const row = new RegExp(`^${far.id} .* alive .* large: \\d+ batches`, "m");
+  await until(async () => row.test((await runCli(near.url, ["cluster", "status"])).stdout.toString()));
+}
+
+async function isReady({ url }: ClusterNode): Promise<boolean> {
+  return (await fetch(`${url}/readyz`)).ok;
 }

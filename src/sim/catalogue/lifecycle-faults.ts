@@ -30,7 +30,10 @@ const clockErrorsMs: [number, ...number[]] = [5_000, -5_000, 50_000, -50_000, 40
 export async function injectFaults(world: CatalogueWorld, random: SimRandom, untilMs: number): Promise<void> {
   const { timeline, nodes, network, trace } = world;
   const anyNode = () => present(nodes[random.between(0, nodes.length - 1)], "a cluster has nodes");
-  const misdated = anyNode();
+  const drawn = anyNode();
+  // Nodes remember a clock beyond the end of an episode. A second wrong clock would form a majority with it.
+  world.misdated ??= drawn;
+  const { misdated } = world;
   let mayRebuild = random.chance(0.4);
   const endLater = (end: () => void) => {
     const atMs = timeline.nowMs + random.skewed(50, 8_000);

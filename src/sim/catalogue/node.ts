@@ -57,6 +57,8 @@ export interface CatalogueWorld {
   readonly fail: (error: unknown) => void;
   /** Resolves once every node has reported its replica of `_meta`. */
   readonly found: (self: ReplicaId) => Promise<Founding>;
+  /** The only node whose clock may be wrong in this run. */
+  misdated?: CatalogueNode;
 }
 
 export type ArchiveSettings = Required<Pick<NodeArchiveOptions, "sizes" | "cacheBytes" | "sweepIntervalMs">>;

@@ -61,6 +61,8 @@ interface Watched {
   base: number;
   /** All batches below this index are durable. */
   durable: number;
+  /** A leader accepted a fetch while this log still lacked the batches that a restore had removed. */
+  wasSeenShort: boolean;
   /** Known digests by index. */
   digests: (string | undefined)[];
   /** Waiting linearizable reads, each with the group's `acknowledgedEnd` at the time the read began. */
@@ -148,6 +150,7 @@ export class Invariants {
       commit,
       base: base.index,
       durable,
+      wasSeenShort: false,
       digests,
       reads: new Map(),
       fetches: { sinceMs: 0, count: 0 },
@@ -403,8 +406,12 @@ export class Invariants {
     must(base.index < commit, `invariant 10: ${name} starts at batch ${base.index}, but the commit index is ${commit}`);
     // An old copy without a vote can regain its batches from a follower. The leader then never sees a shorter log.
     const lostEnd = forgot.get(g.self)?.end ?? 0;
-    const isRegained = watched.durable < lostEnd && lostEnd <= durable;
-    if (isRegained && g.leaderHint === null && upstreamOf(g)?.leads === false) forgot.delete(g.self);
+    if (watched.durable < lostEnd) {
+      const upstream = upstreamOf(g);
+      if (upstream?.isAccepted && upstream.leads) watched.wasSeenShort = true;
+      const isFromFollower = g.leaderHint === null && upstream?.leads === false;
+      if (lostEnd <= durable && isFromFollower && !watched.wasSeenShort) forgot.delete(g.self);
+    }
     watched.durable = durable;
     if (commit > watched.commit) {
       if (g.role.kind === "leader") this.#checkHeld(name, g, watched.digests);

@@ -120,6 +120,18 @@ describe("streams that lost a majority are all recovered", () => {
   }
 });
 
+test("a copy that is rebuilt during the recovery is reported as lost", async () => {
+  const rebuilt = (copy: StreamCopy): NodeCopies => {
+    const replica = "c/disk/1";
+    const isLed = decided.has(2);
+    const voters = isLed ? [replica] : copy.voters;
+    return { disk: "c/disk", copies: [{ ...copy, replica, voters, term: 0, endIndex: 1, endOffset: 0, isLed }] };
+  };
+  const { context, decided } = clusterWith([undefined, ...Array(100).fill(rebuilt)]);
+  const [, second] = await recoverStreams(context, lostNodes, true);
+  assert.deepEqual([second?.node, second?.endOffset, second?.isRecovered], [undefined, 0, true]);
+});
+
 test("a recovery that loses the leader says that it is unfinished", async (t) => {
   const { context, decided } = clusterWith([]);
   const { mock } = t.mock.method(context.streams.meta, "append");

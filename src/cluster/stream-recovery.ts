@@ -130,7 +130,10 @@ async function resumeStreams(
     if (running.some((node) => !answers.has(node))) return false;
     const left = new Map(lostMajorities(seen).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) {
-      losses.set(id, copyLeft(loss) ? loss : { ...(losses.get(id) ?? loss), missing: loss.missing });
+      const earlier = losses.get(id) ?? loss;
+      // While the stream has to wait, its copy may only be out of sight.
+      const { best } = loss.isPending ? earlier : loss;
+      losses.set(id, copyLeft(loss) ? loss : { ...earlier, best, missing: loss.missing });
     }
     obstacle = await decide(context, [...left.values()]);
     await completeDeletions(context, [...left.values()]);

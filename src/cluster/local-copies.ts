@@ -4,7 +4,7 @@ import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import { metaGroup } from "../stream/meta-log.ts";
-import type { SoleVoter, StoredStream } from "../wire/catalogue.ts";
+import type { StoredStream } from "../wire/catalogue.ts";
 import { leaderOf } from "./group-status.ts";
 
 /**
@@ -24,7 +24,7 @@ export function localCopies(
   for (const id of ids.sort((a, b) => a - b)) {
     if (copies.length === maxCount) break;
     const [log, state] = [folder.log(id), driver.group(id)?.state];
-    const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)?.soleVoter));
+    const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)));
     if (copy?.voters.some((voter) => nodes.includes(nodeOf(voter)))) copies.push(copy);
   }
   return { disk: `${node}/${disk}`, copies };
@@ -39,17 +39,30 @@ function loadedCopy(g: Group, { durableEnd }: GroupLog): StreamCopy {
   return { group, replica, voters, term: last.term, endIndex: last.end, endOffset: durableEnd.offset, isLed };
 }
 
-/** Undefined for a log that may never be loaded as it is, because it is empty or corrupt. */
-function storedCopy(driver: RaftDriver, log: GroupLog, chosen: SoleVoter | undefined): StreamCopy | undefined {
+/** Undefined for a log that may never be loaded. */
+function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | undefined): StreamCopy | undefined {
   const { group, generation, corruption } = log;
   const { term, index, offset: endOffset } = log.durableEnd;
   const added = driver.group(group);
   const isDormant = added?.isDormant === true;
-  if (!isDormant && (index <= 1 || corruption !== undefined)) return undefined;
+  if (!isDormant && corruption !== undefined) return stream && !added ? successorOf(driver, log, stream) : undefined;
+  if (!isDormant && index <= 1) return undefined;
   const replica = added?.self ?? replicaId(driver.options.node, driver.options.disk, generation);
   const voters = isDormant ? added.voters : driver.votersOf(log, replica);
   const isLed = isDormant && voters.length === 1 && voters.includes(replica);
   // The log grows while it is closed to become the sole voter. That must not void the recovery's decision.
+  const chosen = stream?.soleVoter;
   const endIndex = !added && chosen?.replica === replica ? chosen.endIndex : index;
   return { group, replica, voters, term, endIndex, endOffset, isLed };
+}
+
+/** The empty replica that will replace a corrupt log. If a recovery chooses it, the log is rebuilt. */
+function successorOf(driver: RaftDriver, log: GroupLog, { nodes, creation }: StoredStream): StreamCopy | undefined {
+  const { node, disk } = driver.options;
+  const { group, generation } = log;
+  const self = replicaId(node, disk, generation);
+  const voters = driver.votersOf(log, self);
+  if (nodes.length < 2 || !nodes.includes(node) || voters.every((voter) => voter === self)) return undefined;
+  const replica = replicaId(node, disk, generation + 1);
+  return { group, replica, voters, term: 0, endIndex: 1, endOffset: creation.startOffset, isLed: false };
 }

@@ -34,6 +34,14 @@ export interface CopiesPage {
   readonly maxCount: number;
 }
 
+/** Ids of groups. `end` is exclusive. */
+export interface GroupRange {
+  readonly start: number;
+  readonly end: number;
+}
+
+const allGroups: GroupRange = { start: 0, end: Number.POSITIVE_INFINITY };
+
 /** A page of this many copies has about 1 MB. */
 const copiesPerPageMax = 5_000;
 /** For each page. */
@@ -68,6 +76,7 @@ export function copiesService(
 
 /**
  * Asks a node for its copies of the streams with a voter on one of `nodes`.
+ * @param options.groups The groups of interest. The result may include others.
  * @returns Undefined if the node doesn't respond, or if another node has its address now.
  */
 export async function askCopies(
@@ -75,18 +84,19 @@ export async function askCopies(
   clusterId: string,
   node: NodeId,
   nodes: readonly NodeId[],
-  timeoutMs = copiesTimeoutMs,
+  { timeoutMs = copiesTimeoutMs, groups = allGroups } = {},
 ): Promise<NodeCopies | undefined> {
   const client = createClient(PeerService, transport);
   const copies: StreamCopy[] = [];
+  const maxCopies = Math.min(copiesPerPageMax, groups.end - groups.start);
   try {
-    for (let fromGroup = 0n, firstDisk: string | undefined; ; ) {
-      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies: copiesPerPageMax };
+    for (let fromGroup = fromPosition(groups.start), firstDisk: string | undefined; ; ) {
+      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies };
       const { disk, copies: page, nextGroup } = await client.listCopies(request, { timeoutMs });
       firstDisk ??= disk;
       if (disk !== firstDisk || disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;
       for (const copy of page) copies.push(copyIn(copy));
-      if (nextGroup <= fromGroup) return { disk, copies };
+      if (nextGroup <= fromGroup || nextGroup >= groups.end) return { disk, copies };
       fromGroup = nextGroup;
     }
   } catch {
@@ -108,5 +118,5 @@ function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed }: Co
 
 /** Returns the ids of the node and its current disk as `NODE/DISK`, or undefined if the node doesn't respond. */
 export async function askDisk(transport: Transport, clusterId: string, node: NodeId): Promise<string | undefined> {
-  return (await askCopies(transport, clusterId, node, [], diskTimeoutMs))?.disk;
+  return (await askCopies(transport, clusterId, node, [], { timeoutMs: diskTimeoutMs }))?.disk;
 }

@@ -38,6 +38,8 @@ export interface ClusterReplicasOptions {
   readonly nextLeader?: NextLeader;
   /** Whether all nodes count and send votes in fetches. Default: no. */
   readonly mayVoteUnasked?: () => boolean;
+  /** Whether other nodes have the records of a log that can't be opened. Asked in each pass. Default: yes. */
+  readonly isHeldElsewhere?: (group: number) => boolean;
   /** Called when a corrupt log has been replaced by an empty one. */
   readonly rebuilt: (group: number) => void;
   /** Called when the other voters couldn't repair a corrupt log. */
@@ -99,7 +101,7 @@ export class ClusterReplicas implements Replicas {
   async prepare(streams: Iterable<StoredStream>): Promise<void> {
     const { folder, rebuilt } = this.#options;
     for (const stream of streams) {
-      if (!this.#needsRebuild(stream)) continue;
+      if (!this.#needsRebuild(stream) || !this.#mayDiscard(stream)) continue;
       const { id } = stream;
       const rebuilding = folder.rebuild(groupOf(stream)).then(() => {
         this.#beyondRepair.delete(id);
@@ -284,6 +286,14 @@ export class ClusterReplicas implements Replicas {
     return this.#beyondRepair.has(id) || (nodes.length > 1 && log.corruption !== undefined);
   }
 
+  /** Whether a corrupt log's records are on other nodes, or a recovery has given them up for the log's empty successor. */
+  #mayDiscard({ id, soleVoter }: StoredStream): boolean {
+    const { folder, isHeldElsewhere } = this.#options;
+    const { generation } = present(folder.log(id), `group ${id} is here`);
+    const isGivenUp = soleVoter?.replica === this.#self({ generation: generation + 1 });
+    return isGivenUp || this.#beyondRepair.has(id) || (isHeldElsewhere?.(id) ?? true);
+  }
+
   #isSoleVoter({ note, generation }: GroupLog): boolean {
     const [voter, ...others] = decodeVoters(note);
     if (voter === undefined || others.length > 0) return false;
@@ -321,7 +331,7 @@ export class ClusterReplicas implements Replicas {
     return true;
   }
 
-  #self({ generation }: GroupLog): ReplicaId {
+  #self({ generation }: Pick<GroupLog, "generation">): ReplicaId {
     const { node, disk } = this.#options.driver.options;
     return generation === 0 ? this.#firstSelf : replicaId(node, disk, generation);
   }

@@ -31,7 +31,7 @@ export interface Replicas {
   readonly isCatalogueCurrent: boolean;
   /** Groups that have a log on this node. */
   groups(): Iterable<number>;
-  /** Rebuilds the corrupt logs of these streams, if other nodes have replicas. The logs must not be open. */
+  /** Rebuilds the corrupt logs of these streams, once other nodes have their records. The logs must not be open. */
   prepare(streams: Iterable<StoredStream>): Promise<void>;
   /** Whether a group has a log on this node, in any state. */
   isHere(group: number): boolean;

@@ -8,6 +8,7 @@ import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { randomFraction } from "../../host/random.ts";
 import { isShortLived } from "../../model/lifetime.ts";
+import { askCopies } from "../../peer/copies.ts";
 import { askClock, askLoopDelay } from "../../peer/health.ts";
 import { PeerNetwork } from "../../peer/peer-network.ts";
 import type { PeerSessions } from "../../peer/peer-service.ts";
@@ -22,6 +23,7 @@ import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { logRaftEvents } from "../event-log.ts";
 import { LagLog } from "../lag-log.ts";
+import { RebuildGuard } from "../rebuild-guard.ts";
 import { ReplicationWatch } from "../replication-watch.ts";
 import type { Joined } from "./join.ts";
 
@@ -103,13 +105,11 @@ export function startReplication(joined: Joined): Replicating {
   return replicating;
 }
 
-function replicasOf(
-  { options, current, folder, membership }: Joined,
-  driver: RaftDriver,
-  watch: ReplicationWatch,
-): ClusterReplicas {
+function replicasOf(joined: Joined, driver: RaftDriver, watch: ReplicationWatch): ClusterReplicas {
+  const { options, current, folder, membership } = joined;
   const { cluster, limits, logger } = options;
   const placer = new Placer();
+  const guard = rebuildGuardOf(joined);
   return new ClusterReplicas({
     driver,
     folder,
@@ -132,6 +132,7 @@ function replicasOf(
       current.routing?.routed.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
     nextLeader: (voters, placement) => current.routing?.sweep.nextLeader(voters, placement),
     mayVoteUnasked: () => current.mayVoteUnasked(),
+    isHeldElsewhere: (group) => guard.allows(group),
     rebuilt: (group) => {
       watch.renewed += 1;
       logger.warn(
@@ -150,5 +151,24 @@ function replicasOf(
         `The stream "${creation.name}" was moved to other nodes: the copy on this node was removed`,
       );
     },
+  });
+}
+
+function rebuildGuardOf({ options, current, clusterId, others }: Joined): RebuildGuard {
+  return new RebuildGuard({
+    clock: systemClock,
+    async askCopies(groups) {
+      const nodes = others.mayBeUp().map(({ id }) => id);
+      const ask = (node: string) =>
+        others.ask(node, (transport) => askCopies(transport, clusterId, node, nodes, { groups }));
+      const answers = await Promise.all(nodes.map((node) => ask(node).catch(() => undefined)));
+      return answers.flatMap((answer) => answer?.copies ?? []);
+    },
+    waits: (group) =>
+      options.logger.error(
+        { streamId: group },
+        `The corrupt log of ${current.describeStream(group)} is kept, because the other nodes have no majority of intact copies. ` +
+          'Start the nodes that are down. If none is down, or "tailrace cluster recover" finds no copy, stop this node and run "tailrace repair"',
+      ),
   });
 }

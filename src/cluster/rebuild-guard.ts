@@ -1,0 +1,71 @@
+/**
+ * Decides when a log that can't be opened may be rebuilt. A rebuild deletes the log's intact records too, which may be
+ * the last copies. So a majority of the stream's voters must first report their logs: one of them then has every
+ * committed record.
+ * @module
+ */
+import type { Clock } from "../host/clock.ts";
+import type { GroupRange, StreamCopy } from "../peer/copies.ts";
+
+export interface RebuildGuardOptions {
+  readonly clock: Pick<Clock, "monotonicMs">;
+  /** The copies of the other nodes that respond. Never rejects. */
+  readonly askCopies: (groups: GroupRange) => Promise<readonly StreamCopy[]>;
+  /** Called once for a log that has to wait. */
+  readonly waits: (group: number) => void;
+}
+
+const pauseMinMs = 500;
+/** A round is costly among many streams, so the pause after it grows by this much for each reported copy. */
+const pausePerCopyMs = 0.25;
+/** A node that has just started doesn't know the others yet. */
+const quietRounds = 5;
+
+export class RebuildGuard {
+  readonly #options: RebuildGuardOptions;
+  /** The groups for the next round. */
+  readonly #asked = new Set<number>();
+  /** For the groups of the last round: how many rounds in a row have found no majority. */
+  #failedRounds = new Map<number, number>();
+  #nextRoundAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: RebuildGuardOptions) {
+    this.#options = options;
+  }
+
+  /** Whether the group's log may be rebuilt now. Asks the other nodes in the background, so call it until it is true. */
+  allows(group: number): boolean {
+    if (this.#failedRounds.get(group) === 0) {
+      this.#failedRounds.delete(group);
+      this.#asked.delete(group);
+      return true;
+    }
+    this.#asked.add(group);
+    if (this.#options.clock.monotonicMs() >= this.#nextRoundAtMs) void this.#round();
+    return false;
+  }
+
+  async #round(): Promise<void> {
+    const { clock, askCopies, waits } = this.#options;
+    const groups = [...this.#asked].sort((a, b) => a - b);
+    this.#asked.clear();
+    this.#nextRoundAtMs = Number.POSITIVE_INFINITY;
+    const copies = await askCopies({ start: groups[0] ?? 0, end: (groups.at(-1) ?? 0) + 1 });
+    const copiesOf = new Map(groups.map((group): [number, StreamCopy[]] => [group, []]));
+    for (const copy of copies) copiesOf.get(copy.group)?.push(copy);
+    const earlier = this.#failedRounds;
+    this.#failedRounds = new Map();
+    for (const [group, found] of copiesOf) {
+      const rounds = hasMajority(found) ? 0 : (earlier.get(group) ?? 0) + 1;
+      this.#failedRounds.set(group, rounds);
+      if (rounds === quietRounds) waits(group);
+    }
+    this.#nextRoundAtMs = clock.monotonicMs() + pauseMinMs + pausePerCopyMs * copies.length;
+  }
+}
+
+function hasMajority(copies: readonly StreamCopy[]): boolean {
+  return copies.some(
+    ({ voters }) => 2 * copies.filter(({ replica }) => voters.includes(replica)).length > voters.length,
+  );
+}

@@ -25,7 +25,8 @@ export function localCopies(
     if (copies.length === maxCount) break;
     const [log, state] = [folder.log(id), driver.group(id)?.state];
     const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)));
-    if (copy?.voters.some((voter) => nodes.includes(nodeOf(voter)))) copies.push(copy);
+    if (!copy?.voters.some((voter) => nodes.includes(nodeOf(voter)))) continue;
+    copies.push(log?.corruption === undefined ? copy : { ...copy, isCorrupt: true });
   }
   return { disk: `${node}/${disk}`, copies };
 }

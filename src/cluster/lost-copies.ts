@@ -200,6 +200,6 @@ function withoutCopies(stream: StoredStream, seen: CopiesSeen): LostMajority | u
   return { stream, best: undefined, lost: lost.map(replicaSomewhere), missing, isPending: missing.length > 0 };
 }
 
-function mostComplete(copies: readonly StreamCopy[]): StreamCopy | undefined {
+export function mostComplete(copies: readonly StreamCopy[]): StreamCopy | undefined {
   return copies.toSorted((a, b) => b.term - a.term || b.endIndex - a.endIndex)[0];
 }

@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { Logger } from "pino";
 import { present } from "../base/assert.ts";
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
@@ -22,6 +23,8 @@ import { decodeVoters } from "../wire/checkpoint.ts";
 
 /** Interval at which other nodes are asked for the first batch of `_meta`. */
 const askIntervalMs = 500;
+/** A node that has just started doesn't know the others yet. */
+const quietAttempts = 10;
 /** Size of each read from `_meta`. */
 const readBytes = 1 << 20;
 
@@ -31,6 +34,7 @@ export interface MetaRebuildOptions {
   readonly membership: Pick<MemberList, "members">;
   readonly net: Pick<MemberNet, "join">;
   readonly clock: Clock;
+  readonly logger: Logger;
   readonly isStopped: () => boolean;
 }
 
@@ -59,13 +63,18 @@ async function readStartupBatches(log: GroupLog): Promise<void> {
 
 /** Waits until another node provides the first batch of `_meta`, then restarts the log with it. */
 export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
-  const { folder, clock, isStopped } = options;
-  for (;;) {
+  const { folder, clock, logger, isStopped } = options;
+  for (let attempt = 1; ; attempt++) {
     const firstBatch = await fetchFirstBatch(options);
     if (isStopped()) return;
     if (firstBatch) {
       await folder.rebuild(newMetaLog(firstBatch));
       return;
+    }
+    if (attempt === quietAttempts) {
+      logger.error(
+        'No node offers an intact list of streams. Start the nodes that are down. If all lists are corrupt, stop all nodes, and run "tailrace repair --alone" on one',
+      );
     }
     await sleep(clock, askIntervalMs);
   }

@@ -5,9 +5,14 @@
  * @module
  */
 import type { Clock } from "../host/clock.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import type { GroupRange, StreamCopy } from "../peer/copies.ts";
+import { mostComplete } from "./lost-copies.ts";
+
+type KeptLog = Pick<GroupLog, "knownCommit" | "vote">;
 
 export interface RebuildGuardOptions {
+  readonly folder: { log(group: number): KeptLog | undefined };
   readonly clock: Pick<Clock, "monotonicMs">;
   /** The copies of the other nodes that respond. Never rejects. */
   readonly askCopies: (groups: GroupRange) => Promise<readonly StreamCopy[]>;
@@ -46,7 +51,7 @@ export class RebuildGuard {
   }
 
   async #round(): Promise<void> {
-    const { clock, askCopies, waits } = this.#options;
+    const { clock, folder, askCopies, waits } = this.#options;
     const groups = [...this.#asked].sort((a, b) => a - b);
     this.#asked.clear();
     this.#nextRoundAtMs = Number.POSITIVE_INFINITY;
@@ -56,7 +61,7 @@ export class RebuildGuard {
     const earlier = this.#failedRounds;
     this.#failedRounds = new Map();
     for (const [group, found] of copiesOf) {
-      const rounds = hasMajority(found) ? 0 : (earlier.get(group) ?? 0) + 1;
+      const rounds = isHeldBy(found, folder.log(group)) ? 0 : (earlier.get(group) ?? 0) + 1;
       this.#failedRounds.set(group, rounds);
       if (rounds === quietRounds) waits(group);
     }
@@ -64,8 +69,11 @@ export class RebuildGuard {
   }
 }
 
-function hasMajority(copies: readonly StreamCopy[]): boolean {
-  return copies.some(
-    ({ voters }) => 2 * copies.filter(({ replica }) => voters.includes(replica)).length > voters.length,
-  );
+function isHeldBy(copies: readonly StreamCopy[], log: KeptLog | undefined): boolean {
+  const newest = mostComplete(copies);
+  if (newest === undefined || log === undefined) return false;
+  // A copy that is behind may name voters that the stream has left. A recovered one is shorter, but has a later term.
+  if (newest.endIndex < log.knownCommit && newest.term <= log.vote.term) return false;
+  const intact = copies.filter(({ replica, isCorrupt }) => !isCorrupt && newest.voters.includes(replica));
+  return 2 * intact.length > newest.voters.length;
 }

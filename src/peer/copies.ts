@@ -20,6 +20,8 @@ export interface StreamCopy {
   readonly endOffset: number;
   /** Whether the replica is a voter and knows a current leader, which may be itself. */
   readonly isLed: boolean;
+  /** Set if the node has found corruption in the log, and has not repaired it yet. */
+  readonly isCorrupt?: true;
 }
 
 export interface NodeCopies {
@@ -104,13 +106,14 @@ export async function askCopies(
   }
 }
 
-function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed }: Copy): StreamCopy {
+function copyIn({ group, replica, voters, term, endIndex, endOffset, isLed, isCorrupt }: Copy): StreamCopy {
   return {
     group: toPosition(group, "group"),
     replica,
     voters,
     term: toPosition(term, "term"),
     isLed,
+    ...(isCorrupt && { isCorrupt }),
     endIndex: toPosition(endIndex, "end_index"),
     endOffset: toPosition(endOffset, "end_offset"),
   };

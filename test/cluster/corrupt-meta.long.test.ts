@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
+import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { flipByte } from "./support/spoil.ts";
-import { smallJournal as args, corruptMeta, fill } from "./support/spoil-meta.ts";
+import { smallJournal as args, corruptMeta, fill, segmentOfMeta } from "./support/spoil-meta.ts";
 
 test("_meta is truncated on one node and has a flipped byte on another: each fetches it again", {
   timeout: 120_000,
@@ -15,5 +16,18 @@ test("_meta is truncated on one node and has a flipped byte on another: each fet
     await fill(first);
     await corruptMeta(cluster, third, (file) => fs.truncateSync(file, fs.statSync(file).size / 2));
     await corruptMeta(cluster, second, (file) => flipByte(file, Math.floor(fs.statSync(file).size / 2)));
+  });
+});
+
+test("nodes don't rebuild _meta from another corrupt one", { timeout: 120_000 }, async () => {
+  await withCluster({ nodes: 3, args }, async ({ nodes }) => {
+    await fill(nodes[0] ?? assert.fail());
+    const files = await Promise.all(nodes.map(segmentOfMeta));
+    await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+    for (const file of files) flipByte(file, Math.floor(fs.statSync(file).size / 2));
+    for (const node of nodes) node.start();
+    const areKept = () => files.every((file) => fs.existsSync(file));
+    await until(() => !areKept() || nodes.every(({ output }) => output.includes("No node offers an intact list")));
+    assert.ok(areKept());
   });
 });

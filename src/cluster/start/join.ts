@@ -120,13 +120,14 @@ async function rejoin(
   isMetaCorrupt: boolean,
 ): Promise<Pick<Joined, "clusterId" | "membership">> {
   const { options } = listening;
-  const { cluster, fault } = options;
+  const { cluster, fault, logger } = options;
   const { clusterId } = origin;
   const { membership, net } = await startMembership(listening, folder, cluster, () => origin);
   await waitFor(membership.becameActive, membership, options);
   if (isMetaCorrupt) {
     options.progress("the list of streams is corrupt on this node: waiting to copy it from another node");
-    await rebuildMeta({ folder, clusterId, membership, net, clock: systemClock, isStopped: () => fault.isRaised });
+    const isStopped = () => fault.isRaised;
+    await rebuildMeta({ folder, clusterId, membership, net, clock: systemClock, logger, isStopped });
     fault.throwIfRaised();
   }
   return { clusterId, membership };
@@ -195,6 +196,8 @@ async function startMembership(
     peerAddress,
     apiUrl: cluster.advertiseApi ?? `${api.scheme}://${advertisedAddress(api.host, api.port, machineAddresses())}`,
     firstBatch() {
+      // Otherwise nodes whose catalogues are all corrupt would rebuild them from each other, and so delete every copy.
+      if (folder.log(metaGroup)?.corruption !== undefined && current.replicating === undefined) return undefined;
       const known = origin();
       const latestVoters = current.replicating?.driver.core.group(metaGroup)?.log.voters;
       return known && { firstBatch: known.firstBatch, voters: latestVoters ?? known.voters };

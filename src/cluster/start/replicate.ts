@@ -154,8 +154,9 @@ function replicasOf(joined: Joined, driver: RaftDriver, watch: ReplicationWatch)
   });
 }
 
-function rebuildGuardOf({ options, current, clusterId, others }: Joined): RebuildGuard {
+function rebuildGuardOf({ options, current, folder, clusterId, others }: Joined): RebuildGuard {
   return new RebuildGuard({
+    folder,
     clock: systemClock,
     async askCopies(groups) {
       const nodes = others.mayBeUp().map(({ id }) => id);

@@ -60,7 +60,7 @@ export async function fill(node: ClusterNode): Promise<void> {
 }
 
 /** Resolves with a segment file of `_meta`, once the data has moved there from the journal. */
-async function segmentOfMeta({ data }: ClusterNode): Promise<string> {
+export async function segmentOfMeta({ data }: ClusterNode): Promise<string> {
   const folder = path.join(data, "groups", "0");
   const files = () =>
     (fs.existsSync(folder) ? fs.readdirSync(folder, { recursive: true, encoding: "utf8" }) : [])

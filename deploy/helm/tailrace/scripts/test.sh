@@ -1,4 +1,10 @@
 # The arguments are the URLs of the Service and of each node.
+# DNS may cache for 30 s that a replaced pod's name doesn't exist.
+waits=40
+for url; do
+  address=${url#*://}
+  until getent hosts "${address%:*}" > /dev/null || [ $((waits -= 1)) -lt 0 ]; do sleep 1; done
+done
 tailrace cluster status
 read -r id < /proc/sys/kernel/random/uuid
 stream="helm-test/$id"

@@ -484,7 +484,7 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     }
   });
 
-  test("helm test fails if a node is down, and leaves no stream", { timeout }, async () => {
+  test("helm test waits for DNS, fails if a node is down, and leaves no stream", { timeout }, async () => {
     const [, , script, , ...urls] = only(render({}), "Pod").spec.containers[0].command;
     assert.equal(new Set(urls).size, 4);
     const [node, stopped] = await Promise.all([
@@ -492,7 +492,9 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
       startNode({ data: temporaryFolder() }),
     ]);
     await stopped.end("SIGKILL");
-    const command = `tailrace() { ${cliCommand.map(shellWord).join(" ")} "$@"; }; ${script}`;
+    const lateName = 'getent() { [ "$2" = 127.0.0.1 ] && [ $((lookups += 1)) -gt 1 ]; }';
+    const tailrace = `tailrace() { [ $((lookups)) -gt 1 ] && ${cliCommand.map(shellWord).join(" ")} "$@"; }`;
+    const command = `${lateName}; ${tailrace}; ${script}`;
     const outcomeAt = async (url: string) => {
       const pod = new ServerProcess(["/bin/sh", "-ec", command, "test", url], { env: { TAILRACE_SERVER: node.url } });
       return [await pod.ended, pod.output().includes("deleted helm-test/")];

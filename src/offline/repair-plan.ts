@@ -333,6 +333,10 @@ export function isRefilled({ checked, isAlone }: RepairPlan, group: number): boo
   return !isAlone && note !== undefined && votersIn(note).length > 1;
 }
 
+const refilled =
+  "the node copies the lost batches from the other replicas, and consumers keep their positions. " +
+  "Repair no other node until then: a majority of repaired replicas loses them for good, even beside an intact one";
+
 function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan }: LogPlan): string {
   const parts: string[] = [];
   if (isOrphan) parts.push("the catalogue doesn't list this stream, so its whole log is moved to quarantine");
@@ -342,8 +346,7 @@ function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan 
   else parts.push(`lost: ${describeLoss(lost)}`);
   if (validLostBatches > 0)
     parts.push(`moved to quarantine: ${counted(validLostBatches, "intact batch", "intact batches")}`);
-  if (lost !== undefined && !isOrphan && isRefilled(plan, log.known.group))
-    parts.push("the node copies the lost batches from the other replicas, and consumers keep their positions");
+  if (lost !== undefined && !isOrphan && isRefilled(plan, log.known.group)) parts.push(refilled);
   else if (end !== undefined && lost !== undefined) {
     const { streamFacts, features } = plan.checked.names;
     const seen = streamFacts.get(log.known.group);

@@ -75,7 +75,8 @@ test("a repair saves the start of a corrupt last copy for the recovery", options
   withCluster({ nodes: 3 }, async (cluster) => {
     const { corrupt, down } = await loseMajority(cluster, 2n);
     await corrupt.end("SIGTERM");
-    assert.equal((await runCli("", ["repair", corrupt.data, "--accept-loss"])).code, 0);
+    const repaired = await runCli("", ["repair", corrupt.data, "--accept-loss"]);
+    assert.match(String(repaired.stdout), /Repair no other node until then/);
     corrupt.start();
     await corrupt.ready();
     assert.match(await recover(corrupt, down), /^orders +\w +records from offset 4 on/m);

@@ -47,6 +47,11 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   const lines: string[] = [];
   const isAnyEmpty = streams.some(({ nodeId, missingNodeIds }) => nodeId === "" && missingNodeIds.length === 0);
   if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "was" : "would be"} recreated with no records.`);
+  if (isAnyEmpty && !isDone) {
+    lines.push(
+      'Corrupt copies don\'t count, and would be deleted. If a node has one, first run "tailrace repair" there.',
+    );
+  }
   if (streams.some(({ stream }) => stream === "_consumers")) {
     lines.push(
       "_consumers holds the cursors, groups and subscriptions. List them after the recovery, and create the lost ones again.",

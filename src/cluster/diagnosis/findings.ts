@@ -274,7 +274,7 @@ function leaderless(overview: Overview): Finding[] {
     return [problem([what, ...reasons].join(". "), steps.join(". "))];
   }
   const todo =
-    "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other";
+    "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other, or their copies are corrupt";
   return [problem(what, hasMajority(overview) ? todo : majorityFirst)];
 }
 

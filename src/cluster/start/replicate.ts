@@ -169,7 +169,8 @@ function rebuildGuardOf({ options, current, folder, clusterId, others }: Joined)
       options.logger.error(
         { streamId: group },
         `The corrupt log of ${current.describeStream(group)} is kept, because the other nodes have no majority of intact copies. ` +
-          'Start the nodes that are down. If none is down, or "tailrace cluster recover" finds no copy, stop this node and run "tailrace repair"',
+          'Start the nodes that are down. If none is down, or "tailrace cluster recover" finds no copy, stop this node and run "tailrace repair". ' +
+          "Repair only one node at a time, while all others run",
       ),
   });
 }

@@ -43,7 +43,7 @@ const loads: Readonly<Record<string, SharedLoad | SeparateLoad>> = {
   "three-100": { nodes: 3, servers: replicated, measure: measureSteady("three nodes", 100) },
   "three-40": { nodes: 3, servers: replicated, measure: measureSteady("three nodes", 40) },
   lives: { nodes: 3, servers: replicated, measure: measureLives },
-  capacity: { nodes: 3, servers: ["durable-streams", "ursula"], measure: measureCapacity },
+  capacity: { nodes: 3, needsNewNodes: true, servers: ["durable-streams", "ursula"], measure: measureCapacity },
   overload: { nodes: 3, needsNewNodes: true, servers: ["durable-streams"], measure: measureOverload },
   "one-500": { nodes: 1, servers: [...replicated, "electric"], measure: measureSteady("one node", 500) },
   "five-40": { nodes: 5, servers: ["durable-streams"], measure: measureSteady("five nodes", 40) },
@@ -68,7 +68,8 @@ export async function compareAnswers(
   for (const nodes of new Set(shared.map((load) => load.nodes))) {
     for (const { name, by, server, start } of contenders) {
       const own = shared.filter((load) => load.nodes === nodes && load.servers.includes(server));
-      for (const some of [own.filter((load) => !load.needsNewNodes), own.filter((load) => load.needsNewNodes)]) {
+      const apart = own.filter((load) => load.needsNewNodes).map((load) => [load]);
+      for (const some of [own.filter((load) => !load.needsNewNodes), ...apart]) {
         if (some.length === 0) continue;
         console.error(`measuring: answers on ${nodes} × ${name}${by ? `, by ${by}` : ""}`);
         const figures = await measureAlone(await start(nodes, newFolder()), some, options);

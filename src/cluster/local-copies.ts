@@ -1,5 +1,5 @@
 import type { GroupLog } from "../log/state/types.ts";
-import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
+import { isPlaceholder, type NodeCopies, type StreamCopy } from "../peer/copies.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
@@ -16,7 +16,7 @@ export function localCopies(
   driver: RaftDriver,
   catalogue: { stream(id: number): StoredStream | undefined } | undefined,
   nodes: readonly NodeId[],
-  { fromGroup = 0, maxCount = Number.POSITIVE_INFINITY } = {},
+  { fromGroup = 0, maxCount = Number.POSITIVE_INFINITY, withPlaceholders = true } = {},
 ): NodeCopies {
   const { folder, node, disk } = driver.options;
   const ids = nodes.length > 0 ? [...folder.groups()].filter((id) => id >= fromGroup && id !== metaGroup) : [];
@@ -26,6 +26,7 @@ export function localCopies(
     const [log, state] = [folder.log(id), driver.group(id)?.state];
     const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)));
     if (!copy?.voters.some((voter) => nodes.includes(nodeOf(voter)))) continue;
+    if (isPlaceholder(copy) && !withPlaceholders) continue;
     copies.push(log?.corruption === undefined ? copy : { ...copy, isCorrupt: true });
   }
   return { disk: `${node}/${disk}`, copies };
@@ -47,13 +48,15 @@ function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | un
   const added = driver.group(group);
   const isDormant = added?.isDormant === true;
   if (!isDormant && corruption !== undefined) return stream && !added ? successorOf(driver, log, stream) : undefined;
-  if (!isDormant && index <= 1) return undefined;
+  const isEmpty = !isDormant && index <= 1;
+  if (isEmpty && generation === 0) return undefined;
   const replica = added?.self ?? replicaId(driver.options.node, driver.options.disk, generation);
   const voters = isDormant ? added.voters : driver.votersOf(log, replica);
   const isLed = isDormant && voters.length === 1 && voters.includes(replica);
   // The log grows while it is closed to become the sole voter. That must not void the recovery's decision.
   const chosen = stream?.soleVoter;
-  const endIndex = !added && chosen?.replica === replica ? chosen.endIndex : index;
+  const ownEnd = isEmpty ? 0 : index;
+  const endIndex = !added && chosen?.replica === replica ? chosen.endIndex : ownEnd;
   return { group, replica, voters, term, endIndex, endOffset, isLed };
 }
 
@@ -63,7 +66,8 @@ function successorOf(driver: RaftDriver, log: GroupLog, { nodes, creation }: Sto
   const { group, generation } = log;
   const self = replicaId(node, disk, generation);
   const voters = driver.votersOf(log, self);
-  if (nodes.length < 2 || !nodes.includes(node) || voters.every((voter) => voter === self)) return undefined;
+  if (voters.every((voter) => voter === self)) return undefined;
   const replica = replicaId(node, disk, generation + 1);
-  return { group, replica, voters, term: 0, endIndex: 1, endOffset: creation.startOffset, isLed: false };
+  const endIndex = nodes.length > 1 && nodes.includes(node) ? 1 : 0;
+  return { group, replica, voters, term: 0, endIndex, endOffset: creation.startOffset, isLed: false };
 }

@@ -8,7 +8,7 @@ import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
 import type { Group } from "../raft/group.ts";
-import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
+import { diskOf, type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { ClusterArchives } from "../routing/archive-view.ts";
 import type {
   ClusterStatus,
@@ -117,6 +117,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   async describe(namesMax: number): Promise<ClusterStatus> {
     const { clusterId, driver, streams, nodes, votersWanted, healths, clock } = this.#options;
     const { blockedSerialNumberOf, sweep } = this.#options;
+    const { folder, node, disk } = driver.options;
     const meta = driver.core.group(metaGroup);
     const stored = [...streams.catalogue.streams()].filter(({ isDeleting }) => !isDeleting);
     const systemStreams = stored.filter(({ creation }) => isSystemName(creation.name)).length;
@@ -124,12 +125,16 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const streamsUnknown = meta?.commitIsCurrent !== true;
     const members = nodes.members();
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
-    const tally = new Tally(namesMax, (node) => up.has(node));
+    const tally = new Tally(namesMax, (id) => up.has(id));
     if (meta && !isLed(meta)) tally.leaderless(metaGroup, metaName, meta.log.voters);
     for (const stream of stored) {
       const replica = driver.group(stream.id);
+      const closed = replica ? undefined : folder.log(stream.id);
       if (isResting(replica)) tally.addResting(stream, replica.voters, sweep.nextLeader(replica.voters, stream.nodes));
-      else tally.add(stream, driver.core.group(stream.id));
+      else if (closed?.corruption !== undefined && stream.nodes.length > 1) {
+        // The log would have been rebuilt if the stream had a majority. No other node may have a copy to report that.
+        tally.addResting(stream, driver.votersOf(closed, replicaId(node, disk, closed.generation)));
+      } else tally.add(stream, driver.core.group(stream.id));
     }
     // Suspected and dead members aren't asked: their state is already known, and the caller must not wait for them.
     const others = members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);

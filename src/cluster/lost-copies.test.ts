@@ -35,7 +35,39 @@ describe("recovery of a stream with copies on lost disks", () => {
   /** A new, empty replica. Its log names only the stream's first voter. */
   const blank = copy("a/01/1", [b], { term: 0, endIndex: 1, endOffset: 0 });
   const moved = { nodes: ["a"], holders: [b, d, a], lost: ["d"], disks: { b: "02" } };
+  const repaired = (replica: string, endIndex: number) => copy(replica.replace(/0$/, "1"), three, { endIndex });
   const cases: readonly Case[] = [
+    {
+      name: "an intact copy continues beside two repaired ones, though no node is named",
+      lost: [],
+      copies: { a: copy(a, three), d: repaired(d, 20), e: repaired(e, 30) },
+      expected: { best: a },
+    },
+    {
+      name: "one repaired copy needs no recovery",
+      lost: [],
+      copies: { a: copy(a, three), d: copy(d, three), e: repaired(e, 30) },
+      expected: undefined,
+    },
+    {
+      name: "repaired copies wait for an intact one that is down",
+      lost: [],
+      copies: { d: repaired(d, 20), e: repaired(e, 30) },
+      expected: { best: "e/05/1", missing: ["a"], isPending: true },
+    },
+    {
+      name: "repaired copies wait for a running node that can't load its log",
+      lost: [],
+      copies: { a: undefined, d: copy("d/04/1", [d]), e: copy("e/05/1", [d], { endIndex: 20 }) },
+      expected: { best: "d/04/1", isPending: true },
+    },
+    {
+      name: "a placeholder shows that a voter is gone, but never continues",
+      lost: [],
+      nodes: ["a"],
+      copies: { a: copy(a, [a, d]), d: copy("d/04/1", [a, d], { term: 9, endIndex: 0 }) },
+      expected: { best: a },
+    },
     { name: "the surviving copy continues", copies: { a: copy(a, three) }, expected: { best: a } },
     {
       name: "recovery waits for a leader that has not noticed the loss yet",

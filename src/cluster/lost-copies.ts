@@ -4,11 +4,12 @@
  * - The copy with the most up-to-date log (highest last term, then highest index) has every committed record that any
  *   other copy has. It would win an election among the copies (Raft, section 5.4.1).
  * - So all surviving copies must be compared. Nothing is decided while one of them is unreachable.
+ * - A copy is lost with its disk, or when another replica has taken its place on that disk, as after corruption.
  * - A copy that is new or behind names voters that the stream no longer has. Their loss says nothing about the stream.
  * @module
  */
 
-import type { NodeCopies, StreamCopy } from "../peer/copies.ts";
+import { isPlaceholder, type NodeCopies, type StreamCopy } from "../peer/copies.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import type { DiskHistory } from "./disk-history.ts";
@@ -83,20 +84,24 @@ export function lostMajorities(seen: CopiesSeen): LostMajority[] {
   return found.sort((a, b) => (a.stream.creation.name < b.stream.creation.name ? -1 : 1));
 }
 
-function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: CopiesSeen): LostMajority | undefined {
+function lossOf(stream: StoredStream, reported: readonly StreamCopy[], seen: CopiesSeen): LostMajority | undefined {
+  const copies = reported.filter((copy) => !isPlaceholder(copy));
   const newest = mostComplete(copies);
   if (newest === undefined) return withoutCopies(stream, seen);
-  const lostVoters = newest.voters.filter((voter) => isLostReplica(seen, voter));
-  const isGone = (replica: ReplicaId) => isLostReplica(seen, replica) || wasRebuilt(copies, replica);
-  const left = lostVoters.length > 0 ? newest.voters.filter((voter) => !isGone(voter)) : newest.voters;
-  const hasMajority = 2 * left.length > newest.voters.length;
+  const isMajority = (count: number) => 2 * count > newest.voters.length;
+  const isGone = (replica: ReplicaId) => isLostReplica(seen, replica) || wasRebuilt(reported, replica);
+  const gone = newest.voters.filter(isGone);
+  const left = newest.voters.filter((voter) => !isGone(voter));
+  const onLostDisks = gone.filter((voter) => isLostReplica(seen, voter)).length;
+  const isOutdated = isMajority(newest.voters.length - onLostDisks) && isStranded(stream, copies, left);
   const replaced = left.filter((voter) => isOnEarlierDisk(seen, voter));
-  if (hasMajority && lostVoters.length > 0 && 2 * (left.length - replaced.length) <= newest.voters.length) {
+  const mayNeedEarlierDisks = onLostDisks > 0 || (gone.length > 0 && !isOutdated);
+  if (mayNeedEarlierDisks && isMajority(left.length) && !isMajority(left.length - replaced.length)) {
     // The earlier disks could restore the majority, and only the operator knows whether they still exist.
-    return { stream, best: newest, lost: lostVoters, ...unseen(seen, replaced) };
+    return { stream, best: newest, lost: gone, ...unseen(seen, replaced) };
   }
-  if (hasMajority && !isStranded(stream, copies, left)) return undefined;
-  const lost = hasMajority ? seen.lostNodes.map(replicaSomewhere) : lostVoters;
+  if (isMajority(left.length) && !isOutdated) return undefined;
+  const lost = isOutdated && seen.lostNodes.length > 0 ? seen.lostNodes.map(replicaSomewhere) : gone;
   // A copy still reports a leader, so wait. Either the leader hasn't noticed yet that it lost its majority, or the
   // followers haven't noticed that they lost their leader.
   if (copies.some(({ isLed }) => isLed)) return { stream, best: newest, lost, missing: [], isPending: true };
@@ -109,19 +114,24 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
     if (chosen.endIndex === soleVoter.endIndex) return { stream, best: chosen, lost, missing: [], isPending: true };
   }
   const holders = [...silentHolders(stream, newest, seen), ...formerHolders(stream, newest, seen)];
-  if (hasMajority) {
+  // No lost disk explains the loss, so a running node of the placement may have the stream in a log that it can't load.
+  const isUnreported = (node: NodeId) =>
+    seen.answers.has(node) && !reported.some(({ replica }) => nodeOf(replica) === node);
+  const isIncomplete = onLostDisks === 0 && !stream.isDeleting && stream.nodes.some(isUnreported);
+  if (isOutdated) {
     // The stream may never have left the earlier disk of a node that the operator hasn't named.
     const missing = [...new Set([...replaced.map(nodeOf), ...seen.unsure, ...holders])];
-    return { stream, best: newest, lost, missing, isPending: missing.length > 0 };
+    return { stream, best: newest, lost, missing, isPending: isIncomplete || missing.length > 0 };
   }
   // An earlier disk has no further records if the log already names the replica that took its place.
   const isSuperseded = (voter: ReplicaId) =>
     replaced.includes(voter) && newest.voters.some((other) => diskOf(other) === seen.answers.get(nodeOf(voter))?.disk);
   const others = left.filter((voter) => !isSuperseded(voter) && !copies.some(({ replica }) => replica === voter));
-  return { stream, best: newest, lost, ...unseen(seen, [...others, ...holders.map(replicaSomewhere)]) };
+  const { missing, isPending } = unseen(seen, [...others, ...holders.map(replicaSomewhere)]);
+  return { stream, best: newest, lost, missing, isPending: isPending || isIncomplete };
 }
 
-/** A replica that was rebuilt, as after corruption, is gone although its disk is not. */
+/** A replica that was rebuilt or repaired is gone although its disk is not. */
 function wasRebuilt(copies: readonly StreamCopy[], replica: ReplicaId): boolean {
   return copies.some((copy) => copy.replica !== replica && diskOf(copy.replica) === diskOf(replica));
 }

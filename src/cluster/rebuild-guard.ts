@@ -1,5 +1,5 @@
 /**
- * Decides when a log that can't be opened may be rebuilt. A rebuild deletes the log's intact records too, which may be
+ * Decides when a corrupt log may be rebuilt. A rebuild deletes the log's intact records too, which may be
  * the last copies. So a majority of the stream's voters must first report their logs: one of them then has every
  * committed record.
  * @module

@@ -211,7 +211,8 @@ function checkLost(context: AdminContext, seen: CopiesSeen, found: readonly Lost
     if (found.some((loss) => !history.covers(loss.stream.id) && !copyLeft(loss))) continue;
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
       const why = `node "${node}" is running and still has its data`;
-      const hint = "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong";
+      const hint =
+        "Name only nodes whose disks are permanently lost. For corrupt or repaired copies, leave the node out";
       throw rejected(what, why, hint);
     }
   }

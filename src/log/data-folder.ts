@@ -43,7 +43,7 @@ import type { DataFolder, GroupLog, LogMetrics, NewGroup, RecoveryReport, Segmen
 import { UnflushedBatches } from "./state/unflushed.ts";
 import type { LogContext, LogCounters } from "./write/context.ts";
 import { addRecords, writeUrgent } from "./write/log-records.ts";
-import { writeRebuiltLog } from "./write/rebuilt-log.ts";
+import { writeNextGeneration, writeRebuiltLog } from "./write/rebuilt-log.ts";
 
 /** Dependencies and settings of a data folder. */
 export interface DataFolderOptions {
@@ -76,6 +76,8 @@ export interface RepairableFolder extends DataFolder {
    * batches before it must be valid.
    */
   truncateCorrupt(group: number, to: SegmentPosition): Promise<void>;
+  /** Makes a log a new replica, which has no vote until the stream's leader adds it. The batches stay. */
+  nextGeneration(group: number): Promise<void>;
 }
 
 /**
@@ -345,6 +347,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   async truncateCorrupt(group: number, to: SegmentPosition): Promise<void> {
     await this.#existing(group).truncateCorrupt(to);
+  }
+
+  async nextGeneration(group: number): Promise<void> {
+    await writeNextGeneration({ state: this.#existing(group).state, context: this.#context });
   }
 
   get journalCorruption(): string | undefined {

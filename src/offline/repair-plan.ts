@@ -327,15 +327,15 @@ export function renameLines({ misplaced }: RepairPlan): string[] {
   ]);
 }
 
-/** Whether a log has other voters after the repair. They refill it, so its stream doesn't get shorter. */
+/** Whether a log has other voters after the repair. They refill it: only a recovery can make its stream shorter. */
 export function isRefilled({ checked, isAlone }: RepairPlan, group: number): boolean {
   const note = checked.journal?.groups.get(group)?.state.note;
   return !isAlone && note !== undefined && votersIn(note).length > 1;
 }
 
 const refilled =
-  "the node copies the lost batches from the other replicas, and consumers keep their positions. " +
-  "Repair no other node until then: a majority of repaired replicas loses them for good, even beside an intact one";
+  "this replica has no vote until it has copied the lost batches from the others, and consumers keep their positions. " +
+  'If no majority of the replicas is intact, start the node and run "tailrace cluster recover"';
 
 function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan }: LogPlan): string {
   const parts: string[] = [];

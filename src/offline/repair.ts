@@ -2,7 +2,8 @@
  * Repairs a data folder. A repair deletes nothing, and can be run again after a kill at any step:
  * - Misplaced segments are renamed, and the folder is checked again.
  * - Data that is not kept is moved or copied to `aside/`. This step doesn't fix the corruption yet.
- * - If the journal is intact, each corrupt stream is truncated by the log's normal truncation code.
+ * - If the journal is intact, each corrupt stream is truncated by the log's normal truncation code. If the stream
+ *   has other voters, the log becomes a new replica first.
  * - If the journal is corrupt, or the folder needs a new disk id, the journaled batches are flushed to segments. A new
  *   journal and `id` file are written beside the old ones, and replace them. Moving the old journal to quarantine is
  *   the commit point.
@@ -26,7 +27,7 @@ import { type FolderId, makeId } from "../log/format/folder-id.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery/new-journal.ts";
 import { newClusterId } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
-import { newGroup } from "../replica/cluster-replicas.ts";
+import { groupOf } from "../replica/cluster-replicas.ts";
 import { becomeSoleVoter } from "../replica/sole-voter.ts";
 import { type CheckedFolder, checkFolder } from "./check/folder-check.ts";
 import { metaGroup } from "./check/streams-seen.ts";
@@ -188,11 +189,11 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, pri
     const consumersId = consumersIdOf(plan);
     const first = plan.logs.filter(({ log }) => [metaGroup, consumersId].includes(log.known.group));
     const own = plan.logs.filter((one) => isChanged(one) && isOwn(opened, plan, one.log.known.group));
-    if (!plan.isNewDisk) await truncateLogs(opened, first);
+    if (!plan.isNewDisk) await truncateLogs(opened, plan, first);
     for (const line of await rewindConsumers(opened, plan)) await print([line]);
     if (!plan.isNewDisk) {
       const others = plan.logs.filter((log) => !first.includes(log));
-      await truncateLogs(opened, others);
+      await truncateLogs(opened, plan, others);
       const checkpoint = checkpointOf(plan, opened.diskId);
       if (checkpoint) await opened.log(metaGroup)?.install(checkpoint);
       for (const { log } of own) await keepVote(opened, plan, log.known.group);
@@ -210,20 +211,26 @@ async function keepVote(folder: RepairableFolder, plan: RepairPlan, group: numbe
   const stream = plan.checked.names.catalogue.get(group);
   if (stream === undefined || plan.catalogue || !isOwn(folder, plan, metaGroup)) return;
   // The node would create the log with the voters of the stream's creation.
-  const creation = newGroup({ group, creation: stream.creation, appendTimeMicros: stream.createdMicros });
+  const creation = groupOf(stream);
   if (isOnlyVoter(creation.note, [folder.diskId])) return;
   const { log, made } = folder.create(creation);
   await Promise.all([made, becomeSoleVoter(log, { diskId: folder.diskId, generation: 0 })]);
 }
 
 /** Truncates or removes each changed log according to its plan. The dropped data must be in quarantine already. */
-async function truncateLogs(folder: RepairableFolder, plans: readonly LogPlan[]): Promise<void> {
-  for (const plan of plans) {
-    const { log, end, inSegments, lost } = plan;
+async function truncateLogs(folder: RepairableFolder, plan: RepairPlan, logs: readonly LogPlan[]): Promise<void> {
+  for (const { log, end, inSegments, lost } of logs.filter(isChanged)) {
     const { group } = log.known;
-    if (!isChanged(plan) || folder.log(group) === undefined) continue;
-    if (end === undefined || inSegments === undefined) await folder.remove(group);
-    else if (lost !== undefined || log.excess.length === 0) await folder.truncateCorrupt(group, inSegments);
+    if (folder.log(group) === undefined) continue;
+    // Other voters count on the batches that this replica acknowledged. If the shorter log kept its name, it could
+    // help to elect a leader that lacks them.
+    const shared = isOwn(folder, plan, group) ? undefined : plan.checked.names.catalogue.get(group);
+    if (end === undefined || inSegments === undefined) {
+      await (shared ? folder.rebuild(groupOf(shared)) : folder.remove(group));
+    } else if (lost !== undefined || log.excess.length === 0) {
+      if (shared) await folder.nextGeneration(group);
+      await folder.truncateCorrupt(group, inSegments);
+    }
   }
 }
 

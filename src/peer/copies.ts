@@ -24,6 +24,11 @@ export interface StreamCopy {
   readonly isCorrupt?: true;
 }
 
+/** A placeholder stays closed, so no stream can resume from it. It shows that its disk's earlier replica is gone. */
+export function isPlaceholder({ endIndex }: StreamCopy): boolean {
+  return endIndex === 0;
+}
+
 export interface NodeCopies {
   /** The ids of the node and its disk, as `NODE/DISK`. */
   readonly disk: string;
@@ -34,6 +39,7 @@ export interface NodeCopies {
 export interface CopiesPage {
   readonly fromGroup: number;
   readonly maxCount: number;
+  readonly withPlaceholders: boolean;
 }
 
 /** Ids of groups. `end` is exclusive. */
@@ -59,8 +65,12 @@ export function copiesService(
   own: (clusterId: string, nodes: readonly NodeId[], page: CopiesPage) => NodeCopies | undefined,
 ): Pick<ServiceImpl<typeof PeerService>, "listCopies"> {
   return {
-    listCopies: ({ clusterId, nodeIds, fromGroup, maxCopies }) => {
-      const page = { fromGroup: toPosition(fromGroup, "from_group"), maxCount: maxCopies || Number.POSITIVE_INFINITY };
+    listCopies: ({ clusterId, nodeIds, fromGroup, maxCopies, withPlaceholders }) => {
+      const page = {
+        fromGroup: toPosition(fromGroup, "from_group"),
+        maxCount: maxCopies || Number.POSITIVE_INFINITY,
+        withPlaceholders,
+      };
       const found = inCluster(own(clusterId, nodeIds, page));
       const copies = found.copies.map(({ voters, group, term, endIndex, endOffset, ...copy }) => ({
         ...copy,
@@ -93,7 +103,7 @@ export async function askCopies(
   const maxCopies = Math.min(copiesPerPageMax, groups.end - groups.start);
   try {
     for (let fromGroup = fromPosition(groups.start), firstDisk: string | undefined; ; ) {
-      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies };
+      const request = { clusterId, nodeIds: [...nodes], fromGroup, maxCopies, withPlaceholders: true };
       const { disk, copies: page, nextGroup } = await client.listCopies(request, { timeoutMs });
       firstDisk ??= disk;
       if (disk !== firstDisk || disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;

@@ -62,15 +62,17 @@ async function logsOf(
   });
   const never = () => Promise.reject(new Error("no test asks for it"));
   const callbacks = { place: () => [], endLog: never, rebuilt: () => {}, repairFailed: () => {}, left: () => {} };
+  const guard = { allows: true };
   const logs = new ClusterReplicas({
     driver,
     folder,
     isObserver: false,
     shared: sharedLimits(defaultLimits),
+    isHeldElsewhere: () => guard.allows,
     ...callbacks,
   });
   const stream = { id: group, createdMicros: 1, creation, nodes: ["1", "2"], isDeleting: false };
-  return { logs, driver, stream, broken };
+  return { logs, driver, stream, broken, guard };
 }
 
 /** A proxy of `target` with some properties replaced. */
@@ -185,10 +187,10 @@ describe("ClusterReplicas", () => {
   });
 
   test("a log that others can't repair is rebuilt once they have all its batches, unless its replica is the only voter", async () => {
-    for (const { others, isElsewhere, generation } of [
-      { others: [second], isElsewhere: true, generation: 1 },
-      { others: [second], isElsewhere: false, generation: 0 },
-      { others: [], isElsewhere: true, generation: 0 },
+    for (const { others, isHopeless, generation } of [
+      { others: [second], isHopeless: true, generation: 1 },
+      { others: [second], isHopeless: false, generation: 0 },
+      { others: [], isHopeless: true, generation: 0 },
     ]) {
       const { logs, driver, stream } = await logsOf(() => ({}), others);
       let losses = 0;
@@ -196,12 +198,25 @@ describe("ClusterReplicas", () => {
       await until(() => driver.core.group(group) !== undefined);
       const found = driver.group(group);
       assert.ok(found);
-      driver.repairFailed(found, { offset: 0, why: "what follows does not fit", isElsewhere });
+      driver.repairFailed(found, { offset: 0, why: "what follows does not fit", isHopeless });
       await logs.prepare([stream]);
       assert.deepEqual([losses, driver.options.folder.log(group)?.generation], [generation, generation]);
       assert.equal(logs.replica(group) === undefined, generation > 0);
       driver.stop();
     }
+  });
+
+  test("a log that others can't repair is kept while they have no majority of intact copies", async () => {
+    const { logs, driver, stream, guard } = await logsOf(() => ({}), [second]);
+    logs.open(stream, idleMachine);
+    await until(() => driver.core.group(group) !== undefined);
+    driver.repairFailed(driver.group(group) ?? assert.fail(), { offset: 0, why: "no fit", isHopeless: true });
+    for (const allows of [false, true]) {
+      guard.allows = allows;
+      await logs.prepare([stream]);
+      assert.equal(driver.options.folder.log(group)?.generation, allows ? 1 : 0);
+    }
+    driver.stop();
   });
 
   test("a log is removed only after its rebuild has ended", async () => {

@@ -38,7 +38,7 @@ export interface ClusterReplicasOptions {
   readonly nextLeader?: NextLeader;
   /** Whether all nodes count and send votes in fetches. Default: no. */
   readonly mayVoteUnasked?: () => boolean;
-  /** Whether other nodes have the records of a log that can't be opened. Asked in each pass. Default: yes. */
+  /** Whether other nodes have the records of a corrupt log. Asked in each pass. Default: yes. */
   readonly isHeldElsewhere?: (group: number) => boolean;
   /** Called when a corrupt log has been replaced by an empty one. */
   readonly rebuilt: (group: number) => void;
@@ -144,7 +144,7 @@ export class ClusterReplicas implements Replicas {
   #repairFailed({ group, log }: ReplicaGroup, failed: FailedRepair): void {
     this.#options.repairFailed(group, failed);
     // The log of the catalogue is rebuilt only when the node starts.
-    if (!failed.isElsewhere || group === metaGroup || this.#isSoleVoter(log)) return;
+    if (!failed.isHopeless || group === metaGroup || this.#isSoleVoter(log)) return;
     this.#beyondRepair.add(group);
     this.#awaitRebuild(group);
   }
@@ -291,7 +291,7 @@ export class ClusterReplicas implements Replicas {
     const { folder, isHeldElsewhere } = this.#options;
     const { generation } = present(folder.log(id), `group ${id} is here`);
     const isGivenUp = soleVoter?.replica === this.#self({ generation: generation + 1 });
-    return isGivenUp || this.#beyondRepair.has(id) || (isHeldElsewhere?.(id) ?? true);
+    return isGivenUp || (isHeldElsewhere?.(id) ?? true);
   }
 
   #isSoleVoter({ note, generation }: GroupLog): boolean {
@@ -387,7 +387,7 @@ export class ClusterReplicas implements Replicas {
   }
 }
 
-function groupOf(stream: StoredStream): NewGroup {
+export function groupOf(stream: StoredStream): NewGroup {
   return newGroup({ ...stream, group: stream.id, appendTimeMicros: stream.createdMicros });
 }
 

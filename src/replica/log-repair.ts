@@ -31,7 +31,7 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
   let retryMs = retryMinMs;
   /** Voters whose batches didn't match the log in this pass. */
   const mismatched = new Set<NodeId>();
-  let isElsewhere = false;
+  let haveCaughtUp = false;
   let reported: "late" | "hopeless" | undefined;
   for (let attempt = 1; from !== undefined && replica.isOpen; attempt++) {
     const bad: number = from;
@@ -51,7 +51,7 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
         await log.repair(bad, batches);
         from = (await log.selfCheck())?.index;
         mismatched.clear();
-        isElsewhere = false;
+        haveCaughtUp = false;
         retryMs = retryMinMs;
         continue;
       }
@@ -63,13 +63,13 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
     if (attempt % Math.max(others.length, 1) === 0) {
       // Voters that were still catching up may have sent too few batches. So the repair counts as hopeless only if
       // their batches still don't match after they have caught up.
-      const isHopeless = isElsewhere && isMajority(mismatched.size);
+      const isHopeless = haveCaughtUp && isMajority(mismatched.size);
       if (isHopeless ? reported !== "hopeless" : retryMs === retryMaxMs && reported === undefined) {
         reported = isHopeless ? "hopeless" : "late";
         const offset = await offsetOf(log, bad).catch(() => log.base.offset);
-        replica.driver.repairFailed(replica, { offset, why, isElsewhere: isHopeless });
+        replica.driver.repairFailed(replica, { offset, why, isHopeless });
       }
-      isElsewhere = isMajority(await countComplete(replica, mismatched));
+      haveCaughtUp = isMajority(await countComplete(replica, mismatched));
       mismatched.clear();
       retryMs = Math.min(2 * retryMs, retryMaxMs);
     }

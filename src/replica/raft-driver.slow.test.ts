@@ -340,10 +340,10 @@ describe("RaftDriver", () => {
     node.driver.stop();
   });
 
-  for (const { complete, isElsewhere } of [
-    { complete: ["2", "3"], isElsewhere: true },
+  for (const { complete, isHopeless } of [
+    { complete: ["2", "3"], isHopeless: true },
     // Batches that only this replica and a lost leader have may still be committed.
-    { complete: ["2"], isElsewhere: false },
+    { complete: ["2"], isHopeless: false },
   ]) {
     const has = complete.length === 2 ? "have" : "lack";
     test(`a failed repair is reported, and says that the other replicas ${has} the whole log`, async () => {
@@ -360,7 +360,7 @@ describe("RaftDriver", () => {
         return failures.length > 0;
       });
       const [failed] = failures;
-      assert.deepEqual([failed?.offset, failed?.isElsewhere], [0, isElsewhere]);
+      assert.deepEqual([failed?.offset, failed?.isHopeless], [0, isHopeless]);
       assert.match(failed?.why ?? "", /^[23]: Batch 0 of group 1 is rejected: /);
       node.driver.stop();
     });

@@ -149,9 +149,6 @@ export interface FailedRepair {
   /** The first corrupt offset. */
   readonly offset: number;
   readonly why: string;
-  /**
-   * Whether a majority of the voters, not counting this replica, has committed everything in this log. If so, this
-   * replica can safely be rebuilt.
-   */
-  readonly isElsewhere: boolean;
+  /** Whether a majority of the voters has caught up with this log, and its batches still don't fit. */
+  readonly isHopeless: boolean;
 }

@@ -76,7 +76,7 @@ test("a repair saves the start of a corrupt last copy for the recovery", options
     const { corrupt, down } = await loseMajority(cluster, 2n);
     await corrupt.end("SIGTERM");
     const repaired = await runCli("", ["repair", corrupt.data, "--accept-loss"]);
-    assert.match(String(repaired.stdout), /Repair no other node until then/);
+    assert.match(String(repaired.stdout), /this replica has no vote until/);
     corrupt.start();
     await corrupt.ready();
     assert.match(await recover(corrupt, down), /^orders +\w +records from offset 4 on/m);

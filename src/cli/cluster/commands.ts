@@ -125,13 +125,13 @@ majority of the voters is lost, because then no change can be committed.
     .action(async (options) => (await load()).finalizeUpgrade(options));
 
   clientCommand(cluster, "recover", {
-    summary: "recover streams after the disks of several nodes are lost",
+    summary: "recover streams whose copies are lost or corrupt",
     description: `
       Recovers streams that have permanently lost a majority of their copies. Each stream continues from its most
       complete remaining copy. Records that were only on the lost disks are lost.
 
-      Name all nodes whose disks are lost. Without --accept-loss, the command changes nothing: it lists the streams, and
-      the records that may be lost.`,
+      Name all nodes whose disks are lost. Don't name a node that only has corrupt or repaired copies: leave it running.
+      Without --accept-loss, the command changes nothing: it lists the streams, and the records that may be lost.`,
     notes: `
 The cluster must have a leader, so a majority of its voters must be up. Otherwise, see "tailrace repair --alone".
 The command is rejected while one of the named nodes is running with its data. It is safe to run it again.
@@ -143,7 +143,7 @@ disks are given up.
 `,
     examples: ["tailrace cluster recover n4 n5", "tailrace cluster recover n4 n5 --accept-loss"],
   })
-    .argument("<nodes...>", "ids of the nodes whose disks are permanently lost")
+    .argument("[nodes...]", "ids of the nodes whose disks are permanently lost")
     .option("--accept-loss", "recover the streams; the lost disks can't be used in this cluster again")
     .option("--json", "print one JSON object for each stream")
     .action(async (nodes, options) => ended(await (await load()).recoverStreams(nodes, options)));

@@ -14,6 +14,9 @@ export function recoveryText(
   isDone: boolean,
 ): string {
   const nodes = lostNodes.join(", ");
+  if (streams.length === 0 && nodes === "") {
+    return "No stream has lost a majority of its copies to corruption, as far as the running nodes know.\nStart the nodes that are down, or name those whose disks are permanently lost.";
+  }
   if (streams.length === 0) {
     const outcome = isDone
       ? "The loss is recorded: lost disks can't rejoin, lost nodes that are down are no longer voters, and deletions no longer wait for them."
@@ -47,9 +50,10 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   const lines: string[] = [];
   const isAnyEmpty = streams.some(({ nodeId, missingNodeIds }) => nodeId === "" && missingNodeIds.length === 0);
   if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "was" : "would be"} recreated with no records.`);
-  if (isAnyEmpty && !isDone) {
+  const isAnyCorrupt = streams.some(({ lostNodeIds }) => lostNodeIds.some((node) => !lostNodes.includes(node)));
+  if ((isAnyEmpty || isAnyCorrupt) && !isDone) {
     lines.push(
-      'Corrupt copies don\'t count, and would be deleted. If a node has one, first run "tailrace repair" there.',
+      'Corrupt copies don\'t count, and would be deleted. If one may have more than the copy that is left, first stop its node, run "tailrace repair", and start it again.',
     );
   }
   if (streams.some(({ stream }) => stream === "_consumers")) {
@@ -64,13 +68,18 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
       "If such a node is running, the records may be on an earlier disk of it. If no such disk exists, add the node and leave it running: it keeps the copies that it has now.",
     );
   }
-  if (!isDone) {
+  if (!isDone && lostNodes.length === 0) {
+    lines.push("Nothing was changed. To continue with the copies that are left, run this again with --accept-loss.");
+  } else if (!isDone) {
     lines.push(
       `Nothing was changed. If the disks of ${lostNodes.join(", ")} are permanently lost, run this again with --accept-loss.`,
       "If a disk still exists, start its node on that disk instead, and nothing is lost.",
     );
   } else if (streams.some(({ recovered, missingNodeIds }) => !recovered && missingNodeIds.length === 0)) {
-    lines.push("Not all streams accept appends yet. Run the command again in a few seconds.");
+    lines.push(
+      "Not all streams accept appends yet. Run the command again in a few seconds.",
+      'If this persists, and "tailrace cluster status" finds a corrupt copy, run "tailrace repair" on its node first.',
+    );
   } else if (missing === "") {
     lines.push(
       "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.",

@@ -140,9 +140,9 @@ function replicasOf(joined: Joined, driver: RaftDriver, watch: ReplicationWatch)
         `The log of ${current.describeStream(group)} is corrupt on this node: copying it again from another node`,
       );
     },
-    repairFailed: (group, { offset, why, isElsewhere }) => {
+    repairFailed: (group, { offset, why, isHopeless }) => {
       const what = `The log of ${current.describeStream(group)} is corrupt from offset ${offset} on, and can't be repaired from other nodes`;
-      logger.warn({ streamId: group, offset, why, isElsewhere }, `${what}: ${why}`);
+      logger.warn({ streamId: group, offset, why, isHopeless }, `${what}: ${why}`);
     },
     left: ({ id, creation }) => {
       watch.left += 1;
@@ -169,8 +169,7 @@ function rebuildGuardOf({ options, current, folder, clusterId, others }: Joined)
       options.logger.error(
         { streamId: group },
         `The corrupt log of ${current.describeStream(group)} is kept, because the other nodes have no majority of intact copies. ` +
-          'Start the nodes that are down. If none is down, or "tailrace cluster recover" finds no copy, stop this node and run "tailrace repair". ' +
-          "Repair only one node at a time, while all others run",
+          'Start the nodes that are down. If none is down, run "tailrace cluster recover" to see which copy is left',
       ),
   });
 }

@@ -14,7 +14,7 @@ export interface LogState {
   readonly group: number;
   logNumber: number;
   vote: Vote;
-  readonly generation: number;
+  generation: number;
   floor: Floor;
   base: { readonly index: number; readonly offset: number };
   note: Uint8Array;

@@ -16,7 +16,15 @@ import { type LogState, logStateOf, setEnd } from "../state/log-state.ts";
 import type { NewGroup } from "../state/types.ts";
 import { UnflushedBatches } from "../state/unflushed.ts";
 import type { LogContext } from "./context.ts";
-import { addRecords, floorRecord, type LogRecord, noteRecord, voteRecord, writeUrgent } from "./log-records.ts";
+import {
+  addRecords,
+  floorRecord,
+  type LogRecord,
+  noteRecord,
+  voteRecord,
+  writeRecords,
+  writeUrgent,
+} from "./log-records.ts";
 
 /**
  * Writes the journal records of a rebuilt log in one write (a frame), so that recovery finds all or none of them.
@@ -69,6 +77,14 @@ export function writeRebuiltLog<T>(
     const digest = batch0.slice(batchHeader.digestAt, batchHeader.bytes);
     setEnd(state, { index: 1, offset: baseOffset, appendTimeMicros, term: 0, digest });
     return created(state);
+  });
+}
+
+/** Makes a log a new replica that keeps the old one's batches. */
+export function writeNextGeneration(log: { state: LogState; context: LogContext }): Promise<void> {
+  const generation = log.state.generation + 1;
+  return writeRecords(log, [generationRecord(generation)], () => {
+    log.state.generation = generation;
   });
 }
 

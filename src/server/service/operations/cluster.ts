@@ -148,9 +148,6 @@ async function recoverStreams(
   call: Call,
 ): Promise<RecoverStreamsResponse> {
   const lost = [...new Set(lostNodeIds.map((id) => nodeIdOf(id, "lost_node_ids")))];
-  if (lost.length === 0) {
-    throw invalidField("lost_node_ids", "no node is named", "Name the nodes whose disks are permanently lost");
-  }
   const streams = await call.race(openCluster(api).recoverStreams(lost, acceptLoss, call));
   return create(RecoverStreamsResponseSchema, { streams: streams.map(recoveredMessage) });
 }

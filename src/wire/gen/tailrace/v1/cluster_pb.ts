@@ -784,7 +784,8 @@ export type RecoverStreamsRequest = Message<"tailrace.v1.RecoverStreamsRequest">
   /**
    * Ids of the nodes whose disks are permanently lost. A node with one of these disks can't rejoin the cluster. Nodes
    * that are down are removed from the voters, and may join again with an empty data folder. Nodes that already run
-   * with a new data folder remain voters.
+   * with a new data folder remain voters. Copies that corruption has destroyed count as lost on any node, so the list
+   * may be empty.
    *
    * @generated from field: repeated string lost_node_ids = 1;
    */

@@ -25,9 +25,12 @@ export function localCopies(
     if (copies.length === maxCount) break;
     const [log, state] = [folder.log(id), driver.group(id)?.state];
     const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)));
-    if (!copy?.voters.some((voter) => nodes.includes(nodeOf(voter)))) continue;
-    if (isPlaceholder(copy) && !withPlaceholders) continue;
-    copies.push(log?.corruption === undefined ? copy : { ...copy, isCorrupt: true });
+    if (!log || !copy || (isPlaceholder(copy) && !withPlaceholders)) continue;
+    // A log that was cut back may name only voters that are long gone, or a standalone node, which has no name.
+    const mayHaveVoted = log.generation > 0 || log.corruption !== undefined;
+    if (!copy.voters.some((voter) => nodes.includes(nodeOf(voter))) && !(mayHaveVoted && nodes.includes(node)))
+      continue;
+    copies.push(log.corruption === undefined ? copy : { ...copy, isCorrupt: true });
   }
   return { disk: `${node}/${disk}`, copies };
 }
@@ -47,7 +50,7 @@ function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | un
   const { term, index, offset: endOffset } = log.durableEnd;
   const added = driver.group(group);
   const isDormant = added?.isDormant === true;
-  if (!isDormant && corruption !== undefined) return stream && !added ? successorOf(driver, log, stream) : undefined;
+  if (!isDormant && corruption !== undefined) return stream && corruptCopy(driver, log, stream);
   const isEmpty = !isDormant && index <= 1;
   if (isEmpty && generation === 0) return undefined;
   const replica = added?.self ?? replicaId(driver.options.node, driver.options.disk, generation);
@@ -60,14 +63,17 @@ function storedCopy(driver: RaftDriver, log: GroupLog, stream: StoredStream | un
   return { group, replica, voters, term, endIndex, endOffset, isLed };
 }
 
-/** The empty replica that will replace a corrupt log. If a recovery chooses it, the log is rebuilt. */
-function successorOf(driver: RaftDriver, log: GroupLog, { nodes, creation }: StoredStream): StreamCopy | undefined {
+/**
+ * The empty replica that will replace a corrupt log. If a recovery chooses it, the log is rebuilt. A sole voter is never
+ * replaced, and a log that is still being opened may not need it: these are placeholders under their own names.
+ */
+function corruptCopy(driver: RaftDriver, log: GroupLog, { nodes, creation }: StoredStream): StreamCopy {
   const { node, disk } = driver.options;
   const { group, generation } = log;
   const self = replicaId(node, disk, generation);
   const voters = driver.votersOf(log, self);
-  if (voters.every((voter) => voter === self)) return undefined;
-  const replica = replicaId(node, disk, generation + 1);
-  const endIndex = nodes.length > 1 && nodes.includes(node) ? 1 : 0;
+  const stays = driver.group(group) !== undefined || voters.every((voter) => voter === self);
+  const replica = stays ? self : replicaId(node, disk, generation + 1);
+  const endIndex = !stays && nodes.length > 1 && nodes.includes(node) ? 1 : 0;
   return { group, replica, voters, term: 0, endIndex, endOffset: creation.startOffset, isLed: false };
 }

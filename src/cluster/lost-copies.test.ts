@@ -58,7 +58,7 @@ describe("recovery of a stream with copies on lost disks", () => {
     {
       name: "repaired copies wait for a running node that can't load its log",
       lost: [],
-      copies: { a: undefined, d: copy("d/04/1", [d]), e: copy("e/05/1", [d], { endIndex: 20 }) },
+      copies: { a: copy(a, [a], { endIndex: 0 }), d: copy("d/04/1", [d]), e: copy("e/05/1", [d], { endIndex: 20 }) },
       expected: { best: "d/04/1", isPending: true },
     },
     {
@@ -67,6 +67,13 @@ describe("recovery of a stream with copies on lost disks", () => {
       nodes: ["a"],
       copies: { a: copy(a, [a, d]), d: copy("d/04/1", [a, d], { term: 9, endIndex: 0 }) },
       expected: { best: a },
+    },
+    {
+      name: "replaced replicas wait for silent nodes, to which the stream may have moved meanwhile",
+      lost: [],
+      unsure: ["b", "c"],
+      copies: { a: copy(a, three), d: repaired(d, 1), e: repaired(e, 1) },
+      expected: { best: a, missing: ["b", "c"], isPending: true },
     },
     { name: "the surviving copy continues", copies: { a: copy(a, three) }, expected: { best: a } },
     {

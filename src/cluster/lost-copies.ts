@@ -93,7 +93,8 @@ function lossOf(stream: StoredStream, reported: readonly StreamCopy[], seen: Cop
   const gone = newest.voters.filter(isGone);
   const left = newest.voters.filter((voter) => !isGone(voter));
   const onLostDisks = gone.filter((voter) => isLostReplica(seen, voter)).length;
-  const isOutdated = isMajority(newest.voters.length - onLostDisks) && isStranded(stream, copies, left);
+  const disksLeaveMajority = isMajority(newest.voters.length - onLostDisks);
+  const isOutdated = disksLeaveMajority && isStranded(stream, copies, left);
   const replaced = left.filter((voter) => isOnEarlierDisk(seen, voter));
   const mayNeedEarlierDisks = onLostDisks > 0 || (gone.length > 0 && !isOutdated);
   if (mayNeedEarlierDisks && isMajority(left.length) && !isMajority(left.length - replaced.length)) {
@@ -101,7 +102,7 @@ function lossOf(stream: StoredStream, reported: readonly StreamCopy[], seen: Cop
     return { stream, best: newest, lost: gone, ...unseen(seen, replaced) };
   }
   if (isMajority(left.length) && !isOutdated) return undefined;
-  const lost = isOutdated && seen.lostNodes.length > 0 ? seen.lostNodes.map(replicaSomewhere) : gone;
+  const lost = isOutdated ? (seen.lostNodes.length > 0 ? seen.lostNodes : stream.nodes).map(replicaSomewhere) : gone;
   // A copy still reports a leader, so wait. Either the leader hasn't noticed yet that it lost its majority, or the
   // followers haven't noticed that they lost their leader.
   if (copies.some(({ isLed }) => isLed)) return { stream, best: newest, lost, missing: [], isPending: true };
@@ -113,22 +114,21 @@ function lossOf(stream: StoredStream, reported: readonly StreamCopy[], seen: Cop
     if (chosen === undefined) return { stream, best: undefined, lost, ...unseen(seen, [soleVoter.replica]) };
     if (chosen.endIndex === soleVoter.endIndex) return { stream, best: chosen, lost, missing: [], isPending: true };
   }
-  const holders = [...silentHolders(stream, newest, seen), ...formerHolders(stream, newest, seen)];
-  // No lost disk explains the loss, so a running node of the placement may have the stream in a log that it can't load.
-  const isUnreported = (node: NodeId) =>
-    seen.answers.has(node) && !reported.some(({ replica }) => nodeOf(replica) === node);
-  const isIncomplete = onLostDisks === 0 && !stream.isDeleting && stream.nodes.some(isUnreported);
+  // Replicas are also replaced when a stream moves away and back, so silent nodes may have been its voters in between.
+  const silent = disksLeaveMajority ? seen.unsure.filter((node) => !seen.answers.has(node)) : [];
+  const holders = [...silentHolders(stream, newest, seen), ...silent, ...formerHolders(stream, newest, seen)];
+  const hasUnreadVoter = reported.some((copy) => isPlaceholder(copy) && copy.voters.includes(copy.replica));
   if (isOutdated) {
     // The stream may never have left the earlier disk of a node that the operator hasn't named.
     const missing = [...new Set([...replaced.map(nodeOf), ...seen.unsure, ...holders])];
-    return { stream, best: newest, lost, missing, isPending: isIncomplete || missing.length > 0 };
+    return { stream, best: newest, lost, missing, isPending: hasUnreadVoter || missing.length > 0 };
   }
   // An earlier disk has no further records if the log already names the replica that took its place.
   const isSuperseded = (voter: ReplicaId) =>
     replaced.includes(voter) && newest.voters.some((other) => diskOf(other) === seen.answers.get(nodeOf(voter))?.disk);
   const others = left.filter((voter) => !isSuperseded(voter) && !copies.some(({ replica }) => replica === voter));
   const { missing, isPending } = unseen(seen, [...others, ...holders.map(replicaSomewhere)]);
-  return { stream, best: newest, lost, missing, isPending: isPending || isIncomplete };
+  return { stream, best: newest, lost, missing, isPending: isPending || hasUnreadVoter };
 }
 
 /** A replica that was rebuilt or repaired is gone although its disk is not. */

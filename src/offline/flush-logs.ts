@@ -21,7 +21,7 @@ import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../wire/c
 import type { JournaledBatches } from "./check/journal-check.ts";
 import { logFolderPath } from "./check/segment-places.ts";
 import { metaGroup } from "./check/streams-seen.ts";
-import type { VotersSeen } from "./check/voters.ts";
+import { isSuccessor, type VotersSeen } from "./check/voters.ts";
 import { dropsBytes, type LogPlan, type RepairPlan } from "./repair-plan.ts";
 
 /** A small log spends its time waiting for syncs, which concurrent flushes share. */
@@ -54,6 +54,8 @@ export async function flushLogs(
       // Keep the term, but not the vote. With a new disk id this is a different replica, which has not voted.
       vote: { term: Math.max(old?.vote.term ?? 0, flushed.end.term) },
       floor: old?.floor ?? noFloor,
+      // Only the generation keeps `takeOver` from mistaking such a log for its stream's only voter.
+      generation: old && !plan.isAlone && isSuccessor(old) ? old.generation : 0,
     };
     return [{ group, logNumber, state }];
   };

@@ -86,9 +86,13 @@ export class Quarantine {
   /**
    * Quarantines the data that the repair drops from a log. If the last remaining segment loses a suffix, this method
    * only copies the suffix: the segment is truncated later.
+   * @param keepsJournal Whether the repair keeps the journal, and so the disk id.
    */
-  async takeDropped({ log, end, inSegments }: LogPlan): Promise<void> {
-    const { base, journaled } = log.known;
+  async takeDropped({ log, end, inSegments, lost }: LogPlan, keepsJournal: boolean): Promise<void> {
+    const { base, journaled, flushed } = log.known;
+    // Above the flushed position, only later segments prove the loss. They stay until the truncation, or an interrupted
+    // repair would leave a shorter log that looks intact.
+    const areProof = keepsJournal && lost !== undefined && lost.firstIndex >= flushed.end.index;
     const folder = logFolderPath(log.known);
     for (const { file, position } of log.excess) {
       // If no part of the file belongs to the log, move it. Truncating it would leave an empty file, which would be
@@ -101,7 +105,8 @@ export class Quarantine {
     for (const name of (await this.#disk.list(`${this.#path}/${folder}`)) ?? []) {
       if (!isSegmentFile(name)) continue;
       const first = present(parseSegmentName(name.replace(/index$/, "log")), "a segment file's name is not an index");
-      if (inSegments === undefined || first > inSegments.segment) await this.move(`${folder}/${name}`);
+      if (inSegments !== undefined && first <= inSegments.segment) continue;
+      await (areProof ? this.copyFrom(`${folder}/${name}`, 0) : this.move(`${folder}/${name}`));
     }
   }
 

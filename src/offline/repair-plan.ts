@@ -13,7 +13,7 @@ import type { CheckedJournal } from "./check/journal-check.ts";
 import type { CheckedLog } from "./check/log-check.ts";
 import type { Misplaced } from "./check/misplaced.ts";
 import { metaGroup } from "./check/streams-seen.ts";
-import { isOnlyVoter, votersIn } from "./check/voters.ts";
+import { isOwnLog, isSuccessor, votersIn } from "./check/voters.ts";
 import { describeStream } from "./report.ts";
 
 /** The plan for one log. */
@@ -98,7 +98,10 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   const { id, journal, names } = checked;
   const isJournalLost = journal?.isCorrupt === true;
   const own = [...(id.id ? [id.id.diskId] : []), ...former];
-  const isShared = votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
+  const metaState = journal?.groups.get(metaGroup)?.state;
+  const isShared =
+    (metaState !== undefined && isSuccessor(metaState)) ||
+    votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
   // `newDiskId` is for a copy of a node's folder, and the original node may still be running. If the original is the
   // only voter, the copy must start a new cluster. Otherwise the copy stays in the cluster, but doesn't inherit the
   // original's role as a voter.
@@ -138,6 +141,9 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   const hasOthers = isCatalogueCorrupt && [...kept].some((group) => group !== metaGroup && !listed.has(group));
   if (isShared && !alone && losesBatches && (!isNewDisk || metaPlan?.end === undefined))
     throw repairedByOthers(checked);
+  // A lost log can be replaced by a new replica only if the catalogue has caught up with its stream's creation.
+  const isUnknown = ({ known: { group }, end }: CheckedLog) => end === undefined && !listed.has(group);
+  if (isShared && !isNewDisk && living.some(isUnknown)) throw repairedByOthers(checked);
   const isRebuilt = alone || (!isShared && (losesBatches || hasOthers || (isNewDisk && emptied.length > 0)));
   const made = isRebuilt ? newCatalogue(checked, meta, kept, emptied) : undefined;
   const catalogue = made && alone ? forNewCluster(made) : made;
@@ -364,12 +370,12 @@ function votersOf({ journal, names }: CheckedFolder): readonly StoredReplica[] {
 
 /** Whether any log has one of these disks as its only voter. */
 function hasVoterOf(journal: CheckedJournal, disks: readonly Uint8Array[]): boolean {
-  return [...journal.groups.values()].some(({ state }) => isOnlyVoter(state.note, disks));
+  return [...journal.groups.values()].some(({ state }) => isOwnLog(state, disks));
 }
 
 function repairedByOthers({ path }: CheckedFolder): DataFolderError {
   return new DataFolderError(
-    `The catalogue in ${path} is corrupt, and only the other nodes of its cluster can repair it`,
+    `The catalogue in ${path} is corrupt or incomplete, and only the other nodes of its cluster can repair it`,
     "Start the node: it repairs itself from the others. If it doesn't start, move the folder away and start the node with an " +
       "empty one. Only if a majority of the disks is permanently lost, and no other folder is more complete, use --alone --accept-loss",
   );

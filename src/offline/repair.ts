@@ -146,7 +146,7 @@ async function prepare(
   ]);
   await quarantine.copyFrom("id", 0);
   for (const log of logs.filter((one) => dropsBytes(plan, one))) {
-    await quarantine.takeDropped(log);
+    await quarantine.takeDropped(log, !plan.isNewDisk);
     for (const { file, position } of log.log.excess) await shortenFile(disk, `${folder}/${file}`, position);
   }
   if (plan.catalogue?.old) await quarantine.copyLog(plan.catalogue.old);
@@ -224,11 +224,12 @@ async function truncateLogs(folder: RepairableFolder, plan: RepairPlan, logs: re
     if (folder.log(group) === undefined) continue;
     // Other voters count on the batches that this replica acknowledged. If the shorter log kept its name, it could
     // help to elect a leader that lacks them.
-    const shared = isOwn(folder, plan, group) ? undefined : plan.checked.names.catalogue.get(group);
+    const isShared = group !== metaGroup && !isOwn(folder, plan, group);
     if (end === undefined || inSegments === undefined) {
-      await (shared ? folder.rebuild(groupOf(shared)) : folder.remove(group));
+      const stream = plan.checked.names.catalogue.get(group);
+      await (isShared && stream ? folder.rebuild(groupOf(stream)) : folder.remove(group));
     } else if (lost !== undefined || log.excess.length === 0) {
-      if (shared) await folder.nextGeneration(group);
+      if (isShared) await folder.nextGeneration(group);
       await folder.truncateCorrupt(group, inSegments);
     }
   }

@@ -10,7 +10,7 @@ import { ConsumersSeen, type NewEnds } from "../consumer/rewind.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { metaGroup } from "./check/streams-seen.ts";
-import { isOnlyVoter } from "./check/voters.ts";
+import { isOwnLog } from "./check/voters.ts";
 import { isRefilled, type RepairPlan } from "./repair-plan.ts";
 import { describeStream } from "./report.ts";
 import { visitFrom } from "./visit-log.ts";
@@ -45,7 +45,7 @@ function streamIdsOf({ checked, logs }: RepairPlan): number[] {
 /** Whether no other node has a say in a stream after the repair. The catalogue decides for a stream without a log. */
 export function isOwn(folder: DataFolder, { isAlone, formerDisks }: RepairPlan, id: number): boolean {
   const log = folder.log(id) ?? folder.log(metaGroup);
-  return isAlone || (log !== undefined && isOnlyVoter(log.note, [folder.diskId, ...formerDisks]));
+  return isAlone || (log !== undefined && isOwnLog(log, [folder.diskId, ...formerDisks]));
 }
 
 function endsOf(folder: DataFolder, plan: RepairPlan): NewEnds {

@@ -6,7 +6,7 @@ import { present } from "../base/assert.ts";
 import { concurrently } from "../base/concurrently.ts";
 import type { DataFolder, GroupLog } from "../log/state/types.ts";
 import { becomeSoleVoter } from "../replica/sole-voter.ts";
-import { isOnlyVoter, VotersSeen, votersIn } from "./check/voters.ts";
+import { isOnlyVoter, isOwnLog, VotersSeen, votersIn } from "./check/voters.ts";
 import { visitFrom } from "./visit-log.ts";
 
 /** Number of logs that are changed concurrently, so that one journal sync covers many of them. */
@@ -22,7 +22,7 @@ export async function takeOver(folder: DataFolder, former: readonly Uint8Array[]
   const self = { diskId: folder.diskId, generation: 0 };
   const logs = [...folder.groups()]
     .flatMap((group) => folder.log(group) ?? [])
-    .filter((log) => (alone ? !isOnlyVoter(log.note, [self.diskId]) : isOnlyVoter(log.note, former)));
+    .filter((log) => (alone ? !isOnlyVoter(log.note, [self.diskId]) : isOwnLog(log, former)));
   await concurrently(logs, atOnce, (log) => becomeSoleVoter(log, self));
   return logs.length;
 }

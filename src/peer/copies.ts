@@ -24,7 +24,7 @@ export interface StreamCopy {
   readonly isCorrupt?: true;
 }
 
-/** A placeholder stays closed, so no stream can resume from it. It shows that its disk's earlier replica is gone. */
+/** No stream can resume from a placeholder. It only shows which replica its disk has now. */
 export function isPlaceholder({ endIndex }: StreamCopy): boolean {
   return endIndex === 0;
 }

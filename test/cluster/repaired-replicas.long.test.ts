@@ -5,9 +5,10 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { all } from "../client/support/all.ts";
-import { segmentsOf } from "../offline/folders.ts";
+import { place, segmentsOf } from "../offline/folders.ts";
 import { runCli } from "../support/cli.ts";
 import type { Cluster } from "../support/cluster.ts";
+import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
@@ -85,9 +86,27 @@ test("a recovery finds a corrupt voter from which the stream is moving away", { 
   }),
 );
 
-async function corrupt(cluster: Cluster, { loses, isRepaired }: Pick<Case, "loses" | "isRepaired">): Promise<void> {
+test("a recovery finds replicas that were cut back to the time of a standalone node", {
+  timeout: 180_000,
+}, async () => {
+  const data = place();
+  const standalone = await startNode({ data, args: ["--node-id", "a"] });
+  const id = await fillStream(standalone.url, stream).finally(() => standalone.end("SIGTERM"));
+  await withCluster({ nodes: [{ data }, "b", "c"], voters: 1 }, async (cluster) => {
+    for (const node of cluster.nodes) await until(() => votesIn(node, stream));
+    await corrupt(cluster, { loses: { a: 0, b: 1 }, isRepaired: true }, id);
+    await recover(cluster, intact);
+    await assertContinuesAt(cluster, 10);
+  });
+});
+
+async function corrupt(
+  cluster: Cluster,
+  { loses, isRepaired }: Pick<Case, "loses" | "isRepaired">,
+  filledId?: number,
+): Promise<void> {
   const { url } = cluster.node("c");
-  const id = await fillStream(url, stream, 3n);
+  const id = filledId ?? (await fillStream(url, stream, 3n));
   await succeed(url, ["cursors", "set", stream, "reader", "10"]);
   await agreed(cluster.nodes, stream);
   await Promise.all(cluster.nodes.map((node) => node.end("SIGTERM")));

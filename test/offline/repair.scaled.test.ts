@@ -9,8 +9,10 @@ import { describe, test } from "node:test";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import type { Disk, DiskFile } from "../../src/host/disk.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
+import { BatchKind } from "../../src/model/batch.ts";
 import { DataFolderError } from "../../src/model/disk-errors.ts";
 import { TailraceError } from "../../src/model/errors.ts";
+import { isOnlyVoter } from "../../src/offline/check/voters.ts";
 import { repairOn } from "../../src/offline/repair.ts";
 import { once, python, readByPage } from "../format/both-readers.ts";
 import { type CliResult, runCli } from "../support/cli.ts";
@@ -480,6 +482,35 @@ describe("repair", () => {
 
   class Killed extends Error {}
 
+  test("of a loss above the flushed position never leaves a shorter log with its vote", { timeout }, async () => {
+    const { data: original, large } = await cleanly();
+    const live = copied(original);
+    await oneOfThree(live);
+    const folder = await openFolder(live);
+    const log = folder.log(large) ?? assert.fail();
+    log.setSegmentLimits({ maxBytes: 1 << 20, maxAgeMicros: Number.POSITIVE_INFINITY });
+    const append = () => log.append({ kind: BatchKind.records, payload: new Uint8Array(valueBytes), recordCount: 1 });
+    await append();
+    // The journal of this copy misses the later flushes, as after a crash.
+    const crashed = copied(live);
+    for (let count = 0; count < 10; count++) await append();
+    await folder.close();
+    fs.cpSync(path.join(live, "groups"), path.join(crashed, "groups"), { recursive: true });
+    fs.rmSync(path.join(crashed, segmentsOf(crashed, large).at(-2) ?? assert.fail()));
+    for (let steps = 0, isKilled = true; isKilled; steps += isLong ? 1 : 3) {
+      const data = copied(crashed);
+      const { disk, left } = dying(steps);
+      await repairOn(disk, data, { acceptLoss: true }, async () => {}).catch(() => {});
+      isKilled = left() < 0;
+      await repairOn(dying(1e9).disk, data, { acceptLoss: true }, async () => {});
+      const repaired = await openFolder(data);
+      const generation = repaired.log(large)?.generation ?? 0;
+      await repaired.close();
+      assert.ok(generation > 0, `killed after ${steps} steps`);
+      fs.rmSync(path.dirname(data), { recursive: true });
+    }
+  });
+
   const kinds: {
     name: string;
     corrupt: Corruption["corrupt"] | ((data: string) => Promise<void>) | undefined;
@@ -560,6 +591,22 @@ describe("repair", () => {
       assert.ok(steps > stepsMin);
     });
   }
+});
+
+test("a new disk id doesn't make an emptied replica the only voter, though its first batch names only this disk", {
+  timeout,
+}, async () => {
+  const { data: original, large, small } = await cleanly();
+  const data = copied(original);
+  await oneOfThree(data);
+  fs.rmSync(path.join(data, segmentsOf(data, large)[0] ?? assert.fail()));
+  assert.equal((await repair(data, "--accept-loss")).code, 0);
+  flip(data, "journal/0", frameWith(data, "journal/0", "small 2").position + 100);
+  assert.match(String((await repair(data, "--accept-loss")).stdout), /disk id: replaced.*repaired:/s);
+  const folder = await openFolder(data);
+  const areOwn = [large, small].map((id) => isOnlyVoter(folder.log(id)?.note ?? assert.fail(), [folder.diskId]));
+  await folder.close();
+  assert.deepEqual(areOwn, [false, false]);
 });
 
 /** Opens the streams in this process if possible, and appends to one. Returns the number of appended records. */

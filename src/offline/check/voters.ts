@@ -51,3 +51,19 @@ export function isOnlyVoter(note: Uint8Array, disks: readonly Uint8Array[]): boo
   const [voter, ...more] = votersIn(note);
   return voter !== undefined && more.length === 0 && disks.some((disk) => sameBytes(disk, voter.diskId));
 }
+
+interface NotedLog {
+  readonly note: Uint8Array;
+  readonly generation: number;
+}
+
+/** Whether a log is itself the only voter of its stream, on one of `disks`. */
+export function isOwnLog(log: NotedLog, disks: readonly Uint8Array[]): boolean {
+  return isOnlyVoter(log.note, disks) && !isSuccessor(log);
+}
+
+/** A rebuilt log begins with its stream's first voters, so its only voter may be its own predecessor. */
+export function isSuccessor({ note, generation }: NotedLog): boolean {
+  const [voter, ...more] = votersIn(note);
+  return voter !== undefined && more.length === 0 && voter.generation < generation;
+}

@@ -667,8 +667,8 @@ export type ListCopiesRequest = Message<"tailrace.peer.v1.ListCopiesRequest"> & 
   maxCopies: number;
 
   /**
-   * Also lists placeholders: empty replicas that stay closed, because their stream is placed elsewhere. Their
-   * `end_index` is 0. They show that the earlier replicas on their disk are gone.
+   * Also lists placeholders, whose `end_index` is 0: replicas that can't be opened, or are empty and placed elsewhere.
+   * They show which replica their disk has now.
    *
    * @generated from field: bool with_placeholders = 5;
    */

@@ -15,10 +15,12 @@ import type { FirstMetaBatch, MemberNet } from "../membership/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import type { MemberList } from "../model/member.ts";
+import { isMajority } from "../raft/group.ts";
 import { diskOf, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { nameOf } from "../replica/core-batch.ts";
 import { isCorruption } from "../replica/replica-errors.ts";
-import { metaGroup, metaName } from "../stream/meta-log.ts";
+import { hasOtherVoters } from "../replica/standalone.ts";
+import { corruptCatalogue, metaGroup, metaName } from "../stream/meta-log.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
 
 /** Interval at which other nodes are asked for the first batch of `_meta`. */
@@ -38,12 +40,17 @@ export interface MetaRebuildOptions {
   readonly isStopped: () => boolean;
 }
 
-/** Whether the local `_meta` is corrupt and other nodes have a copy. The log of a sole voter can't be rebuilt. */
+/**
+ * Whether the local `_meta` is corrupt, and must be copied from other nodes.
+ * @throws {DataFolderError} It is corrupt, and this node is its only voter.
+ */
 export async function needsMetaRebuild(folder: DataFolder): Promise<boolean> {
   const log = folder.log(metaGroup);
-  if (log === undefined || decodeVoters(log.note).length < 2) return false;
+  if (log === undefined) return false;
   await readStartupBatches(log);
-  return log.corruption !== undefined;
+  if (log.corruption === undefined) return false;
+  if (!hasOtherVoters(log, folder.diskId)) throw corruptCatalogue(log.corruption);
+  return true;
 }
 
 /** Reads the batches that the node needs at startup, so that the log detects any corruption in them. */
@@ -61,7 +68,10 @@ async function readStartupBatches(log: GroupLog): Promise<void> {
   }
 }
 
-/** Waits until another node provides the first batch of `_meta`, then restarts the log with it. */
+/**
+ * Waits until a majority of the voters provides the first batch of `_meta`, then restarts the log with it. With fewer,
+ * the new replica could never get a vote, and the corrupt log may be the best that is left.
+ */
 export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
   const { folder, clock, logger, isStopped } = options;
   for (let attempt = 1; ; attempt++) {
@@ -73,7 +83,7 @@ export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
     }
     if (attempt === quietAttempts) {
       logger.error(
-        'No node offers an intact list of streams. Start the nodes that are down. If all lists are corrupt, stop all nodes, and run "tailrace repair --alone" on one',
+        'No majority of the voters offers an intact list of streams. Start the nodes that are down. If none is down, stop all nodes, and run "tailrace repair --alone" on the one with the most data',
       );
     }
     await sleep(clock, askIntervalMs);
@@ -103,13 +113,12 @@ export function checkSameCluster(
 
 async function fetchFirstBatch(options: MetaRebuildOptions): Promise<FirstMetaBatch | undefined> {
   const { membership, net, clusterId, folder } = options;
-  for (const { isSelf, state, peerAddress } of membership.members()) {
-    if (isSelf || state !== "alive") continue;
-    try {
-      return (await net.join(peerAddress, clusterId, folder.nodeId)).firstBatch;
-    } catch {
-      // Try the next member. The caller retries if all fail.
-    }
-  }
-  return undefined;
+  const others = membership.members().filter(({ isSelf, state }) => !isSelf && state === "alive");
+  const offers = await Promise.all(
+    others.map(({ peerAddress }) => net.join(peerAddress, clusterId, folder.nodeId).catch(() => undefined)),
+  );
+  const offering = others.flatMap(({ id }, at) => (offers[at] ? id : []));
+  // The only voter of a formerly standalone node has no name.
+  const hasOffered = (voter: ReplicaId) => nodeOf(voter) === "" || offering.includes(nodeOf(voter));
+  return offers.find((offer) => offer && isMajority(offer.voters, hasOffered))?.firstBatch;
 }

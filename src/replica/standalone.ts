@@ -12,6 +12,7 @@ import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import {
   createdStateBytes,
@@ -30,13 +31,18 @@ import type { Consensus, GroupMachine, GroupState, Leadership, ReplicaMachine } 
 
 export class StandaloneReplicas implements Replicas {
   readonly isStandalone = true;
-  readonly isCatalogueCurrent = true;
   readonly #folder: DataFolder;
   readonly #shared: SharedLimits;
 
   constructor(folder: DataFolder, limits: Limits) {
     this.#folder = folder;
     this.#shared = sharedLimits(limits);
+  }
+
+  /** False in the folder of a cluster's node. */
+  get isCatalogueCurrent(): boolean {
+    const log = this.#folder.log(metaGroup);
+    return log === undefined || !hasOtherVoters(log, this.#folder.diskId);
   }
 
   groups(): Iterable<number> {
@@ -134,7 +140,7 @@ class SoleVoter implements Consensus, StateMachine {
 
   begin([self, ...others]: readonly StoredReplica[]): Promise<unknown> | undefined {
     if (this.#begunAt !== undefined) return undefined;
-    if (!self || others.length > 0 || !sameBytes(self.diskId, this.#diskId))
+    if (!self || others.length > 0 || !sameBytes(self.diskId, this.#diskId) || self.generation < this.log.generation)
       throw foreignLog(this.log.group, "append to");
     return this.log.append(ControlProposal.leaderChange(this.leadingTerm, self));
   }
@@ -205,9 +211,12 @@ class SoleVoter implements Consensus, StateMachine {
   }
 }
 
-/** Whether the log has voters on other disks, whose copies may be ahead of this one. */
-export function hasOtherVoters({ note }: GroupLog, diskId: Uint8Array): boolean {
-  return note.length > 0 && decodeVoters(note).some((voter) => !sameBytes(voter.diskId, diskId));
+/** Whether other replicas may be ahead of this log. A rebuilt log that names its predecessor doesn't know them yet. */
+export function hasOtherVoters({ note, generation }: GroupLog, diskId: Uint8Array): boolean {
+  return (
+    note.length > 0 &&
+    decodeVoters(note).some((voter) => !sameBytes(voter.diskId, diskId) || voter.generation < generation)
+  );
 }
 
 function foreignLog(group: number, action: string): TailraceError {

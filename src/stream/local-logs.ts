@@ -106,7 +106,7 @@ export class LocalLogs {
     const leftovers: number[] = [];
     for (const group of this.#strays) {
       if (catalogue.stream(group) !== undefined || !logs.isHere(group)) this.#strays.delete(group);
-      else if (logs.isStandalone || group < catalogue.end) leftovers.push(group);
+      else if ((logs.isStandalone && logs.isCatalogueCurrent) || group < catalogue.end) leftovers.push(group);
     }
     if (leftovers.length === 0) this.#straysCheckedAt = catalogue.end;
     await this.#inBatches(leftovers, async (groups) => {

@@ -9,7 +9,7 @@ import { Catalogue, type CatalogueEvent, differences, unreadable } from "../cata
 import { decodeMetaChange, encodeMetaChange, kindOf, type MetaChange } from "../catalogue/change.ts";
 import type { DeletedExtent } from "../catalogue/change-kinds.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
-import { NoSpaceError } from "../model/disk-errors.ts";
+import { DataFolderError, NoSpaceError } from "../model/disk-errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { metaGroup, metaName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
@@ -78,13 +78,15 @@ export class MetaLog {
 
   /**
    * Opens `_meta`; creates it if the folder has no groups.
-   * @throws {DataFolderError} `_meta` is missing, or was written by a newer version.
+   * @throws {DataFolderError} `_meta` is missing or corrupt, or was written by a newer version.
    */
   static async open(replicas: Replicas, first: FirstStart, limits: Limits): Promise<MetaLog> {
     const machine = new MetaMachine();
     const replica =
       replicas.open({ id: metaGroup, nodes: [] }, machine) ?? (await createMeta(replicas, machine, first));
     await replica.ready();
+    // A standalone node loads a log only up to its corruption. Later streams would count as deleted, and be removed.
+    if (replicas.isStandalone && replica.corruption !== undefined) throw corruptCatalogue(replica.corruption);
     const { index } = replica.base;
     const [base] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
     return new MetaLog(replica, machine, base?.appendTimeMicros ?? 0, limits);
@@ -207,6 +209,13 @@ export class MetaLog {
       wake();
     }
   }
+}
+
+export function corruptCatalogue(corruption: string): DataFolderError {
+  return new DataFolderError(
+    `The list of streams is corrupt in this data folder: ${corruption}`,
+    'Copy the folder, then run "tailrace repair" on it, or restore a backup. If the node belongs to a cluster with other voters, start it with --peer-listen and --seeds instead',
+  );
 }
 
 /** The catalogue as the state machine of `_meta`. */

@@ -19,15 +19,18 @@ test("_meta is truncated on one node and has a flipped byte on another: each fet
   });
 });
 
-test("nodes don't rebuild _meta from another corrupt one", { timeout: 120_000 }, async () => {
-  await withCluster({ nodes: 3, args }, async ({ nodes }) => {
-    await fill(nodes[0] ?? assert.fail());
-    const files = await Promise.all(nodes.map(segmentOfMeta));
-    await Promise.all(nodes.map((node) => node.end("SIGKILL")));
-    for (const file of files) flipByte(file, Math.floor(fs.statSync(file).size / 2));
-    for (const node of nodes) node.start();
-    const areKept = () => files.every((file) => fs.existsSync(file));
-    await until(() => !areKept() || nodes.every(({ output }) => output.includes("No node offers an intact list")));
-    assert.ok(areKept());
+for (const count of [2, 3]) {
+  test(`_meta is kept if it is corrupt on ${count} of three nodes`, { timeout: 120_000 }, async () => {
+    await withCluster({ nodes: 3, args }, async ({ nodes }) => {
+      await fill(nodes[0] ?? assert.fail());
+      const corrupt = nodes.slice(0, count);
+      const files = await Promise.all(corrupt.map(segmentOfMeta));
+      await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+      for (const file of files) flipByte(file, Math.floor(fs.statSync(file).size / 2));
+      for (const node of nodes) node.start();
+      const areKept = () => files.every((file) => fs.existsSync(file));
+      await until(() => !areKept() || corrupt.every(({ output }) => output.includes("offers an intact list")));
+      assert.ok(areKept());
+    });
   });
-});
+}

@@ -17,7 +17,7 @@ import { loadId } from "../../log/format/folder-id.ts";
 import type { DataFolder } from "../../log/state/types.ts";
 import { advertisedAddress } from "../../membership/advertised-address.ts";
 import { type Membership, openMembership } from "../../membership/membership.ts";
-import { clusterOf, createMeta, firstBatchOf, newMetaLog } from "../../membership/meta-creation.ts";
+import { clusterOf, createMeta, firstBatchOf } from "../../membership/meta-creation.ts";
 import type { Found, JoinResponse } from "../../membership/types.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import type { ClusterOptions } from "../../model/cluster-options.ts";
@@ -25,10 +25,11 @@ import { MemberNetwork } from "../../peer/member-network.ts";
 import { whyNotOwn } from "../../peer/peer-certificate.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
+import { storedVoters } from "../../replica/load-group.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { currentLevel, supportedLevels } from "../../wire/features.ts";
-import { checkSameCluster, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";
+import { checkSameCluster, type MetaRebuildOptions, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";
 import { OtherNodes } from "../other-nodes.ts";
 import type { Listening } from "./listen.ts";
 import type { ClusterNodeOptions } from "./options.ts";
@@ -97,7 +98,8 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
 async function storedOrigin(folder: DataFolder, isMetaCorrupt: boolean): Promise<Origin | undefined> {
   try {
     const stored = await clusterOf(folder);
-    return stored && { ...stored, voters: [selfOf(folder)] };
+    const note = folder.log(metaGroup)?.note;
+    return stored && { ...stored, voters: note?.length ? storedVoters(note, selfOf(folder)) : [selfOf(folder)] };
   } catch (error) {
     if (isMetaCorrupt && isCorruption(error)) return undefined;
     throw error;
@@ -120,17 +122,22 @@ async function rejoin(
   isMetaCorrupt: boolean,
 ): Promise<Pick<Joined, "clusterId" | "membership">> {
   const { options } = listening;
-  const { cluster, fault, logger } = options;
+  const { cluster } = options;
   const { clusterId } = origin;
   const { membership, net } = await startMembership(listening, folder, cluster, () => origin);
   await waitFor(membership.becameActive, membership, options);
-  if (isMetaCorrupt) {
-    options.progress("the list of streams is corrupt on this node: waiting to copy it from another node");
-    const isStopped = () => fault.isRaised;
-    await rebuildMeta({ folder, clusterId, membership, net, clock: systemClock, logger, isStopped });
-    fault.throwIfRaised();
-  }
+  if (isMetaCorrupt) await copyMeta(options, { folder, clusterId, membership, net });
   return { clusterId, membership };
+}
+
+async function copyMeta(
+  options: ClusterNodeOptions,
+  member: Pick<MetaRebuildOptions, "folder" | "clusterId" | "membership" | "net">,
+): Promise<void> {
+  const { fault, logger } = options;
+  options.progress("the list of streams is corrupt on this node: waiting to copy it from another node");
+  await rebuildMeta({ ...member, clock: systemClock, logger, isStopped: () => fault.isRaised });
+  fault.throwIfRaised();
 }
 
 /**
@@ -148,13 +155,18 @@ async function findCluster(
   const { bootstrapExpect: _, ...joinOnly } = cluster;
   // Other nodes can join through this one only once it has stored the first batch.
   let stored: Origin | undefined;
-  const { membership } = await startMembership(listening, folder, isIdUnreadable ? joinOnly : cluster, () => stored);
+  const { membership, net } = await startMembership(
+    listening,
+    folder,
+    isIdUnreadable ? joinOnly : cluster,
+    () => stored,
+  );
   const found = await waitFor(membership.found, membership, options);
   const { clusterId, firstBatch, voters } = originOf(found);
   if (isIdUnreadable) {
     const { note } = present(folder.log(metaGroup), "a corrupt log exists");
     checkSameCluster(note, { clusterId, voters });
-    await folder.rebuild(newMetaLog(firstBatch));
+    await copyMeta(options, { folder, clusterId, membership, net });
   } else await createMeta(folder, firstBatch);
   stored = { clusterId, firstBatch, voters };
   const verb = found.kind === "bootstrapped" ? "Bootstrapped" : "Joined";

@@ -75,6 +75,12 @@ describe("recovery of a stream with copies on lost disks", () => {
       copies: { a: copy(a, three), d: repaired(d, 1), e: repaired(e, 1) },
       expected: { best: a, missing: ["b", "c"], isPending: true },
     },
+    {
+      name: "of equal copies, an intact voter continues",
+      lost: ["c", "d", "e"],
+      copies: { a: copy(a, five, { isCorrupt: true }), o: copy("o/09/0", five), b: copy(b, five) },
+      expected: { best: b },
+    },
     { name: "the surviving copy continues", copies: { a: copy(a, three) }, expected: { best: a } },
     {
       name: "recovery waits for a leader that has not noticed the loss yet",

@@ -102,7 +102,7 @@ function lossOf(stream: StoredStream, reported: readonly StreamCopy[], seen: Cop
     return { stream, best: newest, lost: gone, ...unseen(seen, replaced) };
   }
   if (isMajority(left.length) && !isOutdated) return undefined;
-  const lost = isOutdated ? (seen.lostNodes.length > 0 ? seen.lostNodes : stream.nodes).map(replicaSomewhere) : gone;
+  const lost = isOutdated ? [...seen.lostNodes.map(replicaSomewhere), ...replacedIn(stream, reported)] : gone;
   // A copy still reports a leader, so wait. Either the leader hasn't noticed yet that it lost its majority, or the
   // followers haven't noticed that they lost their leader.
   if (copies.some(({ isLed }) => isLed)) return { stream, best: newest, lost, missing: [], isPending: true };
@@ -134,6 +134,15 @@ function lossOf(stream: StoredStream, reported: readonly StreamCopy[], seen: Cop
 /** A replica that was rebuilt or repaired is gone although its disk is not. */
 function wasRebuilt(copies: readonly StreamCopy[], replica: ReplicaId): boolean {
   return copies.some((copy) => copy.replica !== replica && diskOf(copy.replica) === diskOf(replica));
+}
+
+/** The replicas of the placement that have taken the place of a corrupt one, as far as their logs show. */
+function replacedIn(stream: StoredStream, copies: readonly StreamCopy[]): ReplicaId[] {
+  const isReplacement = (copy: StreamCopy) =>
+    !copy.replica.endsWith("/0") && (copy.isCorrupt || !isBlank(copy, stream));
+  return copies.flatMap((copy) =>
+    stream.nodes.includes(nodeOf(copy.replica)) && isReplacement(copy) ? copy.replica : [],
+  );
 }
 
 function isOnEarlierDisk({ answers }: CopiesSeen, replica: ReplicaId): boolean {
@@ -210,6 +219,8 @@ function withoutCopies(stream: StoredStream, seen: CopiesSeen): LostMajority | u
   return { stream, best: undefined, lost: lost.map(replicaSomewhere), missing, isPending: missing.length > 0 };
 }
 
+/** Among equal logs, prefers one that is intact, and then a voter. */
 export function mostComplete(copies: readonly StreamCopy[]): StreamCopy | undefined {
-  return copies.toSorted((a, b) => b.term - a.term || b.endIndex - a.endIndex)[0];
+  const rank = ({ isCorrupt, voters, replica }: StreamCopy) => (isCorrupt ? 0 : 2) + (voters.includes(replica) ? 1 : 0);
+  return copies.toSorted((a, b) => b.term - a.term || b.endIndex - a.endIndex || rank(b) - rank(a))[0];
 }

@@ -132,6 +132,13 @@ test("a copy that is rebuilt during the recovery is reported as lost", async () 
   assert.deepEqual([second?.node, second?.endOffset, second?.isRecovered], [undefined, 0, true]);
 });
 
+test("a corrupt copy is reported, and not chosen", async () => {
+  const corrupt = (copy: StreamCopy): NodeCopies => ({ disk: "c/disk", copies: [{ ...copy, isCorrupt: true }] });
+  const { context, decided } = clusterWith(Array(100).fill(corrupt));
+  const [, second] = await recoverStreams(context, lostNodes, true);
+  assert.deepEqual([second?.isCorrupt, second?.isRecovered, [...decided.keys()]], [true, false, [1]]);
+});
+
 test("a recovery that loses the leader says that it is unfinished", async (t) => {
   const { context, decided } = clusterWith([]);
   const { mock } = t.mock.method(context.streams.meta, "append");

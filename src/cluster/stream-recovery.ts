@@ -152,7 +152,7 @@ async function resumeStreams(
     }
     // A node that is down, or has started on another disk, needs the operator.
     const isAbsent = (node: NodeId) => !context.isUp(node) || (answers.has(node) && !unsure.includes(node));
-    return [...open].every((id) => left.get(id)?.missing.some(isAbsent));
+    return [...open].every((id) => left.get(id)?.missing.some(isAbsent) || needsRepair(left.get(id)));
   }, recoveryMaxMs);
   if (obstacle !== undefined) {
     const why = `their consumers must be moved back first, but "${consumersName}" is unavailable (${obstacle.why})`;
@@ -272,7 +272,9 @@ function replicasKnown(context: AdminContext, { answers, history }: CopiesSeen):
  * @returns The error for which streams have to wait for `_consumers`, if any.
  */
 async function decide(context: AdminContext, losses: readonly LostMajority[]): Promise<TailraceError | undefined> {
-  const decisions = losses.flatMap(({ stream, best, missing, isPending }) => {
+  const decisions = losses.flatMap((loss) => {
+    const { stream, best, missing, isPending } = loss;
+    if (needsRepair(loss)) return [];
     if (best === undefined || missing.length > 0 || isPending || stream.isDeleting) return [];
     const { id, nodes, soleVoter: last } = stream;
     const soleVoter = { replica: best.replica, endIndex: best.endIndex, number: (last?.number ?? 0) + 1 };
@@ -331,6 +333,11 @@ async function completeDeletions(context: AdminContext, losses: readonly LostMaj
   );
 }
 
+/** A corrupt copy can't lead, and only a repair shows where it ends. */
+function needsRepair(loss: LostMajority | undefined): boolean {
+  return loss !== undefined && copyLeft(loss)?.isCorrupt === true;
+}
+
 function recovered(loss: LostMajority, isRecovered: boolean): RecoveredStream {
   const { stream, lost, missing } = loss;
   const left = copyLeft(loss);
@@ -341,5 +348,6 @@ function recovered(loss: LostMajority, isRecovered: boolean): RecoveredStream {
     lost: nodesOf(lost),
     missing,
     isRecovered,
+    ...(!isRecovered && needsRepair(loss) && { isCorrupt: true }),
   };
 }

@@ -340,6 +340,8 @@ export class Reconciler {
     if (g.group === metaGroup || nodes.has("")) for (const node of this.#upVoters) nodes.add(node);
     // Also ask live nodes that an operator removed: such a node may hold a stream's only copy until the stream moves.
     for (const node of streams.catalogue.facts.chosen.removed) if (this.#upNodes.has(node)) nodes.add(node);
+    // A recovery may have made an observer the only voter.
+    if (streams.catalogue.stream(g.group)?.soleVoter) for (const node of this.#upNodes) nodes.add(node);
     const input = this.#hints.next(g, nodes, clock.monotonicMs());
     if (input) driver.submit({ kind: "group", group: g.group, input });
   }

@@ -61,13 +61,14 @@ export function clusterAt(peers: Peers, node: string, callOptions: PeerCallOptio
     recoverStreams: async (lostNodes, acceptLoss) => {
       const request = { lostNodeIds: [...lostNodes], acceptLoss };
       const { streams } = await call(recoverStreams, request);
-      return streams.map(({ stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered }) => ({
+      return streams.map(({ stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered, corrupt }) => ({
         name: stream,
         node: nodeId === "" ? undefined : nodeId,
         endOffset: toPosition(endOffset, "end_offset"),
         lost: lostNodeIds,
         missing: missingNodeIds,
         isRecovered: recovered,
+        ...(corrupt && { isCorrupt: corrupt }),
       }));
     },
   };

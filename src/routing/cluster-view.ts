@@ -166,6 +166,8 @@ export interface RecoveredStream {
   readonly missing: readonly string[];
   /** The stream accepts appends again. */
   readonly isRecovered: boolean;
+  /** The copy on `node` must be repaired first. */
+  readonly isCorrupt?: true;
 }
 
 /**

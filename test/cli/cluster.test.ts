@@ -295,7 +295,7 @@ describe("a cluster", () => {
           "STREAM    COPY LEFT  MAY BE LOST  LOST COPIES  STATE\n" +
           "payments  none       all records  b            accepts no appends\n\n" +
           "A stream without a copy would be recreated with no records.\n" +
-          'Corrupt copies don\'t count, and would be deleted. If a node has one, first run "tailrace repair" there.\n' +
+          'Corrupt copies don\'t count, and would be deleted. If one may have more than the copy that is left, first stop its node, run "tailrace repair", and start it again.\n' +
           "Nothing was changed. If the disks of b are permanently lost, run this again with --accept-loss.\n" +
           "If a disk still exists, start its node on that disk instead, and nothing is lost.\n",
       },

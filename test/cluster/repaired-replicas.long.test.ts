@@ -77,6 +77,14 @@ for (const one of cases) {
   );
 }
 
+test("a stream that is recovered from an observer returns to its voters", { timeout: 180_000 }, () =>
+  withCluster({ nodes: ["a", "b", "c", { id: "o", role: "observer" }] }, async (cluster) => {
+    await corrupt(cluster, { loses: { a: 1, b: 1, c: 1 }, isRepaired: true });
+    await recover(cluster, /^orders +o +records from offset 10 on/m);
+    await assertContinuesAt(cluster, 10, cluster.others(cluster.node("o")));
+  }),
+);
+
 test("a recovery finds a corrupt voter from which the stream is moving away", { timeout: 180_000 }, () =>
   withCluster({ nodes: 3 }, async (cluster) => {
     await corrupt(cluster, { loses: { a: 1, b: 1 }, isRepaired: false });

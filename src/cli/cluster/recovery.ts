@@ -7,6 +7,10 @@ import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { columns } from "../common/table.ts";
 
+const revertedSettings =
+  "Changes of settings in the lost part revert too. An earlier retention then applies at once, and may delete the records that are left: " +
+  "copy the folder first, and check the settings afterwards.";
+
 /** @param isDone Whether the loss was accepted. False for a dry run. */
 export function recoveryText(
   streams: readonly RecoveredStream[],
@@ -15,7 +19,7 @@ export function recoveryText(
 ): string {
   const nodes = lostNodes.join(", ");
   if (streams.length === 0 && nodes === "") {
-    return "No stream has lost a majority of its copies to corruption, as far as the running nodes know.\nStart the nodes that are down, or name those whose disks are permanently lost.";
+    return "No stream has lost a majority of its copies to corruption, as far as the running nodes know.\nIf nodes are down, start them, or name those whose disks are permanently lost. If all copies are corrupt at the same record, repair them first.";
   }
   if (streams.length === 0) {
     const outcome = isDone
@@ -26,7 +30,7 @@ export function recoveryText(
   const rows = streams.map((stream) => [
     stream.stream,
     stream.nodeId === "" ? "none" : stream.nodeId,
-    stream.nodeId === "" ? "all records" : `records from offset ${stream.endOffset} on`,
+    lossOf(stream),
     stream.lostNodeIds.join(", "),
     stateOf(stream, isDone),
   ]);
@@ -35,14 +39,20 @@ export function recoveryText(
 }
 
 export function recoveryJson(recovery: RecoveredStream): object {
-  const { stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered } = recovery;
+  const { stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered, corrupt } = recovery;
   const copy = nodeId === "" ? null : { node: nodeId, endOffset: toPosition(endOffset, "end_offset") };
-  return { stream, copy, lost: lostNodeIds, missing: missingNodeIds, recovered };
+  return { stream, copy, lost: lostNodeIds, missing: missingNodeIds, recovered, ...(corrupt && { corrupt }) };
 }
 
-function stateOf({ recovered, missingNodeIds }: RecoveredStream, isDone: boolean): string {
+function lossOf({ nodeId, corrupt, endOffset }: RecoveredStream): string {
+  if (corrupt) return "unknown";
+  return nodeId === "" ? "all records" : `records from offset ${endOffset} on`;
+}
+
+function stateOf({ recovered, missingNodeIds, corrupt, nodeId }: RecoveredStream, isDone: boolean): string {
   if (recovered) return "accepts appends";
   if (missingNodeIds.length > 0) return `waiting for ${missingNodeIds.join(", ")}`;
+  if (corrupt) return `waiting for a repair on ${nodeId}`;
   return isDone ? "not done yet" : "accepts no appends";
 }
 
@@ -56,6 +66,10 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
       'Corrupt copies don\'t count, and would be deleted. If one may have more than the copy that is left, first stop its node, run "tailrace repair", and start it again.',
     );
   }
+  if (streams.some(({ corrupt }) => corrupt)) {
+    lines.push('A copy that is left is corrupt. Stop its node, run "tailrace repair", start it, and run this again.');
+  }
+  if (!isDone && streams.some(({ nodeId }) => nodeId !== "")) lines.push(revertedSettings);
   if (streams.some(({ stream }) => stream === "_consumers")) {
     lines.push(
       "_consumers holds the cursors, groups and subscriptions. List them after the recovery, and create the lost ones again.",
@@ -75,17 +89,16 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
       `Nothing was changed. If the disks of ${lostNodes.join(", ")} are permanently lost, run this again with --accept-loss.`,
       "If a disk still exists, start its node on that disk instead, and nothing is lost.",
     );
-  } else if (streams.some(({ recovered, missingNodeIds }) => !recovered && missingNodeIds.length === 0)) {
-    lines.push(
-      "Not all streams accept appends yet. Run the command again in a few seconds.",
-      'If this persists, and "tailrace cluster status" finds a corrupt copy, run "tailrace repair" on its node first.',
-    );
-  } else if (missing === "") {
+  } else if (
+    streams.some(({ recovered, missingNodeIds, corrupt }) => !recovered && !corrupt && missingNodeIds.length === 0)
+  ) {
+    lines.push("Not all streams accept appends yet. Run the command again in a few seconds.");
+  } else if (streams.every(({ recovered }) => recovered)) {
     lines.push(
       "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.",
     );
   }
-  if (isDone) {
+  if (streams.some(({ recovered }) => recovered)) {
     lines.push(
       "Lost offsets are reused. Nodes of this version have moved cursors, groups and subscriptions back to match: do the same for readers that keep their own offset.",
     );

@@ -8,7 +8,7 @@
 import { counted, formatBytes, formatCount, formatDuration } from "../../base/units.ts";
 import { exposureWords } from "../../model/exposure.ts";
 import { streamsMaxHint } from "../../model/limits.ts";
-import { metaName } from "../../model/stream-name.ts";
+import { consumersName, metaName } from "../../model/stream-name.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import {
   LagReason,
@@ -214,9 +214,11 @@ function hasLeader(overview: Overview): boolean {
 function leaderless(overview: Overview): Finding[] {
   const { leaderless: all, leaderlessStreams } = overview.cluster;
   const blocked = leaderlessStreams.filter((stream) => stream.name !== metaName && lacksMajority(overview, stream));
-  // A system stream is reported only if it needs a recovery of its own.
+  // A system stream is reported only if clients depend on it, or it needs a recovery of its own.
   const streams = leaderlessStreams.filter(
-    (stream) => !stream.name.startsWith("_") || (hasLeader(overview) && blocked.includes(stream)),
+    (stream) =>
+      !stream.name.startsWith("_") ||
+      (hasLeader(overview) && (stream.name === consumersName || blocked.includes(stream))),
   );
   if (streams.length === 0) return [];
   const count = all - BigInt(leaderlessStreams.length - streams.length);

@@ -107,6 +107,7 @@ export function recoveredMessage(stream: RecoveredStream): RecoveredStreamMessag
     lostNodeIds: [...stream.lost],
     missingNodeIds: [...stream.missing],
     recovered: stream.isRecovered,
+    corrupt: stream.isCorrupt === true,
   });
 }
 

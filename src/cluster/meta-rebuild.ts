@@ -83,7 +83,7 @@ export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
     }
     if (attempt === quietAttempts) {
       logger.error(
-        'No majority of the voters offers an intact list of streams. Start the nodes that are down. If none is down, stop all nodes, and run "tailrace repair --alone" on the one with the most data',
+        'No majority of the voters offers an intact list of streams. Start the nodes that are down. If none is down, stop all nodes, and run "tailrace repair --alone" on one whose list is intact, or else on the one with the most data',
       );
     }
     await sleep(clock, askIntervalMs);
@@ -118,7 +118,6 @@ async function fetchFirstBatch(options: MetaRebuildOptions): Promise<FirstMetaBa
     others.map(({ peerAddress }) => net.join(peerAddress, clusterId, folder.nodeId).catch(() => undefined)),
   );
   const offering = others.flatMap(({ id }, at) => (offers[at] ? id : []));
-  // The only voter of a formerly standalone node has no name.
-  const hasOffered = (voter: ReplicaId) => nodeOf(voter) === "" || offering.includes(nodeOf(voter));
+  const hasOffered = (voter: ReplicaId) => offering.includes(nodeOf(voter));
   return offers.find((offer) => offer && isMajority(offer.voters, hasOffered))?.firstBatch;
 }

@@ -388,7 +388,7 @@ export class JournaledLog implements GroupLog {
   async repair(index: number, bytes: Uint8Array): Promise<{ belowIndex: number }> {
     let belowIndex = index;
     await this.#active.changeLock.change(async () => {
-      this.#rejectIfIncomplete("repair");
+      this.rejectIfIncomplete("repair");
       belowIndex = await repairLog(this.#parts, index, bytes);
       // If there is more corruption, the next read finds it.
       this.ignoreCorruption();
@@ -397,14 +397,13 @@ export class JournaledLog implements GroupLog {
   }
 
   ignoreCorruption(): void {
-    this.#rejectIfIncomplete("resume appends to");
+    this.rejectIfIncomplete("resume appends to");
     this.state.corruption = undefined;
     this.#corruptionFromRead = undefined;
     this.#brokenAt = undefined;
   }
 
-  /** @throws {TailraceError} `damaged`: recovery found the log incomplete, which can't be repaired in place. */
-  #rejectIfIncomplete(action: string): void {
+  rejectIfIncomplete(action: string): void {
     const { state } = this;
     if (state.corruption !== this.#corruptionFromRead) throw corruptLog(state, action, state.corruption ?? "");
   }

@@ -57,7 +57,7 @@ async function runStages(context: NodeContext): Promise<Service> {
   try {
     const storage = await openStorage(context);
     const catalogue = await openCatalogue(context, ports, storage);
-    const guarded = await enforcePolicy(ports, catalogue);
+    const guarded = await enforcePolicy(ports, storage, catalogue);
     return startService(context, ports, storage, guarded);
   } catch (error) {
     throw explainStart(error, context.dataFolder);

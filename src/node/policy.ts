@@ -6,8 +6,10 @@ import { type Routing, startRouting } from "../cluster/start/route.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { currentLevel } from "../wire/features.ts";
 import type { Catalogue } from "./cluster.ts";
+import { whyNotStandalone } from "./health.ts";
 import type { Ports } from "./ports.ts";
 import { openPeerPortError } from "./start-checks.ts";
+import type { Storage } from "./storage.ts";
 
 /** Streams that may be served, because the permissions follow their catalogue. */
 export interface GuardedStreams {
@@ -21,7 +23,11 @@ export interface GuardedStreams {
  * confirmation, `Permissions` rejects what the stored policy can't decide.
  * @throws {StartError} There is a policy, and the peer port would let anyone bypass it.
  */
-export async function enforcePolicy(ports: Ports, { streams, replicating }: Catalogue): Promise<GuardedStreams> {
+export async function enforcePolicy(
+  ports: Ports,
+  { folder }: Storage,
+  { streams, replicating }: Catalogue,
+): Promise<GuardedStreams> {
   const { policy, security } = ports;
   policy.follow(streams, () => replicating?.others.endBlocked());
   security.policyKnown();
@@ -30,7 +36,9 @@ export async function enforcePolicy(ports: Ports, { streams, replicating }: Cata
   // A node that joins a cluster gets the policy from that cluster, so check again.
   checkPeerPort(ports, streams);
   if (routing) watchPeerPort(ports, routing);
-  void policy.confirm(routing && (() => routing.routed.caughtUp()));
+  // Without its cluster, a node can't tell whether its policy is the latest.
+  if (routing || whyNotStandalone(folder) === undefined)
+    void policy.confirm(routing && (() => routing.routed.caughtUp()));
   return { streams, routing };
 }
 

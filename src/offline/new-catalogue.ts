@@ -65,6 +65,6 @@ export function catalogueCheckpoint(
 function votedBy(stream: StoredStream, voter: StoredReplica): StoredStream {
   const { creation } = stream;
   const state = decodeCheckpoint(createdStateBytes(creation));
-  const checkpoint = encodeCreatedState({ ...state, voters: [voter] });
+  const checkpoint = encodeCreatedState({ ...state, voters: [{ ...voter, generation: 0 }] });
   return { ...stream, creation: { name: creation.name, startOffset: creation.startOffset, checkpoint } };
 }

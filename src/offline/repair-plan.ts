@@ -211,6 +211,15 @@ function newCatalogue(
   };
 }
 
+const emptyPolicy = { version: 1, text: '{"rules":[]}' };
+
+/** For a folder that had an access policy. Without any, the rebuilt catalogue would open all streams. */
+export function withPolicy(plan: RepairPlan): RepairPlan {
+  const { catalogue } = plan;
+  if (catalogue === undefined || catalogue.facts.policy !== undefined) return plan;
+  return { ...plan, catalogue: { ...catalogue, facts: { ...catalogue.facts, policy: emptyPolicy } } };
+}
+
 /** Whether there is anything to do. */
 export function isNeeded({ misplaced, correctsId, isNewDisk, takesOver, logs, catalogue }: RepairPlan): boolean {
   return (
@@ -266,7 +275,11 @@ export function planLines(plan: RepairPlan): string[] {
         "Access tokens are not kept" +
         (isIntact ? "" : ". Deleted streams may reappear, and streams that have no log here may be missing"),
     );
-    if (catalogue.facts.policy) {
+    if (catalogue.facts.policy === emptyPolicy) {
+      lines.push(
+        'access policy: lost, with its blocks. Only administrators have access until you run "tailrace acl set"',
+      );
+    } else if (catalogue.facts.policy) {
       lines.push(
         `access policy: version ${catalogue.facts.policy.version} is the newest in this folder. Any later blocks are lifted, and later changes of quotas are lost: ` +
           'check "tailrace acl show" and "tailrace quotas ls" before you let clients connect',

@@ -46,6 +46,7 @@ import {
   type RepairPlan,
   type RepairRequest,
   renameLines,
+  withPolicy,
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
 import { consumersIdOf, isOwn, rewindConsumers } from "./rewind-consumers.ts";
@@ -159,11 +160,11 @@ async function prepare(
 }
 
 /** The first checkpoint of a rebuilt catalogue. */
-function checkpointOf({ catalogue }: RepairPlan, diskId: Uint8Array): Uint8Array | undefined {
+function checkpointOf({ catalogue }: RepairPlan, diskId: Uint8Array, generation = 0): Uint8Array | undefined {
   const nowMicros = systemClock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
   const options = { hash: systemHash, nowMicros, clusterId };
-  return catalogue && catalogueCheckpoint(catalogue, { diskId, generation: 0 }, options);
+  return catalogue && catalogueCheckpoint(catalogue, { diskId, generation }, options);
 }
 
 /** A new disk id and checksum key. A copied folder also gets a new node id. */
@@ -194,7 +195,7 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, pri
     if (!plan.isNewDisk) {
       const others = plan.logs.filter((log) => !first.includes(log));
       await truncateLogs(opened, plan, others);
-      const checkpoint = checkpointOf(plan, opened.diskId);
+      const checkpoint = checkpointOf(plan, opened.diskId, opened.log(metaGroup)?.generation);
       if (checkpoint) await opened.log(metaGroup)?.install(checkpoint);
       for (const { log } of own) await keepVote(opened, plan, log.known.group);
     }
@@ -247,7 +248,10 @@ async function confirm(disk: Disk, folder: string): Promise<void> {
 /** @throws {DataFolderError} The `id` file is beyond repair. */
 export async function planFor(checked: CheckedFolder, request: RepairRequest, disk: DiskReads): Promise<RepairPlan> {
   const { id, path: folder } = checked;
-  if (id.id) return planRepair(checked, request, await formerDisks(disk, folder, id.id, systemHash));
+  if (id.id) {
+    const plan = planRepair(checked, request, await formerDisks(disk, folder, id.id, systemHash));
+    return (await disk.list(folder))?.includes("policy") ? withPolicy(plan) : plan;
+  }
   const what = `${folder}/id is corrupt and can't be repaired: the journal can't be read without it`;
   throw new DataFolderError(what, "Restore this file from a copy of the same folder");
 }

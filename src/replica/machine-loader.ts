@@ -72,6 +72,11 @@ export class MachineLoader {
       // while it still lacked committed batches.
       this.#isLoaded = true;
       this.#machine.committed(Math.max(this.#committed, this.#log.commit.index));
+    } catch (error) {
+      // The log is served up to its corruption, so the trims before that must apply.
+      if (!canRepair && isCorruption(error) && this.#next !== undefined)
+        this.#machine.committed(Math.min(this.#next, this.#log.commit.index));
+      throw error;
     } finally {
       this.#slots.release();
     }

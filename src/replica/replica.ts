@@ -216,6 +216,11 @@ export class Replica implements ReplicaMachine {
     return this.#log.corruption;
   }
 
+  /** @throws {TailraceError} `damaged`: the log may have had more batches than recovery has found. */
+  checkEndKnown(): void {
+    this.#log.rejectIfIncomplete("find the end of");
+  }
+
   /** The corruption at which the state machine has stopped loading. */
   get loadError(): TailraceError | undefined {
     return this.#loader.isLoaded ? undefined : this.#loadError;

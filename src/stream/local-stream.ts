@@ -313,6 +313,7 @@ export class LocalStream implements Stream, RetainedStream {
   async extent(): Promise<LogExtent> {
     await this.log.ready();
     const { replica } = this.log;
+    replica?.checkEndKnown();
     // Read the log's base (its first stored batch) before its end, so that the returned range includes the trim batch
     // that set this base.
     const baseIndex = replica?.base.index ?? 0;

@@ -85,10 +85,12 @@ export class MetaLog {
     const replica =
       replicas.open({ id: metaGroup, nodes: [] }, machine) ?? (await createMeta(replicas, machine, first));
     await replica.ready();
-    // A standalone node loads a log only up to its corruption. Later streams would count as deleted, and be removed.
-    if (replicas.isStandalone && replica.corruption !== undefined) throw corruptCatalogue(replica.corruption);
     const { index } = replica.base;
-    const [base] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
+    const [base] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 }).finally(() => {
+      // A standalone node loads a log only up to its corruption. Later streams would count as deleted, and be removed.
+      const corruption = replica.corruption ?? replica.loadError?.why;
+      if (replicas.isStandalone && corruption !== undefined) throw corruptCatalogue(corruption);
+    });
     return new MetaLog(replica, machine, base?.appendTimeMicros ?? 0, limits);
   }
 

@@ -100,6 +100,18 @@ describe("a folder whose cluster is lost", () => {
     assert.deepEqual(await withStreams(data, async ({ catalogue }) => catalogue.facts.policy), policies[1]);
   });
 
+  test("grants nothing if it has lost its access policy", { timeout }, async () => {
+    const data = copied((await leftBehind()).data);
+    fs.writeFileSync(`${data}/policy`, "");
+    const statusOfRead = async (options = {}) => {
+      const node = await startNode({ data, ...options });
+      return (await fetch(`${node.url}/v1/streams/small/records`).finally(() => node.end("SIGTERM"))).status;
+    };
+    assert.equal(await statusOfRead({ prints: "belongs to a cluster" }), 503);
+    assert.match(String((await runCli(nowhere, ["repair", data, "--alone"])).stdout), /access policy: lost/);
+    assert.equal(await statusOfRead(), 401);
+  });
+
   test("is not changed by a plain repair, which finds no corruption", { timeout }, async () => {
     const { data } = await leftBehind();
     const before = fingerprint(data);

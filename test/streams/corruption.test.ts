@@ -11,6 +11,7 @@ import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { type ErrorDetail, ErrorDetailSchema, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { once } from "../format/both-readers.ts";
+import { batchesIn } from "../offline/folders.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
@@ -182,4 +183,28 @@ describe("a corrupt stream on a standalone node", () => {
       });
     });
   }
+});
+
+test("a trim before a corrupt control batch still applies", { timeout }, async () => {
+  const { data, segments } = await stopped();
+  const newest = segments.at(-1) ?? "";
+  await serving(data, async ({ client }, node) => {
+    for (const offset of ["2", "3"])
+      assert.equal((await runCli(node.url, ["streams", "trim", "hurt", offset])).code, 0);
+    await append(client, "hurt", records);
+  });
+  flip(newest, (batchesIn(data, path.relative(data, newest)).at(-1)?.position ?? 0) - 1);
+  await serving(data, async ({ client }) => {
+    assert.equal((await client.streams.getStream({ name: "hurt" })).stream?.logStart, 2n);
+  });
+});
+
+test("a backup doesn't trust the end of a log that the start found incomplete", { timeout }, async () => {
+  const { data, segments } = await stopped();
+  fs.truncateSync(segments.at(-1) ?? "", 1000);
+  await serving(data, async (_, node) => {
+    const { code, stderr } = await runCli(node.url, ["backup", temporaryFolder()]);
+    assert.match(stderr, /Cannot find the end of/);
+    assert.notEqual(code, 0);
+  });
 });

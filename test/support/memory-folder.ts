@@ -265,6 +265,8 @@ class MemoryLog implements GroupLog {
     return () => {};
   }
 
+  rejectIfIncomplete(): void {}
+
   ignoreCorruption(): void {}
 
   repair(index: number): Promise<{ belowIndex: number }> {

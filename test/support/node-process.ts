@@ -181,18 +181,20 @@ export interface NodeProcessOptions {
   readonly wrapper?: readonly string[];
   /** For a node with TLS: the authority of its certificate, in PEM. */
   readonly ca?: string;
+  /** For a node that never becomes ready: the text to await instead. */
+  readonly prints?: string;
 }
 
 /** Starts a node on a port of the system's choice; resolves when it is ready. */
 export async function startNode(options: NodeProcessOptions): Promise<NodeProcess> {
-  const { data, args = [], program = cliCommand, wrapper = [], ca } = options;
+  const { data, args = [], program = cliCommand, wrapper = [], ca, prints } = options;
   const serve = ["serve", "--data", data, "--listen", "127.0.0.1:0", ...args];
   const node = new ServerProcess([...wrapper, ...program, ...serve]);
   try {
     // Skip URLs with a path: those name a trace collector, not the node.
     const address = /https?:\/\/(?:\[[0-9a-f:]+\]|[\w.-]+):[1-9]\d*(?![\d/])/;
     const url = await node.until("it listened", () => address.exec(node.output())?.[0]);
-    await node.ready(url, ca);
+    await (prints === undefined ? node.ready(url, ca) : node.printed(prints));
     return Object.assign(node, { url });
   } catch (error) {
     await node.end("SIGKILL");

@@ -194,6 +194,8 @@ export interface GroupLog {
   readonly storedBytes: number;
   /** Describes the log's corruption, if any. A corrupt log rejects appends, and reads stop at the corrupt batch. */
   readonly corruption: string | undefined;
+  /** @throws {TailraceError} `damaged`: recovery found the log incomplete, which can't be repaired in place. */
+  rejectIfIncomplete(action: string): void;
   /** Attaches the state machine. Without one, the log accepts every proposal, and its checkpoints are empty. */
   attach(machine: StateMachine): void;
   /**

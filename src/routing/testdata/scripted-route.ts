@@ -228,6 +228,7 @@ export class ScriptedGroup {
         return isIncomplete();
       },
       seekLeader: () => {},
+      checkEndKnown: never,
       isOnDemand: false,
       isDormant: false,
       isStuck: false,

@@ -194,7 +194,7 @@ export async function startNode(options: NodeProcessOptions): Promise<NodeProces
     // Skip URLs with a path: those name a trace collector, not the node.
     const address = /https?:\/\/(?:\[[0-9a-f:]+\]|[\w.-]+):[1-9]\d*(?![\d/])/;
     const url = await node.until("it listened", () => address.exec(node.output())?.[0]);
-    await (prints === undefined ? node.ready(url, ca) : node.printed(prints));
+    await (prints === undefined ? node.ready(url, ca) : node.untilPrinted(prints));
     return Object.assign(node, { url });
   } catch (error) {
     await node.end("SIGKILL");

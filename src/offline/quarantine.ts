@@ -15,7 +15,7 @@ import { checkId } from "./check/id-check.ts";
 import type { JournaledBatches } from "./check/journal-check.ts";
 import type { CheckedLog } from "./check/log-check.ts";
 import { logFolderPath } from "./check/segment-places.ts";
-import type { LogPlan } from "./repair-plan.ts";
+import { type LogPlan, losesUnflushed } from "./repair-plan.ts";
 
 /** Files are copied in chunks of this size. */
 const pieceBytes = 1 << 20;
@@ -88,11 +88,12 @@ export class Quarantine {
    * only copies the suffix: the segment is truncated later.
    * @param keepsJournal Whether the repair keeps the journal, and so the disk id.
    */
-  async takeDropped({ log, end, inSegments, lost }: LogPlan, keepsJournal: boolean): Promise<void> {
-    const { base, journaled, flushed } = log.known;
+  async takeDropped(plan: LogPlan, keepsJournal: boolean): Promise<void> {
+    const { log, end, inSegments } = plan;
+    const { base, journaled } = log.known;
     // Above the flushed position, only later segments prove the loss. They stay until the truncation, or an interrupted
     // repair would leave a shorter log that looks intact.
-    const areProof = keepsJournal && lost !== undefined && lost.firstIndex >= flushed.end.index;
+    const areProof = keepsJournal && losesUnflushed(plan);
     const folder = logFolderPath(log.known);
     for (const { file, position } of log.excess) {
       // If no part of the file belongs to the log, move it. Truncating it would leave an empty file, which would be

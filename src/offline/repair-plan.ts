@@ -3,6 +3,7 @@ import { counted } from "../base/units.ts";
 import type { SegmentPosition } from "../log/state/group-state.ts";
 import type { LogPosition } from "../log/state/types.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
+import { consumersName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { CatalogueFacts, StoredStream } from "../wire/catalogue.ts";
 import type { StoredReplica } from "../wire/checkpoint.ts";
@@ -144,7 +145,8 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   // A lost log can be replaced by a new replica only if the catalogue has caught up with its stream's creation.
   const isUnknown = ({ known: { group }, end }: CheckedLog) => end === undefined && !listed.has(group);
   if (isShared && !isNewDisk && living.some(isUnknown)) throw repairedByOthers(checked);
-  const isRebuilt = alone || (!isShared && (losesBatches || hasOthers || (isNewDisk && emptied.length > 0)));
+  // Lost frames may have had the last changes of the catalogue, such as the revocation of a token.
+  const isRebuilt = alone || (!isShared && (losesBatches || hasOthers || isJournalLost));
   const made = isRebuilt ? newCatalogue(checked, meta, kept, emptied) : undefined;
   const catalogue = made && alone ? forNewCluster(made) : made;
   const logs = catalogue ? all.filter((plan) => plan !== metaPlan) : all;
@@ -235,6 +237,11 @@ export function losesNothing({ isNewDisk, takesOver, logs, catalogue, emptied, b
   return isKept && !isNewDisk && !takesOver && catalogue === undefined && emptied.length === 0 && bare.length === 0;
 }
 
+/** Whether a log's loss begins above the position up to which the journal knows its segments to be synced. */
+export function losesUnflushed({ log, lost }: LogPlan): boolean {
+  return lost !== undefined && lost.firstIndex >= log.known.flushed.end.index;
+}
+
 /** Whether the repair changes a log. */
 export function isChanged({ log, isOrphan }: LogPlan): boolean {
   return isOrphan || isCorruptLog(log);
@@ -281,10 +288,11 @@ export function planLines(plan: RepairPlan): string[] {
       );
     } else if (catalogue.facts.policy) {
       lines.push(
-        `access policy: version ${catalogue.facts.policy.version} is the newest in this folder. Any later blocks are lifted, and later changes of quotas are lost: ` +
+        `access policy: version ${catalogue.facts.policy.version} is the newest in this folder. Any later blocks are lifted, rules that were removed later return, and later changes of quotas are lost: ` +
           'check "tailrace acl show" and "tailrace quotas ls" before you let clients connect',
       );
-    }
+    } else if (!isIntact)
+      lines.push("access policy: none was found. If there was one, set it before you let clients connect");
   }
   for (const { group, base, recordedBase } of logs.map(({ log }) => log.known)) {
     if (recordedBase === undefined || recordedBase.offset === base.offset) continue;
@@ -372,6 +380,12 @@ function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan 
     if (seen && features.has(snapshotsFeature)) parts.push(seen.keptSnapshotText);
     parts.push(`offsets from ${end.offset} on will be reused for new records`);
   }
+  if (
+    lost !== undefined &&
+    plan.checked.names.of(log.known.group) === consumersName &&
+    !isRefilled(plan, log.known.group)
+  )
+    parts.push("cursors, groups and subscriptions revert or are lost: list them first if the node still serves them");
   return `${describeStream(plan.checked, log.known.group)}: ${parts.join("; ")}`;
 }
 

@@ -41,6 +41,7 @@ import {
   isChanged,
   isNeeded,
   type LogPlan,
+  losesUnflushed,
   planLines,
   planRepair,
   type RepairPlan,
@@ -185,16 +186,24 @@ async function replaceId(disk: Disk, folder: string, bytes: Uint8Array): Promise
  * number of logs with a new voter.
  */
 async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, print: Print): Promise<number> {
-  const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
+  const open = () => openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
+  let opened = await open();
+  const truncate = async (logs: readonly LogPlan[]) => {
+    await truncateLogs(opened, plan, logs);
+    // Recovery doesn't list a segment that is corrupt above the flushed position, so its kept part can't be read yet.
+    if (!logs.some(losesUnflushed)) return;
+    await opened.close();
+    opened = await open();
+  };
   try {
     const consumersId = consumersIdOf(plan);
     const first = plan.logs.filter(({ log }) => [metaGroup, consumersId].includes(log.known.group));
     const own = plan.logs.filter((one) => isChanged(one) && isOwn(opened, plan, one.log.known.group));
-    if (!plan.isNewDisk) await truncateLogs(opened, plan, first);
+    if (!plan.isNewDisk) await truncate(first);
     for (const line of await rewindConsumers(opened, plan)) await print([line]);
     if (!plan.isNewDisk) {
       const others = plan.logs.filter((log) => !first.includes(log));
-      await truncateLogs(opened, plan, others);
+      await truncate(others);
       const checkpoint = checkpointOf(plan, opened.diskId, opened.log(metaGroup)?.generation);
       if (checkpoint) await opened.log(metaGroup)?.install(checkpoint);
       for (const { log } of own) await keepVote(opened, plan, log.known.group);

@@ -274,6 +274,11 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Nothing to do: `applyTrims()` drops the trimmed files. */
   async loaded(): Promise<void> {}
 
+  get isSoleVoter(): boolean {
+    const { voters } = this;
+    return voters.length === 1 && voters[0] === this.self;
+  }
+
   get isStuck(): boolean {
     return this.log.durableEnd.index === this.#stuckAt && this.leadingTerm === undefined;
   }

@@ -221,6 +221,11 @@ export class Replica implements ReplicaMachine {
     this.#log.rejectIfIncomplete("find the end of");
   }
 
+  /** Whether this replica leads, or is the only voter, which leads only on demand. */
+  get hasAllCommitted(): boolean {
+    return this.leadingTerm !== undefined || this.#consensus.isSoleVoter === true;
+  }
+
   /** The corruption at which the state machine has stopped loading. */
   get loadError(): TailraceError | undefined {
     return this.#loader.isLoaded ? undefined : this.#loadError;

@@ -97,6 +97,7 @@ export interface Consensus {
   readonly isDormant?: boolean;
   /** Whether this follower has stopped at a batch for which its disk has no space. */
   readonly isStuck?: boolean;
+  readonly isSoleVoter?: boolean;
   /** Requests a leader for a later read, if the group has one only on demand. */
   seekLeader?(): void;
   /** Like `seekLeader`. Resolves when a leader is known, the replica is dormant again, or the search takes too long. */

@@ -176,10 +176,10 @@ export function checkBaseExplained(log: HistoryLog): void {
   if (!isBaseExplained(log.machine.facts, replica.base) && !isGapFinal(log)) throw leftTheDisk(log.name, log.logStart);
 }
 
-/** A leader has all committed batches. If they don't explain its base, a repair or a restore has lost some. */
+/** If all committed batches don't explain the base, a repair or a restore has lost some. */
 function isGapFinal({ replica, machine }: HistoryLog): boolean {
-  const isLeader = replica?.leadingTerm !== undefined && replica.isLoaded;
-  return isLeader && !isBaseExplained(machine.latestFacts, replica.base);
+  const knowsAll = replica?.hasAllCommitted === true && replica.isLoaded;
+  return knowsAll && !isBaseExplained(machine.latestFacts, replica.base);
 }
 
 export function archivedPartOf({ replica, machine, logStart }: HistoryLog): ArchivedPart | undefined {

@@ -3,9 +3,13 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, test } from "node:test";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { fillStream } from "../cluster/support/stored-batches.ts";
 import { backupScene, filesIn, fillArchived, run, runOk, valuesOf } from "../support/backups.ts";
+import { until } from "../support/until.ts";
+import { segmentsOf } from "./folders.ts";
 
-const { newPath, startWithArchive } = backupScene();
+const { newPath, start, startWithArchive } = backupScene();
 const stopped = newPath();
 const receipts = newPath();
 let values: string[];
@@ -53,6 +57,22 @@ test("a repair warns if it drops the list of archived records", async () => {
   fs.truncateSync(segments.at(-1) ?? "", 100_000);
   const { stdout } = await run("", ["repair", data]);
   assert.match(stdout, /doesn't list offsets 0 to 8\. If they are archived, they become unreachable/);
+});
+
+test("the only voter of a cluster serves a stream that has lost its trim, without an append", async () => {
+  const { data, archive } = copyOfNode();
+  const [port] = await freePorts("127.0.0.1", 1);
+  const serve = () => start(data, ["--archive", archive, "--peer-listen", `127.0.0.1:${port}`]);
+  const first = await serve();
+  const id = await fillStream(first.url, "trimmed");
+  await runOk(first.url, ["streams", "trim", "trimmed", "5"]);
+  await until(() => segmentsOf(data, id).length === 2);
+  await first.end("SIGTERM");
+  fs.rmSync(path.join(data, segmentsOf(data, id)[1] ?? ""));
+  await runOk("", ["repair", data, "--accept-loss"]);
+  const response = await fetch(`${(await serve()).url}/v1/streams/trimmed/records`);
+  await response.arrayBuffer();
+  assert.equal(response.status, 200);
 });
 
 test("a repair doesn't call a missing segment lost if the archive has it", async () => {

@@ -9,6 +9,7 @@ import { describe, test } from "node:test";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import type { Disk, DiskFile } from "../../src/host/disk.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
+import type { JournaledLog } from "../../src/log/group-log.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { DataFolderError } from "../../src/model/disk-errors.ts";
 import { TailraceError } from "../../src/model/errors.ts";
@@ -224,7 +225,7 @@ describe("a corrupt journal", () => {
     assert.doesNotMatch(shown, /stream "large"/);
     const { code, stdout } = await repair(data, "--accept-loss");
     assert.equal(code, 0);
-    assert.match(stdout.toString(), /this node is now the only voter of 3 streams/);
+    assert.match(stdout.toString(), /Access tokens are not kept.*this node is now the only voter of 2 streams/s);
     assert.ok(fs.existsSync(path.join(data, "aside/1/journal/0")));
     await assertWhole(data);
     await assertServed(data, largeRecords, 3);
@@ -308,10 +309,10 @@ describe("a catalogue that lost batches is rebuilt from the remaining streams", 
     await assertWhole(data);
   }
 
-  /** Repairs a journal that lost the records of "small" from 3 on. Afterwards the whole catalogue is in a segment. */
   async function moveToSegments(data: string): Promise<void> {
-    flip(data, "journal/0", frameWith(data, "journal/0", "small 3").position + 100);
-    assert.equal((await repair(data, "--accept-loss")).code, 0);
+    const folder = await openFolder(data);
+    for (const group of folder.groups()) await (folder.log(group) as JournaledLog).flushAll();
+    await folder.close();
   }
 
   test("if the frame with its first record is corrupt", { timeout }, async () => {
@@ -335,10 +336,10 @@ describe("a catalogue that lost batches is rebuilt from the remaining streams", 
     const { position = 0 } = batchesIn(data, segment)[2] ?? {};
     flip(data, segment, position + 20);
     assert.equal((await repair(data, "--accept-loss")).code, 0);
-    assert.ok(fs.existsSync(path.join(data, "aside/2", segment)));
+    assert.ok(fs.existsSync(path.join(data, "aside/1", segment)));
     const { status, errors } = readByPage(data);
     assert.deepEqual([status, errors], [0, []]);
-    await assertServed(data, largeRecords, 3);
+    await assertServed(data, largeRecords);
     await assertCatalogue(data, folder.large);
   });
 
@@ -349,7 +350,7 @@ describe("a catalogue that lost batches is rebuilt from the remaining streams", 
     const [segment = ""] = segmentsOf(first, 0);
     flip(first, segment, 20);
     assert.equal((await repair(first, "--accept-loss")).code, 0);
-    await assertServed(first, largeRecords, 3);
+    await assertServed(first, largeRecords);
     await assertCatalogue(first, folder.large);
 
     const second = copied(folder.data);

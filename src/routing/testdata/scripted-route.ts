@@ -232,6 +232,7 @@ export class ScriptedGroup {
       isOnDemand: false,
       isDormant: false,
       isStuck: false,
+      hasAllCommitted: false,
       isClosed: false,
       logClosed: never,
       recovered: () => {},

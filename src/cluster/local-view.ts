@@ -130,8 +130,12 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     for (const stream of stored) {
       const replica = driver.group(stream.id);
       const closed = replica ? undefined : folder.log(stream.id);
-      if (isResting(replica)) tally.addResting(stream, replica.voters, sweep.nextLeader(replica.voters, stream.nodes));
-      else if (closed?.corruption !== undefined && stream.nodes.length > 1) {
+      if (isResting(replica)) {
+        const next = sweep.nextLeader(replica.voters, stream.nodes);
+        // The voter on this disk may be the predecessor of a rebuilt or repaired replica.
+        const isGone = next === node && !replica.voters.includes(replica.self);
+        tally.addResting(stream, replica.voters, isGone ? undefined : next);
+      } else if (closed?.corruption !== undefined && stream.nodes.length > 1) {
         // The log would have been rebuilt if the stream had a majority. No other node may have a copy to report that.
         tally.addResting(stream, driver.votersOf(closed, replicaId(node, disk, closed.generation)));
       } else tally.add(stream, driver.core.group(stream.id));

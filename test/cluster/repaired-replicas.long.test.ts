@@ -8,6 +8,7 @@ import { all } from "../client/support/all.ts";
 import { place, segmentsOf } from "../offline/folders.ts";
 import { runCli } from "../support/cli.ts";
 import type { Cluster } from "../support/cluster.ts";
+import { useManyStreams } from "../support/many-streams.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -76,6 +77,15 @@ for (const one of cases) {
     }),
   );
 }
+
+test("a dormant stream with repaired replicas is reported and recovered", { timeout: 180_000 }, () =>
+  withCluster({ nodes: 3 }, async (cluster) => {
+    await useManyStreams(cluster.urls);
+    await corrupt(cluster, { loses: { a: 0, b: 1, c: 2 }, isRepaired: true });
+    await recover(cluster, /^orders +c +records from offset 8 on/m);
+    await assertContinuesAt(cluster, 8);
+  }),
+);
 
 test("a stream that is recovered from an observer returns to its voters", { timeout: 180_000 }, () =>
   withCluster({ nodes: ["a", "b", "c", { id: "o", role: "observer" }] }, async (cluster) => {

@@ -295,8 +295,11 @@ export function planLines(plan: RepairPlan): string[] {
       lines.push("access policy: none was found. If there was one, set it before you let clients connect");
   }
   for (const { group, base, recordedBase } of logs.map(({ log }) => log.known)) {
-    if (recordedBase === undefined || recordedBase.offset === base.offset) continue;
-    const offsets = `offsets ${recordedBase.offset} to ${base.offset - 1}`;
+    // Without any state in the journal, only the log itself tells where its stream began.
+    const isUnrecorded = checked.journal?.isCorrupt === true && !checked.journal.groups.has(group);
+    const start = recordedBase?.offset ?? (isUnrecorded ? checked.names.streamFacts.get(group)?.logStart : undefined);
+    if (start === undefined || start >= base.offset) continue;
+    const offsets = `offsets ${start} to ${base.offset - 1}`;
     const outcome = checked.names.streamFacts.get(group)?.reaches(base.offset)
       ? "are in the archive"
       : "were trimmed, or are lost";
@@ -309,11 +312,11 @@ export function planLines(plan: RepairPlan): string[] {
 }
 
 /** Describes what a repair means for archived records. Only a stream's log lists them. */
-function archiveLines({ checked, logs, catalogue, emptied, bare, isAlone }: RepairPlan): string[] {
+function archiveLines({ checked, logs, catalogue, emptied, bare, isNewDisk, isAlone }: RepairPlan): string[] {
   const lines: string[] = [];
   for (const plan of logs) {
     const { group, base, recordedBase } = plan.log.known;
-    if (group === metaGroup || !(isChanged(plan) || isAlone || recordedBase !== undefined)) continue;
+    if (group === metaGroup || !(isChanged(plan) || isNewDisk || recordedBase !== undefined)) continue;
     const seen = checked.names.streamFacts.get(group);
     const listedEnd = plan.end && seen?.offsets?.endOffset;
     const firstOffset = listedEnd ?? seen?.logStart ?? 0;
@@ -323,7 +326,7 @@ function archiveLines({ checked, logs, catalogue, emptied, bare, isAlone }: Repa
       plan.end && seen?.list ? `, and reads fail there until you trim the stream to offset ${endOffset}` : "";
     lines.push(
       `${describeStream(checked, group)}: the repaired log doesn't list offsets ${firstOffset} to ${endOffset - 1}. If ` +
-        `they are archived, they become unreachable${next}. Prefer another replica, or a backup`,
+        `they are archived, they become unreachable${next}. Prefer another replica, a backup, or "tailrace archive salvage"`,
     );
   }
   if (catalogue !== undefined || emptied.length + bare.length > 0) {

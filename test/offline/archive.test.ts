@@ -59,6 +59,12 @@ test("a repair warns if it drops the list of archived records", async () => {
   assert.match(stdout, /doesn't list offsets 0 to 8\. If they are archived, they become unreachable/);
 });
 
+test("a repair names the offsets before the disk's first segment if the whole journal is gone", async () => {
+  const { data } = copyOfNode();
+  fs.rmSync(path.join(data, "journal"), { recursive: true });
+  assert.match((await run("", ["repair", data])).stdout, /^stream "s".*offsets 0 to 8 /m);
+});
+
 test("the only voter of a cluster serves a stream that has lost its trim, without an append", async () => {
   const { data, archive } = copyOfNode();
   const [port] = await freePorts("127.0.0.1", 1);

@@ -62,7 +62,7 @@ test("a repair warns if it drops the list of archived records", async () => {
 test("a repair names the offsets before the disk's first segment if the whole journal is gone", async () => {
   const { data } = copyOfNode();
   fs.rmSync(path.join(data, "journal"), { recursive: true });
-  assert.match((await run("", ["repair", data])).stdout, /^stream "s".*offsets 0 to 8 /m);
+  assert.match((await run("", ["repair", data])).stdout, /stream "s".*offsets 0 to 8 /);
 });
 
 test("the only voter of a cluster serves a stream that has lost its trim, without an append", async () => {

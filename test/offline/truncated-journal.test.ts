@@ -3,8 +3,11 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
+import { fillStream, storedBatch } from "../cluster/support/stored-batches.ts";
 import { runCli } from "../support/cli.ts";
 import { RestartedNode } from "../support/restarted-node.ts";
+import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
 import { copied, fingerprint, nowhere, oneOfThree, segmentsOf, stoppedFolder } from "./folders.ts";
 
 const timeout = 120_000;
@@ -41,6 +44,18 @@ test("a replica that also lacks its first segment is dropped, unless it leaves i
   assert.match(await planOf(), /"large".*: nothing is kept/);
   assert.match(await planOf("--alone"), /"large".*: offsets 0 to \d+ were trimmed, or are lost/);
 });
+
+test("a voter that has lost its whole journal starts a new cluster only with --alone", { timeout }, () =>
+  withCluster({ nodes: 3 }, async (cluster) => {
+    const { url, data } = cluster.node("a");
+    const id = await fillStream(url, "large");
+    await until(() => storedBatch(data, id, 0) !== undefined);
+    await cluster.end("SIGKILL");
+    fs.rmSync(path.join(data, "journal"), { recursive: true });
+    assert.match((await runCli(nowhere, ["repair", data, "--accept-loss"])).stderr, /only the other nodes/);
+    assert.equal((await runCli(nowhere, ["repair", data, "--accept-loss", "--alone"])).code, 0);
+  }),
+);
 
 test("the hint to repair quotes a path with a space", { timeout }, async () => {
   const node = new RestartedNode();

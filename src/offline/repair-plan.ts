@@ -107,7 +107,6 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   // only voter, the copy must start a new cluster. Otherwise the copy stays in the cluster, but doesn't inherit the
   // original's role as a voter.
   const alone = request.alone === true || (request.newDiskId === true && !isShared);
-  if (isJournalLost && !isShared && !alone && sharesStreams(checked)) throw repairedByOthers(checked);
   const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
   const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
   const isNewDisk = isJournalLost || alone || request.newDiskId === true;
@@ -223,6 +222,11 @@ export function withPolicy(plan: RepairPlan): RepairPlan {
   return { ...plan, catalogue: { ...catalogue, facts: { ...catalogue.facts, policy: emptyPolicy } } };
 }
 
+/** Whether the folder becomes the catalogue's only voter, although lost frames may have named others. */
+export function assumesNoPeers({ checked, catalogue, isAlone }: RepairPlan): boolean {
+  return checked.journal?.isCorrupt === true && catalogue !== undefined && !isAlone;
+}
+
 /** Whether there is anything to do. */
 export function isNeeded({ misplaced, correctsId, isNewDisk, takesOver, logs, catalogue }: RepairPlan): boolean {
   return (
@@ -266,11 +270,8 @@ export function planLines(plan: RepairPlan): string[] {
         "other nodes had is lost, and nodes of the old cluster are rejected",
     );
   }
-  if (!isAlone && catalogue && catalogue.clusterId === undefined) {
-    lines.push(
-      "cluster: its id is lost, so this folder starts a new cluster. If the node has peers, start it with an empty folder instead",
-    );
-  }
+  if (assumesNoPeers(plan))
+    lines.push("cluster: no other voter was found. If the node has peers, start it with an empty folder instead");
   if (correctsId) lines.push("id: the wrong byte is corrected. Nothing is lost");
   if (checked.journal?.isCorrupt) {
     lines.push(
@@ -401,14 +402,7 @@ function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan 
 /** The voters of the catalogue's log. */
 function votersOf({ journal, names }: CheckedFolder): readonly StoredReplica[] {
   const note = journal?.groups.get(metaGroup)?.state.note;
-  return note && note.length > 0 ? votersIn(note) : (names.voters.get(metaGroup) ?? []);
-}
-
-/** Whether the streams show that the folder is in a cluster with other nodes, which a lost journal may have hidden. */
-function sharesStreams({ names: { voters }, id }: CheckedFolder): boolean {
-  const isOwn = ({ diskId }: StoredReplica) => id.id !== undefined && sameBytes(diskId, id.id.diskId);
-  // After a restore or `--alone`, segments still name the old cluster's voters, but never together with this disk.
-  return [...voters.values()].some((set) => !set.every(isOwn) && (set.some(isOwn) || !voters.has(metaGroup)));
+  return note && note.length > 0 ? votersIn(note) : names.voters;
 }
 
 /** Whether any log has one of these disks as its only voter. */
@@ -416,7 +410,7 @@ function hasVoterOf(journal: CheckedJournal, disks: readonly Uint8Array[]): bool
   return [...journal.groups.values()].some(({ state }) => isOwnLog(state, disks));
 }
 
-function repairedByOthers({ path }: CheckedFolder): DataFolderError {
+export function repairedByOthers({ path }: CheckedFolder): DataFolderError {
   return new DataFolderError(
     `The catalogue in ${path} is corrupt or incomplete, and only the other nodes of its cluster can repair it`,
     "Start the node: it repairs itself from the others. If it doesn't start, move the folder away and start the node with an " +

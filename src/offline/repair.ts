@@ -24,6 +24,7 @@ import { systemRandom } from "../host/random.ts";
 import { openToRepair, type RepairableFolder } from "../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../log/disk/files.ts";
 import { type FolderId, makeId } from "../log/format/folder-id.ts";
+import { peersMarkerName } from "../log/format/format.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery/new-journal.ts";
 import { newClusterId } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
@@ -37,6 +38,7 @@ import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
 import { renameSegments } from "./rename-segments.ts";
 import {
+  assumesNoPeers,
   dropsBytes,
   isChanged,
   isNeeded,
@@ -47,6 +49,7 @@ import {
   type RepairPlan,
   type RepairRequest,
   renameLines,
+  repairedByOthers,
   withPolicy,
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
@@ -87,6 +90,7 @@ export async function repairOn(disk: Disk, folder: string, options: RepairOption
     else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
     const named = await applyThroughLog(disk, folder, plan, print);
     if (named > 0) await print([`this node is now the only voter of ${counted(named, "stream")}`]);
+    if (plan.isAlone) await disk.remove(`${folder}/${peersMarkerName}`);
     await confirm(disk, folder);
   } else if (!isRenamed) {
     await print(["no corruption found: there is nothing to repair"]);
@@ -259,7 +263,9 @@ export async function planFor(checked: CheckedFolder, request: RepairRequest, di
   const { id, path: folder } = checked;
   if (id.id) {
     const plan = planRepair(checked, request, await formerDisks(disk, folder, id.id, systemHash));
-    return (await disk.list(folder))?.includes("policy") ? withPolicy(plan) : plan;
+    const names = await disk.list(folder);
+    if (assumesNoPeers(plan) && names?.includes(peersMarkerName)) throw repairedByOthers(checked);
+    return names?.includes("policy") ? withPolicy(plan) : plan;
   }
   const what = `${folder}/id is corrupt and can't be repaired: the journal can't be read without it`;
   throw new DataFolderError(what, "Restore this file from a copy of the same folder");

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
-import { fillStream, storedBatch } from "../cluster/support/stored-batches.ts";
 import { runCli } from "../support/cli.ts";
 import { RestartedNode } from "../support/restarted-node.ts";
 import { until } from "../support/until.ts";
@@ -47,13 +46,14 @@ test("a replica that also lacks its first segment is dropped, unless it leaves i
 
 test("a voter that has lost its whole journal starts a new cluster only with --alone", { timeout }, () =>
   withCluster({ nodes: 3 }, async (cluster) => {
-    const { url, data } = cluster.node("a");
-    const id = await fillStream(url, "large");
-    await until(() => storedBatch(data, id, 0) !== undefined);
+    const { data } = cluster.node("a");
+    await until(() => fs.existsSync(path.join(data, "peers")));
     await cluster.end("SIGKILL");
     fs.rmSync(path.join(data, "journal"), { recursive: true });
     assert.match((await runCli(nowhere, ["repair", data, "--accept-loss"])).stderr, /only the other nodes/);
     assert.equal((await runCli(nowhere, ["repair", data, "--accept-loss", "--alone"])).code, 0);
+    fs.rmSync(path.join(data, "journal"), { recursive: true });
+    assert.match(String((await runCli(nowhere, ["repair", data, "--accept-loss"])).stdout), /no other voter was found/);
   }),
 );
 

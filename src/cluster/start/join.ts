@@ -18,6 +18,7 @@ import type { DataFolder } from "../../log/state/types.ts";
 import { advertisedAddress } from "../../membership/advertised-address.ts";
 import { type Membership, openMembership } from "../../membership/membership.ts";
 import { clusterOf, createMeta, firstBatchOf } from "../../membership/meta-creation.ts";
+import { markPeers } from "../../membership/peers-marker.ts";
 import type { Found, JoinResponse } from "../../membership/types.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import type { ClusterOptions } from "../../model/cluster-options.ts";
@@ -80,6 +81,9 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
   const { clusterId, membership } = origin
     ? await rejoin(listening, folder, origin, isMetaCorrupt)
     : await findCluster(listening, folder, isMetaCorrupt);
+  markPeers(membership, nodeDisk(), options.dataFolder, (err) =>
+    logger.warn({ err }, "Cannot record in the data folder that this node has peers"),
+  );
   return {
     ...listening,
     folder,

@@ -40,8 +40,8 @@ export class StreamsSeen {
   facts: CatalogueFacts = catalogueFacts({ clusterId: new Uint8Array(0), streams: [], chosen: noneChosen });
   /** The catalogue's own stream settings, from the last checkpoint of its log. */
   settings: VersionedSettings | undefined;
-  /** The last voters of each log. */
-  readonly voters = new Map<number, readonly StoredReplica[]>();
+  /** The last voters of the catalogue's log. */
+  voters: readonly StoredReplica[] = [];
   /** The gated features that the catalogue lists, or that a batch needs. */
   readonly features = new Set<GatedFeature>();
   /** The archive and the snapshot of each stream, according to the intact prefix of its log. */
@@ -74,8 +74,9 @@ export class StreamsSeen {
     try {
       if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup) this.#factsOf(batch.group).visit(batch);
       if (batch.kind === BatchKind.checkpoint) this.#checkpoint(batch, isConnected);
-      else if (batch.kind === BatchKind.voters) this.#noteVoters(batch.group, decodeVoters(batch.payload));
-      else if (batch.kind === BatchKind.records && batch.group === metaGroup) this.#change(batch, isConnected);
+      else if (batch.group !== metaGroup) return;
+      else if (batch.kind === BatchKind.records) this.#change(batch, isConnected);
+      else if (batch.kind === BatchKind.voters) this.voters = decodeVoters(batch.payload);
     } catch {
       // This version can't decode the batch, so no stream can be learned from it. The batch's bytes are checked
       // elsewhere.
@@ -99,12 +100,6 @@ export class StreamsSeen {
   /** The name of a stream. */
   of(group: number): string | undefined {
     return this.#seen.get(group)?.creation.name;
-  }
-
-  /** Copies the disk ids, which would otherwise keep the buffer of a whole read. */
-  #noteVoters(group: number, voters: readonly StoredReplica[]): void {
-    const copies = voters.map((voter) => ({ ...voter, diskId: new Uint8Array(voter.diskId) }));
-    this.voters.set(group, copies);
   }
 
   #factsOf(group: number): FactsSeen {
@@ -137,7 +132,7 @@ export class StreamsSeen {
         creation: { name, startOffset, checkpoint },
       });
     }
-    this.#noteVoters(group, voters);
+    if (group === metaGroup) this.voters = voters;
     if (group !== metaGroup || catalogue === undefined) return;
     this.facts = catalogueFacts(catalogue);
     this.settings = settings;

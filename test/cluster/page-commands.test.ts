@@ -129,7 +129,7 @@ test("docs/reference/cluster-recovery.md: replicas on lost disks are given up", 
   );
 
   run("reference/runbook.md", "tailrace cluster recover", { NODE: "d" });
-  run("reference/cluster.md", "tailrace cluster recover", { "NODE...": "d" });
+  run("reference/cluster.md", "tailrace cluster recover", { "[NODE...]": "d" });
   assert.match(run("reference/cluster-recovery.md", "tailrace cluster recover d e"), /single-.*waiting for c/);
   // The cluster can't tell whether the removed node c took a stream with it.
   shell.sh("tailrace cluster recover d e --accept-loss", [1]);

@@ -297,5 +297,5 @@ export function isSegmentFile(name: string): boolean {
 /** Name of the staging folder in which `tailrace restore` builds a data folder. */
 export const restoreDraftName = "restore.new";
 
-/** See `membership/peers-marker.ts`. */
+/** See `log/peers-marker.ts`. */
 export const peersMarkerName = "peers";

@@ -4,9 +4,9 @@
  * @module
  */
 import type { Disk } from "../host/disk.ts";
-import { writeSynced } from "../log/disk/files.ts";
-import { peersMarkerName } from "../log/format/format.ts";
 import type { MemberList } from "../model/member.ts";
+import { writeSynced } from "./disk/files.ts";
+import { peersMarkerName } from "./format/format.ts";
 
 /** Writes the marker once there is another voter. After a failure, tries again at the next change of the members. */
 export function markPeers(members: MemberList, disk: Disk, folder: string, failed: (error: unknown) => void): void {

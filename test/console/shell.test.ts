@@ -60,6 +60,18 @@ describe("the console", ifChromium, () => {
     }),
   );
 
+  test("a search that is typed right after a click on a link applies to the link's page", options, () =>
+    withConsole(browser, `${node.url}/console/#/streams?prefix=ord`, async (page) => {
+      const hash = await page.getByRole("searchbox").evaluate((input: HTMLInputElement) => {
+        location.hash = "#/streams";
+        input.value = "ers";
+        input.dispatchEvent(new Event("input"));
+        return location.hash;
+      });
+      assert.equal(hash, "#/streams?q=ers");
+    }),
+  );
+
   test("follows the system's theme, and remembers another choice", options, () =>
     withConsole(
       browser,

@@ -27,7 +27,8 @@ export function href(view: string, name = "", params: Params = {}): string {
 
 /** The current URL with some parameters changed. */
 export function hrefWith(changes: Params): string {
-  const { view, name, params } = route.value;
+  // `route` is behind until "hashchange", and browsers may deliver input first.
+  const { view, name, params } = parse(location.hash);
   return href(view, name, { ...Object.fromEntries(params), ...changes });
 }
 

@@ -3,7 +3,7 @@
  * @module
  */
 
-import { type Group, isCampaigning, isUnanswered, type PendingFetch, upstreamOf } from "../raft/group.ts";
+import { type Group, isCampaigning, isOnlyVoter, isUnanswered, type PendingFetch, upstreamOf } from "../raft/group.ts";
 import { durableEndOf } from "../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
@@ -20,7 +20,8 @@ export interface FollowerStatus {
 
 /** The leader of a group, as far as the local replica knows. Undefined if the replica knows of no leader. */
 export function leaderOf(g: Group): NodeId | undefined {
-  if (g.role.kind === "leader" || isSoleVoter(g)) return nodeOf(g.self);
+  // A sole voter counts as the leader, because the next append makes it the leader.
+  if (g.role.kind === "leader" || (g.role.kind !== "stopped" && isOnlyVoter(g))) return nodeOf(g.self);
   const upstream = upstreamOf(g);
   if (!upstream?.isAccepted) return undefined;
   if (upstream.requiresLeader) return upstream.node;
@@ -62,11 +63,6 @@ export function isResting(replica: ReplicaGroup | undefined): replica is Replica
   const { state } = replica;
   if (state === undefined) return true;
   return !isLed(state) && (state.role.kind === "follower" || (replica.hasJustWoken && isCampaigning(state)));
-}
-
-/** Whether the replica is the only voter. It then counts as the leader, because the next append makes it the leader. */
-function isSoleVoter({ role, self, log }: Group): boolean {
-  return role.kind !== "stopped" && log.voters.every((voter) => voter === self);
 }
 
 /** The followers of a group. Empty unless this node leads it. */

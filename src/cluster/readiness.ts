@@ -15,7 +15,7 @@ import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { metaGroup } from "../model/stream-name.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
-import { type Group, hasUpstreamOrLeads, isMajority, upstreamOf } from "../raft/group.ts";
+import { type Group, hasUpstreamOrLeads, isMajority, isOnlyVoter, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { listed } from "./admin-context.ts";
@@ -228,7 +228,7 @@ export class ReadinessCheck {
     const { node, isObserver, catchUpMaxBatches } = this.#options;
     // With a new disk the node has a new replica. The old replica remains a voter until it is replaced.
     if (log.voters.some((voter) => voter !== self && nodeOf(voter) === node)) return false;
-    if (role.kind === "leader" || log.voters.every((voter) => voter === self)) return true;
+    if (role.kind === "leader" || isOnlyVoter(g)) return true;
     const upstream = upstreamOf(g);
     if (upstream?.isAccepted !== true || upstream.restartAt !== undefined) return false;
     // Most streams are shorter than the allowed lag, so the lag alone would pass a replica that has copied nothing yet.

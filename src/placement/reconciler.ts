@@ -17,7 +17,7 @@ import { DiskError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { RaftEvent } from "../raft/effects.ts";
-import type { Group } from "../raft/group.ts";
+import { type Group, isOnlyVoter } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
@@ -208,8 +208,7 @@ export class Reconciler {
     if (view) return;
     // If the placement names another node, ask a sole voter to campaign: only a leader can move the stream, and a sole
     // voter doesn't campaign on its own.
-    const isSoleVoter = g.log.voters.every((voter) => voter === g.self);
-    if (isSoleVoter && wanted.placement.some((node) => node !== nodeOf(g.self))) found.requestLeader();
+    if (isOnlyVoter(g) && wanted.placement.some((node) => node !== nodeOf(g.self))) found.requestLeader();
     this.#hint(g, wanted.placement);
   }
 

@@ -10,7 +10,7 @@ import { askPlacedEnd, askWhetherReads } from "../../peer/health.ts";
 import { askSizes } from "../../peer/stream-sizes.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
 import { DormantSweep } from "../../placement/sweep.ts";
-import { upstreamOf } from "../../raft/group.ts";
+import { isOnlyVoter, upstreamOf } from "../../raft/group.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
 import { ClusterStreams } from "../../routing/cluster-streams.ts";
 import { Contacts } from "../../routing/contacts.ts";
@@ -206,7 +206,7 @@ async function waitForLeader({ options, driver, mayServeLeaderless }: Replicatin
 
 function isSoleVoter({ driver }: Replicating): boolean {
   const meta = driver.core.group(metaGroup);
-  return meta?.log.voters.every((voter) => voter === meta.self) === true;
+  return meta !== undefined && isOnlyVoter(meta);
 }
 
 /** The nodes that hold a group, in the order in which to ask them: live nodes first. */

@@ -385,9 +385,10 @@ function logLine(plan: RepairPlan, { log, end, lost, validLostBatches, isOrphan 
     parts.push(`moved to quarantine: ${counted(validLostBatches, "intact batch", "intact batches")}`);
   if (lost !== undefined && !isOrphan && isRefilled(plan, log.known.group)) parts.push(refilled);
   else if (end !== undefined && lost !== undefined) {
-    const { streamFacts, features } = plan.checked.names;
+    const { streamFacts, features, closedInLoss } = plan.checked.names;
     const seen = streamFacts.get(log.known.group);
     if (seen && features.has(snapshotsFeature)) parts.push(seen.keptSnapshotText);
+    if (!isOrphan && closedInLoss.has(log.known.group)) parts.push("its close is lost, so the stream is open again");
     parts.push(`offsets from ${end.offset} on will be reused for new records`);
   }
   if (
@@ -410,11 +411,14 @@ function hasVoterOf(journal: CheckedJournal, disks: readonly Uint8Array[]): bool
   return [...journal.groups.values()].some(({ state }) => isOwnLog(state, disks));
 }
 
-export function repairedByOthers({ path }: CheckedFolder): DataFolderError {
+export function repairedByOthers({ path, journal }: CheckedFolder): DataFolderError {
+  const move = journal?.isCorrupt
+    ? "Move"
+    : "Start the node: it repairs itself from the others. If it doesn't start, move";
   return new DataFolderError(
     `The catalogue in ${path} is corrupt or incomplete, and only the other nodes of its cluster can repair it`,
-    "Start the node: it repairs itself from the others. If it doesn't start, move the folder away and start the node with an " +
-      "empty one. Only if a majority of the disks is permanently lost, and no other folder is more complete, use --alone --accept-loss",
+    `${move} the folder away and start the node with an empty one. ` +
+      "Only if a majority of the disks is permanently lost, and no other folder is more complete, use --alone --accept-loss",
   );
 }
 

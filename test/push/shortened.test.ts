@@ -75,8 +75,22 @@ for (const flags of [["--accept-loss"], ["--alone", "--accept-loss"]]) {
     await node.ready();
     await assertNoneSkipped(node.url, receiver, 1n);
     assert.match(stdout.toString(), /: 3 positions moved back/);
+    assert.doesNotMatch(stdout.toString(), /close is lost/);
   });
 }
+
+test("the plan of a repair names a close that it loses", { timeout }, async () => {
+  await using receiver = await startPushReceiver();
+  await using cluster = await startCluster({ nodes: 1, standalone: true, args });
+  const node = cluster.node("a");
+  await consume(node.url, receiver, values);
+  await flush(node.url);
+  await runOk(node.url, ["streams", "close", stream]);
+  await node.end("SIGTERM");
+  corrupt(node.data, values[1]);
+  const { stdout } = await runCli("", ["repair", node.data]);
+  assert.match(stdout.toString(), /its close is lost, so the stream is open again/);
+});
 
 for (const [what, text, end] of [
   ["a record", values[1], 1n],

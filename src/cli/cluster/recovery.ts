@@ -87,7 +87,7 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   } else if (!isDone) {
     lines.push(
       `Nothing was changed. If the disks of ${lostNodes.join(", ")} are permanently lost, run this again with --accept-loss.`,
-      "If a disk still exists, start its node on that disk instead, and nothing is lost.",
+      `If a disk still exists, start its node on that disk instead, and ${isAnyCorrupt ? "run this again without its name" : "nothing is lost"}.`,
     );
   } else if (
     streams.some(({ recovered, missingNodeIds, corrupt }) => !recovered && !corrupt && missingNodeIds.length === 0)

@@ -36,6 +36,8 @@ export class StreamsSeen {
   readonly deleted = new Set<number>();
   /** Streams whose close is in the intact prefix of their log. */
   readonly closed = new Set<number>();
+  /** Streams whose close comes after a corrupt batch. */
+  readonly closedInLoss = new Set<number>();
   /** After all valid batches of the catalogue's log. The ids are empty until a checkpoint is found. */
   facts: CatalogueFacts = catalogueFacts({ clusterId: new Uint8Array(0), streams: [], chosen: noneChosen });
   /** The catalogue's own stream settings, from the last checkpoint of its log. */
@@ -70,7 +72,7 @@ export class StreamsSeen {
    */
   visit(batch: StoredBatch, isConnected: boolean): void {
     this.noteFeatures(batch);
-    if (isConnected && closeReasonOf(batch)) this.closed.add(batch.group);
+    if (closeReasonOf(batch)) (isConnected ? this.closed : this.closedInLoss).add(batch.group);
     try {
       if (isConnected && batch.recordCount === 0 && batch.group !== metaGroup) this.#factsOf(batch.group).visit(batch);
       if (batch.kind === BatchKind.checkpoint) this.#checkpoint(batch, isConnected);

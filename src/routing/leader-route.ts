@@ -51,6 +51,8 @@ export interface RouteContext {
   readonly contacts?: Contacts;
   /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
+  /** All nodes of the cluster. */
+  readonly members?: () => readonly string[];
   /** Whether gossip considers another node alive. */
   readonly isAlive: (node: string) => boolean;
   /** Fires when `isAlive` may have changed. */
@@ -64,6 +66,8 @@ export interface RoutedGroup {
   readonly id: number;
   /** Undefined if its log is not on this node. */
   readonly replica: Replica | undefined;
+  /** Its voters may stay outside its placement, so other nodes are asked if the holders don't help. */
+  readonly mayBeMisplaced?: boolean;
   /** The error for a stream that was deleted. */
   gone(): TailraceError;
 }
@@ -91,6 +95,8 @@ export type Failure =
 
 /** A follower that learns of no leader within this time tries the other nodes. */
 const askOthersAfterMs = 200;
+/** These attempts take half a second, in which a dormant group usually wakes. */
+const holderAttempts = 6;
 const backoffMinMs = 10;
 const backoffMaxMs = 200;
 
@@ -297,13 +303,21 @@ export class LeaderRoute {
     }
     const known = likely();
     if (known !== undefined || waits.isEnded) return known;
-    const others = otherHolders(this.#context, this.#group.id).filter((node) => node !== this.#expected);
+    const others = this.#others(attempt).filter((node) => node !== this.#expected);
     const alive = others.filter(isAlive);
     const candidates = alive.length > 0 ? alive : others;
     const next = candidates[attempt % Math.max(candidates.length, 1)];
     if (next !== undefined && leftMs() > 0) return next;
     await this.#untilKnown(leftMs());
     return this.#known();
+  }
+
+  #others(attempt: number): readonly string[] {
+    const { members, peers } = this.#context;
+    const holders = otherHolders(this.#context, this.#group.id);
+    if (!this.#group.mayBeMisplaced || members === undefined) return holders;
+    const haveFailed = attempt >= holderAttempts || (holders.length === 0 && !this.#hasVotingReplica);
+    return haveFailed ? members().filter((node) => node !== peers.self) : holders;
   }
 
   /**

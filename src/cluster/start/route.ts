@@ -89,6 +89,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     whyNoChanges: () => (isSoleVoter(replicating) ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
     leaderlessMs: () => readiness?.leaderlessMs ?? 0,
     holders: (group) => holdersOf(group, streams, replicating),
+    members: () => membership.members().map(({ id }) => id),
     isAlive: (peer) => membership.isAlive(peer),
     onMembers: (listener) => membership.onChange(listener),
   });

@@ -137,6 +137,8 @@ function missedIn(
   const { entry, end } = witnessed ?? {};
   if (extent === undefined)
     return { count, mayBeMore: !entry || (!entry.fork?.isDraft && coversStream(streams, entry.creation.name)) };
+  // An open stream has a group only if it has lost its close.
+  if (events === "closes" && extent.closed === false) return { count: 0 };
   if (events === "closes" || orphan?.hasStart || extent.endOffset <= extent.startOffset) return { count };
   if (extent.createdMicros >= fromMicros) return { count: extent.endOffset - extent.startOffset };
   if (end && end.appendTimeMicros < fromMicros) return { count: Math.max(extent.endOffset - end.endOffset, 0) };

@@ -92,6 +92,36 @@ test("the plan of a repair names a close that it loses", { timeout }, async () =
   assert.match(stdout.toString(), /its close is lost, so the stream is open again/);
 });
 
+test("a subscription to closes misses nothing in a deleted stream that had lost its close", { timeout }, async () => {
+  await using receiver = await startPushReceiver();
+  await using cluster = await startCluster({ nodes: 1, standalone: true, args });
+  const node = cluster.node("a");
+  await using client = connect(node.url);
+  const { push, log, streams } = client.services;
+  const { url, secret } = receiver;
+  const status = async () => (await push.getSubscription({ name: "billing" })).subscription;
+  await push.setSubscription({ name: "billing", streams: "*", url, secret, events: PushEvents.CLOSES });
+  for (const value of values) await log.append({ stream, records: [{ value: Buffer.from(value) }] });
+  await flush(node.url);
+  await push.resumeSubscription({ name: "billing" });
+  await streams.closeStream({ name: stream });
+  await until(async () => receiver.requests.length > 0 && (await status())?.lag === 0n);
+  await push.pauseSubscription({ name: "billing" });
+  await node.end("SIGTERM");
+  corrupt(node.data, values[1]);
+  await runOk("", ["repair", node.data, "--accept-loss"]);
+  node.start();
+  await node.ready();
+  await log.append({ stream, records: [{}, {}, {}] });
+  await streams.deleteStream({ name: stream });
+  // This close is missed, so the count shows when both deletions are known.
+  await log.append({ stream: "missed", records: [{}], close: true });
+  await streams.deleteStream({ name: "missed" });
+  await node.restart();
+  await until(async () => Boolean((await status())?.deleted));
+  assert.equal((await status())?.deleted, 1n);
+});
+
 for (const [what, text, end] of [
   ["a record", values[1], 1n],
   ["the first checkpoint", stream, 0n],

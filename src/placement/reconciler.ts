@@ -294,7 +294,7 @@ export class Reconciler {
   }
 
   async #takeStep(found: ReplicaGroup, step: Step): Promise<void> {
-    const { logger, clock, canLead, replaced } = this.#options;
+    const { logger, clock, canLead, replaced, streams } = this.#options;
     const voters = found.state?.log.voters ?? [];
     const what = { streamId: found.group, step: step.kind, replica: "replica" in step ? step.replica : step.to };
     // Two voters are on the same node only while a new replica is replacing the old one.
@@ -302,6 +302,8 @@ export class Reconciler {
     const isReplacement = step.kind !== "transfer" && voters.some(isOther);
     switch (step.kind) {
       case "add":
+        // A sole voter knows that it has the whole log. Followers would wait for ever for the batch that explains its base.
+        if (voters.length === 1 && found.log.base.offset > 0) await streams.byId(found.group)?.changes.repeatLostTrim();
         await found.change([...voters, step.replica]);
         break;
       case "remove":

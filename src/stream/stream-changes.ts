@@ -91,6 +91,17 @@ export class StreamChanges {
     });
   }
 
+  /** Repeats a trim whose batch a repair or a recovery has lost, after its segments were removed. */
+  repeatLostTrim(): Promise<void> {
+    return this.#onReplica(async (replica) => {
+      const { logStart, machine, isCatalogue } = this.#log;
+      const { archive, logStart: recorded } = machine.latestFacts;
+      // With a list, the trim would give up archived records. That is the operator's decision.
+      if (isCatalogue || replica.isCorrupt || archive !== undefined || logStart <= recorded) return;
+      await this.#moveStart(replica, { logStart, baseIndex: replica.base.index });
+    });
+  }
+
   /** Removes the archived segments below `baseIndex` from all replicas. Their records stay readable. */
   evict(baseIndex: number): Promise<void> {
     return this.#onReplica(async (replica) => {

@@ -6,12 +6,15 @@ import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { all } from "../client/support/all.ts";
 import { place, segmentsOf } from "../offline/folders.ts";
+import { archiveArgs } from "../support/archived-streams.ts";
 import { runCli } from "../support/cli.ts";
 import type { Cluster } from "../support/cluster.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
+import { callRpc } from "./support/dormancy.ts";
 import { agreed } from "./support/judge.ts";
 import { votesIn } from "./support/servers.ts";
 import { fillStream, values } from "./support/stored-batches.ts";
@@ -84,6 +87,27 @@ test("a dormant stream with repaired replicas is reported and recovered", { time
     await corrupt(cluster, { loses: { a: 0, b: 1, c: 2 }, isRepaired: true });
     await recover(cluster, /^orders +c +records from offset 8 on/m);
     await assertContinuesAt(cluster, 8);
+  }),
+);
+
+test("all replicas agree on the start of a stream that has lost its trim", { timeout: 180_000 }, () =>
+  withCluster({ nodes: 3, args: archiveArgs(temporaryFolder()) }, async (cluster) => {
+    await useManyStreams(cluster.urls);
+    const id = await fillStream(cluster.node("c").url, stream, 3n);
+    await callRpc(cluster.node("c"), "StreamService/TrimStream", { name: stream, logStart: 4 });
+    for (const { data } of cluster.nodes) await until(() => segmentsOf(data, id).length === 2);
+    await corrupt(cluster, { loses: { a: 1, b: 1, c: 1 }, isRepaired: true }, id);
+    await recover(cluster, /^orders +\w +records from offset 8 on/m);
+    for (const node of cluster.nodes) await until(() => votesIn(node, stream));
+    await cluster.restart();
+    for (const node of cluster.nodes) {
+      assert.equal((await callRpc(node, "StreamService/GetStream", { name: stream })).stream.logStart, "4");
+      await using client = connect(node.url);
+      assert.deepEqual(
+        (await all(client.stream(stream).read())).map(({ offset }) => offset),
+        [4, 5, 6, 7],
+      );
+    }
   }),
 );
 

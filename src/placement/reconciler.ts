@@ -303,7 +303,7 @@ export class Reconciler {
     switch (step.kind) {
       case "add":
         // A sole voter knows that it has the whole log. Followers would wait for ever for the batch that explains its base.
-        if (voters.length === 1 && found.log.base.offset > 0) await streams.byId(found.group)?.changes.repeatLostTrim();
+        if (voters.length === 1) await streams.byId(found.group)?.changes.repeatLostTrim();
         await found.change([...voters, step.replica]);
         break;
       case "remove":

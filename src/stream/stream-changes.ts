@@ -92,8 +92,9 @@ export class StreamChanges {
   }
 
   /** Repeats a trim whose batch a repair or a recovery has lost, after its segments were removed. */
-  repeatLostTrim(): Promise<void> {
-    return this.#onReplica(async (replica) => {
+  async repeatLostTrim(): Promise<void> {
+    if (!this.#log.replica?.base.offset) return;
+    await this.#onReplica(async (replica) => {
       const { logStart, machine, isCatalogue } = this.#log;
       const { archive, logStart: recorded } = machine.latestFacts;
       // With a list, the trim would give up archived records. That is the operator's decision.

@@ -33,5 +33,6 @@ export async function repeatSoleVoter(log: GroupLog): Promise<void> {
   const seen = new VotersSeen();
   // Each segment begins with a checkpoint, which names the voters.
   await visitFrom(log, log.segmentSizes().at(-1)?.firstIndex ?? log.base.index, seen);
-  if (!isOnlyVoter(seen.noteOf(log.group), [voter.diskId])) await becomeSoleVoter(log, voter);
+  const kept = { note: seen.noteOf(log.group), generation: voter.generation };
+  if (!isOwnLog(kept, [voter.diskId])) await becomeSoleVoter(log, voter);
 }

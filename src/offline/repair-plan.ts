@@ -330,7 +330,9 @@ function archiveLines({ checked, logs, catalogue, emptied, bare, isNewDisk, isAl
     const endOffset = Math.max(base.offset, plan.end ? 0 : (seen?.offsets?.endOffset ?? 0));
     if (firstOffset >= endOffset) continue;
     const next =
-      plan.end && seen?.list ? `, and reads fail there until you trim the stream to offset ${endOffset}` : "";
+      plan.end && seen?.list
+        ? `, and reads fail there until you trim the stream to offset ${endOffset}, which deletes the earlier records too`
+        : "";
     lines.push(
       `${describeStream(checked, group)}: the repaired log doesn't list offsets ${firstOffset} to ${endOffset - 1}. If ` +
         `they are archived, they become unreachable${next}. Prefer another replica, a backup, or "tailrace archive salvage"`,

@@ -44,7 +44,7 @@ const slowNoticeMs = 10_000;
 const faultsHint =
   "Objects whose records are still on the disks are replaced before those leave. Copy the others from a backup, which has them under the same keys, and check again. " +
   'For one object, run "aws s3 cp BACKUP/KEY ARCHIVE/KEY". For all missing ones of a stream, run "rclone copy --ignore-existing BACKUP/archive/ID ARCHIVE/archive/ID". ' +
-  "Without a backup, trim the streams past those offsets";
+  'Without a backup, trim the streams past those offsets. That deletes the earlier records too, so first save them with "tailrace read"';
 
 /** Resolves with the exit code. */
 export function checkArchive(

@@ -17,7 +17,9 @@ export const releasedCommit = "675f75e";
 export const secondReleasedCommit = "1e7a800";
 /** The first release with lifetimes, forks, the archive and subscriptions. */
 export const thirdReleasedCommit = "6d80f5e";
-export const releasedCommits = [releasedCommit, secondReleasedCommit, thirdReleasedCommit];
+/** The first release with rules for each user, quotas, snapshots, chats and a level. */
+export const fourthReleasedCommit = "5ff75ab";
+export const releasedCommits = [releasedCommit, secondReleasedCommit, thirdReleasedCommit, fourthReleasedCommit];
 export const repository = fileURLToPath(new URL("../../", import.meta.url));
 
 /** Whether tests can run a release. */

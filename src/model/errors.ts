@@ -137,6 +137,11 @@ export interface ErrorFacts {
    * nothing.
    */
   readonly fate?: "nothing_written" | "unknown";
+  /**
+   * The serialized `ErrorDetail`, if another node has rejected the request. The client gets all of it, also what this
+   * node has not decoded or doesn't know. The other facts replace its fields.
+   */
+  readonly forwardedDetail?: Uint8Array;
 }
 
 /** The text of a rejection. `what` and `why` form the message, and `todo` is the hint. */

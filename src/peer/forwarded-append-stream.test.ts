@@ -131,7 +131,7 @@ describe("a call that fails", () => {
         node.reject(
           withDetail(Code.NotFound, "Cannot append: there is none", {
             reason: Reason.STREAM_NOT_FOUND,
-            streamId: tooLarge,
+            nextOffset: tooLarge,
           }),
         ),
       errors: ["NoResponseError", "NoResponseError"],

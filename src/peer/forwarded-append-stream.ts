@@ -8,10 +8,11 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { Clock, Timer } from "../host/clock.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Span } from "../model/trace.ts";
-import { appendAnswer, conditions } from "../routing/append-messages.ts";
+import { appendAnswer, conditions, writePayload } from "../routing/append-messages.ts";
 import { NoResponseError, type PeerAppendStream, pathOf, UnreachableError } from "../routing/peers.ts";
 import type { AppendOptions, AppendResult } from "../stream/types.ts";
 import { AppendStreamRequestSchema, AppendStreamResponseSchema, LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
+import { FieldWriter } from "../wire/write-fields.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 import type { PeerClient, PeerStream, StreamOptions, StreamReader } from "./peer-client.ts";
 
@@ -58,14 +59,16 @@ export class ForwardedAppendStream implements PeerAppendStream, StreamReader {
   append(payload: Uint8Array, options: Omit<AppendOptions, "pipeline">): Promise<AppendResult> {
     if (!this.#isOpen) return Promise.reject(new UnreachableError("the call has ended"));
     const request = create(AppendStreamRequestSchema, {
-      batch: payload,
       ...(this.#isFirst ? this.#options.stream : {}),
       ...conditions(options),
     });
     this.#isFirst = false;
+    const out = new FieldWriter();
+    out.raw(toBinary(AppendStreamRequestSchema, request));
+    writePayload(out, payload, options);
     return new Promise((resolve, reject) => {
       if (this.#unanswered.push({ resolve, reject }) === 1) this.#restartTimer();
-      this.#call.write(toBinary(AppendStreamRequestSchema, request));
+      this.#call.write(out.finish());
     });
   }
 

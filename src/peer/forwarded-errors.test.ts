@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { pino } from "pino";
 import { NotReachedError } from "../base/http2-errors.ts";
@@ -7,7 +8,7 @@ import { CallEndedError, type ErrorFacts, type Reason, TailraceError } from "../
 import { detailOf, errorMapper, reasons, withDetail } from "../protocol/errors.ts";
 import { NoResponseError, UnreachableError } from "../routing/peers.ts";
 import { builtInSettings } from "../stream/settings.ts";
-import { Fate } from "../wire/gen/tailrace/v1/error_pb.ts";
+import { ErrorDetailSchema, Fate } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 
 const map = errorMapper(pino({ level: "silent" }), 1 << 20);
@@ -23,6 +24,9 @@ const facts: ErrorFacts = {
   settings: { ...builtInSettings, version: 4 },
   producer: { id: new Uint8Array(16).fill(1), epoch: 2, sequence: 3 },
   fence: Uint8Array.of(1, 2),
+  writerSequence: Uint8Array.of(3),
+  closeReason: "stopped",
+  needsArchive: true,
   leader: { nodeId: "b", url: "http://b:8400" },
 };
 
@@ -41,6 +45,19 @@ describe("a rejection by another node", () => {
       }
     });
   }
+
+  test("keeps the fields of a newer version, takes new facts, and describes this node's call", () => {
+    const known = { reason: reasons.past_end, nextOffset: 9n };
+    const $unknown = [{ no: 999, wireType: 0, data: Uint8Array.of(7) }];
+    const sent = create(ErrorDetailSchema, { ...known, logStart: 1n, requestNumber: 3n, fate: Fate.UNKNOWN });
+    const here = forwardedError(withDetail(Code.OutOfRange, "what: why", { ...sent, $unknown }));
+    assert.ok(here instanceof TailraceError);
+    const passedOn = detailOf(map(here.withFacts({ logStart: 0 }), { callId: "here", rpc: "r" }));
+    assert.deepEqual(
+      { ...passedOn },
+      { ...create(ErrorDetailSchema, { ...known, logStart: 0n, requestId: "here" }), $unknown },
+    );
+  });
 
   test("because of an internal error is passed on unchanged", () => {
     const fault = withDetail(Code.Internal, "Internal error in call x", { fate: Fate.NOTHING_WRITTEN, requestId: "x" });

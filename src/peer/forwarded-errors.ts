@@ -4,16 +4,14 @@
  * @module
  */
 
+import { toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { wasNotProcessed } from "../base/http2-errors.ts";
 import { type ErrorFacts, type Reason, TailraceError } from "../model/errors.ts";
-import type { VersionedSettings } from "../model/stream-settings.ts";
 import { detailOf, reasonOf } from "../protocol/errors.ts";
 import { NoResponseError, UnreachableError } from "../routing/peers.ts";
-import { builtInSettings } from "../stream/settings.ts";
-import { type ErrorDetail, Fate } from "../wire/gen/tailrace/v1/error_pb.ts";
+import { type ErrorDetail, ErrorDetailSchema, Fate } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../wire/position.ts";
-import { givenSettings } from "../wire/settings.ts";
 
 /** Converts the error of a call to another node. */
 export function forwardedError(error: unknown): unknown {
@@ -47,22 +45,18 @@ function rejectionFrom(reason: Reason, message: string, detail: ErrorDetail): Ta
   return new TailraceError(reason, { what, why: rest.join(": "), todo: detail.todo }, factsOf(detail));
 }
 
+/** Keeps the whole detail for the client, and decodes the facts by which this node retries or redacts. */
 function factsOf(detail: ErrorDetail): ErrorFacts {
-  const { stream, streamId, logStart, nextOffset, field, limit, retryAfterMs, leader, fate, producer, fence } = detail;
+  const { stream, logStart, nextOffset, field, limit, retryAfterMs, leader, fate } = detail;
   return {
+    forwardedDetail: toBinary(ErrorDetailSchema, detail),
     ...(stream === "" ? {} : { stream }),
-    ...(streamId === undefined ? {} : { streamId: toPosition(streamId, "stream_id") }),
     ...(logStart === undefined ? {} : { logStart: toPosition(logStart, "log_start") }),
     ...(nextOffset === undefined ? {} : { nextOffset: toPosition(nextOffset, "next_offset") }),
     ...(field === "" ? {} : { field }),
     ...(retryAfterMs === undefined ? {} : { retryAfterMs }),
     ...(leader === undefined ? {} : { leader: { nodeId: leader.nodeId, url: leader.url } }),
-    ...(fence === undefined ? {} : { fence }),
-    ...(detail.writerSequence === undefined ? {} : { writerSequence: detail.writerSequence }),
     ...(detail.needsArchive && { needsArchive: true }),
-    ...(producer === undefined
-      ? {}
-      : { producer: { ...producer, sequence: toPosition(producer.sequence, "producer.sequence") } }),
     ...(limit === undefined
       ? {}
       : {
@@ -72,15 +66,8 @@ function factsOf(detail: ErrorDetail): ErrorFacts {
             ...(limit.actual === undefined ? {} : { actual: Number(limit.actual) }),
           },
         }),
-    ...settingsOf(detail),
     ...outcomeOf(fate),
   };
-}
-
-function settingsOf({ settings, settingsVersion }: ErrorDetail): { settings?: VersionedSettings } {
-  if (settings === undefined || settingsVersion === undefined) return {};
-  const version = toPosition(settingsVersion, "settings_version");
-  return { settings: { ...builtInSettings, ...givenSettings(settings), version } };
 }
 
 function outcomeOf(fate: Fate): Pick<ErrorFacts, "fate"> {

@@ -3,7 +3,8 @@
  * @module
  */
 
-import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import { create, fromBinary, type MessageInitShape } from "@bufbuild/protobuf";
+import { reflect } from "@bufbuild/protobuf/reflect";
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import { DiskError } from "../model/disk-errors.ts";
@@ -168,12 +169,24 @@ function fromTailraceError(error: TailraceError, context: ErrorContext): Connect
   const fate = context.fate && (context.endsCall ? context.fate : (facts.fate ?? "nothing_written"));
   // A client that sends too slowly should get DEADLINE_EXCEEDED, because RESOURCE_EXHAUSTED would blame the node.
   const isTimeout = facts.limit?.name === bodyTimeoutName;
-  return withDetail(isTimeout ? Code.DeadlineExceeded : codes[error.code], error.message, {
+  const own = create(ErrorDetailSchema, {
     ...common({ ...context, fate }),
     ...fromFacts(facts),
     reason: reasons[error.reason],
     todo: error.todo,
   });
+  const detail = facts.forwardedDetail ? mergedInto(facts.forwardedDetail, own) : own;
+  return withDetail(isTimeout ? Code.DeadlineExceeded : codes[error.code], error.message, detail);
+}
+
+/** Another node's detail, with each field that `own` sets, and without the fields that describe that node's call. */
+function mergedInto(forwarded: Uint8Array, own: ErrorDetail): ErrorDetail {
+  const detail = fromBinary(ErrorDetailSchema, forwarded);
+  const [from, to] = [reflect(ErrorDetailSchema, own), reflect(ErrorDetailSchema, detail)];
+  const { requestId, requestNumber, fate } = ErrorDetailSchema.field;
+  for (const field of [requestId, requestNumber, fate]) to.clear(field);
+  for (const field of from.fields) if (from.isSet(field)) to.set(field, from.get(field));
+  return detail;
 }
 
 function fromCallEnded(error: CallEndedError, context: ErrorContext): ConnectError {

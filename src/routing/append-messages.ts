@@ -5,6 +5,7 @@
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { varintBytes, writeVarint } from "../base/varint.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { AppendOptions, AppendResult } from "../stream/types.ts";
 import { decodeAppendResponse } from "../wire/append-response.ts";
 import { toCloseReason, unlessDone } from "../wire/close-reason.ts";
@@ -50,10 +51,23 @@ export function appendAtLeader<T>(
 export function appendMessage(stream: string, payload: Uint8Array, options: AppendOptions): Uint8Array {
   const out = new FieldWriter();
   out.bytes(streamTag, encoder.encode(stream));
-  if (payload.length > 0) out.bytes(batchTag, payload);
+  writePayload(out, payload, options);
   const rest = conditions(options);
   if (Object.keys(rest).length > 0) out.raw(toBinary(AppendRequestSchema, create(AppendRequestSchema, rest)));
   return out.finish();
+}
+
+/** Uses the same field as the client, because errors name it. AppendStreamRequest has the same field numbers. */
+export function writePayload(out: FieldWriter, payload: Uint8Array, { field }: AppendOptions): void {
+  if (field === "records") out.raw(payload);
+  else if (payload.length > 0) out.bytes(batchTag, payload);
+}
+
+/** The leader gets the body of an HTTP request as `batch`. Its error must name what the client has sent. */
+export function withClientField(error: unknown, { field = "batch" }: AppendOptions): unknown {
+  if (!(error instanceof TailraceError) || error.facts.field !== "batch") return error;
+  const { reason, what, why, todo, facts } = error;
+  return new TailraceError(reason, { what: what.replace(/batch$/, field), why, todo }, { ...facts, field });
 }
 
 const encoder = new TextEncoder();

@@ -107,6 +107,10 @@ export class ClusterStream implements ServedStream {
     return this.#local.settings;
   }
 
+  get isRemote(): boolean {
+    return this.#replica === undefined;
+  }
+
   get logStart(): number {
     return this.#replica ? this.#local.logStart : this.#view().logStart;
   }

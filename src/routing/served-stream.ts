@@ -35,6 +35,8 @@ export interface ServedStream
   readonly createdMicros?: number;
   /** Like `highWatermark`, but never an end from before a loss of records. Absent on a standalone node. */
   readonly certainOffset?: number;
+  /** Whether other nodes serve the reads. `settings` may then be those of the creation. Absent on a standalone node. */
+  readonly isRemote?: boolean;
   /** Whether this node would not learn of new records now. Absent on a standalone node. */
   isStale?(): boolean;
   /** Serves a request at the stream's leader. @throws {TailraceError} */

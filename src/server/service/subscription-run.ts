@@ -74,7 +74,7 @@ export async function runOnSubscription(
       const denial = api.permissions.whyNot(call, needed, pattern);
       if (denial === undefined) continue;
       const { reason, why, todo } = denial;
-      if (reason !== "denied") throw new TailraceError(reason, { what, why, todo });
+      if (reason !== "denied") throw new TailraceError(reason, { what, why, todo }, denial.facts);
       // The denial's own words would reveal the pattern, which only a caller who gave it may learn.
       if (pattern === streams) throw new TailraceError(reason, { what: `${what} of "${streams}"`, why, todo });
       throw new TailraceError(reason, mayCreate && checked === operations ? nameTaken(what) : { what, why, todo });

@@ -1,5 +1,5 @@
 import { mediaTypeOf } from "../../../model/content-type.ts";
-import { appendAtLeader } from "../../../routing/append-messages.ts";
+import { appendAtLeader, withClientField } from "../../../routing/append-messages.ts";
 import type { AppendResult, Stream } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
 import type { Call } from "../call/call.ts";
@@ -46,7 +46,7 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
       span?.appended(range);
       return appended instanceof Uint8Array ? appended : appendResponseBytes(appended);
     } catch (thrown) {
-      const error = shownError(api, call, thrown);
+      const error = shownError(api, call, withClientField(thrown, options));
       if (isLast) throw error;
       stream = await findSuccessor(api, stream, error, call, () => streamForAppend(api, command, call));
     } finally {

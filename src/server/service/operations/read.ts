@@ -2,6 +2,7 @@ import { Waker } from "../../../base/waker.ts";
 import type { CloseReason } from "../../../model/close-reason.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
+import { describe, settingsIn } from "../../../routing/describe.ts";
 import type { ServedReadResult } from "../../../routing/peers.ts";
 import { nodeLags } from "../../../routing/rejections.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
@@ -205,6 +206,9 @@ async function readOnce(
   const isImmutable =
     (isWhole || (hasFixedStart && (wasClosed || isAtClose))) && batches.length > 0 && !query.isLinearizable;
   const { response } = found;
+  // Caches keep such a response for as long as the retention allows, which may have changed.
+  const isCacheable = isImmutable && query.streamId !== undefined && query.sending === "encoded" && !query.found;
+  const settings = isCacheable && stream.isRemote ? settingsIn(await describe(stream)) : stream.settings;
   const position = { streamId: id, nextOffset, digest, unchecked, logStart, highWatermark };
   return {
     batches,
@@ -216,7 +220,7 @@ async function readOnce(
     isStale: isStale && !isImmutable,
     isImmutable,
     closeReason: isAtClose ? stream.closeReason : undefined,
-    keeping: stream.endMicros ? { ...stream.settings, expiresAt: stream.endMicros } : stream.settings,
+    keeping: stream.endMicros ? { ...settings, expiresAt: stream.endMicros } : settings,
     found: stream,
   };
 }

@@ -338,6 +338,14 @@ groups:
           summary: "An object in the archive is missing or corrupt"
           runbook: docs/reference/runbook.md#tailracearchiveobjectbad
 
+      - alert: TailraceRetentionPaused
+        expr: max by (job, namespace) (tailrace_streams_retention_paused) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Retention and expiry are paused for {{ $value }} streams after a repair, a restore or a recovery"
+          runbook: docs/reference/runbook.md#tailraceretentionpaused
+
       # The time comes from "tailrace backup --metrics-file", or from kube-state-metrics for the chart's CronJob, which is
       # named after the pods. A CronJob that has never succeeded counts from its creation.
       - alert: TailraceBackupOld

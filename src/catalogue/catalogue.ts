@@ -29,7 +29,7 @@ type ReadChange = Omit<PositionedChange, "change"> & { readonly change: MetaChan
 /** The effect of a change. */
 export type CatalogueEvent =
   | { readonly kind: "created"; readonly stream: StoredStream }
-  /** The stream's nodes changed, it was renewed or marked, its draft was completed, or its deletion began. */
+  /** The stream's entry changed, for example its nodes, or its deletion began. */
   | { readonly kind: "changed"; readonly stream: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
 
@@ -39,6 +39,7 @@ export interface CatalogueView
     Pick<Catalogue, "end" | "facts" | "latestFacts" | "uses" | "size" | "stream" | "streams" | "nodesOf">
   > {
   readonly placement: PlacementView;
+  readonly paused: ReadonlyMap<number, string>;
 }
 
 export class Catalogue {
@@ -46,6 +47,8 @@ export class Catalogue {
   end: number;
   facts: CatalogueFacts;
   readonly placement = new PlacementIndex();
+  /** The names of the streams whose retention is paused, by id. */
+  readonly paused = new Map<number, string>();
   readonly #entries = new CatalogueEntries();
   readonly #byId = new Map<number, StoredStream>();
   readonly #idsByName = new Map<string, number>();
@@ -212,6 +215,8 @@ export class Catalogue {
   /** Adds a stream to the totals, or takes it out. */
   #count(stream: StoredStream, sign: 1 | -1): void {
     this.placement.count(stream, sign);
+    if (stream.isRetentionPaused && sign === 1) this.paused.set(stream.id, stream.creation.name);
+    else if (stream.isRetentionPaused) this.paused.delete(stream.id);
     for (const name of reservedNames(stream.fork)) {
       const ids = this.#descendants.get(name) ?? new Set();
       if (sign === 1) ids.add(stream.id);

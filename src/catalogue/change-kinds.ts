@@ -7,9 +7,11 @@
  */
 
 import { featuresOfPolicy } from "../access/policy.ts";
+import { type Branch, noBranches, withBranch } from "../model/branch.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { type Lifetime, renewed } from "../model/lifetime.ts";
 import { type Quota, quotasMax, withQuota } from "../model/quota.ts";
+import { consumersName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse, withPrefix } from "../model/stream-settings.ts";
 import {
   type ChosenVoters,
@@ -24,6 +26,7 @@ import {
   noneChosen,
   type Placement,
   type StoredPolicy,
+  type StoredStream,
   type StoredToken,
   toChosen,
   toCreated,
@@ -60,6 +63,9 @@ export interface ExpiredStream {
 interface OfStream {
   readonly id: number;
 }
+
+/** Maximum number of streams in one `branched` or `retentionResumed` change. */
+export const streamsPerChangeMax = 2_000;
 
 const settingPolicy = "Cannot set the access policy";
 const settingQuota = ({ prefix }: Quota) => `Cannot set the quota of "${prefix}*"`;
@@ -168,7 +174,7 @@ export const changeKinds = {
     apply({ streams }, { entries }): undefined {
       for (const { id, renewedMicros } of streams) {
         const stream = entries.get(id);
-        if (stream?.lifetime === undefined || stream.isDeleting) continue;
+        if (stream?.lifetime === undefined || stream.isDeleting || stream.isRetentionPaused) continue;
         // rule renewal-voids-expiry: the leader decided without knowing of a renewal that was committed first
         if (stream.lifetime.renewedMicros !== renewedMicros) continue;
         entries.put({ ...stream, isDeleting: true, lifetime: { ...stream.lifetime, hasExpired: true } });
@@ -240,6 +246,50 @@ export const changeKinds = {
     },
     // A recovery decision is about the replicas that the old catalogue knew.
     salvage: { entry: ({ soleVoter: _, ...stream }) => stream },
+  }),
+
+  /** Precedes a loss of records. `ends` has the next offset of each stream after the loss, by its id. */
+  branched: changeKind({
+    field: "streamsBranched",
+    toMessage: ({ ends }: { readonly ends: ReadonlyMap<number, number> }) => ({
+      ids: [...ends.keys()].map(fromPosition),
+      offsets: [...ends.values()].map(fromPosition),
+    }),
+    fromMessage: ({ ids, offsets }) => ({
+      ends: new Map(
+        ids.map((id, at) => [
+          toPosition(id, "streams_branched.ids"),
+          toPosition(offsets[at] ?? 0n, "streams_branched.offsets"),
+        ]),
+      ),
+    }),
+    apply({ ends }, { entries, micros }): undefined {
+      for (const [id, offset] of ends) {
+        const stream = entries.get(id);
+        if (stream) entries.put(branched(stream, { offset, micros }));
+      }
+    },
+    features: () => ["branches"],
+    isAcceptedWhenFull: true,
+  }),
+
+  retentionResumed: changeKind({
+    field: "retentionResumed",
+    toMessage: ({ ids }: { readonly ids: readonly number[] }) => ({ ids: ids.map(fromPosition) }),
+    fromMessage: ({ ids }) => ({ ids: ids.map((id) => toPosition(id, "retention_resumed.ids")) }),
+    apply({ ids }, { entries }): undefined {
+      for (const id of ids) {
+        const paused = entries.get(id);
+        if (!paused?.isRetentionPaused) continue;
+        const { isRetentionPaused: _, ...stream } = paused;
+        entries.put(stream.lifetime ? { ...stream, lifetime: renewed(stream.lifetime, 0) } : stream);
+      }
+    },
+    features: () => ["branches"],
+    // The pause may be the reason why the disk is full.
+    isAcceptedWhenFull: true,
+    // A retry could end the pause of a later loss.
+    request: { action: () => "Cannot resume retention", delivery: "administration" },
   }),
 
   /** Announces a change of a stream's replication factor. */
@@ -405,6 +455,14 @@ export const changeKinds = {
     },
   }),
 };
+
+/** The entry of a stream that may have lost records. */
+export function branched(stream: StoredStream, branch: Branch): StoredStream {
+  const branches = withBranch(stream.branches ?? noBranches, branch);
+  // A draft has only copies of records, and would hold its name until the pause ends.
+  const needsNoPause = stream.isDeleting || stream.fork?.isDraft || stream.creation.name === consumersName;
+  return needsNoPause ? { ...stream, branches } : { ...stream, branches, isRetentionPaused: true };
+}
 
 function versionOf(policy: StoredPolicy | undefined): number {
   return policy?.version ?? 0;

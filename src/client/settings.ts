@@ -64,6 +64,10 @@ export interface StreamDescription {
   readonly closeReason?: CloseReason;
   /** The stream doesn't expire before this time. Undefined if it has no lifetime. */
   readonly keptUntil: Date | undefined;
+  /** Where a repair, a restore or a recovery may have lost records, oldest first. Absent if there is no such place. */
+  readonly branches?: readonly { readonly offset: number; readonly time: Date }[];
+  /** Set from a branch until an operator resumes retention and expiry. */
+  readonly retentionPaused?: true;
   /** Settings that are off, or that follow the node's, are absent. */
   readonly settings: StreamOptions;
 }
@@ -103,6 +107,8 @@ export function descriptionOf({
   keptUntil,
   archive,
   snapshot,
+  branches,
+  retentionPaused,
   ...stream
 }: Stream): StreamDescription {
   const options: { -readonly [Name in keyof StreamOptions]: StreamOptions[Name] } = {};
@@ -126,6 +132,10 @@ export function descriptionOf({
     closed,
     ...(closed && { closeReason: toCloseReason(stream.closeReason) }),
     keptUntil: keptUntil && dateOf(keptUntil),
+    ...(branches.length > 0 && {
+      branches: branches.map(({ offset, time }) => ({ offset: Number(offset), time: dateOf(time) })),
+    }),
+    ...(retentionPaused && { retentionPaused }),
     settings: options,
   };
 }

@@ -12,7 +12,7 @@ import { type ArchivePeers, askArchiveStatus } from "../routing/archive-view.ts"
 import type { ClusterSupport, GatePeers } from "../routing/first-use.ts";
 import { itself } from "../routing/peers.ts";
 import {
-  currentLevel,
+  firstLevel,
   type GatedFeature,
   isGuaranteed,
   type StoredFeature,
@@ -74,7 +74,7 @@ export class ClusterGatePeers implements GatePeers {
       ask: (node) => askArchiveStatus(present(peers, "a node that knows others has peers"), node, itself),
       areEnough(nodes) {
         return (
-          isMajority(context.voters(), (voter) => nodes.includes(voter)) && context.streams.catalogue.uses(currentLevel)
+          isMajority(context.voters(), (voter) => nodes.includes(voter)) && context.streams.catalogue.uses(firstLevel)
         );
       },
     };

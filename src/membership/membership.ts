@@ -26,7 +26,7 @@ import { invalidField, TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { hexOf } from "../replica/core-batch.ts";
-import { currentLevel, supportedLevels } from "../wire/features.ts";
+import { supportedLevels } from "../wire/features.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
 import { BootstrapDriver } from "./bootstrap-driver.ts";
 import { BootstrapFile, type CopyRecord } from "./bootstrap-file.ts";
@@ -163,9 +163,9 @@ export class Membership implements MemberList, MemberService {
       random: this.#randomFraction,
       newClusterId: () => newClusterId(clock.nowMicros(), random.bytes(16)),
       levelOf: (replicas) =>
-        replicas.map(nodeOf).every((node) => node === nodeId || this.supportsLevel(node, currentLevel))
-          ? currentLevel
-          : undefined,
+        supportedLevels.findLast((level) =>
+          replicas.map(nodeOf).every((node) => node === nodeId || this.supportsLevel(node, level)),
+        ),
       send: (to, message) => this.#propose(to, message),
       exists: ({ clusterId, replicas }) => this.#enterCluster({ kind: "bootstrapped", clusterId, replicas }),
     });

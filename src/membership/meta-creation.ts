@@ -16,7 +16,7 @@ import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import { noneChosen } from "../wire/catalogue.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
-import { currentLevel, type GatedFeature } from "../wire/features.ts";
+import type { GatedFeature } from "../wire/features.ts";
 import type { FirstMetaBatch } from "./types.ts";
 
 /** The cluster that a data folder belongs to. */
@@ -28,8 +28,8 @@ export interface FolderCluster {
    * repair, this field holds a placeholder batch 0, which the leader's first checkpoint replaces.
    */
   readonly firstBatch: FirstMetaBatch;
-  /** Whether a standalone node of this level created the folder, and is still its only voter. */
-  readonly isNewStandalone: boolean;
+  /** The level of the standalone node that created the folder. Undefined once the folder has been in a cluster. */
+  readonly standaloneLevel: string | undefined;
 }
 
 /**
@@ -81,14 +81,14 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
   const { baseOffset: startOffset, appendTimeMicros, payload } = base;
   // The replica of a standalone node has no node id.
   const isStandalone = decodeVoters(log.note).every((voter) => nodeOf(nameOf(voter)) === "");
-  const isNewStandalone = isStandalone && catalogue?.creatorLevel === currentLevel;
+  const standaloneLevel = isStandalone ? catalogue?.creatorLevel : undefined;
   if (index > 0)
     return {
       clusterId,
-      isNewStandalone,
+      standaloneLevel,
       firstBatch: { ...firstBatchOf(clusterId, voters.map(nameOf)), appendTimeMicros },
     };
-  return { clusterId, isNewStandalone, firstBatch: { checkpoint: payload.slice(), startOffset, appendTimeMicros } };
+  return { clusterId, standaloneLevel, firstBatch: { checkpoint: payload.slice(), startOffset, appendTimeMicros } };
 }
 
 function unreadable(why: string): DataFolderError {

@@ -3,7 +3,9 @@
  * @module
  */
 
+import { counted } from "../base/units.ts";
 import type { DataFolder } from "../log/state/types.ts";
+import { resumeHint } from "../model/branch.ts";
 import { freeSpaceReserve } from "../model/disk-advice.ts";
 import type { Limits } from "../model/limits.ts";
 import type { Notice } from "../model/notice.ts";
@@ -65,6 +67,20 @@ export function archiveNotices({ archive, status }: Pick<NodeContext, "archive" 
   if (archive !== undefined) return archive.notices();
   const what = "archived records can't be read or uploaded, because there is no --archive";
   return [{ kind: "no_archive", severity: "problem", what, todo: "Restart with the same --archive on all nodes" }];
+}
+
+export function pauseNotices({ status }: Pick<NodeContext, "status">): Notice[] {
+  const count = status.state.kind === "serving" ? status.state.streams.paused.size : 0;
+  if (count === 0) return [];
+  const what = `retention and expiry are paused for ${counted(count, "stream")} after a repair, a restore or a recovery, so disks and quotas may fill up`;
+  return [
+    {
+      kind: "retention_paused",
+      severity: "warning",
+      what,
+      todo: `${resumeHint}. With --dry-run, it lists the streams`,
+    },
+  ];
 }
 
 const almostFull = 0.95;

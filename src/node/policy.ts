@@ -4,7 +4,7 @@
  */
 import { type Routing, startRouting } from "../cluster/start/route.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
-import { currentLevel } from "../wire/features.ts";
+import { firstLevel } from "../wire/features.ts";
 import type { Catalogue } from "./cluster.ts";
 import { whyNotStandalone } from "./health.ts";
 import type { Ports } from "./ports.ts";
@@ -45,7 +45,7 @@ export async function enforcePolicy(
 /** A node that was cut off, or has started without a leader, learns of the first policy while it runs. */
 function watchPeerPort(ports: Ports, { streams, options }: Routing): void {
   const stop = streams.onChange(() => {
-    if (!ports.permissions.hasPolicy || !streams.catalogue.uses(currentLevel)) return;
+    if (!ports.permissions.hasPolicy || !streams.catalogue.uses(firstLevel)) return;
     stop();
     try {
       checkPeerPort(ports, streams);
@@ -61,7 +61,7 @@ function checkPeerPort({ permissions, security }: Ports, streams: LocalStreams):
   const what = "enforce the access policy";
   if (exposures.includes("peers_without_certificates")) throw openPeerPortError(what);
   // With a level, the first policy may have been set while this node was down, and so could not object.
-  if (exposures.includes("peer_certificates_optional") && streams.catalogue.uses(currentLevel)) {
+  if (exposures.includes("peer_certificates_optional") && streams.catalogue.uses(firstLevel)) {
     throw openPeerPortError(what, "Remove --tls-mode optional");
   }
 }

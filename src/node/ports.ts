@@ -23,7 +23,7 @@ import type { Consumers } from "../server/service/context.ts";
 import { type NodeAudit, openAudit } from "./audit.ts";
 import type { NodeContext } from "./context.ts";
 import type { Credentials } from "./credentials.ts";
-import { archiveNotices } from "./health.ts";
+import { archiveNotices, pauseNotices } from "./health.ts";
 
 /** Decides who may use the ports. */
 interface Guard {
@@ -124,6 +124,7 @@ async function openApiPort(
     const notices = [
       ...(report.notices ?? []),
       ...archiveNotices(context),
+      ...pauseNotices(context),
       ...consumers.push.notices(),
       ...context.admission.notices(),
       ...context.time.notices(),

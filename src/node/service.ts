@@ -23,7 +23,14 @@ import { ClockWatch, type LastTime } from "../stream/clock-watch.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { auditAppend } from "./audit.ts";
 import type { NodeContext } from "./context.ts";
-import { archiveNotices, corruptJournalAdvice, nearLimit, servingHealth, whyNotStandalone } from "./health.ts";
+import {
+  archiveNotices,
+  corruptJournalAdvice,
+  nearLimit,
+  pauseNotices,
+  servingHealth,
+  whyNotStandalone,
+} from "./health.ts";
 import { logDiskFailure, logFault, logFullDisk, logStart, logUnreadable, warnOfFileSystem } from "./log-texts.ts";
 import type { TailraceNode } from "./options.ts";
 import type { GuardedStreams } from "./policy.ts";
@@ -79,6 +86,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
     elsewhere: () => cluster?.elsewhere() ?? "",
   });
   for (const { what, todo } of archiveNotices(context)) logger.error(`On this node, ${what}. ${todo}`);
+  for (const { what, todo } of pauseNotices(context)) logger.warn(`In this cluster, ${what}. ${todo}`);
   disposal.defer("leadership", (stop) => cluster?.handOver(stop.handOverMaxMs()));
   const reason = cluster?.notReadyFor();
   if (reason !== undefined) {

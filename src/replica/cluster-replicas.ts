@@ -21,7 +21,7 @@ import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
 import { isCorruption } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 import type { NewLog, NewStream, OpenedStream, Replicas } from "./replicas.ts";
-import { becomeSoleVoter } from "./sole-voter.ts";
+import { becomeSoleVoter, recoveryTermGap } from "./sole-voter.ts";
 import type { FailedRepair, GroupMachine, GroupState } from "./types.ts";
 
 export interface ClusterReplicasOptions {
@@ -47,9 +47,6 @@ export interface ClusterReplicasOptions {
   /** Called when the local log of a stream that moved to other nodes has been removed. */
   readonly left: (stream: StoredStream) => void;
 }
-
-/** More elections than the lost replicas can have held without the surviving one. */
-const recoveryTermGap = 1_000_000;
 
 export class ClusterReplicas implements Replicas {
   readonly isStandalone = false;

@@ -9,6 +9,9 @@ import type { StoredReplica } from "../wire/checkpoint.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { RejectedError } from "./replica-errors.ts";
 
+/** A recovery skips this many terms: more elections than the lost replicas can have held without the surviving one. */
+export const recoveryTermGap = 1_000_000;
+
 /**
  * Begins a term above every term that this replica knows, and makes the replica the only voter. Both control batches
  * are written in one journal frame.

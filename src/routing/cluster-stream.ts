@@ -11,6 +11,7 @@
 
 import { sleep } from "../base/sleep.ts";
 import type { EvictedEnd } from "../model/archive-list.ts";
+import type { Branch } from "../model/branch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
@@ -156,6 +157,10 @@ export class ClusterStream implements ServedStream {
     const silent = silentHolders(context, this.id);
     // rule dormant-needs-contact: otherwise its readers would miss the records of a leader that it can't hear
     return silent.some(context.isAlive) || 2 * silent.length >= context.holders(this.id).length;
+  }
+
+  get branches(): readonly Branch[] {
+    return this.#local.branches;
   }
 
   get endMicros(): number {

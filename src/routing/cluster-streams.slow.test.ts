@@ -36,6 +36,7 @@ async function lateStreams(
   const local = {
     ...methodsOf(all),
     defaults: all.defaults,
+    paused: new Map(),
     quotas: all.quotas,
     renew: all.renew,
     forks: all.forks,

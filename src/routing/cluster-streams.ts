@@ -197,6 +197,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.#local.quotas;
   }
 
+  get paused(): ReadonlyMap<number, string> {
+    return this.#local.paused;
+  }
+
   get defaults(): PrefixDefaults {
     return this.#local.defaults;
   }

@@ -9,6 +9,7 @@ import type { VersionedSettings } from "../model/stream-settings.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import { streamReplaced } from "../stream/stream-errors.ts";
 import type { StreamDescription } from "../stream/types.ts";
+import { branchMessage } from "../wire/branch.ts";
 import { closedFields } from "../wire/close-reason.ts";
 import {
   GetStreamRequestSchema,
@@ -111,6 +112,8 @@ export function streamMessage(stream: StreamDescription): StreamMessage {
     fence: stream.fence,
     ...closedFields(stream.closeReason),
     keptUntil: stream.keptUntilMicros === undefined ? undefined : fromMicros(stream.keptUntilMicros),
+    branches: stream.branches?.map(branchMessage) ?? [],
+    retentionPaused: stream.isRetentionPaused,
     snapshot: stream.snapshot && snapshotMessage(stream.snapshot),
     archive: archive && {
       bytes: fromPosition(archive.bytes),

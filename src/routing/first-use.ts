@@ -10,6 +10,7 @@ import type { Requester } from "../stream/types.ts";
 import {
   archiveFeature,
   currentLevel,
+  firstLevel,
   type GatedFeature,
   gatedFeature,
   isGuaranteed,
@@ -59,11 +60,12 @@ const rows: Partial<Record<StoredFeature, FeatureRow>> = {
       prepareArchive(requireArchive(archive, id, action), nodes.archives(), action),
     isAwaited: true,
   } satisfies FeatureRow,
-  [currentLevel]: {
+  [firstLevel]: {
     // With a level and a policy, a node whose peer port is open would exit.
     beforeFirstUse: ({ streams, nodes, action }) => streams.catalogue.facts.policy && nodes.checkPeerPorts(action),
     isAwaited: true,
   },
+  [currentLevel]: { isAwaited: true },
 };
 
 export class Features {

@@ -85,10 +85,11 @@ export class Expiry {
     }
   }
 
-  #track({ id, lifetime, isDeleting }: StoredStream): void {
+  #track({ id, lifetime, isDeleting, isRetentionPaused }: StoredStream): void {
     if (lifetime === undefined) return;
     // A deletion that a client has begun needs no expiry.
-    const deadline = isDeleting ? Number.POSITIVE_INFINITY : (deadlineOf(lifetime) ?? onceTimeIsKnown);
+    const deadline =
+      isDeleting || isRetentionPaused ? Number.POSITIVE_INFINITY : (deadlineOf(lifetime) ?? onceTimeIsKnown);
     this.#deadlines.set(id, lifetime.hasExpired ? atOnce : deadline);
     this.#schedule();
   }

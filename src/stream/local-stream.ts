@@ -8,6 +8,7 @@
 import { sameBytes } from "../base/bytes.ts";
 import { type ArchivePage, type EvictedEnd, endOf, keptStartOf } from "../model/archive-list.ts";
 import type { StoredBatch } from "../model/batch.ts";
+import { type Branch, noBranches } from "../model/branch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import { TailraceError } from "../model/errors.ts";
 import { keptUntilOf } from "../model/lifetime.ts";
@@ -81,6 +82,10 @@ export class LocalStream implements Stream, RetainedStream {
 
   get endMicros(): number {
     return this.log.stored.lifetime?.expiresAtMicros ?? 0;
+  }
+
+  get branches(): readonly Branch[] {
+    return this.log.stored.branches ?? noBranches;
   }
 
   get logStart(): number {
@@ -289,7 +294,8 @@ export class LocalStream implements Stream, RetainedStream {
       }
     }
     const archive = archivedPartOf(log);
-    const keptUntilMicros = log.stored.lifetime && keptUntilOf(log.stored.lifetime);
+    const { lifetime, branches, isRetentionPaused } = log.stored;
+    const keptUntilMicros = isRetentionPaused ? undefined : lifetime && keptUntilOf(lifetime);
     return {
       name: this.name,
       id: this.id,
@@ -305,6 +311,8 @@ export class LocalStream implements Stream, RetainedStream {
       fence: log.machine.facts.fence,
       closeReason,
       ...(keptUntilMicros === undefined ? {} : { keptUntilMicros }),
+      ...(branches && { branches }),
+      ...(isRetentionPaused && { isRetentionPaused }),
       ...(archive && { archive }),
       ...(snapshot && { snapshot }),
     };

@@ -171,6 +171,7 @@ export class LocalStreams implements Streams<LocalStream> {
       renewals,
       time,
       mayTrimCatalogue: cluster?.mayTrimCatalogue ?? (() => logs.isStandalone),
+      confirmCatalogue: () => meta.replica.confirm().then(() => this.caughtUp()),
       archive,
       // The catalogue alone is not enough: this node's copy may lag behind its copy of a stream.
       mayBeArchived: () => archive !== undefined || meta.catalogue.facts.archiveId !== undefined,
@@ -222,6 +223,10 @@ export class LocalStreams implements Streams<LocalStream> {
 
   get defaults(): PrefixDefaults {
     return this.#meta.catalogue.facts.defaults;
+  }
+
+  get paused(): ReadonlyMap<number, string> {
+    return this.#meta.catalogue.paused;
   }
 
   /** Renews streams for another node. @throws {NotLeaderError} This node doesn't lead the catalogue. */

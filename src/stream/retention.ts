@@ -22,6 +22,7 @@ export interface RetainedLog {
   readonly isDeleted: boolean;
   readonly isDeleting: boolean;
   readonly isCatalogue: boolean;
+  readonly isRetentionPaused: boolean;
   readonly logStart: number;
   readonly times: AppendTimes;
   readonly machine: { readonly facts: StreamFacts };
@@ -87,6 +88,7 @@ export class StreamRetention {
     if (isCatalogue) return replica.segmentSizes().length > catalogueSegments && context.mayTrimCatalogue();
     const { retentionBytes, retentionAgeS } = machine.facts.settings;
     if (retentionBytes === 0 && (retentionAgeS === 0 || nowMicros === undefined)) return false;
+    if (this.#log.isRetentionPaused) return false;
     const skip = this.#skip;
     if (skip === undefined || (nowMicros ?? 0) >= skip.untilMicros) return true;
     const segments = replica.segmentSizes();

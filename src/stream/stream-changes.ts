@@ -239,6 +239,7 @@ export class StreamChanges {
       if (replica.leadingTerm === undefined) return;
     }
     if (replica.leadership.kind !== "here") return replica.requestLeader();
+    if (!(await log.mayApplyRetention())) return;
     const kept = await log.unlessDeleted(log.retention.kept(replica, nowMicros));
     switch (kept.what) {
       case "all":

@@ -20,6 +20,7 @@ import { createdStateOf } from "../replica/checkpoints.ts";
 import type { Replica } from "../replica/replica.ts";
 import { OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
+import { recoveryTermGap } from "../replica/sole-voter.ts";
 import { emptyState, type GroupMachine, type GroupState, type LogPosition, type Proposal } from "../replica/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import type { CheckpointState, StoredProducer } from "../wire/checkpoint.ts";
@@ -61,6 +62,8 @@ export interface StreamContext {
   readonly writers: { heard(log: StreamLog): void; appending(log: StreamLog, append: Promise<unknown>): void };
   readonly time: Pick<AgreedClock, "now">;
   readonly mayTrimCatalogue: () => boolean;
+  /** Resolves once this node has applied all committed changes of the catalogue. @throws {NotLeaderError} */
+  readonly confirmCatalogue: () => Promise<void>;
   /** Undefined if this node was started without an archive. */
   readonly archive: ArchiveReads | undefined;
   /** False only if no stream of the cluster can have archived records. */
@@ -194,9 +197,22 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /** Whether the stream's lifetime is over. Clients don't find it any more, but it may not be deleted yet. */
   get hasExpired(): boolean {
-    const { lifetime } = this.#stored;
-    if (lifetime === undefined) return false;
+    const { lifetime, isRetentionPaused } = this.#stored;
+    if (lifetime === undefined || isRetentionPaused) return false;
     return isOver(lifetime, lifetime.expiresAtMicros > 0 ? this.context.time.now()?.earliestMicros : undefined);
+  }
+
+  /** Also true until this node has caught up with the catalogue, which may have a pause. */
+  get isRetentionPaused(): boolean {
+    return this.#stored.isRetentionPaused === true || !this.context.logs.isCatalogueCurrent;
+  }
+
+  /** Whether the leader may delete records for retention now. @throws {NotLeaderError} */
+  async mayApplyRetention(): Promise<boolean> {
+    if (this.isCatalogue) return true;
+    // A node can copy a recovered stream, and lead it, before its catalogue has the pause. The term shows the recovery.
+    if ((this.#replica?.leadingTerm ?? 0) > recoveryTermGap) await this.context.confirmCatalogue();
+    return !this.isRetentionPaused;
   }
 
   /** Whether the stream is a fork whose copy is not complete. Clients don't find it yet. */
@@ -367,8 +383,10 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** Called when the stream's entry in the catalogue has changed. */
   changed(stored: StoredStream): void {
     const isRecovered = lastRecoveryOf(stored) !== lastRecoveryOf(this.#stored);
+    const hasBranched = stored.branches !== this.#stored.branches;
     this.#stored = stored;
     if (stored.isDeleting && !this.isDeleted) this.#phase = "deleting";
+    if (hasBranched) this.watchers.wake();
     if (isRecovered) this.#replica?.recovered();
     // rule recovery-voids-seen-end: otherwise a node would keep reporting the end or the close of the lost copies
     if (isRecovered) this.recordsLost();

@@ -10,6 +10,7 @@
 import type { CatalogueEvent } from "../catalogue/catalogue.ts";
 import type { ArchiveList, ArchivePage, EvictedEnd } from "../model/archive-list.ts";
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
+import type { Branch } from "../model/branch.ts";
 import type { CloseReason } from "../model/close-reason.ts";
 import type { Fork } from "../model/fork.ts";
 import type { NewSnapshot, Snapshot, SnapshotPointer } from "../model/snapshot.ts";
@@ -151,6 +152,8 @@ export interface StreamDescription {
   readonly closeReason: CloseReason | undefined;
   /** Absent if the stream never expires, or if the time is not known. */
   readonly keptUntilMicros?: number;
+  readonly branches?: readonly Branch[];
+  readonly isRetentionPaused?: true;
   /** Absent if the stream was never archived. */
   readonly archive?: ArchivedPart;
   readonly snapshot?: SnapshotPointer;
@@ -183,6 +186,8 @@ export interface Stream {
   readonly settings: VersionedSettings;
   /** The fixed end of its lifetime, which a quota may have set. 0 if it has none. */
   readonly endMicros: number;
+  /** Where it may have lost records, oldest first. */
+  readonly branches: readonly Branch[];
   /** First readable offset. */
   readonly logStart: number;
   /** First offset that is not committed yet. */
@@ -374,6 +379,8 @@ export interface Streams<S = Stream> {
   getForAppend(name: string, streamId?: number, requester?: Requester, settings?: Partial<StreamSettings>): Promise<S>;
   /** The defaults of prefixes, as far as this node knows. */
   readonly defaults: PrefixDefaults;
+  /** The names of the streams whose retention is paused, by id. */
+  readonly paused: ReadonlyMap<number, string>;
   readonly quotas: Pick<Quotas, "all" | "refresh" | "usageOf" | "largest" | "boundsOf" | "rejectionOfFirst">;
   /**
    * Resolves once this node knows all creations and deletions that any node acknowledged before the call.

@@ -37,6 +37,7 @@ import { fromPosition, toPosition } from "./position.ts";
 import { quotaIn, quotaMessage } from "./quota.ts";
 import { givenSettings, settingsMessage } from "./settings.ts";
 import { splitCreation } from "./split-creation.ts";
+import { decodeBranches, encodeBranches } from "./stored-branches.ts";
 import type { SoleVoter, StoredCreation, StoredStream } from "./stored-stream.ts";
 
 export type { SoleVoter, StoredCreation, StoredStream };
@@ -155,6 +156,9 @@ export interface Placement {
   readonly soleVoter?: SoleVoter;
 }
 
+/** Branches may fill a catalogue up to this size. The rest of its batch of 8 MiB is for their bitmaps and the log's state. */
+const withBranchesMaxBytes = 8_200_000;
+
 /** The catalogue as a part of a checkpoint. */
 export function encodeCatalogue({
   clusterId,
@@ -175,7 +179,7 @@ export function encodeCatalogue({
   const isNoneChosen = chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0;
   // rule compact-needs-the-gate: an older node would find no streams in the checkpoint, and remove their logs
   const isCompact = features.includes("many_streams");
-  return create(CatalogueSchema, {
+  const message = create(CatalogueSchema, {
     clusterId,
     ...(archiveId && { archiveId }),
     archiveClaimId,
@@ -189,6 +193,9 @@ export function encodeCatalogue({
     chosen: isNoneChosen ? undefined : toChosen(chosen),
     ...(isCompact ? { compactStreams: encodeCompactStreams(streams) } : { streams: streams.map(toEntry) }),
   });
+  if (streams.some(({ branches }) => branches))
+    message.branches = encodeBranches(streams, withBranchesMaxBytes - toBinary(CatalogueSchema, message).length);
+  return message;
 }
 
 export function toEntry(stream: StoredStream): StreamEntry {
@@ -210,6 +217,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
   if (!needs.every((need) => storedFeatures.some((known) => known === need))) return undefined;
   const features = gatedFeatures.filter((feature) => needs.includes(feature));
   const defaults = new Map(catalogue.defaults.map(({ prefix, settings }) => [prefix, givenSettings(settings)]));
+  const entries = compactStreams ? decodeCompactStreams(compactStreams) : streams.map(fromEntry);
   return {
     // A copy, because a view would retain the whole read buffer.
     clusterId: new Uint8Array(clusterId),
@@ -223,7 +231,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(catalogue.archiveClaimId === "" ? {} : { archiveClaimId: catalogue.archiveClaimId }),
     ...(catalogue.shortenedIndex > 0n && { shortenedIndex: toPosition(catalogue.shortenedIndex, "shortened_index") }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
-    streams: compactStreams ? decodeCompactStreams(compactStreams) : streams.map(fromEntry),
+    streams: catalogue.branches ? decodeBranches(entries, catalogue.branches) : entries,
   };
 }
 

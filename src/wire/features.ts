@@ -35,6 +35,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
  * - `quotas`: it would drop the quotas at its next checkpoint, and enforce none.
  * - `close_reasons`: it would report every close as done, and drop the reason at its next checkpoint.
+ * - `branches`: it would drop the branches of streams, and apply a retention that is paused.
  */
 const namedFeatures = [
   "view",
@@ -50,6 +51,7 @@ const namedFeatures = [
   "many_streams",
   "quotas",
   "close_reasons",
+  "branches",
 ] as const;
 
 /**
@@ -62,13 +64,15 @@ const namedFeatures = [
  */
 const transientFeatures = ["creation_wishes", "event_digests", "short_lived_streams", "unasked_votes"] as const;
 
+export const firstLevel = "level_1";
 /** The level of this version. A release with new features adds one. */
-export const currentLevel = "level_1";
+export const currentLevel = "level_2";
+export type Level = typeof firstLevel | typeof currentLevel;
 
-/** The features of each level. A released list never changes: its nodes would be taken to support the addition. */
-const levels = new Map<typeof currentLevel, readonly string[]>([
+/** The features that each level adds. A released list never changes: its nodes would be taken to support the addition. */
+const levels = new Map<Level, readonly string[]>([
   [
-    currentLevel,
+    firstLevel,
     [
       "policy",
       "tokens",
@@ -95,8 +99,20 @@ const levels = new Map<typeof currentLevel, readonly string[]>([
       "snapshots",
     ],
   ],
+  [currentLevel, ["branches"]],
 ]);
+/** Oldest first. A catalogue lists a level only after all earlier ones. */
 export const supportedLevels = [...levels.keys()];
+
+/** A level and all earlier ones. Empty if this version doesn't know the level. */
+export function levelsUpTo(level: string | undefined): Level[] {
+  return supportedLevels.filter((_, at) => supportedLevels.slice(at).some((later) => later === level));
+}
+
+/** The features that a node of a level's release can read. */
+export function featuresUpTo(level: Level): string[] {
+  return levelsUpTo(level).flatMap((one) => [one, ...(levels.get(one) ?? [])]);
+}
 
 /** A row of `streamSettings` or `controlKinds`. */
 export type GatedRow = object & { readonly feature?: string | undefined };
@@ -104,7 +120,7 @@ export type GatedRow = object & { readonly feature?: string | undefined };
 /** Only this module creates such names, so code can't record a misspelled feature that no node could read. */
 type RowFeature = string & { readonly namedByRow: true };
 
-export type GatedFeature = (typeof namedFeatures)[number] | RowFeature | (typeof supportedLevels)[number];
+export type GatedFeature = (typeof namedFeatures)[number] | RowFeature | Level;
 /** A feature that the catalogue lists once it was used. */
 export type StoredFeature = (typeof catalogueContents)[number] | GatedFeature;
 export type TransientFeature = (typeof transientFeatures)[number];

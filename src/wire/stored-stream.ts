@@ -2,6 +2,7 @@
  * An entry of the catalogue, in either form of a checkpoint.
  * @module
  */
+import type { Branch } from "../model/branch.ts";
 import type { Fork } from "../model/fork.ts";
 import type { Lifetime } from "../model/lifetime.ts";
 
@@ -36,6 +37,10 @@ export interface StoredStream {
    * stream is older than the feature `many_streams`.
    */
   readonly hasInitialFactor?: true;
+  /** Oldest first. Absent if the stream was never shortened. */
+  readonly branches?: readonly Branch[];
+  /** Neither retention nor expiry deletes anything. Each branch sets this, and an operator clears it. */
+  readonly isRetentionPaused?: true;
 }
 
 /**

@@ -46,10 +46,11 @@ test("three new nodes lose their leader, and each first use succeeds at once", {
   await rpc("AccessService/SetPolicy", { policy: JSON.stringify({ rules: [] }) });
 
   const { blockedBy } = (await rpc("ClusterService/GetServers", {})).cluster.downgrade;
-  assert.deepEqual(before.downgrade.blockedBy, ["level_1"]);
+  assert.deepEqual(before.downgrade.blockedBy, ["level_1", "level_2"]);
   assert.deepEqual(blockedBy.sort(), [
     "forks",
     "level_1",
+    "level_2",
     "lifecycle",
     "policy",
     "push",
@@ -123,7 +124,7 @@ test("a new standalone node is finalized with its peer port, and no older node c
   const [node, old] = [cluster.node("a"), cluster.node("b")];
   assert.deepEqual(await blockersAt(node), []);
   await node.restart({ standalone: false });
-  assert.deepEqual(await blockersAt(node), ["level_1"]);
+  assert.deepEqual(await blockersAt(node), ["level_1", "level_2"]);
 
   old.start({ program: released });
   await until(
@@ -138,7 +139,7 @@ test("a new standalone node is finalized with its peer port, and no older node c
   await runOk("", ["restore", backup, data, "--node-id", "a"]);
   await cluster.end("SIGKILL");
   await node.restart({ data });
-  assert.deepEqual(await blockersAt(node), ["level_1"]);
+  assert.deepEqual(await blockersAt(node), ["level_1", "level_2"]);
 });
 
 test("the restored backup of a new standalone node is finalized with its peer port", { timeout }, async () => {
@@ -147,7 +148,7 @@ test("the restored backup of a new standalone node is finalized with its peer po
   await runOk(node.url, ["backup", backup]);
   await runOk("", ["restore", backup, data, "--node-id", "a"]);
   await node.restart({ data, standalone: false });
-  assert.deepEqual(await blockersAt(node), ["level_1"]);
+  assert.deepEqual(await blockersAt(node), ["level_1", "level_2"]);
 });
 
 test("two founders finalize a cluster that crashed in mid-bootstrap", { timeout }, async () => {
@@ -156,7 +157,7 @@ test("two founders finalize a cluster that crashed in mid-bootstrap", { timeout 
   const survivors = [cluster.node("b"), cluster.node("c")];
   for (const node of survivors) await keepOnlyFirstBatch(node);
   await Promise.all(survivors.map((node) => node.restart()));
-  for (const node of survivors) await until(async () => (await blockersAt(node)).includes("level_1"));
+  for (const node of survivors) await until(async () => (await blockersAt(node)).includes("level_2"));
 });
 
 test("an upgraded standalone node is not finalized with its peer port", withRelease, async () => {
@@ -177,7 +178,7 @@ test("a cluster with an older founder is finalized only by the command", withRel
     /^not finalized: .*\n\ndowngrade to 0\.1\.0: possible$/m,
   );
   assert.match(await runOk(url, finalize), /rules out a downgrade/);
-  assert.deepEqual(await blockersAt(cluster.node("a")), ["level_1"]);
+  assert.deepEqual(await blockersAt(cluster.node("a")), ["level_1", "level_2"]);
 });
 
 async function blockersAt({ url }: ClusterNode): Promise<readonly string[]> {

@@ -44,6 +44,7 @@ function lagging(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
+    paused: new Map(),
     quotas: streams.quotas,
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),

@@ -42,6 +42,7 @@ function lagging(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
+    paused: new Map(),
     quotas: streams.quotas,
     caughtUp: async () => {
       known.clear();

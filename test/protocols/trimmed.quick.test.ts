@@ -74,6 +74,7 @@ function trimmed(streams: Streams): Streams {
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,
+    paused: new Map(),
     quotas: streams.quotas,
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),

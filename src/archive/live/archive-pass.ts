@@ -198,8 +198,14 @@ export class ArchivePass {
       if (retentionAgeS > 0) this.#wakeAt(end.appendTimeMicros + ageMicros);
       return undefined;
     }
+    if (this.#stream.log.isRetentionPaused) {
+      // The end of the pause doesn't change the log, so nothing else would make the stream due.
+      this.#wakeAt(0);
+      return undefined;
+    }
     return async () => {
       const kept = isKept(endOf(list)) ? await this.#reader.find(this.#listed(list), isKept) : undefined;
+      if (!(await this.#stream.log.mayApplyRetention())) return;
       // The settings may have changed while a page was on its way.
       if (this.#facts.settings === settings)
         await this.#stream.trim(kept?.start.offset ?? baseOffset, { bySystem: true, dropSnapshot: true });

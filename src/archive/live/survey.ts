@@ -34,7 +34,10 @@ import type { ArchiveContext } from "./context.ts";
 
 export interface SurveyedStream {
   readonly streamId: number;
-  /** The index of the first batch that the log needs. `wholeStream` if there is no log, and undefined if it is unknown. */
+  /**
+   * The index of the first batch that the log needs. 0 while its retention is paused, `wholeStream` if there is no log, and
+   * undefined if it is unknown.
+   */
   readonly keptIndex: number | undefined;
   readonly stranded: readonly KeyedPiece[];
   /** Stranded pieces whose loss an operator has accepted. They are not in `stranded`. */
@@ -207,7 +210,8 @@ export class Survey {
       if (isEmptied || entry !== undefined) for (const key of folder.releases) await store.remove(key);
     }
     const stranded = pieces.filter(({ key }) => !accepted.has(key));
-    return { streamId, keptIndex, stranded, discarded: pieces.filter(({ key }) => accepted.has(key)) };
+    const discarded = pieces.filter(({ key }) => accepted.has(key));
+    return { streamId, keptIndex: entry?.isRetentionPaused ? 0 : keptIndex, stranded, discarded };
   }
 
   async #withoutLog(streamId: number, noted: ReadonlySet<string>, { bounds }: Pass): Promise<Findings> {

@@ -15,7 +15,7 @@ import {
   streamsWords,
 } from "../../cluster/diagnosis/words.ts";
 import { toExposures } from "../../wire/exposure.ts";
-import { currentLevel } from "../../wire/features.ts";
+import { currentLevel, featuresUpTo, firstLevel, supportedLevels } from "../../wire/features.ts";
 import { type Downgrade, type Server, ServerHealth, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toPosition } from "../../wire/position.ts";
@@ -58,7 +58,7 @@ export function statusText(overview: Overview, nowMs: number): string {
 
 /** Not a warning: `--strict` must pass while an operator keeps the option of a downgrade. */
 const finalizeReminder =
-  "not finalized: the first use of a feature fails while any node is down. " +
+  "not finalized: the first use of a new feature fails while any node is down. " +
   'Once all nodes are upgraded, run "tailrace cluster finalize", which rules out a downgrade.';
 
 /** Undefined if the nodes can't tell. */
@@ -66,8 +66,9 @@ function isFinalized({ cluster }: Overview): boolean | undefined {
   return cluster.downgrade?.blockedBy.includes(currentLevel);
 }
 
-const blockerWords = new Map([
-  [currentLevel, "the cluster was founded or finalized by a later version"],
+const blockerWords = new Map<string, string>([
+  ...supportedLevels.map((level) => [level, "the cluster was founded or finalized by a later version"] as const),
+  ["branches", "a stream was repaired, restored or recovered"],
   ["policy", "an access policy was set"],
   ["tokens", "an access token was created"],
   ["recover", "disks were declared lost by cluster recover"],
@@ -93,6 +94,7 @@ const blockerWords = new Map([
 const secondReads = ["policy", "tokens", "recover"];
 /** The releases after 0.1.0, newest first, and the features that they can read. They go by their commits. */
 const laterReleases = [
+  { version: "5ff75ab", reads: [...secondReads, ...featuresUpTo(firstLevel)] },
   {
     version: "6d80f5e",
     reads: [
@@ -121,7 +123,7 @@ function downgradeLines(downgrade: Downgrade): readonly string[] {
 }
 
 function downgradeWords({ version, blockedBy }: Downgrade): string {
-  const reasons = blockedBy.map((name) => blockerWords.get(name) ?? `the feature "${name}" was used`);
+  const reasons = [...new Set(blockedBy.map((name) => blockerWords.get(name) ?? `the feature "${name}" was used`))];
   const verdict = reasons.length === 0 ? "possible" : `not possible, because ${reasons.join(", and ")}`;
   return onOneLine(`downgrade to ${version}: ${verdict}`);
 }

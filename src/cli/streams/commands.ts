@@ -187,6 +187,21 @@ export function addStreams(program: Command): void {
     .option("--json", "print one JSON object for each deleted stream")
     .action(async (names, options) => (await load()).deleteStreams(names, options));
 
+  clientCommand(streams, "resume-retention", {
+    summary: "let retention and expiry continue after a repair, a restore or a recovery",
+    description: `
+      A stream that may have lost records may also have lost changes of its settings. So its retention and its expiry are
+      paused. Check the settings with "tailrace streams describe", then run this command.
+
+      Records that the settings don't retain are then deleted, as are streams whose expires_at has passed. This can't be
+      undone. Idle lifetimes start again.`,
+    examples: ["tailrace streams resume-retention --dry-run", "tailrace streams resume-retention orders 'logs/*'"],
+  })
+    .argument("[stream...]", "names, or prefixes that end with * (default: all streams)")
+    .option("--dry-run", "only list the paused streams")
+    .option("--json", "print JSON")
+    .action(async (patterns, options) => (await load()).resumeRetention(patterns, options));
+
   addDefaults(streams);
 }
 

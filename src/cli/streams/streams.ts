@@ -1,5 +1,5 @@
 /**
- * `tailrace streams`: list, create, fork, describe, set, fence, close, trim, delete.
+ * `tailrace streams`: list, create, fork, describe, set, fence, close, trim, delete, resume-retention.
  * @module
  */
 
@@ -14,7 +14,13 @@ import { inOrder, orderOf } from "../../client/list.ts";
 import { systemClock } from "../../host/clock.ts";
 import { closedAs, type GivenCloseReason } from "../../model/close-reason.ts";
 import { closeReasonIn, toCloseReason, unlessDone } from "../../wire/close-reason.ts";
-import { type ForkOrigin, type Stream, type StreamArchive, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import {
+  type Branch,
+  type ForkOrigin,
+  type Stream,
+  type StreamArchive,
+  StreamState,
+} from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
 import { withCluster } from "../common/cluster-connection.ts";
@@ -179,6 +185,23 @@ export async function deleteStreams(names: readonly string[], options: ClientOpt
   });
 }
 
+interface ResumeOptions extends ClientOptions {
+  readonly dryRun?: boolean;
+}
+
+export async function resumeRetention(patterns: string[], options: ResumeOptions): Promise<void> {
+  const { server, dryRun = false } = options;
+  const request = { streams: patterns.length > 0 ? patterns : ["*", "_*"], dryRun };
+  const { count, streams, remaining } = await withCluster(server, (client) => client.streams.resumeRetention(request));
+  const lines = [
+    `${dryRun ? "would resume" : "resumed"} the retention of ${counted(count, "paused stream")}`,
+    ...streams.map((name) => `  ${onOneLine(name)}`),
+    ...(count > streams.length ? [`  and ${formatCount(count - streams.length)} more`] : []),
+    ...(remaining > 0 ? [`still paused: ${counted(remaining, "other stream")}`] : []),
+  ];
+  await printResult(options, { count, streams, remaining, dryRun }, lines.join("\n"));
+}
+
 /** The node knows that the stream exists, but not its current state. */
 export function isUnavailable({ state }: Stream): boolean {
   return state === StreamState.UNAVAILABLE;
@@ -203,6 +226,7 @@ export function tableRow(stream: Stream, withTime = true): string {
   const { closed, archive } = stream;
   const notes = [
     ...(closed ? [closedAs(toCloseReason(stream.closeReason))] : []),
+    ...(stream.retentionPaused ? ["retention paused"] : []),
     ...(archive ? [`${formatBytes(Number(archive.bytes))} archived`] : []),
   ];
   const cells = [
@@ -241,6 +265,7 @@ function description(stream: Stream): string {
     ["created", stream.created ? isoOf(stream.created) : "-"],
     ...(stream.keptUntil ? [["kept until", isoOf(stream.keptUntil)] satisfies [string, string]] : []),
     ...(stream.forkedFrom ? [["forked from", originText(stream.forkedFrom)] satisfies [string, string]] : []),
+    ...branchLines(stream),
     ["records", formatCount(recordsIn(stream))],
     ["log start", String(stream.logStart)],
     ["high watermark", String(stream.highWatermark)],
@@ -256,6 +281,15 @@ function description(stream: Stream): string {
     ...settingLines(settings),
   ];
   return lines.map(([name, value]) => `${name.padEnd(21)} ${value}`).join("\n");
+}
+
+function branchLines({ branches, retentionPaused }: Stream): [string, string][] {
+  const lines = branches.map(({ offset, time }): [string, string] => [
+    "branch",
+    `at offset ${offset}, ${time ? isoOf(time) : "-"}`,
+  ]);
+  if (retentionPaused) lines.push(["retention and expiry", 'paused until "tailrace streams resume-retention"']);
+  return lines;
 }
 
 function archiveLines({ bytes, endOffset, localStart, totalBytes }: StreamArchive): [string, string][] {
@@ -284,6 +318,8 @@ export function jsonOf(stream: Stream): object {
     created: created && isoOf(created),
     keptUntil: stream.keptUntil && isoOf(stream.keptUntil),
     forkedFrom: stream.forkedFrom && jsonOfOrigin(stream.forkedFrom),
+    branches: stream.branches.length > 0 ? stream.branches.map(jsonOfBranch) : undefined,
+    retentionPaused: stream.retentionPaused,
     records: recordsIn(stream),
     logStart: toPosition(stream.logStart, "log_start"),
     highWatermark: toPosition(stream.highWatermark, "high_watermark"),
@@ -298,6 +334,10 @@ export function jsonOf(stream: Stream): object {
     settingsVersion,
     settings,
   };
+}
+
+function jsonOfBranch({ offset, time }: Branch): object {
+  return { offset: toPosition(offset, "offset"), time: time && isoOf(time) };
 }
 
 function jsonOfArchive({ bytes, endOffset, localStart, totalBytes }: StreamArchive): object {

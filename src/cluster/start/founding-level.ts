@@ -7,7 +7,6 @@ import { sleep, waitAtMost } from "../../base/sleep.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { currentLevel } from "../../wire/features.ts";
 import { leaderOf } from "../group-status.ts";
 import type { Replicating } from "./replicate.ts";
 
@@ -18,8 +17,8 @@ const retryAfterMs = 1_000;
 
 /** Each founder runs this at each start, so the level is recorded whichever of them fails, and whenever. */
 export async function recordFoundingLevel(replicating: Replicating, streams: LocalStreams): Promise<void> {
-  const { options, isFoundedAtLevel, driver } = replicating;
-  if (!isFoundedAtLevel) return;
+  const { options, foundingLevels, driver } = replicating;
+  if (foundingLevels.length === 0) return;
   const recording = recordAsLeader(replicating, streams).catch(options.fault.raise);
   // A restarted node serves without a leader.
   if (driver.core.group(metaGroup)?.commitIsCurrent !== true) return;
@@ -27,19 +26,21 @@ export async function recordFoundingLevel(replicating: Replicating, streams: Loc
 }
 
 async function recordAsLeader(
-  { options, node, membership, driver }: Replicating,
+  { options, node, membership, driver, foundingLevels }: Replicating,
   streams: LocalStreams,
 ): Promise<void> {
   let isStopped = false;
   options.disposal.defer("streams", () => {
     isStopped = true;
   });
-  while (!isStopped && !streams.catalogue.uses(currentLevel)) {
+  while (!isStopped) {
+    const level = foundingLevels.find((one) => !streams.catalogue.uses(one));
+    if (level === undefined) return;
     // An older node has joined meanwhile, or a founder was downgraded.
-    if (membership.members().some(({ id }) => membership.supportsLevel(id, currentLevel) === false)) return;
+    if (membership.members().some(({ id }) => membership.supportsLevel(id, level) === false)) return;
     const meta = driver.core.group(metaGroup);
     try {
-      if (meta && leaderOf(meta) === node) await streams.meta.append({ kind: "featureUsed", feature: currentLevel });
+      if (meta && leaderOf(meta) === node) await streams.meta.append({ kind: "featureUsed", feature: level });
       else await sleep(systemClock, checkIntervalMs);
     } catch (error) {
       options.logger.debug({ err: error }, "Cannot record yet that the new cluster has no older node");

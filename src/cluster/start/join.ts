@@ -29,7 +29,7 @@ import { hexOf } from "../../replica/core-batch.ts";
 import { storedVoters } from "../../replica/load-group.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { currentLevel, supportedLevels } from "../../wire/features.ts";
+import { type Level, levelsUpTo, supportedLevels } from "../../wire/features.ts";
 import { checkSameCluster, type MetaRebuildOptions, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";
 import { OtherNodes } from "../other-nodes.ts";
 import type { Listening } from "./listen.ts";
@@ -41,8 +41,8 @@ export interface Joined extends Listening {
   readonly clusterId: string;
   readonly membership: Membership;
   readonly others: OtherNodes;
-  /** Whether this node knows that only nodes of its level have founded the cluster. */
-  readonly isFoundedAtLevel: boolean;
+  /** The levels that all founders of the cluster supported. Empty unless this node is one of them. */
+  readonly foundingLevels: readonly Level[];
   /** Whether the local catalogue was corrupt, and has to be copied from another node. */
   readonly isMetaRebuilt: boolean;
   /** Whether the node may start serving while the cluster has no leader. True if it has its own, intact catalogue. */
@@ -53,7 +53,7 @@ export interface Joined extends Listening {
 interface Origin extends JoinResponse {
   readonly clusterId: string;
   /** See `FolderCluster`. */
-  readonly isNewStandalone?: boolean;
+  readonly standaloneLevel?: string | undefined;
 }
 
 /** Interval at which a node that is not active yet reports what it is waiting for. */
@@ -90,7 +90,7 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
     node,
     clusterId,
     membership,
-    isFoundedAtLevel: stored?.isNewStandalone === true || membership.foundingLevel === currentLevel,
+    foundingLevels: levelsUpTo(stored?.standaloneLevel ?? membership.foundingLevel),
     others: new OtherNodes({ membership, transports, certificates, isBlocked }),
     isMetaRebuilt: isMetaCorrupt,
     // A node whose catalogue was rebuilt must wait for a leader, because it knows no streams until it hears from one.
@@ -113,7 +113,7 @@ async function storedOrigin(folder: DataFolder, isMetaCorrupt: boolean): Promise
 async function createCluster(folder: DataFolder, { logger }: ClusterNodeOptions): Promise<Origin> {
   const clusterId = newClusterId(systemClock.nowMicros(), systemRandom.bytes(16));
   const voters = [selfOf(folder)];
-  const firstBatch = firstBatchOf(clusterId, voters, [currentLevel]);
+  const firstBatch = firstBatchOf(clusterId, voters, supportedLevels);
   await createMeta(folder, firstBatch);
   logger.info({ clusterId }, `Bootstrapped the cluster ${clusterId}`);
   return { clusterId, firstBatch, voters };

@@ -98,6 +98,11 @@ function Details({ stream }: { readonly stream: Stream }): VNode {
       </>
     ),
     "Kept until": stream.keptUntil && <Time at={stream.keptUntil} />,
+    "Retention and expiry": stream.retentionPaused && (
+      <>
+        paused until <code>tailrace streams resume-retention</code>
+      </>
+    ),
     "Forked from": forkedFrom && (
       <>
         <a href={href("streams", forkedFrom.source)}>{forkedFrom.source}</a> (id {String(forkedFrom.sourceId)}) at

@@ -53,8 +53,9 @@ export function Rate({ sample }: { readonly sample: Sample | undefined }): VNode
   return <span class={sample.perS === 0 ? "muted" : undefined}>{formatRate(sample.perS)}/s</span>;
 }
 
-export function Expiry({ stream: { keptUntil, settings } }: { readonly stream: Stream }): VNode {
+export function Expiry({ stream: { keptUntil, settings, retentionPaused } }: { readonly stream: Stream }): VNode {
   const at = keptUntil ?? settings?.expiresAt;
+  if (retentionPaused && (at || settings?.idleTtlS)) return <span class="muted">paused</span>;
   if (!settings?.idleTtlS) return at === undefined ? <span class="muted">never</span> : <Time at={at} isRelative />;
   return (
     <span>

@@ -58,6 +58,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       cursors: () => streams.cursors(),
       isDeleted: (id) => streams.isDeleted(id),
       defaults: streams.defaults,
+      paused: new Map(),
       quotas: streams.quotas,
       caughtUp: () => streams.caughtUp(),
       listable: () => streams.listable(),

@@ -133,6 +133,7 @@ export function clusterCases({ chats, home, sub }: Scene, policy: JsonObject): C
     ["RemoveVoter", "administer", { nodeId: "z" }, { mayFail: /standalone|no node .*z.* is known/ }],
     ["TransferLeadership", "administer", { stream: name, to: "a" }, ofCluster],
     ["RecoverStreams", "administer", { lostNodeIds: ["a"] }, { mayFail: /standalone|still has its data/ }],
+    ["ResumeRetention", "administer", { streams: ["*"] }],
     ["FinalizeUpgrade", "administer", {}],
     ["ListArchivedStreams", "administer", {}],
     ["CheckArchive", "administer", { name }],

@@ -35,7 +35,7 @@ import type { AgreedClock } from "../../../stream/agreed-clock.ts";
 import { isBaseExplained } from "../../../stream/archived-log.ts";
 import type { LocalStream } from "../../../stream/local-stream.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
-import { currentLevel } from "../../../wire/features.ts";
+import { firstLevel } from "../../../wire/features.ts";
 import {
   type AdoptArchiveResponse,
   AdoptArchiveResponseSchema,
@@ -106,7 +106,7 @@ export class ServedArchive implements ArchiveView {
   /** The same for each attempt, because the write of a failed one may still arrive. */
   readonly #claimId = hex(systemRandom.bytes(16));
   readonly #claim = shared(() =>
-    this.live.ownership.claim(this.#streams.catalogue.uses(currentLevel) ? this.#claimId : undefined),
+    this.live.ownership.claim(this.#streams.catalogue.uses(firstLevel) ? this.#claimId : undefined),
   );
   /** The result of the last read of the owner object. Undefined before the first. */
   #known: { readonly obstacle: string; readonly atMs: number } | undefined;

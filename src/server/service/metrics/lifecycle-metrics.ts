@@ -10,7 +10,7 @@ import type { AgreedClock } from "../../../stream/agreed-clock.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
 
 export interface LifecycleSources {
-  readonly streams: Pick<LocalStreams, "counts">;
+  readonly streams: Pick<LocalStreams, "counts" | "paused">;
   readonly admission: Pick<Admission, "rejectedCount">;
   readonly time: Pick<AgreedClock, "offsetMicros">;
 }
@@ -28,6 +28,8 @@ export function registerLifecycleMetrics(registry: Registry, { streams, time, ad
   counter("tailrace_streams_expired_total", expiredHelp, () => streams.counts.expired);
   const renewedHelp = "Renewals of idle lifetimes that this node has recorded as the cluster's leader";
   counter("tailrace_stream_renewals_total", renewedHelp, () => streams.counts.renewed);
+  const pausedHelp = "Streams whose retention and expiry are paused after a repair, a restore or a recovery";
+  gauge("tailrace_streams_retention_paused", pausedHelp, () => streams.paused.size);
   const agreedHelp = "1 while a majority of the voters agrees on the time; otherwise 0, and nothing expires";
   gauge("tailrace_clock_agreed", agreedHelp, () => Number(time.offsetMicros !== undefined));
   const offsetHelp = "How far this node's clock is ahead of the time on which the voters agree; 0 if they don't";

@@ -9,7 +9,7 @@ import { Waker } from "../../../base/waker.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { isNodeId } from "../../../model/node-id.ts";
 import type { LeadershipRequest } from "../../../routing/cluster-view.ts";
-import { currentLevel } from "../../../wire/features.ts";
+import { supportedLevels } from "../../../wire/features.ts";
 import {
   type AddVoterRequest,
   type AddVoterResponse,
@@ -157,7 +157,7 @@ async function finalizeUpgrade(
   _: FinalizeUpgradeRequest,
   call: Call,
 ): Promise<FinalizeUpgradeResponse> {
-  await call.race(openCluster(api).features.use([currentLevel], "Cannot finalize the upgrade", call));
+  await call.race(openCluster(api).features.use(supportedLevels, "Cannot finalize the upgrade", call));
   return create(FinalizeUpgradeResponseSchema);
 }
 

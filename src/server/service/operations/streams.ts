@@ -60,6 +60,7 @@ import { keepAlive } from "./keep-alive.ts";
 import { getQuotaUsage, listQuotas, listQuotaUsage, setQuota } from "./quotas.ts";
 import { readLog } from "./read-log.ts";
 import { conditionsOf, requestedStreamId } from "./requests.ts";
+import { resumeRetention } from "./resume-retention.ts";
 import { getSnapshot, setSnapshot } from "./snapshots.ts";
 import { viewablePage } from "./stream-page.ts";
 import { watch } from "./watch.ts";
@@ -308,6 +309,7 @@ export const streamService = operationsOf(StreamService, {
     },
     run: listDefaults,
   },
+  resumeRetention: { needs: { of: "cluster", operation: "administer" }, run: resumeRetention },
   setQuota: { needs: { of: "cluster", operation: "administer" }, run: setQuota },
   listQuotas: { needs: { of: "cluster", operation: "observe" }, run: listQuotas },
   listQuotaUsage: { needs: { of: "cluster", operation: "observe" }, run: listQuotaUsage },

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/stream.proto.
  */
 export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIrIFCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBARIdChB3cml0ZXJfdGltZW91dF9zGBUgASgESAuIAQFCFAoSX3NlZ21lbnRfbWF4X2J5dGVzQhQKEl9zZWdtZW50X21heF9hZ2Vfc0ISChBfcmV0ZW50aW9uX2J5dGVzQhIKEF9yZXRlbnRpb25fYWdlX3NCEwoRX3JlY29yZF9tYXhfYnl0ZXNCEgoQX2JhdGNoX21heF9ieXRlc0IVChNfcmVwbGljYXRpb25fZmFjdG9yQg8KDV9jb250ZW50X3R5cGVCDQoLX2lkbGVfdHRsX3NCGAoWX2xvY2FsX3JldGVudGlvbl9ieXRlc0IYChZfbG9jYWxfcmV0ZW50aW9uX2FnZV9zQhMKEV93cml0ZXJfdGltZW91dF9zItsFCgZTdHJlYW0SDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIrCgdjcmVhdGVkGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBItCghzZXR0aW5ncxgEIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEhEKCWxvZ19zdGFydBgFIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgGIAEoBBI1ChFmaXJzdF9hcHBlbmRfdGltZRgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASNAoQbGFzdF9hcHBlbmRfdGltZRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMc3RvcmVkX2J5dGVzGAkgASgEEg4KBmRpZ2VzdBgKIAEoDBISCgpuZXh0X2luZGV4GAsgASgEEicKBXN0YXRlGAwgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtU3RhdGUSGAoQc2V0dGluZ3NfdmVyc2lvbhgNIAEoBBINCgVmZW5jZRgOIAEoDBIOCgZjbG9zZWQYDyABKAgSLgoKa2VwdF91bnRpbBgQIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoLZm9ya2VkX2Zyb20YESABKAsyFy50YWlscmFjZS52MS5Gb3JrT3JpZ2luEi0KCHJlcGxpY2FzGBIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtUmVwbGljYXMSKwoHYXJjaGl2ZRgTIAEoCzIaLnRhaWxyYWNlLnYxLlN0cmVhbUFyY2hpdmUSMwoMY2xvc2VfcmVhc29uGBQgASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBARInCghzbmFwc2hvdBgVIAEoCzIVLnRhaWxyYWNlLnYxLlNuYXBzaG90Qg8KDV9jbG9zZV9yZWFzb24iZwoIU25hcHNob3QSDgoGb2Zmc2V0GAEgASgEEhIKCnNpemVfYnl0ZXMYAiABKAQSKQoFc2F2ZWQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEgwKBGhhc2gYBCABKAwicQoNU3RyZWFtQXJjaGl2ZRINCgVieXRlcxgBIAEoBBISCgplbmRfb2Zmc2V0GAIgASgEEhMKC2xvY2FsX3N0YXJ0GAMgASgEEhMKC3N0YXJ0X2luZGV4GAQgASgEEhMKC3RvdGFsX2J5dGVzGAUgASgEIjAKDlN0cmVhbVJlcGxpY2FzEg4KBnZvdGVycxgBIAMoCRIOCgZsZWFkZXIYAiABKAkiWgoKRm9ya09yaWdpbhIOCgZzb3VyY2UYASABKAkSEQoJc291cmNlX2lkGAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQSFQoNcGFydGlhbF9ieXRlcxgEIAEoDSJSChNDcmVhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJMChRDcmVhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCCLFAQoRRm9ya1N0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIOCgZzb3VyY2UYAiABKAkSFgoJc291cmNlX2lkGAMgASgESACIAQESFwoKZW5kX29mZnNldBgEIAEoBEgBiAEBEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SLQoIc2V0dGluZ3MYBiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5nc0IMCgpfc291cmNlX2lkQg0KC19lbmRfb2Zmc2V0Il4KEkZvcmtTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCBISCgplbmRfb2Zmc2V0GAMgASgEIr4BChNVcGRhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESLQoIc2V0dGluZ3MYAyABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxImChlleHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uGAQgASgESAGIAQFCDAoKX3N0cmVhbV9pZEIcChpfZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbiI7ChRVcGRhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0iIAoQR2V0U3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJIlYKEUdldFN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRISCgVzdGFsZRgCIAEoCEgAiAEBQggKBl9zdGFsZSKZAQoSTGlzdFN0cmVhbXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIMCgRmb2xkGAQgASgIEhUKDW5hbWVfY29udGFpbnMYBSABKAkSJwoFb3JkZXIYBiABKA4yGC50YWlscmFjZS52MS5TdHJlYW1PcmRlciLIAQoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIrCghwcmVmaXhlcxgDIAMoCzIZLnRhaWxyYWNlLnYxLlN0cmVhbVByZWZpeBISCgVzdGFsZRgEIAEoCEgAiAEBEicKBW9yZGVyGAUgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtT3JkZXJCCAoGX3N0YWxlIi8KDFN0cmVhbVByZWZpeBIOCgZwcmVmaXgYASABKAkSDwoHc3RyZWFtcxgCIAEoBCI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJsCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIEhIKBXN0YWxlGAMgASgISACIAQFCCAoGX3N0YWxlIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEInEKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEEhUKDWRyb3Bfc25hcHNob3QYBCABKAhCDAoKX3N0cmVhbV9pZCI6ChJUcmltU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhEKCWxvZ19zdGFydBgCIAEoBCKvAQoSU2V0U25hcHNob3RSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDgoGb2Zmc2V0GAMgASgEEhwKD3ByZXZpb3VzX2RpZ2VzdBgEIAEoDEgBiAEBEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRINCgV2YWx1ZRgGIAEoDEIMCgpfc3RyZWFtX2lkQhIKEF9wcmV2aW91c19kaWdlc3QiagoTU2V0U25hcHNob3RSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSJwoIc25hcHNob3QYAiABKAsyFS50YWlscmFjZS52MS5TbmFwc2hvdBIXCg9wcmV2aW91c19vZmZzZXQYAyABKAQipAEKEkdldFNuYXBzaG90UmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhQKDGxpbmVhcml6YWJsZRgDIAEoCBIcCg9hdF9sZWFzdF9vZmZzZXQYBCABKARIAYgBARISCgpvbWl0X3ZhbHVlGAUgASgIQgwKCl9zdHJlYW1faWRCEgoQX2F0X2xlYXN0X29mZnNldCLPAQoTR2V0U25hcHNob3RSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSJwoIc25hcHNob3QYAiABKAsyFS50YWlscmFjZS52MS5TbmFwc2hvdBIUCgxjb250ZW50X3R5cGUYAyABKAkSDQoFdmFsdWUYBCABKAwSDgoGZGlnZXN0GAUgASgMEhEKCWxvZ19zdGFydBgGIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgHIAEoBBISCgVzdGFsZRgIIAEoCEgAiAEBQggKBl9zdGFsZSLeAQoSQ2xvc2VTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAMgASgESAGIAQESEgoFZmVuY2UYBCABKAxIAogBARIzCgxjbG9zZV9yZWFzb24YBSABKA4yGC50YWlscmFjZS52MS5DbG9zZVJlYXNvbkgDiAEBQgwKCl9zdHJlYW1faWRCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2VCDwoNX2Nsb3NlX3JlYXNvbiKWAQoTQ2xvc2VTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIEjMKDGNsb3NlX3JlYXNvbhgEIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSACIAQFCDwoNX2Nsb3NlX3JlYXNvbiKMAQoQS2VlcEFsaXZlUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEg8KB3dhaXRfbXMYAyABKA0SFQoNYWxsb3dfbWlzc2luZxgEIAEoCBISCgVmZW5jZRgFIAEoDEgBiAEBQgwKCl9zdHJlYW1faWRCCAoGX2ZlbmNlIkAKEUtlZXBBbGl2ZVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIYChB3cml0ZXJfdGltZW91dF9zGAIgASgNIk8KDlByZWZpeERlZmF1bHRzEg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIlMKElNldERlZmF1bHRzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJEChNTZXREZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMiFQoTTGlzdERlZmF1bHRzUmVxdWVzdCJFChRMaXN0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIoABCg5SZWFkTG9nUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhMKC3N0YXJ0X2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBBISCgpwYWdlX2xldmVsGAUgASgNQgwKCl9zdHJlYW1faWQimwIKD1JlYWRMb2dSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSDwoHYmF0Y2hlcxgCIAEoDBISCgpiYXNlX2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBBIOCgZkaWdlc3QYBSABKAwSGAoLbmV4dF9vZmZzZXQYBiABKARIAIgBARIZCgxzdG9yZWRfYnl0ZXMYByABKARIAYgBARIXCg9zZWdtZW50X2luZGV4ZXMYCCADKAQSGgoSbGFzdF9zZWdtZW50X2J5dGVzGAkgASgEEhQKDGFyY2hpdmVfbGlzdBgKIAEoDBIMCgRwYWdlGAsgASgMQg4KDF9uZXh0X29mZnNldEIPCg1fc3RvcmVkX2J5dGVzIpEBCgVRdW90YRIOCgZwcmVmaXgYASABKAkSEwoLbWF4X3N0cmVhbXMYAiABKAQSEQoJbWF4X2J5dGVzGAMgASgEEhYKDm1heF9saWZldGltZV9zGAQgASgEEhsKE21heF9yZXRlbnRpb25fYWdlX3MYBSABKAQSGwoTbWF4X3JldGVudGlvbl9ieXRlcxgGIAEoBCJmCgpRdW90YVVzYWdlEg4KBnByZWZpeBgBIAEoCRIPCgdzdHJlYW1zGAIgASgEEhQKDHN0b3JlZF9ieXRlcxgDIAEoBBIhCgVxdW90YRgEIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhIjQKD1NldFF1b3RhUmVxdWVzdBIhCgVxdW90YRgBIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhIkYKEFNldFF1b3RhUmVzcG9uc2USIQoFcXVvdGEYASABKAsyEi50YWlscmFjZS52MS5RdW90YRIPCgdleGlzdGVkGAIgASgIIhMKEUxpc3RRdW90YXNSZXF1ZXN0IjgKEkxpc3RRdW90YXNSZXNwb25zZRIiCgZxdW90YXMYASADKAsyEi50YWlscmFjZS52MS5RdW90YSI1ChVMaXN0UXVvdGFVc2FnZVJlcXVlc3QSDQoFcXVvdGEYASABKAkSDQoFbGltaXQYAiABKA0iTwoWTGlzdFF1b3RhVXNhZ2VSZXNwb25zZRImCgV1c2FnZRgBIAMoCzIXLnRhaWxyYWNlLnYxLlF1b3RhVXNhZ2USDQoFdG90YWwYAiABKA0iJgoUR2V0UXVvdGFVc2FnZVJlcXVlc3QSDgoGcHJlZml4GAEgASgJIj8KFUdldFF1b3RhVXNhZ2VSZXNwb25zZRImCgV1c2FnZRgBIAMoCzIXLnRhaWxyYWNlLnYxLlF1b3RhVXNhZ2UqgAEKC1N0cmVhbVN0YXRlEhwKGFNUUkVBTV9TVEFURV9VTlNQRUNJRklFRBAAEhoKFlNUUkVBTV9TVEFURV9SRUFEX09OTFkQARIZChVTVFJFQU1fU1RBVEVfREVMRVRJTkcQAhIcChhTVFJFQU1fU1RBVEVfVU5BVkFJTEFCTEUQAypbCgtTdHJlYW1PcmRlchIcChhTVFJFQU1fT1JERVJfVU5TUEVDSUZJRUQQABIVChFTVFJFQU1fT1JERVJfTkFNRRABEhcKE1NUUkVBTV9PUkRFUl9ORVdFU1QQAiqRAQoLQ2xvc2VSZWFzb24SHAoYQ0xPU0VfUkVBU09OX1VOU1BFQ0lGSUVEEAASFQoRQ0xPU0VfUkVBU09OX0RPTkUQARIYChRDTE9TRV9SRUFTT05fU1RPUFBFRBACEhcKE0NMT1NFX1JFQVNPTl9GQUlMRUQQAxIaChZDTE9TRV9SRUFTT05fQUJBTkRPTkVEEAQyrgwKDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlEk0KCkZvcmtTdHJlYW0SHi50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLkZvcmtTdHJlYW1SZXNwb25zZRJTCgxVcGRhdGVTdHJlYW0SIC50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVzcG9uc2USTwoJR2V0U3RyZWFtEh0udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlc3BvbnNlIgOQAgESVQoLTGlzdFN0cmVhbXMSHy50YWlscmFjZS52MS5MaXN0U3RyZWFtc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0U3RyZWFtc1Jlc3BvbnNlIgOQAgESQAoFV2F0Y2gSGS50YWlscmFjZS52MS5XYXRjaFJlcXVlc3QaGi50YWlscmFjZS52MS5XYXRjaFJlc3BvbnNlMAESUwoMRGVsZXRlU3RyZWFtEiAudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlc3BvbnNlEk0KClRyaW1TdHJlYW0SHi50YWlscmFjZS52MS5UcmltU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXNwb25zZRJQCgtTZXRTbmFwc2hvdBIfLnRhaWxyYWNlLnYxLlNldFNuYXBzaG90UmVxdWVzdBogLnRhaWxyYWNlLnYxLlNldFNuYXBzaG90UmVzcG9uc2USVQoLR2V0U25hcHNob3QSHy50YWlscmFjZS52MS5HZXRTbmFwc2hvdFJlcXVlc3QaIC50YWlscmFjZS52MS5HZXRTbmFwc2hvdFJlc3BvbnNlIgOQAgESUAoLQ2xvc2VTdHJlYW0SHy50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlcXVlc3QaIC50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlc3BvbnNlEkoKCUtlZXBBbGl2ZRIdLnRhaWxyYWNlLnYxLktlZXBBbGl2ZVJlcXVlc3QaHi50YWlscmFjZS52MS5LZWVwQWxpdmVSZXNwb25zZRJQCgtTZXREZWZhdWx0cxIfLnRhaWxyYWNlLnYxLlNldERlZmF1bHRzUmVxdWVzdBogLnRhaWxyYWNlLnYxLlNldERlZmF1bHRzUmVzcG9uc2USWAoMTGlzdERlZmF1bHRzEiAudGFpbHJhY2UudjEuTGlzdERlZmF1bHRzUmVxdWVzdBohLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1Jlc3BvbnNlIgOQAgESRwoIU2V0UXVvdGESHC50YWlscmFjZS52MS5TZXRRdW90YVJlcXVlc3QaHS50YWlscmFjZS52MS5TZXRRdW90YVJlc3BvbnNlElIKCkxpc3RRdW90YXMSHi50YWlscmFjZS52MS5MaXN0UXVvdGFzUmVxdWVzdBofLnRhaWxyYWNlLnYxLkxpc3RRdW90YXNSZXNwb25zZSIDkAIBEl4KDkxpc3RRdW90YVVzYWdlEiIudGFpbHJhY2UudjEuTGlzdFF1b3RhVXNhZ2VSZXF1ZXN0GiMudGFpbHJhY2UudjEuTGlzdFF1b3RhVXNhZ2VSZXNwb25zZSIDkAIBElsKDUdldFF1b3RhVXNhZ2USIS50YWlscmFjZS52MS5HZXRRdW90YVVzYWdlUmVxdWVzdBoiLnRhaWxyYWNlLnYxLkdldFF1b3RhVXNhZ2VSZXNwb25zZSIDkAIBEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIrIFCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEyABKARICYgBARIiChVsb2NhbF9yZXRlbnRpb25fYWdlX3MYFCABKARICogBARIdChB3cml0ZXJfdGltZW91dF9zGBUgASgESAuIAQFCFAoSX3NlZ21lbnRfbWF4X2J5dGVzQhQKEl9zZWdtZW50X21heF9hZ2Vfc0ISChBfcmV0ZW50aW9uX2J5dGVzQhIKEF9yZXRlbnRpb25fYWdlX3NCEwoRX3JlY29yZF9tYXhfYnl0ZXNCEgoQX2JhdGNoX21heF9ieXRlc0IVChNfcmVwbGljYXRpb25fZmFjdG9yQg8KDV9jb250ZW50X3R5cGVCDQoLX2lkbGVfdHRsX3NCGAoWX2xvY2FsX3JldGVudGlvbl9ieXRlc0IYChZfbG9jYWxfcmV0ZW50aW9uX2FnZV9zQhMKEV93cml0ZXJfdGltZW91dF9zIrYGCgZTdHJlYW0SDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIrCgdjcmVhdGVkGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBItCghzZXR0aW5ncxgEIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEhEKCWxvZ19zdGFydBgFIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgGIAEoBBI1ChFmaXJzdF9hcHBlbmRfdGltZRgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASNAoQbGFzdF9hcHBlbmRfdGltZRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMc3RvcmVkX2J5dGVzGAkgASgEEg4KBmRpZ2VzdBgKIAEoDBISCgpuZXh0X2luZGV4GAsgASgEEicKBXN0YXRlGAwgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtU3RhdGUSGAoQc2V0dGluZ3NfdmVyc2lvbhgNIAEoBBINCgVmZW5jZRgOIAEoDBIOCgZjbG9zZWQYDyABKAgSLgoKa2VwdF91bnRpbBgQIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoLZm9ya2VkX2Zyb20YESABKAsyFy50YWlscmFjZS52MS5Gb3JrT3JpZ2luEi0KCHJlcGxpY2FzGBIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtUmVwbGljYXMSKwoHYXJjaGl2ZRgTIAEoCzIaLnRhaWxyYWNlLnYxLlN0cmVhbUFyY2hpdmUSMwoMY2xvc2VfcmVhc29uGBQgASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IAIgBARInCghzbmFwc2hvdBgVIAEoCzIVLnRhaWxyYWNlLnYxLlNuYXBzaG90EiUKCGJyYW5jaGVzGBYgAygLMhMudGFpbHJhY2UudjEuQnJhbmNoEh0KEHJldGVudGlvbl9wYXVzZWQYFyABKAhIAYgBAUIPCg1fY2xvc2VfcmVhc29uQhMKEV9yZXRlbnRpb25fcGF1c2VkIkIKBkJyYW5jaBIOCgZvZmZzZXQYASABKAQSKAoEdGltZRgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiOgoWUmVzdW1lUmV0ZW50aW9uUmVxdWVzdBIPCgdzdHJlYW1zGAEgAygJEg8KB2RyeV9ydW4YAiABKAgiTAoXUmVzdW1lUmV0ZW50aW9uUmVzcG9uc2USDQoFY291bnQYASABKA0SDwoHc3RyZWFtcxgCIAMoCRIRCglyZW1haW5pbmcYAyABKA0iZwoIU25hcHNob3QSDgoGb2Zmc2V0GAEgASgEEhIKCnNpemVfYnl0ZXMYAiABKAQSKQoFc2F2ZWQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEgwKBGhhc2gYBCABKAwicQoNU3RyZWFtQXJjaGl2ZRINCgVieXRlcxgBIAEoBBISCgplbmRfb2Zmc2V0GAIgASgEEhMKC2xvY2FsX3N0YXJ0GAMgASgEEhMKC3N0YXJ0X2luZGV4GAQgASgEEhMKC3RvdGFsX2J5dGVzGAUgASgEIjAKDlN0cmVhbVJlcGxpY2FzEg4KBnZvdGVycxgBIAMoCRIOCgZsZWFkZXIYAiABKAkiWgoKRm9ya09yaWdpbhIOCgZzb3VyY2UYASABKAkSEQoJc291cmNlX2lkGAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQSFQoNcGFydGlhbF9ieXRlcxgEIAEoDSJSChNDcmVhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJMChRDcmVhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCCLFAQoRRm9ya1N0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIOCgZzb3VyY2UYAiABKAkSFgoJc291cmNlX2lkGAMgASgESACIAQESFwoKZW5kX29mZnNldBgEIAEoBEgBiAEBEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SLQoIc2V0dGluZ3MYBiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5nc0IMCgpfc291cmNlX2lkQg0KC19lbmRfb2Zmc2V0Il4KEkZvcmtTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0SDwoHY3JlYXRlZBgCIAEoCBISCgplbmRfb2Zmc2V0GAMgASgEIr4BChNVcGRhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESLQoIc2V0dGluZ3MYAyABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxImChlleHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uGAQgASgESAGIAQFCDAoKX3N0cmVhbV9pZEIcChpfZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbiI7ChRVcGRhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0iIAoQR2V0U3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJIlYKEUdldFN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRISCgVzdGFsZRgCIAEoCEgAiAEBQggKBl9zdGFsZSKZAQoSTGlzdFN0cmVhbXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIMCgRmb2xkGAQgASgIEhUKDW5hbWVfY29udGFpbnMYBSABKAkSJwoFb3JkZXIYBiABKA4yGC50YWlscmFjZS52MS5TdHJlYW1PcmRlciLIAQoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIrCghwcmVmaXhlcxgDIAMoCzIZLnRhaWxyYWNlLnYxLlN0cmVhbVByZWZpeBISCgVzdGFsZRgEIAEoCEgAiAEBEicKBW9yZGVyGAUgASgOMhgudGFpbHJhY2UudjEuU3RyZWFtT3JkZXJCCAoGX3N0YWxlIi8KDFN0cmVhbVByZWZpeBIOCgZwcmVmaXgYASABKAkSDwoHc3RyZWFtcxgCIAEoBCI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJsCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIEhIKBXN0YWxlGAMgASgISACIAQFCCAoGX3N0YWxlIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEInEKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEEhUKDWRyb3Bfc25hcHNob3QYBCABKAhCDAoKX3N0cmVhbV9pZCI6ChJUcmltU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhEKCWxvZ19zdGFydBgCIAEoBCKvAQoSU2V0U25hcHNob3RSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESDgoGb2Zmc2V0GAMgASgEEhwKD3ByZXZpb3VzX2RpZ2VzdBgEIAEoDEgBiAEBEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRINCgV2YWx1ZRgGIAEoDEIMCgpfc3RyZWFtX2lkQhIKEF9wcmV2aW91c19kaWdlc3QiagoTU2V0U25hcHNob3RSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSJwoIc25hcHNob3QYAiABKAsyFS50YWlscmFjZS52MS5TbmFwc2hvdBIXCg9wcmV2aW91c19vZmZzZXQYAyABKAQipAEKEkdldFNuYXBzaG90UmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhQKDGxpbmVhcml6YWJsZRgDIAEoCBIcCg9hdF9sZWFzdF9vZmZzZXQYBCABKARIAYgBARISCgpvbWl0X3ZhbHVlGAUgASgIQgwKCl9zdHJlYW1faWRCEgoQX2F0X2xlYXN0X29mZnNldCLPAQoTR2V0U25hcHNob3RSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSJwoIc25hcHNob3QYAiABKAsyFS50YWlscmFjZS52MS5TbmFwc2hvdBIUCgxjb250ZW50X3R5cGUYAyABKAkSDQoFdmFsdWUYBCABKAwSDgoGZGlnZXN0GAUgASgMEhEKCWxvZ19zdGFydBgGIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgHIAEoBBISCgVzdGFsZRgIIAEoCEgAiAEBQggKBl9zdGFsZSLeAQoSQ2xvc2VTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAMgASgESAGIAQESEgoFZmVuY2UYBCABKAxIAogBARIzCgxjbG9zZV9yZWFzb24YBSABKA4yGC50YWlscmFjZS52MS5DbG9zZVJlYXNvbkgDiAEBQgwKCl9zdHJlYW1faWRCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2VCDwoNX2Nsb3NlX3JlYXNvbiKWAQoTQ2xvc2VTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIEjMKDGNsb3NlX3JlYXNvbhgEIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSACIAQFCDwoNX2Nsb3NlX3JlYXNvbiKMAQoQS2VlcEFsaXZlUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEg8KB3dhaXRfbXMYAyABKA0SFQoNYWxsb3dfbWlzc2luZxgEIAEoCBISCgVmZW5jZRgFIAEoDEgBiAEBQgwKCl9zdHJlYW1faWRCCAoGX2ZlbmNlIkAKEUtlZXBBbGl2ZVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIYChB3cml0ZXJfdGltZW91dF9zGAIgASgNIk8KDlByZWZpeERlZmF1bHRzEg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIlMKElNldERlZmF1bHRzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJEChNTZXREZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMiFQoTTGlzdERlZmF1bHRzUmVxdWVzdCJFChRMaXN0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIoABCg5SZWFkTG9nUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhMKC3N0YXJ0X2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBBISCgpwYWdlX2xldmVsGAUgASgNQgwKCl9zdHJlYW1faWQimwIKD1JlYWRMb2dSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSDwoHYmF0Y2hlcxgCIAEoDBISCgpiYXNlX2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBBIOCgZkaWdlc3QYBSABKAwSGAoLbmV4dF9vZmZzZXQYBiABKARIAIgBARIZCgxzdG9yZWRfYnl0ZXMYByABKARIAYgBARIXCg9zZWdtZW50X2luZGV4ZXMYCCADKAQSGgoSbGFzdF9zZWdtZW50X2J5dGVzGAkgASgEEhQKDGFyY2hpdmVfbGlzdBgKIAEoDBIMCgRwYWdlGAsgASgMQg4KDF9uZXh0X29mZnNldEIPCg1fc3RvcmVkX2J5dGVzIpEBCgVRdW90YRIOCgZwcmVmaXgYASABKAkSEwoLbWF4X3N0cmVhbXMYAiABKAQSEQoJbWF4X2J5dGVzGAMgASgEEhYKDm1heF9saWZldGltZV9zGAQgASgEEhsKE21heF9yZXRlbnRpb25fYWdlX3MYBSABKAQSGwoTbWF4X3JldGVudGlvbl9ieXRlcxgGIAEoBCJmCgpRdW90YVVzYWdlEg4KBnByZWZpeBgBIAEoCRIPCgdzdHJlYW1zGAIgASgEEhQKDHN0b3JlZF9ieXRlcxgDIAEoBBIhCgVxdW90YRgEIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhIjQKD1NldFF1b3RhUmVxdWVzdBIhCgVxdW90YRgBIAEoCzISLnRhaWxyYWNlLnYxLlF1b3RhIkYKEFNldFF1b3RhUmVzcG9uc2USIQoFcXVvdGEYASABKAsyEi50YWlscmFjZS52MS5RdW90YRIPCgdleGlzdGVkGAIgASgIIhMKEUxpc3RRdW90YXNSZXF1ZXN0IjgKEkxpc3RRdW90YXNSZXNwb25zZRIiCgZxdW90YXMYASADKAsyEi50YWlscmFjZS52MS5RdW90YSI1ChVMaXN0UXVvdGFVc2FnZVJlcXVlc3QSDQoFcXVvdGEYASABKAkSDQoFbGltaXQYAiABKA0iTwoWTGlzdFF1b3RhVXNhZ2VSZXNwb25zZRImCgV1c2FnZRgBIAMoCzIXLnRhaWxyYWNlLnYxLlF1b3RhVXNhZ2USDQoFdG90YWwYAiABKA0iJgoUR2V0UXVvdGFVc2FnZVJlcXVlc3QSDgoGcHJlZml4GAEgASgJIj8KFUdldFF1b3RhVXNhZ2VSZXNwb25zZRImCgV1c2FnZRgBIAMoCzIXLnRhaWxyYWNlLnYxLlF1b3RhVXNhZ2UqgAEKC1N0cmVhbVN0YXRlEhwKGFNUUkVBTV9TVEFURV9VTlNQRUNJRklFRBAAEhoKFlNUUkVBTV9TVEFURV9SRUFEX09OTFkQARIZChVTVFJFQU1fU1RBVEVfREVMRVRJTkcQAhIcChhTVFJFQU1fU1RBVEVfVU5BVkFJTEFCTEUQAypbCgtTdHJlYW1PcmRlchIcChhTVFJFQU1fT1JERVJfVU5TUEVDSUZJRUQQABIVChFTVFJFQU1fT1JERVJfTkFNRRABEhcKE1NUUkVBTV9PUkRFUl9ORVdFU1QQAiqRAQoLQ2xvc2VSZWFzb24SHAoYQ0xPU0VfUkVBU09OX1VOU1BFQ0lGSUVEEAASFQoRQ0xPU0VfUkVBU09OX0RPTkUQARIYChRDTE9TRV9SRUFTT05fU1RPUFBFRBACEhcKE0NMT1NFX1JFQVNPTl9GQUlMRUQQAxIaChZDTE9TRV9SRUFTT05fQUJBTkRPTkVEEAQyjA0KDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlEk0KCkZvcmtTdHJlYW0SHi50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLkZvcmtTdHJlYW1SZXNwb25zZRJTCgxVcGRhdGVTdHJlYW0SIC50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVzcG9uc2USTwoJR2V0U3RyZWFtEh0udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlc3BvbnNlIgOQAgESVQoLTGlzdFN0cmVhbXMSHy50YWlscmFjZS52MS5MaXN0U3RyZWFtc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0U3RyZWFtc1Jlc3BvbnNlIgOQAgESQAoFV2F0Y2gSGS50YWlscmFjZS52MS5XYXRjaFJlcXVlc3QaGi50YWlscmFjZS52MS5XYXRjaFJlc3BvbnNlMAESUwoMRGVsZXRlU3RyZWFtEiAudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlc3BvbnNlEk0KClRyaW1TdHJlYW0SHi50YWlscmFjZS52MS5UcmltU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXNwb25zZRJQCgtTZXRTbmFwc2hvdBIfLnRhaWxyYWNlLnYxLlNldFNuYXBzaG90UmVxdWVzdBogLnRhaWxyYWNlLnYxLlNldFNuYXBzaG90UmVzcG9uc2USVQoLR2V0U25hcHNob3QSHy50YWlscmFjZS52MS5HZXRTbmFwc2hvdFJlcXVlc3QaIC50YWlscmFjZS52MS5HZXRTbmFwc2hvdFJlc3BvbnNlIgOQAgESUAoLQ2xvc2VTdHJlYW0SHy50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlcXVlc3QaIC50YWlscmFjZS52MS5DbG9zZVN0cmVhbVJlc3BvbnNlEkoKCUtlZXBBbGl2ZRIdLnRhaWxyYWNlLnYxLktlZXBBbGl2ZVJlcXVlc3QaHi50YWlscmFjZS52MS5LZWVwQWxpdmVSZXNwb25zZRJcCg9SZXN1bWVSZXRlbnRpb24SIy50YWlscmFjZS52MS5SZXN1bWVSZXRlbnRpb25SZXF1ZXN0GiQudGFpbHJhY2UudjEuUmVzdW1lUmV0ZW50aW9uUmVzcG9uc2USUAoLU2V0RGVmYXVsdHMSHy50YWlscmFjZS52MS5TZXREZWZhdWx0c1JlcXVlc3QaIC50YWlscmFjZS52MS5TZXREZWZhdWx0c1Jlc3BvbnNlElgKDExpc3REZWZhdWx0cxIgLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1JlcXVlc3QaIS50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXNwb25zZSIDkAIBEkcKCFNldFF1b3RhEhwudGFpbHJhY2UudjEuU2V0UXVvdGFSZXF1ZXN0Gh0udGFpbHJhY2UudjEuU2V0UXVvdGFSZXNwb25zZRJSCgpMaXN0UXVvdGFzEh4udGFpbHJhY2UudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy50YWlscmFjZS52MS5MaXN0UXVvdGFzUmVzcG9uc2UiA5ACARJeCg5MaXN0UXVvdGFVc2FnZRIiLnRhaWxyYWNlLnYxLkxpc3RRdW90YVVzYWdlUmVxdWVzdBojLnRhaWxyYWNlLnYxLkxpc3RRdW90YVVzYWdlUmVzcG9uc2UiA5ACARJbCg1HZXRRdW90YVVzYWdlEiEudGFpbHJhY2UudjEuR2V0UXVvdGFVc2FnZVJlcXVlc3QaIi50YWlscmFjZS52MS5HZXRRdW90YVVzYWdlUmVzcG9uc2UiA5ACARJJCgdSZWFkTG9nEhsudGFpbHJhY2UudjEuUmVhZExvZ1JlcXVlc3QaHC50YWlscmFjZS52MS5SZWFkTG9nUmVzcG9uc2UiA5ACAUI4Cg9jb20udGFpbHJhY2UudjFCC1N0cmVhbVByb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
 
 /**
  * Settings of a stream. At creation, an absent field gets the default of the name's prefix (see SetDefaults) or of
@@ -246,8 +246,8 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
   closed: boolean;
 
   /**
-   * The stream is kept at least until this time. With `idle_ttl_s`, uses move it. Absent if the stream never expires, or
-   * if the voters' clocks disagree.
+   * The stream is kept at least until this time. With `idle_ttl_s`, uses move it. Absent if the stream never expires, if
+   * its retention is paused, or if the voters' clocks disagree.
    *
    * @generated from field: google.protobuf.Timestamp kept_until = 16;
    */
@@ -288,6 +288,20 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
    * @generated from field: tailrace.v1.Snapshot snapshot = 21;
    */
   snapshot?: Snapshot | undefined;
+
+  /**
+   * Where the stream may have lost records, oldest first.
+   *
+   * @generated from field: repeated tailrace.v1.Branch branches = 22;
+   */
+  branches: Branch[];
+
+  /**
+   * Set while neither retention nor expiry deletes anything: from a branch until ResumeRetention.
+   *
+   * @generated from field: optional bool retention_paused = 23;
+   */
+  retentionPaused?: boolean | undefined;
 };
 
 /**
@@ -296,6 +310,98 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
  */
 export const StreamSchema: GenMessage<Stream> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_stream, 1);
+
+/**
+ * A repair, a restore or a recovery has shortened a stream. A reader rereads from the lowest branch since its last read.
+ * A stream has at most four: the oldest two merge into the lower offset and the later time.
+ *
+ * @generated from message tailrace.v1.Branch
+ */
+export type Branch = Message<"tailrace.v1.Branch"> & {
+  /**
+   * Records from this offset on may have been lost, and new ones reuse their offsets.
+   *
+   * @generated from field: uint64 offset = 1;
+   */
+  offset: bigint;
+
+  /**
+   * When the stream was shortened.
+   *
+   * @generated from field: google.protobuf.Timestamp time = 2;
+   */
+  time?: Timestamp | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.Branch.
+ * Use `create(BranchSchema)` to create a new message.
+ */
+export const BranchSchema: GenMessage<Branch> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 2);
+
+/**
+ * Selects streams whose retention is paused.
+ *
+ * @generated from message tailrace.v1.ResumeRetentionRequest
+ */
+export type ResumeRetentionRequest = Message<"tailrace.v1.ResumeRetentionRequest"> & {
+  /**
+   * At least one name, or prefix that ends with `*`. Only a prefix that begins with `_` covers system streams.
+   *
+   * @generated from field: repeated string streams = 1;
+   */
+  streams: string[];
+
+  /**
+   * Only reports the streams.
+   *
+   * @generated from field: bool dry_run = 2;
+   */
+  dryRun: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.ResumeRetentionRequest.
+ * Use `create(ResumeRetentionRequestSchema)` to create a new message.
+ */
+export const ResumeRetentionRequestSchema: GenMessage<ResumeRetentionRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 3);
+
+/**
+ * The selected streams that were paused.
+ *
+ * @generated from message tailrace.v1.ResumeRetentionResponse
+ */
+export type ResumeRetentionResponse = Message<"tailrace.v1.ResumeRetentionResponse"> & {
+  /**
+   * Their number.
+   *
+   * @generated from field: uint32 count = 1;
+   */
+  count: number;
+
+  /**
+   * The first 100 by name.
+   *
+   * @generated from field: repeated string streams = 2;
+   */
+  streams: string[];
+
+  /**
+   * The number of other streams that are still paused.
+   *
+   * @generated from field: uint32 remaining = 3;
+   */
+  remaining: number;
+};
+
+/**
+ * Describes the message tailrace.v1.ResumeRetentionResponse.
+ * Use `create(ResumeRetentionResponseSchema)` to create a new message.
+ */
+export const ResumeRetentionResponseSchema: GenMessage<ResumeRetentionResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 4);
 
 /**
  * Describes a snapshot. It exists as long as the record before its offset does.
@@ -337,7 +443,7 @@ export type Snapshot = Message<"tailrace.v1.Snapshot"> & {
  * Use `create(SnapshotSchema)` to create a new message.
  */
 export const SnapshotSchema: GenMessage<Snapshot> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 2);
+  messageDesc(file_tailrace_v1_stream, 5);
 
 /**
  * The archived part of a stream.
@@ -386,7 +492,7 @@ export type StreamArchive = Message<"tailrace.v1.StreamArchive"> & {
  * Use `create(StreamArchiveSchema)` to create a new message.
  */
 export const StreamArchiveSchema: GenMessage<StreamArchive> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 3);
+  messageDesc(file_tailrace_v1_stream, 6);
 
 /**
  * The nodes that replicate a stream, as far as the responding node knows.
@@ -414,7 +520,7 @@ export type StreamReplicas = Message<"tailrace.v1.StreamReplicas"> & {
  * Use `create(StreamReplicasSchema)` to create a new message.
  */
 export const StreamReplicasSchema: GenMessage<StreamReplicas> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 4);
+  messageDesc(file_tailrace_v1_stream, 7);
 
 /**
  * Where a stream was forked.
@@ -456,7 +562,7 @@ export type ForkOrigin = Message<"tailrace.v1.ForkOrigin"> & {
  * Use `create(ForkOriginSchema)` to create a new message.
  */
 export const ForkOriginSchema: GenMessage<ForkOrigin> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 5);
+  messageDesc(file_tailrace_v1_stream, 8);
 
 /**
  * Parameters of CreateStream.
@@ -484,7 +590,7 @@ export type CreateStreamRequest = Message<"tailrace.v1.CreateStreamRequest"> & {
  * Use `create(CreateStreamRequestSchema)` to create a new message.
  */
 export const CreateStreamRequestSchema: GenMessage<CreateStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 6);
+  messageDesc(file_tailrace_v1_stream, 9);
 
 /**
  * The new or existing stream.
@@ -512,7 +618,7 @@ export type CreateStreamResponse = Message<"tailrace.v1.CreateStreamResponse"> &
  * Use `create(CreateStreamResponseSchema)` to create a new message.
  */
 export const CreateStreamResponseSchema: GenMessage<CreateStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 7);
+  messageDesc(file_tailrace_v1_stream, 10);
 
 /**
  * Parameters of ForkStream.
@@ -570,7 +676,7 @@ export type ForkStreamRequest = Message<"tailrace.v1.ForkStreamRequest"> & {
  * Use `create(ForkStreamRequestSchema)` to create a new message.
  */
 export const ForkStreamRequestSchema: GenMessage<ForkStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 8);
+  messageDesc(file_tailrace_v1_stream, 11);
 
 /**
  * The new or existing fork.
@@ -605,7 +711,7 @@ export type ForkStreamResponse = Message<"tailrace.v1.ForkStreamResponse"> & {
  * Use `create(ForkStreamResponseSchema)` to create a new message.
  */
 export const ForkStreamResponseSchema: GenMessage<ForkStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 9);
+  messageDesc(file_tailrace_v1_stream, 12);
 
 /**
  * Parameters of UpdateStream.
@@ -647,7 +753,7 @@ export type UpdateStreamRequest = Message<"tailrace.v1.UpdateStreamRequest"> & {
  * Use `create(UpdateStreamRequestSchema)` to create a new message.
  */
 export const UpdateStreamRequestSchema: GenMessage<UpdateStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 10);
+  messageDesc(file_tailrace_v1_stream, 13);
 
 /**
  * The changed stream.
@@ -668,7 +774,7 @@ export type UpdateStreamResponse = Message<"tailrace.v1.UpdateStreamResponse"> &
  * Use `create(UpdateStreamResponseSchema)` to create a new message.
  */
 export const UpdateStreamResponseSchema: GenMessage<UpdateStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 11);
+  messageDesc(file_tailrace_v1_stream, 14);
 
 /**
  * Parameters of GetStream.
@@ -689,7 +795,7 @@ export type GetStreamRequest = Message<"tailrace.v1.GetStreamRequest"> & {
  * Use `create(GetStreamRequestSchema)` to create a new message.
  */
 export const GetStreamRequestSchema: GenMessage<GetStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 12);
+  messageDesc(file_tailrace_v1_stream, 15);
 
 /**
  * A stream.
@@ -717,7 +823,7 @@ export type GetStreamResponse = Message<"tailrace.v1.GetStreamResponse"> & {
  * Use `create(GetStreamResponseSchema)` to create a new message.
  */
 export const GetStreamResponseSchema: GenMessage<GetStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 13);
+  messageDesc(file_tailrace_v1_stream, 16);
 
 /**
  * Parameters of ListStreams.
@@ -775,7 +881,7 @@ export type ListStreamsRequest = Message<"tailrace.v1.ListStreamsRequest"> & {
  * Use `create(ListStreamsRequestSchema)` to create a new message.
  */
 export const ListStreamsRequestSchema: GenMessage<ListStreamsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 14);
+  messageDesc(file_tailrace_v1_stream, 17);
 
 /**
  * A page of streams.
@@ -825,7 +931,7 @@ export type ListStreamsResponse = Message<"tailrace.v1.ListStreamsResponse"> & {
  * Use `create(ListStreamsResponseSchema)` to create a new message.
  */
 export const ListStreamsResponseSchema: GenMessage<ListStreamsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 15);
+  messageDesc(file_tailrace_v1_stream, 18);
 
 /**
  * The streams below a prefix.
@@ -853,7 +959,7 @@ export type StreamPrefix = Message<"tailrace.v1.StreamPrefix"> & {
  * Use `create(StreamPrefixSchema)` to create a new message.
  */
 export const StreamPrefixSchema: GenMessage<StreamPrefix> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 16);
+  messageDesc(file_tailrace_v1_stream, 19);
 
 /**
  * Parameters of Watch.
@@ -881,7 +987,7 @@ export type WatchRequest = Message<"tailrace.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 17);
+  messageDesc(file_tailrace_v1_stream, 20);
 
 /**
  * One frame of a watch. A frame without changes is a heartbeat.
@@ -918,7 +1024,7 @@ export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 18);
+  messageDesc(file_tailrace_v1_stream, 21);
 
 /**
  * The creation or deletion of a stream. GetStream returns the details.
@@ -953,7 +1059,7 @@ export type StreamChange = Message<"tailrace.v1.StreamChange"> & {
  * Use `create(StreamChangeSchema)` to create a new message.
  */
 export const StreamChangeSchema: GenMessage<StreamChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 19);
+  messageDesc(file_tailrace_v1_stream, 22);
 
 /**
  * Parameters of DeleteStream.
@@ -981,7 +1087,7 @@ export type DeleteStreamRequest = Message<"tailrace.v1.DeleteStreamRequest"> & {
  * Use `create(DeleteStreamRequestSchema)` to create a new message.
  */
 export const DeleteStreamRequestSchema: GenMessage<DeleteStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 20);
+  messageDesc(file_tailrace_v1_stream, 23);
 
 /**
  * Result of DeleteStream.
@@ -1002,7 +1108,7 @@ export type DeleteStreamResponse = Message<"tailrace.v1.DeleteStreamResponse"> &
  * Use `create(DeleteStreamResponseSchema)` to create a new message.
  */
 export const DeleteStreamResponseSchema: GenMessage<DeleteStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 21);
+  messageDesc(file_tailrace_v1_stream, 24);
 
 /**
  * Parameters of TrimStream.
@@ -1046,7 +1152,7 @@ export type TrimStreamRequest = Message<"tailrace.v1.TrimStreamRequest"> & {
  * Use `create(TrimStreamRequestSchema)` to create a new message.
  */
 export const TrimStreamRequestSchema: GenMessage<TrimStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 22);
+  messageDesc(file_tailrace_v1_stream, 25);
 
 /**
  * Result of TrimStream. The trim is durable.
@@ -1075,7 +1181,7 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
  * Use `create(TrimStreamResponseSchema)` to create a new message.
  */
 export const TrimStreamResponseSchema: GenMessage<TrimStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 23);
+  messageDesc(file_tailrace_v1_stream, 26);
 
 /**
  * Parameters of SetSnapshot.
@@ -1132,7 +1238,7 @@ export type SetSnapshotRequest = Message<"tailrace.v1.SetSnapshotRequest"> & {
  * Use `create(SetSnapshotRequestSchema)` to create a new message.
  */
 export const SetSnapshotRequestSchema: GenMessage<SetSnapshotRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 24);
+  messageDesc(file_tailrace_v1_stream, 27);
 
 /**
  * Result of SetSnapshot. The snapshot is durable.
@@ -1167,7 +1273,7 @@ export type SetSnapshotResponse = Message<"tailrace.v1.SetSnapshotResponse"> & {
  * Use `create(SetSnapshotResponseSchema)` to create a new message.
  */
 export const SetSnapshotResponseSchema: GenMessage<SetSnapshotResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 25);
+  messageDesc(file_tailrace_v1_stream, 28);
 
 /**
  * Parameters of GetSnapshot.
@@ -1216,7 +1322,7 @@ export type GetSnapshotRequest = Message<"tailrace.v1.GetSnapshotRequest"> & {
  * Use `create(GetSnapshotRequestSchema)` to create a new message.
  */
 export const GetSnapshotRequestSchema: GenMessage<GetSnapshotRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 26);
+  messageDesc(file_tailrace_v1_stream, 29);
 
 /**
  * Result of GetSnapshot.
@@ -1286,7 +1392,7 @@ export type GetSnapshotResponse = Message<"tailrace.v1.GetSnapshotResponse"> & {
  * Use `create(GetSnapshotResponseSchema)` to create a new message.
  */
 export const GetSnapshotResponseSchema: GenMessage<GetSnapshotResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 27);
+  messageDesc(file_tailrace_v1_stream, 30);
 
 /**
  * Parameters of CloseStream.
@@ -1335,7 +1441,7 @@ export type CloseStreamRequest = Message<"tailrace.v1.CloseStreamRequest"> & {
  * Use `create(CloseStreamRequestSchema)` to create a new message.
  */
 export const CloseStreamRequestSchema: GenMessage<CloseStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 28);
+  messageDesc(file_tailrace_v1_stream, 31);
 
 /**
  * Result of CloseStream. The close is durable.
@@ -1377,7 +1483,7 @@ export type CloseStreamResponse = Message<"tailrace.v1.CloseStreamResponse"> & {
  * Use `create(CloseStreamResponseSchema)` to create a new message.
  */
 export const CloseStreamResponseSchema: GenMessage<CloseStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 29);
+  messageDesc(file_tailrace_v1_stream, 32);
 
 /**
  * Parameters of KeepAlive.
@@ -1428,7 +1534,7 @@ export type KeepAliveRequest = Message<"tailrace.v1.KeepAliveRequest"> & {
  * Use `create(KeepAliveRequestSchema)` to create a new message.
  */
 export const KeepAliveRequestSchema: GenMessage<KeepAliveRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 30);
+  messageDesc(file_tailrace_v1_stream, 33);
 
 /**
  * Result of KeepAlive.
@@ -1456,7 +1562,7 @@ export type KeepAliveResponse = Message<"tailrace.v1.KeepAliveResponse"> & {
  * Use `create(KeepAliveResponseSchema)` to create a new message.
  */
 export const KeepAliveResponseSchema: GenMessage<KeepAliveResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 31);
+  messageDesc(file_tailrace_v1_stream, 34);
 
 /**
  * Settings for new streams whose names begin with a prefix. If several prefixes match a name, each setting comes from
@@ -1485,7 +1591,7 @@ export type PrefixDefaults = Message<"tailrace.v1.PrefixDefaults"> & {
  * Use `create(PrefixDefaultsSchema)` to create a new message.
  */
 export const PrefixDefaultsSchema: GenMessage<PrefixDefaults> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 32);
+  messageDesc(file_tailrace_v1_stream, 35);
 
 /**
  * Parameters of SetDefaults.
@@ -1513,7 +1619,7 @@ export type SetDefaultsRequest = Message<"tailrace.v1.SetDefaultsRequest"> & {
  * Use `create(SetDefaultsRequestSchema)` to create a new message.
  */
 export const SetDefaultsRequestSchema: GenMessage<SetDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 33);
+  messageDesc(file_tailrace_v1_stream, 36);
 
 /**
  * Result of SetDefaults. The defaults apply to every later creation.
@@ -1534,7 +1640,7 @@ export type SetDefaultsResponse = Message<"tailrace.v1.SetDefaultsResponse"> & {
  * Use `create(SetDefaultsResponseSchema)` to create a new message.
  */
 export const SetDefaultsResponseSchema: GenMessage<SetDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 34);
+  messageDesc(file_tailrace_v1_stream, 37);
 
 /**
  * Parameters of ListDefaults.
@@ -1549,7 +1655,7 @@ export type ListDefaultsRequest = Message<"tailrace.v1.ListDefaultsRequest"> & {
  * Use `create(ListDefaultsRequestSchema)` to create a new message.
  */
 export const ListDefaultsRequestSchema: GenMessage<ListDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 35);
+  messageDesc(file_tailrace_v1_stream, 38);
 
 /**
  * Result of ListDefaults.
@@ -1570,7 +1676,7 @@ export type ListDefaultsResponse = Message<"tailrace.v1.ListDefaultsResponse"> &
  * Use `create(ListDefaultsResponseSchema)` to create a new message.
  */
 export const ListDefaultsResponseSchema: GenMessage<ListDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 36);
+  messageDesc(file_tailrace_v1_stream, 39);
 
 /**
  * Parameters of ReadLog.
@@ -1619,7 +1725,7 @@ export type ReadLogRequest = Message<"tailrace.v1.ReadLogRequest"> & {
  * Use `create(ReadLogRequestSchema)` to create a new message.
  */
 export const ReadLogRequestSchema: GenMessage<ReadLogRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 37);
+  messageDesc(file_tailrace_v1_stream, 40);
 
 /**
  * Result of ReadLog.
@@ -1713,7 +1819,7 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
  * Use `create(ReadLogResponseSchema)` to create a new message.
  */
 export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 38);
+  messageDesc(file_tailrace_v1_stream, 41);
 
 /**
  * Limits for the streams whose names have a prefix. In each limit, 0 means none. All quotas that match a name apply.
@@ -1770,7 +1876,7 @@ export type Quota = Message<"tailrace.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 39);
+  messageDesc(file_tailrace_v1_stream, 42);
 
 /**
  * The streams that share the limits of a quota.
@@ -1812,7 +1918,7 @@ export type QuotaUsage = Message<"tailrace.v1.QuotaUsage"> & {
  * Use `create(QuotaUsageSchema)` to create a new message.
  */
 export const QuotaUsageSchema: GenMessage<QuotaUsage> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 40);
+  messageDesc(file_tailrace_v1_stream, 43);
 
 /**
  * Parameters of SetQuota.
@@ -1833,7 +1939,7 @@ export type SetQuotaRequest = Message<"tailrace.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 41);
+  messageDesc(file_tailrace_v1_stream, 44);
 
 /**
  * Result of SetQuota.
@@ -1861,7 +1967,7 @@ export type SetQuotaResponse = Message<"tailrace.v1.SetQuotaResponse"> & {
  * Use `create(SetQuotaResponseSchema)` to create a new message.
  */
 export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 42);
+  messageDesc(file_tailrace_v1_stream, 45);
 
 /**
  * Parameters of ListQuotas.
@@ -1876,7 +1982,7 @@ export type ListQuotasRequest = Message<"tailrace.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 43);
+  messageDesc(file_tailrace_v1_stream, 46);
 
 /**
  * Result of ListQuotas.
@@ -1897,7 +2003,7 @@ export type ListQuotasResponse = Message<"tailrace.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 44);
+  messageDesc(file_tailrace_v1_stream, 47);
 
 /**
  * Parameters of ListQuotaUsage.
@@ -1925,7 +2031,7 @@ export type ListQuotaUsageRequest = Message<"tailrace.v1.ListQuotaUsageRequest">
  * Use `create(ListQuotaUsageRequestSchema)` to create a new message.
  */
 export const ListQuotaUsageRequestSchema: GenMessage<ListQuotaUsageRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 45);
+  messageDesc(file_tailrace_v1_stream, 48);
 
 /**
  * Result of ListQuotaUsage.
@@ -1953,7 +2059,7 @@ export type ListQuotaUsageResponse = Message<"tailrace.v1.ListQuotaUsageResponse
  * Use `create(ListQuotaUsageResponseSchema)` to create a new message.
  */
 export const ListQuotaUsageResponseSchema: GenMessage<ListQuotaUsageResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 46);
+  messageDesc(file_tailrace_v1_stream, 49);
 
 /**
  * Parameters of GetQuotaUsage.
@@ -1974,7 +2080,7 @@ export type GetQuotaUsageRequest = Message<"tailrace.v1.GetQuotaUsageRequest"> &
  * Use `create(GetQuotaUsageRequestSchema)` to create a new message.
  */
 export const GetQuotaUsageRequestSchema: GenMessage<GetQuotaUsageRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 47);
+  messageDesc(file_tailrace_v1_stream, 50);
 
 /**
  * Result of GetQuotaUsage.
@@ -1995,7 +2101,7 @@ export type GetQuotaUsageResponse = Message<"tailrace.v1.GetQuotaUsageResponse">
  * Use `create(GetQuotaUsageResponseSchema)` to create a new message.
  */
 export const GetQuotaUsageResponseSchema: GenMessage<GetQuotaUsageResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 48);
+  messageDesc(file_tailrace_v1_stream, 51);
 
 /**
  * Which requests a stream accepts.
@@ -2285,6 +2391,17 @@ export const StreamService: GenService<{
     methodKind: "unary";
     input: typeof KeepAliveRequestSchema;
     output: typeof KeepAliveResponseSchema;
+  },
+  /**
+   * Ends the pause of retention and expiry that follows a repair, a restore or a recovery. Records that the settings don't
+   * retain are then deleted.
+   *
+   * @generated from rpc tailrace.v1.StreamService.ResumeRetention
+   */
+  resumeRetention: {
+    methodKind: "unary";
+    input: typeof ResumeRetentionRequestSchema;
+    output: typeof ResumeRetentionResponseSchema;
   },
   /**
    * Replaces the settings that new streams get if their names begin with a prefix. Existing streams don't change.

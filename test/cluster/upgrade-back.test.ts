@@ -1,6 +1,6 @@
 /**
  * The features that rule out a downgrade, as docs/reference/upgrades.md lists them. Each test uses a feature, checks
- * `cluster status`, and starts the released version on the data folder. upgrade-rolling.long.test.ts covers the cases that
+ * `cluster status`, and starts the released version on the data folder. upgrade-rolling.scaled.test.ts covers the cases that
  * need a cluster.
  */
 import assert from "node:assert/strict";

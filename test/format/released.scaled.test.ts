@@ -1,6 +1,7 @@
 /**
  * Data folders of released versions, unpacked from `released/`. Nodes of this version open them, and return the same
- * records and digests as the released command line printed.
+ * records and digests as the released command line printed. Of the releases before the latest, only `test:long` opens
+ * every folder.
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -10,27 +11,35 @@ import * as path from "node:path";
 import { afterEach, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { brotliDecompressSync } from "node:zlib";
+import { Code } from "@connectrpc/connect";
 import { pino } from "pino";
+import { addKey, keyFilesIn, signWith } from "../../src/cli/access/keys.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
+import { TailraceChatTransport } from "../../src/client/ai/index.ts";
+import { http2 } from "../../src/client/http2.ts";
+import { connect } from "../../src/client/index.ts";
 import { createNode } from "../../src/node.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { releasedCommit, secondReleasedCommit } from "../support/released.ts";
+import { releasedCommit, releasedCommits, secondReleasedCommit, thirdReleasedCommit } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
 const archives = fileURLToPath(new URL("./released/", import.meta.url));
 const canUnpack = spawnSync("tar", ["--version"]).status === 0;
 const peerPorts = [21511, 21512, 21513];
+/** The stored chat has an idle lifetime of five years. */
+const chatKeptUntilMs = Date.parse("2032-01-01");
 
-for (const archive of fs.readdirSync(archives)) {
-  const commit = archive.replace(".tar.br", "");
+for (const commit of releasedCommits) {
+  const opensAll = isLong || commit === releasedCommits.at(-1);
   describe(`data of commit ${commit}`, unless(canUnpack, "tar is needed to unpack the folders"), () => {
     const root = path.join(temporaryFolder(), `released-${commit}`);
     if (canUnpack) {
-      const packed = fs.readFileSync(path.join(archives, archive));
+      const packed = fs.readFileSync(path.join(archives, `${commit}.tar.br`));
       execFileSync("tar", ["-x", "-C", path.dirname(root)], { input: brotliDecompressSync(packed) });
     }
     const running: NodeProcess[] = [];
@@ -40,6 +49,19 @@ for (const archive of fs.readdirSync(archives)) {
       const node = await startNode({ data: path.join(root, folder), args });
       running.push(node);
       return node;
+    };
+    const startSecured = async (folder: string, ...more: string[]) => {
+      const authority = await TestAuthority.create(path.join(root, `${folder}-certs`));
+      const { cert, key } = await authority.server();
+      const args = ["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca, ...more];
+      const node = await startNode({ data: path.join(root, folder), args, ca: authority.pem });
+      running.push(node);
+      const as = async (name: string, roles: string[]) => {
+        const files = authority.write(name, await authority.make({ kind: "client", name, roles }));
+        return ["--ca", authority.ca, "--cert", files.cert, "--key", files.key];
+      };
+      const admin = await as("admin", ["admin"]);
+      return { node, as, admin, ca: authority.pem };
     };
 
     const isFirstRelease = commit === releasedCommit;
@@ -52,7 +74,7 @@ for (const archive of fs.readdirSync(archives)) {
       assert.match(group, /"failed"/);
     };
 
-    for (const folder of ["alone", "killed"]) {
+    for (const folder of opensAll ? ["alone", "killed"] : ["killed"]) {
       test(`${folder}: all streams are unchanged`, { timeout: 120_000 }, async () => {
         const node = await start(folder);
         await assertSame(node, path.join(root, folder));
@@ -80,25 +102,26 @@ for (const archive of fs.readdirSync(archives)) {
       }
     });
 
-    test("a cluster: all streams are unchanged on each node, and accept appends", { timeout: 180_000 }, async () => {
-      const seeds = peerPorts.map((port) => `127.0.0.1:${port}`).join(",");
-      const nodes = await Promise.all(
-        peerPorts.map((port, i) =>
-          start(`cluster${i + 1}`, "--node-id", `n${i + 1}`, "--peer-listen", `127.0.0.1:${port}`, "--seeds", seeds),
-        ),
-      );
-      for (const node of nodes) await assertSame(node, path.join(root, "cluster"));
-      for (const node of nodes) await assertConsumers(node);
-      const receipt = path.join(root, "once-receipt.json");
-      const verified = await runCli("", ["verify", "once", "--receipt", receipt, "--server", nodes[0]?.url ?? ""]);
-      assert.equal(verified.code, 0, verified.stdout.toString());
-      for (const { url } of nodes) {
-        const { code, stderr } = await runCli(url, ["append", "small"], Buffer.from("more\n"));
-        assert.deepEqual([code, stderr], [0, ""]);
-      }
-      const newest = async ({ url }: NodeProcess) => (await runCli(url, ["read", "small", "--from", "-3"])).stdout;
-      for (const node of nodes) await until(async () => (await newest(node)).equals(moreThrice));
-    });
+    if (opensAll)
+      test("a cluster: all streams are unchanged on each node, and accept appends", { timeout: 180_000 }, async () => {
+        const seeds = peerPorts.map((port) => `127.0.0.1:${port}`).join(",");
+        const nodes = await Promise.all(
+          peerPorts.map((port, i) =>
+            start(`cluster${i + 1}`, "--node-id", `n${i + 1}`, "--peer-listen", `127.0.0.1:${port}`, "--seeds", seeds),
+          ),
+        );
+        for (const node of nodes) await assertSame(node, path.join(root, "cluster"));
+        for (const node of nodes) await assertConsumers(node);
+        const receipt = path.join(root, "once-receipt.json");
+        const verified = await runCli("", ["verify", "once", "--receipt", receipt, "--server", nodes[0]?.url ?? ""]);
+        assert.equal(verified.code, 0, verified.stdout.toString());
+        for (const { url } of nodes) {
+          const { code, stderr } = await runCli(url, ["append", "small"], Buffer.from("more\n"));
+          assert.deepEqual([code, stderr], [0, ""]);
+        }
+        const newest = async ({ url }: NodeProcess) => (await runCli(url, ["read", "small", "--from", "-3"])).stdout;
+        for (const node of nodes) await until(async () => (await newest(node)).equals(moreThrice));
+      });
 
     if (isFirstRelease) return;
 
@@ -111,16 +134,7 @@ for (const archive of fs.readdirSync(archives)) {
     });
 
     test("a secured node keeps its policy and its audit entries", { timeout: 120_000 }, async () => {
-      const authority = await TestAuthority.create(path.join(root, "certs"));
-      const { cert, key } = await authority.server();
-      const args = ["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca];
-      const node = await startNode({ data: path.join(root, "secured"), args, ca: authority.pem });
-      running.push(node);
-      const as = async (name: string, roles: string[]) => {
-        const files = authority.write(name, await authority.make({ kind: "client", name, roles }));
-        return ["--ca", authority.ca, "--cert", files.cert, "--key", files.key];
-      };
-      const admin = await as("admin", ["admin"]);
+      const { node, as, admin } = await startSecured("secured");
       const policy = fs.readFileSync(path.join(root, "secured.policy"), "utf8");
       assert.equal(await printed(node.url, ["acl", "show", ...admin]), policy);
       assert.match(await printed(node.url, ["read", "_audit", ...admin]), /"target":"token:[0-9a-f]{16} for read/);
@@ -132,7 +146,7 @@ for (const archive of fs.readdirSync(archives)) {
 
     if (commit === secondReleasedCommit) return;
 
-    for (const folder of ["edge", "edge-restored"]) {
+    for (const folder of opensAll ? ["edge", "edge-restored"] : ["edge"]) {
       test(`${folder}: closes, forks, defaults, archives and subscriptions are kept`, {
         timeout: 120_000,
       }, async () => {
@@ -150,6 +164,41 @@ for (const archive of fs.readdirSync(archives)) {
           ["answers/"],
         );
         assert.match(await printed(node.url, ["push", "ls"]), /^billing .*paused/m);
+      });
+    }
+
+    if (commit === thirdReleasedCommit) return;
+
+    for (const folder of ["users", "users-restored"]) {
+      test(`${folder}: rules, quotas, snapshots, close reasons and chats are kept`, { timeout: 120_000 }, async () => {
+        if (folder !== "users")
+          await printed("", ["restore", path.join(root, "users-backup"), path.join(root, folder)]);
+        const keys = keyFilesIn(path.join(root, `${folder}-keys`), "backend");
+        await addKey(keys);
+        const jwt = ["--jwt-keys", keys.keySet, "--jwt-issuers", "backend", "--jwt-audiences", "tailrace"];
+        const { node, admin, ca } = await startSecured(folder, ...jwt);
+        const run = (...args: string[]) => printed(node.url, [...args, ...admin]);
+        assert.deepEqual(JSON.parse(await run("acl", "show")).rules, [
+          { subject: "jwt:backend:*", allow: ["view", "append", "create"], streams: ["users/{sub}/*"] },
+        ]);
+        assert.equal(await run("quotas", "ls"), "users/{sub}/*: streams 77, bytes 50.0 MB\n");
+        assert.equal((await run("snapshots", "get", "docs/7")).trim(), '{"sum":55}');
+        assert.match(await run("streams", "describe", "docs/7", "--json"), /"snapshot":\{"offset":10,/);
+        assert.match(await run("streams", "describe", "jobs/1", "--json"), /"closeReason":"stopped"/);
+
+        const token = await signWith(keys.key, { subject: "alice" });
+        await using tailrace = connect(node.url, { token, http: http2({ ca }) });
+        await assert.rejects(tailrace.stream("users/bob/notes").create(), { code: Code.PermissionDenied });
+        if (Date.now() > chatKeptUntilMs) return;
+        const transport = new TailraceChatTransport({ tailrace, prefix: "users/alice/" });
+        const [{ messages }, { chats }] = [await transport.load("trip"), await transport.list()];
+        const lines = [
+          ...messages.map(
+            ({ role, parts }) => `${role}: ${parts.flatMap((part) => ("text" in part ? part.text : []))}\n`,
+          ),
+          ...chats.map(({ id, title }) => `listed: ${id}, ${title}\n`),
+        ];
+        assert.equal(lines.join(""), fs.readFileSync(path.join(root, "users.chat"), "utf8"));
       });
     }
   });

@@ -20,6 +20,8 @@ export interface CopyRecord {
   readonly diskId: string;
   /** Peer address of the other node, `HOST:PORT`. */
   readonly original: string;
+  /** Set if the folder dates from when its node was the only voter. `original` then names the node that knew better. */
+  readonly isOutdated?: true;
 }
 
 interface Contents {

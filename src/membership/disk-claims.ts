@@ -76,6 +76,14 @@ export class DiskClaims {
     }
   }
 
+  /** Records that the cluster has changed its voters since this folder was copied. A failed write is only reported. */
+  async recordOutdated(accordingTo: string): Promise<CopyRecord> {
+    const { own, file, failed } = this.#options;
+    const copy = { diskId: own.disk, original: accordingTo, isOutdated: true } as const;
+    await file.saveCopy(copy).catch(failed);
+    return copy;
+  }
+
   /**
    * Decides whether the folder is shared or a copy, after an active node has confirmed this process's claim.
    * @param original The peer address of that node.

@@ -16,9 +16,9 @@ import type { ThrottledLog } from "./throttled-log.ts";
 import type { JoinResponse, MemberNet } from "./types.ts";
 
 export interface MembershipSettings {
-  /** Interval at which the seeds are resolved and probed while gossip knows no other member. */
+  /** Interval at which the seeds are resolved and probed while gossip knows no other member, or misses a voter. */
   readonly probeIntervalMs: number;
-  /** Interval at which the seeds are resolved and probed once gossip knows another member. */
+  /** Interval at which the seeds are resolved and probed otherwise. */
   readonly slowProbeIntervalMs: number;
   readonly gossip: GossipSettings;
 }
@@ -49,6 +49,8 @@ export interface MembershipOptions {
   readonly firstBatch: () => JoinResponse | undefined;
   /** The levels that the catalogue lists. A node that lacks one may not join. */
   readonly requiredLevels?: () => readonly string[];
+  /** The nodes that vote in the cluster, as far as this node knows. */
+  readonly voters?: () => readonly NodeId[];
   readonly net: MemberNet;
   readonly resolve: Resolve;
   readonly throttledLog: ThrottledLog;

@@ -1,7 +1,7 @@
 /**
  * Tracks the members of the cluster, and brings a new node into a cluster. docs/reference/cluster.md describes the
  * behaviour.
- * - Every node probes its seeds (`discovery.ts`): every second until it knows another member, and rarely after that.
+ * - Every node probes its seeds (`discovery.ts`): every second while it is alone or misses a voter, otherwise rarely.
  * - A node without a cluster joins the one it finds, or bootstraps one with other new nodes (`bootstrap.ts`). An
  *   accepted bootstrap proposal takes precedence: the node joins no other cluster until that proposal is rejected.
  * - Gossip starts once the cluster is known, and never crosses clusters.
@@ -93,6 +93,7 @@ export class Membership implements MemberList, MemberService {
   /** A restarted node waits until this time for peers that accept connections but don't answer. */
   readonly #slowPeersDeadlineMs: number;
   #loggedWait = "";
+  #missedNodes = true;
 
   constructor(options: MembershipOptions, file: BootstrapFile) {
     const { nodeId, diskId, clusterId, clock, random, logger, net } = options;
@@ -149,7 +150,7 @@ export class Membership implements MemberList, MemberService {
       foundLost: (node) => this.#endAsLost(node),
       foundOriginal: (address) => void this.#resolveDuplicate(address),
       isSearching: () => this.#clusterId === "",
-      intervalMs: () => ((this.#gossip?.size ?? 0) === 0 ? probeIntervalMs : slowProbeIntervalMs),
+      intervalMs: () => (this.#missesNodes() ? probeIntervalMs : slowProbeIntervalMs),
       changed: () => this.#onPeersChanged(),
       onRound: () => this.#advance(),
     });
@@ -236,6 +237,26 @@ export class Membership implements MemberList, MemberService {
     return [...latest.values()].filter((member) => member.role === "voter" && mayBeUp(member)).map(({ id }) => id);
   }
 
+  /** The other nodes of this cluster that may be up, according to gossip or to a recent handshake. */
+  otherNodes(): NodeId[] {
+    const reached = this.#discovery.present().filter(({ clusterId }) => clusterId === this.#clusterId);
+    const known = [...reached.map(memberOf), ...(this.#gossip?.others() ?? [])];
+    return [...new Set(known.filter(mayBeUp).map(({ id }) => id))];
+  }
+
+  /** Whether each seed has answered, is down, or has had its time. */
+  get hasProbedAll(): boolean {
+    const { hasProbedSeeds, awaitsResponse } = this.#discovery;
+    const nowMs = this.#options.clock.monotonicMs();
+    const isProbingDone = !awaitsResponse && (hasProbedSeeds || nowMs >= this.#seedsDeadlineMs);
+    return isProbingDone || nowMs >= this.#slowPeersDeadlineMs;
+  }
+
+  /** Ends the process, and marks its folder: a later start may reach no node that knows of the later voters. */
+  async endAsOutdated(accordingTo: NodeId): Promise<void> {
+    this.#stayOut(await this.#claims.recordOutdated(accordingTo));
+  }
+
   /** Whether another member is alive and not suspected. */
   isAlive(node: NodeId): boolean {
     return this.#gossip?.isAlive(node) ?? false;
@@ -284,7 +305,9 @@ export class Membership implements MemberList, MemberService {
     }
     const response = this.#options.firstBatch();
     if (response) {
-      this.#options.logger.info({ node }, `Node "${node}" is joining the cluster`);
+      // A member asks only for the voters, or for a new copy of the first batch.
+      const isMember = this.#discovery.latestHandshake(node)?.clusterId === clusterId;
+      if (!isMember) this.#options.logger.info({ node }, `Node "${node}" is joining the cluster`);
       return response;
     }
     const why = "this node has not created its catalogue _meta yet";
@@ -359,8 +382,13 @@ export class Membership implements MemberList, MemberService {
     mustEnd(new DataFolderError(what, hint));
   }
 
-  #stayOut({ original }: CopyRecord): void {
+  #stayOut({ original, isOutdated }: CopyRecord): void {
     const { logger, mustEnd } = this.#options;
+    if (isOutdated) {
+      this.stop();
+      mustEnd(outdatedError(this.#options, original));
+      return;
+    }
     const wasActive = this.#gossip !== undefined;
     this.#original = original;
     this.stop();
@@ -402,6 +430,20 @@ export class Membership implements MemberList, MemberService {
     };
   }
 
+  /** A voter that returns without seeds learns of the other nodes only when they contact it. */
+  #missesNodes(): boolean {
+    const { nodeId, voters } = this.#options;
+    const isMissing = (node: NodeId) => node !== nodeId && node !== "" && !this.isAlive(node);
+    return (this.#gossip?.size ?? 0) === 0 || (voters?.().some(isMissing) ?? false);
+  }
+
+  #onMembersChanged(): void {
+    const missed = this.#missedNodes;
+    this.#missedNodes = this.#missesNodes();
+    if (this.#missedNodes && !missed && !this.#isStopped) this.#discovery.start();
+    this.#listeners.call();
+  }
+
   #onPeersChanged(): void {
     if (this.#isStopped) return;
     this.#advance();
@@ -439,10 +481,8 @@ export class Membership implements MemberList, MemberService {
    * start while a peer rejects the node, because another process may be using its node id.
    */
   #rejoin(): void {
-    const { hasProbedSeeds, isAccepted, rejection, awaitsResponse } = this.#discovery;
-    const nowMs = this.#options.clock.monotonicMs();
-    const isProbingDone = !awaitsResponse && (hasProbedSeeds || nowMs >= this.#seedsDeadlineMs);
-    const isSure = isAccepted || isProbingDone || nowMs >= this.#slowPeersDeadlineMs;
+    const { isAccepted, rejection } = this.#discovery;
+    const isSure = isAccepted || this.hasProbedAll;
     if (!this.#gossip && isSure && rejection === undefined) this.#startGossip(this.#clusterId);
   }
 
@@ -504,7 +544,7 @@ export class Membership implements MemberList, MemberService {
       random: this.#randomFraction,
       send: (to, message) => net.gossip(to, message),
       roundTripMs: (address) => net.roundTripMs(address),
-      changed: () => this.#listeners.call(),
+      changed: () => this.#onMembersChanged(),
       displaced: (address) => void this.#discovery.probe(address),
     });
     this.#gossip.seeds(this.#gossipSeeds());
@@ -567,6 +607,15 @@ function copyError({ folder, nodeId }: MembershipOptions, original: string): Dat
       `To use the data of this folder, run "tailrace repair ${shellWord(folder)} --new-disk-id --node-id NEW", and start the node with --node-id NEW. ` +
       "It then joins the cluster as a new node. If the cluster had only one node, it starts a new cluster instead. " +
       `If the other data folder is the copy, stop that node permanently and run "tailrace repair ${shellWord(folder)} --keep-disk-id --accept-loss": this loses the records that only the other node acknowledged`,
+  );
+}
+
+function outdatedError({ folder, nodeId }: MembershipOptions, accordingTo: NodeId): DataFolderError {
+  return new DataFolderError(
+    `The data folder ${folder} is an old copy, such as a disk snapshot: it has this node as the only voter, but node "${accordingTo}" knows of later voters`,
+    `Move the folder away, and keep it. Start the node with an empty folder, --node-id ${nodeId} and the other nodes as --seeds. ` +
+      'It then copies their data, and "tailrace cluster status" says whether anything is left to do. ' +
+      `Only if all other disks are lost, run "tailrace repair ${shellWord(folder)} --alone" to start a new cluster from this folder`,
   );
 }
 

@@ -42,7 +42,9 @@ export class Prober {
     return this.#hasProbedSeeds;
   }
 
+  /** Begins a round now. A later call cuts the current pause short. */
   start(): void {
+    this.#timer?.cancel();
     const { clock, intervalMs } = this.#options;
     const leftMs = () => Math.max(intervalMs() - (clock.monotonicMs() - this.#roundBeginMs), 0);
     this.#timer = every(clock, leftMs, () => this.#round(), { startsNow: true });

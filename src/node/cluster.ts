@@ -76,7 +76,7 @@ async function join(peers: Listening, folder: DataFolder, { policy, openCalls }:
   if (folder.log(metaGroup) === undefined) await policy.joining();
   const joined = await joinCluster(peers, folder);
   openCalls.renewals.askOthers = (names) => joined.others.latestCallers(names);
-  return startReplication(joined);
+  return await startReplication(joined);
 }
 
 /** A garbage collection is requested after this many more streams. Creating them leaves a few megabytes of garbage. */

@@ -7,7 +7,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { ReplicationTraces } from "../model/trace.ts";
 import type { Hello } from "../raft/inputs.ts";
-import type { LeaderMessage, NodeId, ReplicaId } from "../raft/types.ts";
+import type { LeaderMessage, NodeId, RaftCall, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import { mayWait } from "../replica/urgency.ts";
 import type { CallRequest, CloseRequest, ConfirmRequest, RangeRequest } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -28,6 +28,8 @@ export interface PeerServiceOptions {
   readonly endLog: (group: number) => Promise<number>;
   /** Whether an operator declared a replica's disk lost. Messages from such a replica are rejected. */
   readonly isLost: (replica: ReplicaId) => boolean;
+  /** Whether a node may open a session, or send these calls, now. Default: yes. */
+  readonly admits?: (node: NodeId, calls: readonly RaftCall[]) => boolean;
   /** Undefined if tracing is off. */
   readonly traces?: ReplicationTraces | undefined;
 }
@@ -55,6 +57,7 @@ export class PeerSessions {
         checkSender(sender, nodeOfReplica(from));
         this.#checkReplica(from);
       }
+      this.#checkAdmitted(nodeId, read);
       this.#driver().space.reported(nodeId, atReserve);
       this.#driver().called(nodeId, read);
       return {};
@@ -99,6 +102,7 @@ export class PeerSessions {
     const hello = readHello(handshake);
     checkSender(call, hello.from);
     this.#checkReplica(`${hello.from}/${hello.disk}/0`);
+    this.#checkAdmitted(hello.from, []);
     const driver = this.#driver();
     const traces = this.#options.traces?.follower(hello.from);
     const outbox = new Outbox({
@@ -131,6 +135,11 @@ export class PeerSessions {
         driver.ended(hello);
       },
     };
+  }
+
+  #checkAdmitted(node: NodeId, calls: readonly RaftCall[]): void {
+    if (this.#options.admits?.(node, calls) !== false) return;
+    throw new ConnectError("This node has not confirmed that its data folder is current", Code.Unavailable);
   }
 
   #checkReplica(replica: ReplicaId): void {

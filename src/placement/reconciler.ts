@@ -131,6 +131,10 @@ export class Reconciler {
     this.#upNodes = up;
     this.#upVoters = upVoters;
     const meta = driver.core.group(metaGroup);
+    if (meta?.role.kind === "stopped") {
+      this.stop();
+      return;
+    }
     const isLeader = meta?.role.kind === "leader";
     this.#evenVoters.check(isLeader ? meta.log.voters.map(nodeOf) : undefined, clock.monotonicMs());
     if (!this.#hasCaughtUp && meta?.commitIsCurrent) {

@@ -56,6 +56,7 @@ export const raftEvents = [
   "stopped: two valid logs conflict",
   "stopped: two leaders of a term",
   "stopped: asked to truncate committed batches",
+  "stopped: the catalogue is stopped",
   "stopped: the group was closed",
 ] as const;
 

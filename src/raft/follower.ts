@@ -436,7 +436,7 @@ function sendFetch(
 
 /** Truncates the stored log to the end of the log in memory. This may restore an earlier set of voters. */
 function truncateStoredLog({ group, log }: Group, context: StepContext): void {
-  context.effect({ kind: "truncate", group, index: log.end, voters: log.voters });
+  context.effect({ kind: "truncate", group, index: log.end, voters: log.storedVoters });
 }
 
 /** Replaces the log with the requested checkpoint. `g.floor` records where the discarded log ended. */

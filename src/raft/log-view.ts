@@ -7,7 +7,7 @@
  */
 import { assert, present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import type { BatchInfo, LogEnd, PreviousBatch, ReplicaId } from "./types.ts";
+import { type BatchInfo, endsBefore, type LogEnd, type PreviousBatch, type ReplicaId } from "./types.ts";
 
 /** The first batch of a term. */
 export interface TermStart {
@@ -19,6 +19,24 @@ export interface TermStart {
 export interface VoterSet {
   readonly index: number;
   readonly voters: readonly ReplicaId[];
+}
+
+/**
+ * The other voters in a more recent log, which ends at `last`. They replace the sole voter of a log from an old disk
+ * until it has caught up, so that its replica follows them instead of leading.
+ */
+export interface LaterVoters {
+  readonly voters: readonly ReplicaId[];
+  readonly last: LogEnd;
+}
+
+/** @param stored The voters according to the batches of `log`. */
+export function votersInForce(
+  stored: readonly ReplicaId[],
+  log: { readonly last: LogEnd },
+  later: LaterVoters | undefined,
+): readonly ReplicaId[] {
+  return later && stored.length === 1 && endsBefore(log.last, later.last) ? later.voters : stored;
 }
 
 /** The stored state of a log. */
@@ -35,12 +53,14 @@ export interface OpenedLog {
   readonly commit: number;
   /** The set of voters in force at the commit index, and all later sets. */
   readonly voterSets: readonly VoterSet[];
+  readonly laterVoters?: LaterVoters | undefined;
 }
 
 export class LogView {
   base: OpenedLog["base"];
   #terms: TermStart[];
   #sets: VoterSet[];
+  readonly #later: LaterVoters | undefined;
   end: number;
   durable: number;
   commit: number;
@@ -51,7 +71,8 @@ export class LogView {
   #digests: Uint8Array[];
   #digestsFrom: number;
 
-  constructor({ base, terms, end, digests, commit, voterSets }: OpenedLog) {
+  constructor({ base, terms, end, digests, commit, voterSets, laterVoters }: OpenedLog) {
+    this.#later = laterVoters;
     this.base = base;
     this.#terms = [...terms];
     this.#sets = [...voterSets];
@@ -83,13 +104,18 @@ export class LogView {
 
   /** The latest set of voters. It is in force even if it isn't committed. */
   get voters(): readonly ReplicaId[] {
+    return votersInForce(this.storedVoters, this, this.#later);
+  }
+
+  /** Like `voters`, but ignores `LaterVoters`. */
+  get storedVoters(): readonly ReplicaId[] {
     return present(this.#sets.at(-1), "a log has voters").voters;
   }
 
   /** The latest committed set of voters. */
   get committedVoters(): readonly ReplicaId[] {
     const set = this.#sets.findLast(({ index }) => index < this.commit) ?? this.#sets[0];
-    return present(set, "a log has voters").voters;
+    return votersInForce(present(set, "a log has voters").voters, this, this.#later);
   }
 
   get votersAreCommitted(): boolean {

@@ -4,6 +4,7 @@
  * @module
  */
 import { Deadlines } from "../base/deadlines.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import { isIdle, isOnDemand, maySleep, needsLeader } from "./dormancy.ts";
 import { EarlyCalls } from "./early-calls.ts";
 import type { Effect, RaftEvent } from "./effects.ts";
@@ -33,6 +34,7 @@ export interface RaftNodeOptions {
 
 /** After a stall of this node, timeouts wait for this many heartbeat intervals. */
 const stallGraceHeartbeats = 3;
+const catalogueStopped: RaftEvent = "stopped: the catalogue is stopped";
 
 /** The replication core of one node. */
 export class RaftNode implements NodeContext {
@@ -61,6 +63,7 @@ export class RaftNode implements NodeContext {
   /** When the timers run again after a stall. Undefined while they run. */
   #resumeAtMs: number | undefined;
   #isGraceExtended = false;
+  #isCatalogueStopped = false;
   /** Above all numbers that replicas used before they fell asleep. */
   #firstNumbers: FirstNumbers = { fetchId: 0, generation: 0 };
 
@@ -248,6 +251,13 @@ export class RaftNode implements NodeContext {
     if (group.pendingFetches.size > 0) this.#mayLag.add(group.group);
     if (isCampaigning(group)) this.#campaigning.add(group.group);
     else if (this.#campaigning.delete(group.group)) this.followers.release(group.group);
+    if (group.group === metaGroup && group.role.kind === "stopped" && !this.#isCatalogueStopped) this.#stopAll();
+  }
+
+  /** Without its catalogue, the node would never learn that a stream was moved, recovered or deleted. */
+  #stopAll(): void {
+    this.#isCatalogueStopped = true;
+    for (const group of this.#groups.keys()) this.inGroup(group, (found) => stop(found, catalogueStopped, this));
   }
 
   #open(opened: OpenedGroup): void {
@@ -258,6 +268,10 @@ export class RaftNode implements NodeContext {
       if (opened.isLeaderNeeded || !needsLeader(group, this)) group.role.campaignAtMs = Number.POSITIVE_INFINITY;
     }
     this.#groups.set(opened.group, group);
+    if (this.#isCatalogueStopped) {
+      this.inGroup(opened.group, (found) => stop(found, catalogueStopped, this));
+      return;
+    }
     // A sole voter knows the commit index at once.
     if (group.commitIsCurrent) this.effect({ kind: "commit", group: opened.group, index: group.log.commit });
     // rule first-election-only-at-creation: a replica that has led term 1 may have lost batches that it had sent

@@ -40,6 +40,8 @@ export interface ClusterReplicasOptions {
   readonly mayVoteUnasked?: () => boolean;
   /** Whether other nodes have the records of a corrupt log. Asked in each pass. Default: yes. */
   readonly isHeldElsewhere?: (group: number) => boolean;
+  /** May set the `gate` of a stream's replica that other nodes may have left behind. */
+  readonly guard?: { check(replica: ReplicaGroup): void } | undefined;
   /** Called when a corrupt log has been replaced by an empty one. */
   readonly rebuilt: (group: number) => void;
   /** Called when the other voters couldn't repair a corrupt log. */
@@ -59,6 +61,8 @@ export class ClusterReplicas implements Replicas {
   readonly #busy = new Map<number, Promise<void>>();
   /** Groups whose logs can't be repaired in place and must be rebuilt. */
   readonly #beyondRepair = new Set<number>();
+  /** Groups whose only voter this process has just become, and that have not been reopened yet. */
+  readonly #forced = new Set<number>();
   /** The name of most local replicas. They share the string. */
   readonly #firstSelf: ReplicaId;
   #known = 0;
@@ -123,6 +127,7 @@ export class ClusterReplicas implements Replicas {
       return undefined;
     }
     const { group, replica } = this.#add(log, machine, stream.creation, { isComplete: false });
+    if (stream.id !== metaGroup && !this.#forced.delete(stream.id)) this.#options.guard?.check(group);
     if (!group.isDormant) {
       this.#start(group).catch((error: unknown) => this.#openFailed(group, error, this.#needsRebuild(stream)));
     } else if (this.#opening.delete(stream.id)) this.#reportKnown();
@@ -185,6 +190,7 @@ export class ClusterReplicas implements Replicas {
     const state = createdStateOf(log.creation);
     const { log: created, made } = folder.create(newGroup(log, firstVotes && firstVote(state.voters, folder.diskId)));
     const { group, replica } = this.#add(created, machine, log.creation, { created: state, isComplete });
+    if (!isNew) this.#options.guard?.check(group);
     // Only a new stream is about to be written.
     const opened = this.#start(group, { made, firstVotes, staysDormant: group.isDormant && !firstVotes });
     opened.catch(() => {
@@ -192,7 +198,8 @@ export class ClusterReplicas implements Replicas {
       this.#replicas.delete(log.group);
       driver.closeGroup(log.group);
     });
-    return { replica, made: opened };
+    // A gate may stay shut for long, and must not hold up the creation of other logs.
+    return { replica, made: group.gate ? made : opened };
   }
 
   close(group: number): Promise<number> {
@@ -234,6 +241,7 @@ export class ClusterReplicas implements Replicas {
     // rule recovery-skips-terms: an observer may have lost batches of the next term, and its fetch would stop the leader
     const term = knownTerm + (soleVoter?.number ?? 1) * recoveryTermGap;
     const why = "this replica is becoming the only voter of the stream";
+    this.#forced.add(id);
     await this.#whileClosed(id, why, () => becomeSoleVoter(log, replicaOf(this.#self(log)), term));
   }
 

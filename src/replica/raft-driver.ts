@@ -107,6 +107,10 @@ export class RaftDriver implements GroupDriver {
     try {
       if (made) await made;
       if (!replica.isWanted) return;
+      if (replica.gate) {
+        await replica.gate;
+        if (!replica.isOpen) return;
+      }
       if (!made) while (!(await this.#load(replica))) await this.sleep(openRetryMs);
       else if (replica.isOpen) replica.opened(createdGroup(replica.log, replica, firstVotes));
     } finally {

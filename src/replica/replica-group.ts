@@ -25,6 +25,7 @@ import { expectedLeader } from "../raft/first-election.ts";
 import type { Group } from "../raft/group.ts";
 import type { GroupInput, Input } from "../raft/inputs.ts";
 import { takesAppends } from "../raft/leader.ts";
+import { type LaterVoters, votersInForce } from "../raft/log-view.ts";
 import type { RaftNode } from "../raft/node.ts";
 import {
   type Batch,
@@ -117,6 +118,10 @@ export class ReplicaGroup implements StateMachine, Consensus {
   isOpening = false;
   /** Whether the group is loaded once its log has been created. */
   isWanted = false;
+  /** The group is not loaded into the core before this resolves. */
+  gate: Promise<void> | undefined;
+  /** May be set until `gate` resolves. */
+  laterVoters: LaterVoters | undefined;
   /** The driver's `nextChange` when this replica was added, or last fell asleep. A dormant log doesn't change. */
   lastChange: number;
   readonly #mayBeDormant: boolean;
@@ -214,7 +219,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const { state } = this;
     if (state) return state.log.voters;
     this.#storedVoters ??= this.driver.votersOf(this.log, this.self);
-    return this.#storedVoters;
+    return votersInForce(this.#storedVoters, this, this.laterVoters);
   }
 
   /** The end of the durable batches. Wakes nothing. */
@@ -348,6 +353,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   sameEndOn(disk: string): void {
     // An empty log also equals that of a new replica, which says nothing about the voter that it replaces.
     if (this.#wasCurrent || !this.isDormant || this.hasUncommitted || this.last.term === 0) return;
+    // An old disk may only seem to be the sole voter.
+    if (this.gate && this.isSoleVoter) return;
     const { voters, self } = this;
     for (const [at, voter] of voters.entries()) if (voter === self || diskOf(voter) === disk) this.#sameEnds |= 1 << at;
     // rule all-voters-confirm-the-end: the voter that is missing may be the only one left with later batches
@@ -409,7 +416,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
       log.onDurable(() => this.reportDurable()),
       log.onRolledBack(() => driver.submitLater(log.group, { kind: "rolledBack", end: log.end.index })),
     ];
-    driver.submit({ kind: "open", opened: { ...opened, mayBeDormant: this.#mayBeDormant, isLeaderNeeded } });
+    const view = { ...opened.log, laterVoters: this.laterVoters };
+    driver.submit({ kind: "open", opened: { ...opened, log: view, mayBeDormant: this.#mayBeDormant, isLeaderNeeded } });
     if (this.#isCorruptionFound) this.submit({ kind: "corruptionFound" });
     this.#isCorruptionFound = false;
     this.applyTrims();

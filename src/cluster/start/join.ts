@@ -30,6 +30,7 @@ import { storedVoters } from "../../replica/load-group.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { type Level, levelsUpTo, supportedLevels } from "../../wire/features.ts";
+import { type SoleRange, soleRangeOf } from "../catalogue-guard.ts";
 import { checkSameCluster, type MetaRebuildOptions, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";
 import { OtherNodes } from "../other-nodes.ts";
 import type { Listening } from "./listen.ts";
@@ -47,6 +48,8 @@ export interface Joined extends Listening {
   readonly isMetaRebuilt: boolean;
   /** Whether the node may start serving while the cluster has no leader. True if it has its own, intact catalogue. */
   readonly mayServeLeaderless: boolean;
+  /** Set if the node has restarted as the only voter of its cluster. */
+  readonly soleRange: SoleRange | undefined;
 }
 
 /** A member's response to a node that joins. */
@@ -84,8 +87,11 @@ export async function joinCluster(listening: Listening, folder: DataFolder): Pro
   markPeers(membership, nodeDisk(), options.dataFolder, (err) =>
     logger.warn({ err }, "Cannot record in the data folder that this node has peers"),
   );
+  const meta = folder.log(metaGroup);
+  const isSole = meta && stored?.voters.every((voter) => voter === selfOf(folder, meta.generation));
   return {
     ...listening,
+    soleRange: isSole ? await soleRangeOf(meta, node) : undefined,
     folder,
     node,
     clusterId,
@@ -218,6 +224,7 @@ async function startMembership(
       const latestVoters = current.replicating?.driver.core.group(metaGroup)?.log.voters;
       return known && { firstBatch: known.firstBatch, voters: latestVoters ?? known.voters };
     },
+    voters: () => current.replicating?.driver.group(metaGroup)?.voters.map(nodeOf) ?? [],
     requiredLevels: () => supportedLevels.filter((level) => current.routing?.streams.catalogue.uses(level)),
     throttledLog,
     clock: systemClock,
@@ -258,8 +265,8 @@ async function waitFor<T>(
   }
 }
 
-function selfOf({ nodeId, diskId }: DataFolder): ReplicaId {
-  return replicaId(nodeId, hexOf(diskId), 0);
+function selfOf({ nodeId, diskId }: DataFolder, generation = 0): ReplicaId {
+  return replicaId(nodeId, hexOf(diskId), generation);
 }
 
 /** Whether the open data folder is still at `path`, that is, it has not been moved or unmounted. */

@@ -25,6 +25,8 @@ import { logRaftEvents } from "../event-log.ts";
 import { LagLog } from "../lag-log.ts";
 import { RebuildGuard } from "../rebuild-guard.ts";
 import { ReplicationWatch } from "../replication-watch.ts";
+import type { StreamGuard } from "../stream-guard.ts";
+import { catalogueGuardOf, streamGuardOf } from "./guards.ts";
 import type { Joined } from "./join.ts";
 
 export interface Replicating extends Joined {
@@ -32,13 +34,15 @@ export interface Replicating extends Joined {
   readonly sessions: PeerSessions;
   readonly logs: ClusterReplicas;
   readonly watch: ReplicationWatch;
+  readonly streamGuard: StreamGuard | undefined;
   readonly isFull: () => boolean;
 }
 
 /** A heartbeat counts as missed if it gets no response within this many heartbeat intervals. */
 const missedAfterHeartbeats = 2;
 
-export function startReplication(joined: Joined): Replicating {
+/** @throws {DataFolderError} The data folder is outdated. */
+export async function startReplication(joined: Joined): Promise<Replicating> {
   const { options, current, folder, node, clusterId, membership, connect, throttledLog } = joined;
   const { logger, traces, disposal } = options;
   const describe = (id: number) => current.describeStream(id);
@@ -48,7 +52,7 @@ export function startReplication(joined: Joined): Replicating {
     roundTrip: (peer, ms) => current.serving?.metrics.roundTrip(peer, ms),
   });
   if (joined.isMetaRebuilt) watch.renewed += 1;
-  // The network and the driver call each other. Neither does so before this function returns.
+  // The network and the driver call each other. Neither does so before the stage is reached.
   const network = new PeerNetwork(
     {
       clusterId,
@@ -58,6 +62,7 @@ export function startReplication(joined: Joined): Replicating {
       connect: (url, peer) => connect(url, { node: peer }),
       traces,
       isLost: (replica) => current.isLost(diskOf(replica)),
+      admits: (peer, calls): boolean => catalogueGuard?.admits(peer, calls) ?? true,
       endLog: (group) => logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null)),
       onProtocolError: (peer, error) => {
         const sender = peer === "" ? "another node" : `node ${JSON.stringify(peer)}`;
@@ -99,13 +104,24 @@ export function startReplication(joined: Joined): Replicating {
     ask: (peer) => joined.others.ask(peer, (transport) => askClock(transport, peer)),
   });
   disposal.defer("streams", () => options.time.stop());
-  const logs: ClusterReplicas = replicasOf(joined, driver, watch);
-  const replicating = { ...joined, driver, sessions: network.sessions, logs, watch, isFull };
+  const catalogueGuard = catalogueGuardOf(joined, driver);
+  const streamGuard = streamGuardOf(joined, driver);
+  const logs: ClusterReplicas = replicasOf(joined, driver, watch, streamGuard);
+  const replicating = { ...joined, driver, sessions: network.sessions, logs, watch, streamGuard, isFull };
   current.reach(replicating);
+  if (catalogueGuard) {
+    options.progress("checking that this node is still the only voter of its cluster");
+    await options.fault.race(catalogueGuard.cleared());
+  }
   return replicating;
 }
 
-function replicasOf(joined: Joined, driver: RaftDriver, watch: ReplicationWatch): ClusterReplicas {
+function replicasOf(
+  joined: Joined,
+  driver: RaftDriver,
+  watch: ReplicationWatch,
+  streamGuard: StreamGuard | undefined,
+): ClusterReplicas {
   const { options, current, folder, membership } = joined;
   const { cluster, limits, logger } = options;
   const placer = new Placer();
@@ -132,6 +148,7 @@ function replicasOf(joined: Joined, driver: RaftDriver, watch: ReplicationWatch)
       current.routing?.routed.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
     nextLeader: (voters, placement) => current.routing?.sweep.nextLeader(voters, placement),
     mayVoteUnasked: () => current.mayVoteUnasked(),
+    guard: streamGuard,
     isHeldElsewhere: (group) => guard.allows(group),
     rebuilt: (group) => {
       watch.renewed += 1;

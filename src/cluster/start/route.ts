@@ -129,7 +129,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     dormancy: () => (driver.hasDormancy ? sweep : undefined),
     isUp: (peer) => others.member(peer)?.state === "alive",
     isDiskFull: replicating.isFull,
-    obstacle: () => (isSoleVoter(replicating) ? seedsProblem(replicating) : undefined),
+    obstacle: () => catalogueProblem(replicating) ?? (isSoleVoter(replicating) ? seedsProblem(replicating) : undefined),
     // This is also how long an append waits for a new leader.
     leaderlessMaxMs: limits.leaderMaxWaitMs,
     catchUpMaxBatches: driver.options.settings.catchUpMaxBatches,
@@ -187,6 +187,19 @@ function startSweep(replicating: Replicating, streams: LocalStreams, routed: Clu
 export function seedsProblem(replicating: Replicating): string | undefined {
   const words = foreignSeedsWords(replicating.membership.foreignSeeds, isSoleVoter(replicating));
   return words && `${words.why}. ${words.todo}`;
+}
+
+/** Says that the catalogue is stopped, and what to do. Undefined unless it is. */
+export function catalogueProblem({ driver }: Replicating): string | undefined {
+  const meta = driver.core.group(metaGroup);
+  if (meta?.role.kind !== "stopped") return undefined;
+  const todo =
+    meta.log.voters.length === 1
+      ? "The only voter has lost data that another node still has. Stop all nodes, keep their folders, and continue with the most " +
+        'complete one: see "A majority is lost" in docs/reference/cluster-recovery.md'
+      : "Stop any node that runs on a disk snapshot, then restart this one. " +
+        "If it stops again, move its data folder away, keep it, and start with an empty one";
+  return `its catalogue is stopped, because it conflicts with another node's, so it leads and copies no stream. ${todo}`;
 }
 
 async function waitForLeader({ options, driver, mayServeLeaderless }: Replicating): Promise<void> {

@@ -17,7 +17,7 @@ import { LocalView, withDeparted } from "../local-view.ts";
 import { registerClusterMetrics } from "../metrics.ts";
 import { metricsSource } from "../metrics-source.ts";
 import { PeerHealthCache } from "../peer-health.ts";
-import { type Routing, seedsProblem } from "./route.ts";
+import { catalogueProblem, type Routing, seedsProblem } from "./route.ts";
 
 /** The cluster side of a running node. */
 export interface ClusterNode {
@@ -29,7 +29,7 @@ export interface ClusterNode {
    * use other nodes, and a rolling restart should wait.
    */
   notReadyFor(): string | undefined;
-  /** The problem with the node's seeds, and a hint. Undefined if the seeds are fine. */
+  /** The problem with the node's catalogue, streams or seeds, and a hint. Undefined if there is none. */
   degradedFor(): string | undefined;
   /** The startup step that keeps the status from showing this node's lag. Undefined once the lag is known. */
   startingFor(): string | undefined;
@@ -51,7 +51,7 @@ export function serveCluster(routing: Routing, rewindConsumers: RewindConsumers)
     view: openView(routing, rewindConsumers),
     ready: readiness.ready,
     notReadyFor: () => readiness.reason,
-    degradedFor: () => seedsProblem(routing),
+    degradedFor: () => catalogueProblem(routing) ?? routing.streamGuard?.problem ?? seedsProblem(routing),
     startingFor: () => (readiness.isComparing ? "comparing its streams with those of the other nodes" : undefined),
     elsewhere: () => others.apiUrlNear(options.cluster.region),
     drainLeadership: () => abdication.begin(),

@@ -20,6 +20,7 @@ const leftToScripts: Partial<Readonly<Record<RaftEvent, string>>> = {
     "src/replica/raft-driver.slow.test.ts: the other replicas would have to trim just as the corruption occurs",
   "stopped: the leader lost data": "why/10-leads-on-in-its-term: needs a broken disk or core, and the run would fail",
   "stopped: two valid logs conflict": "rules/corruption-both-valid: needs a broken core",
+  "stopped: the catalogue is stopped": "follows another stop, and the run would fail",
   "stopped: two leaders of a term": "impossible while votes are durable, and the run would fail",
   "stopped: asked to truncate committed batches": "impossible in a correct core, and the run would fail",
 };

@@ -1,0 +1,115 @@
+/** A node starts on a disk snapshot from when it was the only voter of the cluster, or of a stream. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { test } from "node:test";
+import { runCli } from "../support/cli.ts";
+import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
+import { agreed } from "./support/judge.ts";
+import { acknowledges, append, assertRejected, succeed, takeSnapshot, valuesOf } from "./support/old-disks.ts";
+import { serversAt, votesIn } from "./support/servers.ts";
+
+const options = { timeout: 300_000 };
+
+test("a folder from before the cluster grew acknowledges nothing, and an empty one cures it", options, async () => {
+  await withCluster({ nodes: [{ standalone: true }, "b", "c"], voters: 1, start: 1 }, async (cluster) => {
+    const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
+    const seeds = [b.peerAddress, c.peerAddress];
+    for (const stream of ["s", "quiet"]) await append(a, stream, "1");
+    const restoreStandalone = await takeSnapshot(a);
+    await a.restart({ standalone: false, seeds: [] });
+    const restoreClusterOfOne = await takeSnapshot(a);
+    // Seeds that are down don't keep the true sole voter from starting.
+    await a.restart({ seeds });
+    await cluster.start(["b", "c"]);
+    await append(b, "s", "2");
+
+    await restoreStandalone();
+    a.start();
+    await assertRejected(a, "s");
+    await restoreClusterOfOne();
+    a.start({ seeds: [] });
+    await assertRejected(a, "s");
+
+    // The folder remembers.
+    for (const node of [b, c]) node.pause();
+    a.start();
+    await assertRejected(a, "s");
+    // A node that reaches no other can't know. It must still not harm them when they return.
+    await restoreClusterOfOne();
+    await a.restart();
+    assert.ok(await acknowledges(a, "s"));
+    for (const node of [b, c]) node.resume();
+    await until(() => !a.isUp);
+    await assertRejected(a, "s");
+
+    fs.rmSync(a.data, { recursive: true });
+    await a.restart({ seeds });
+    await succeed(a, "cluster", "status");
+    await b.end("SIGKILL");
+    for (const stream of ["s", "quiet"]) await append(a, stream, "3");
+    assert.deepEqual(
+      [await valuesOf(a, "s"), await valuesOf(a, "quiet")],
+      [
+        ["1", "2", "3"],
+        ["1", "3"],
+      ],
+    );
+    assert.doesNotMatch(b.output + c.output, /is stopped on this node/);
+  });
+});
+
+test("the former sole voter of a stream follows its current voters", options, async () => {
+  await withCluster({ nodes: 3 }, async (cluster) => {
+    const a = cluster.node("a");
+    /** Creates streams with one replica until one is on `a`. */
+    const createAtA = async (prefix: string) => {
+      for (let number = 0; ; number++) {
+        const name = `${prefix}${number}`;
+        await succeed(a, "streams", "create", name, "--replication-factor", "1");
+        await append(a, name, "1");
+        if (await votesIn(a, name)) return name;
+      }
+    };
+    const [grown, kept] = [await createAtA("grown"), await createAtA("kept")];
+    const restore = await takeSnapshot(a);
+    await a.restart();
+    // The snapshot has no log of this stream, so the node creates one, with itself as the first voter.
+    const younger = await createAtA("younger");
+    for (const stream of [grown, younger]) {
+      await succeed(a, "streams", "set", stream, "--replication-factor", "3");
+      for (const node of cluster.nodes) await until(() => votesIn(node, stream));
+      await append(a, stream, "2");
+      await agreed(cluster.nodes, stream);
+    }
+
+    await restore();
+    a.start();
+    await until(async () => (await serversAt(a)) !== undefined);
+    await Promise.all([grown, younger, kept].map((stream) => append(a, stream, "3")));
+    for (const stream of [grown, younger]) {
+      assert.deepEqual(await valuesOf(a, stream), ["1", "2", "3"]);
+      await agreed(cluster.nodes, stream);
+    }
+    assert.deepEqual(await valuesOf(a, kept), ["1", "3"]);
+    await succeed(a, "cluster", "status");
+  });
+});
+
+test("a stopped catalogue is a problem in the status", options, async () => {
+  await withCluster({ nodes: ["a", { role: "observer" }] }, async (cluster) => {
+    const [a, observer] = [cluster.node("a"), cluster.node("b")];
+    const restore = await takeSnapshot(a);
+    await a.restart();
+    await append(a, "lost", "1");
+    await agreed(cluster.nodes, "lost");
+    await restore();
+    a.start();
+
+    await until(() => /catalogue is stopped on this node/.test(a.output + observer.output));
+    await until(async () => {
+      const { code, stdout } = await runCli(a.url, ["cluster", "status"]);
+      return code !== 0 && /its\s+catalogue\s+is\s+stopped/.test(`${stdout}`);
+    });
+  });
+});

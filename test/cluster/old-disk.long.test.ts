@@ -7,7 +7,15 @@ import { cliCommand } from "../support/node-process.ts";
 import { fourthReleasedCommit, needsRelease, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
-import { acknowledges, append, assertRejected, succeed, takeSnapshot, valuesOf } from "./support/old-disks.ts";
+import {
+  acknowledges,
+  append,
+  assertFormerSoleVoterFollows,
+  assertRejected,
+  succeed,
+  takeSnapshot,
+  valuesOf,
+} from "./support/old-disks.ts";
 import { serversAt, untilReported, votesIn } from "./support/servers.ts";
 
 const options = { timeout: 600_000 };
@@ -79,4 +87,8 @@ test("a cluster that has shrunk to one voter restarts beside a voter that missed
     await append(a, "s", "1");
     assert.deepEqual(await valuesOf(cluster.node("c"), "s"), ["1"]);
   });
+});
+
+test("the former sole voter of a stream that is awake follows its current voters", options, async () => {
+  await withCluster({ nodes: 3 }, assertFormerSoleVoterFollows);
 });

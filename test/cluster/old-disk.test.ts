@@ -3,11 +3,19 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
 import { runCli } from "../support/cli.ts";
+import { useManyStreams } from "../support/many-streams.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
-import { acknowledges, append, assertRejected, succeed, takeSnapshot, valuesOf } from "./support/old-disks.ts";
-import { serversAt, votesIn } from "./support/servers.ts";
+import {
+  acknowledges,
+  append,
+  assertFormerSoleVoterFollows,
+  assertRejected,
+  succeed,
+  takeSnapshot,
+  valuesOf,
+} from "./support/old-disks.ts";
 
 const options = { timeout: 300_000 };
 
@@ -61,38 +69,9 @@ test("a folder from before the cluster grew acknowledges nothing, and an empty o
 
 test("the former sole voter of a stream follows its current voters", options, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
-    const a = cluster.node("a");
-    /** Creates streams with one replica until one is on `a`. */
-    const createAtA = async (prefix: string) => {
-      for (let number = 0; ; number++) {
-        const name = `${prefix}${number}`;
-        await succeed(a, "streams", "create", name, "--replication-factor", "1");
-        await append(a, name, "1");
-        if (await votesIn(a, name)) return name;
-      }
-    };
-    const [grown, kept] = [await createAtA("grown"), await createAtA("kept")];
-    const restore = await takeSnapshot(a);
-    await a.restart();
-    // The snapshot has no log of this stream, so the node creates one, with itself as the first voter.
-    const younger = await createAtA("younger");
-    for (const stream of [grown, younger]) {
-      await succeed(a, "streams", "set", stream, "--replication-factor", "3");
-      for (const node of cluster.nodes) await until(() => votesIn(node, stream));
-      await append(a, stream, "2");
-      await agreed(cluster.nodes, stream);
-    }
-
-    await restore();
-    a.start();
-    await until(async () => (await serversAt(a)) !== undefined);
-    await Promise.all([grown, younger, kept].map((stream) => append(a, stream, "3")));
-    for (const stream of [grown, younger]) {
-      assert.deepEqual(await valuesOf(a, stream), ["1", "2", "3"]);
-      await agreed(cluster.nodes, stream);
-    }
-    assert.deepEqual(await valuesOf(a, kept), ["1", "3"]);
-    await succeed(a, "cluster", "status");
+    // No leader announces itself in a dormant stream.
+    await useManyStreams(cluster.urls);
+    await assertFormerSoleVoterFollows(cluster);
   });
 });
 

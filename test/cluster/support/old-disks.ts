@@ -5,8 +5,11 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { runCli } from "../../support/cli.ts";
+import type { Cluster } from "../../support/cluster.ts";
 import type { ClusterNode } from "../../support/cluster-node.ts";
 import { until } from "../../support/until.ts";
+import { agreed } from "./judge.ts";
+import { serversAt, votesIn } from "./servers.ts";
 
 /** Stops the node, and copies its folder. The result stops it again, and puts the copy back. */
 export async function takeSnapshot(node: ClusterNode): Promise<() => Promise<void>> {
@@ -57,4 +60,41 @@ export async function assertRejected(node: ClusterNode, stream: string): Promise
   });
   assert.equal(node.process.ending, 1);
   await until(() => /is an old copy.*with an empty folder/s.test(node.process.output()));
+}
+
+/** Restores node a of three from when it had the only replica of streams that now have three. */
+export async function assertFormerSoleVoterFollows(cluster: Cluster): Promise<void> {
+  const a = cluster.node("a");
+  /** Creates streams with one replica until one is on `a`. */
+  const createAtA = async (prefix: string) => {
+    for (let number = 0; ; number++) {
+      const name = `${prefix}${number}`;
+      await succeed(a, "streams", "create", name, "--replication-factor", "1");
+      await append(a, name, "1");
+      if (await votesIn(a, name)) return name;
+    }
+  };
+  const [grown, kept] = [await createAtA("grown"), await createAtA("kept")];
+  const restore = await takeSnapshot(a);
+  await a.restart();
+  // The snapshot has no log of this stream, so the node creates one, with itself as the first voter.
+  const younger = await createAtA("younger");
+  for (const stream of [grown, younger]) {
+    await succeed(a, "streams", "set", stream, "--replication-factor", "3");
+    for (const node of cluster.nodes) await until(() => votesIn(node, stream));
+    await append(a, stream, "2");
+    await agreed(cluster.nodes, stream);
+  }
+
+  await restore();
+  await cluster.restart(["b", "c"]);
+  a.start();
+  await until(async () => (await serversAt(a)) !== undefined);
+  await Promise.all([grown, younger, kept].map((stream) => append(a, stream, "3")));
+  for (const stream of [grown, younger]) {
+    assert.deepEqual(await valuesOf(a, stream), ["1", "2", "3"]);
+    await agreed(cluster.nodes, stream);
+  }
+  assert.deepEqual(await valuesOf(a, kept), ["1", "3"]);
+  await succeed(a, "cluster", "status");
 }

@@ -1,13 +1,12 @@
 /**
- * Finds the restored records that retention by age, or a fixed expiry, is about to delete. Their age counts from their
- * append, so an old backup may lose all its records as soon as a node starts.
+ * Finds the restored records that retention by age, or a fixed expiry, deletes once retention is resumed. Their age counts
+ * from their append, so that may be all records of an old backup.
  * @module
  */
 
 import { counted, formatDuration } from "../base/units.ts";
 import type { ArchiveObject } from "../model/archive-list.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 
 /** Records that expire within this time are reported too: it takes a while to start a cluster and to read from it. */
@@ -84,18 +83,9 @@ export function expiryWarnings(expiring: readonly Expiring[]): string[] {
     return `stream "${name}": offsets ${firstOffset} to ${endOffset - 1} expire, with a retention of ${formatDuration(retentionAgeS * 1000)}.`;
   });
   const more = expiring.length > linesMax ? " --json lists all streams." : "";
-  const what = `${expiring.some(({ expiresAt }) => expiresAt) ? "Expiry or retention" : "Retention"} deletes restored records of ${counted(expiring.length, "stream")} when the node starts, or within an hour`;
-  return [...lines, `${what}. To keep them, restore to an empty folder again, with --no-retention.${more}`];
-}
-
-/** Nothing renews an idle lifetime while a stream's clients are away and its subscriptions are paused. */
-export function idleWarnings(streams: readonly StoredStream[]): string[] {
-  const idle = streams.flatMap(({ creation: { name }, lifetime, isDeleting }) =>
-    lifetime?.idleTtlS && !lifetime.hasExpired && !isDeleting ? { name, ttlMs: lifetime.idleTtlS * 1000 } : [],
-  );
-  const [first] = idle.sort((a, b) => a.ttlMs - b.ttlMs);
-  if (first === undefined) return [];
+  const what = `${expiring.some(({ expiresAt }) => expiresAt) ? "Expiry or retention" : "Retention"} deletes restored records of ${counted(expiring.length, "stream")} once you resume retention`;
   return [
-    `Idle lifetimes apply to ${counted(idle.length, "restored stream")}: "${first.name}" is the first to expire, ${formatDuration(first.ttlMs)} after the node starts, unless it is used. Subscriptions are paused after a restore, so undelivered records would be lost. To keep these streams, restore to an empty folder again, with --no-lifetimes.`,
+    ...lines,
+    `${what}. To keep them, change the retention first, or restore to an empty folder again, with --no-retention.${more}`,
   ];
 }

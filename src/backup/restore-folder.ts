@@ -113,6 +113,7 @@ async function writeFolder(
     sinceMicros: catalogueEnd.appendTimeMicros,
     streams,
     emptied,
+    ends: new Map(restored.manifest.logs.map(({ id, nextOffset }) => [id, nextOffset])),
     clusterId: undefined,
     settings,
     facts,

@@ -8,7 +8,7 @@ import { type MetaChange, requestOf } from "../catalogue/change.ts";
 import type { TailraceError } from "../model/errors.ts";
 import { isMajority } from "../raft/group.ts";
 import type { NodeId } from "../raft/types.ts";
-import type { LeaderChanges } from "../routing/cluster-changes.ts";
+import type { LeaderChanges, RepairedCopies, ResumeProgress } from "../routing/cluster-changes.ts";
 import type { ClusterChanges, LeadershipMoved, LeadershipRequest, RecoveredStream } from "../routing/cluster-view.ts";
 import { Features, type FirstUse } from "../routing/first-use.ts";
 import type { LeaderRoute } from "../routing/leader-route.ts";
@@ -19,7 +19,7 @@ import { AdminContext, type AdminDependencies, notReady } from "./admin-context.
 import { ClusterGatePeers, otherReaders } from "./feature-gate.ts";
 import { leaderOf } from "./group-status.ts";
 import { transfer } from "./leader-changes.ts";
-import { checkCanRewind, recoverStreams } from "./stream-recovery.ts";
+import { checkCanBranch, recoverStreams, resumeRepaired } from "./stream-recovery.ts";
 import { addVoter, removeVoter } from "./voter-changes.ts";
 
 export interface ClusterAdminOptions extends AdminDependencies {
@@ -108,10 +108,19 @@ export class ClusterAdmin implements ClusterChanges {
     requester: Requester,
   ): Promise<readonly RecoveredStream[]> {
     // The node that the client called checks this, because the leader may be one of the older nodes.
-    if (acceptLoss) await checkCanRewind(this.#context);
+    if (acceptLoss) await checkCanBranch(this.#context);
     return await this.#administer(requester, {
       here: () => recoverStreams(this.#context, lostNodes, acceptLoss),
       there: (leader) => leader.recoverStreams(lostNodes, acceptLoss),
+      maxMs: recoveryMaxMs,
+    });
+  }
+
+  async resumeRepaired(copies: RepairedCopies, requester: Requester): Promise<ResumeProgress> {
+    await checkCanBranch(this.#context);
+    return await this.#administer(requester, {
+      here: () => resumeRepaired(this.#context, copies),
+      there: (leader) => leader.resumeRepaired(copies),
       maxMs: recoveryMaxMs,
     });
   }

@@ -76,12 +76,54 @@ function isBlank({ term, endOffset }: StreamCopy, { creation }: StoredStream): b
 
 /** The streams that can no longer elect a leader, ordered by name. */
 export function lostMajorities(seen: CopiesSeen): LostMajority[] {
-  const copiesOf = new Map<number, StreamCopy[]>();
-  for (const { copies } of seen.answers.values()) {
-    for (const copy of copies) copiesOf.set(copy.group, [...(copiesOf.get(copy.group) ?? []), copy]);
-  }
+  const copiesOf = copiesByStream(seen);
   const found = [...seen.streams].flatMap((stream) => lossOf(stream, copiesOf.get(stream.id) ?? [], seen) ?? []);
   return found.sort((a, b) => (a.stream.creation.name < b.stream.creation.name ? -1 : 1));
+}
+
+/** The streams whose only voter was on `node`, until a repair shortened its log and took its vote. */
+interface RepairedSeen extends Pick<CopiesSeen, "streams" | "answers"> {
+  readonly node: NodeId;
+  readonly observers: readonly NodeId[];
+}
+
+/** Those of the streams that haven't resumed yet. Their voter is known, so only their holders must answer. */
+export function repairedLosses(seen: RepairedSeen): LostMajority[] {
+  const copiesOf = copiesByStream(seen);
+  return [...seen.streams].flatMap((stream) => repairedLossOf(stream, copiesOf.get(stream.id) ?? [], seen) ?? []);
+}
+
+function repairedLossOf(
+  stream: StoredStream,
+  reported: readonly StreamCopy[],
+  seen: RepairedSeen,
+): LostMajority | undefined {
+  const { node, observers, answers } = seen;
+  const own = reported.find(({ replica }) => nodeOf(replica) === node);
+  // Of equal copies the first wins, and the stream needn't move.
+  const best = mostComplete([...(own ? [own] : []), ...reported].filter((copy) => !isPlaceholder(copy)));
+  const missing = [...new Set([node, ...stream.nodes, ...observers])].filter((holder) => !answers.has(holder));
+  const waiting = { stream, best, lost: [], missing, isPending: true };
+  const { replica: chosen, endIndex } = stream.soleVoter ?? {};
+  const isReplaced = (replica: ReplicaId) => own !== undefined && nodeOf(replica) === node && replica !== own.replica;
+  if (chosen && !isReplaced(chosen)) {
+    // Two copies must never both resume.
+    const copy = reported.find(({ replica }) => replica === chosen);
+    if (copy === undefined || copy.endIndex === endIndex) return waiting;
+  }
+  const voting = reported.filter(({ replica, voters }) => voters.includes(replica));
+  if (voting.some((copy) => copy === own || copy.isLed)) return undefined;
+  // A voter of an earlier term is one that the stream has left.
+  const mayLead = voting.some((copy) => isPlaceholder(copy) || copy.term >= (best?.term ?? 0));
+  return { ...waiting, isPending: mayLead || own === undefined || own.isCorrupt === true };
+}
+
+function copiesByStream({ answers }: Pick<CopiesSeen, "answers">): Map<number, StreamCopy[]> {
+  const copiesOf = new Map<number, StreamCopy[]>();
+  for (const { copies } of answers.values()) {
+    for (const copy of copies) copiesOf.set(copy.group, [...(copiesOf.get(copy.group) ?? []), copy]);
+  }
+  return copiesOf;
 }
 
 function lossOf(stream: StoredStream, reported: readonly StreamCopy[], seen: CopiesSeen): LostMajority | undefined {

@@ -56,7 +56,7 @@ function clusterWith(
       meta: {
         async *batches() {},
         chooseVoters: async () => {},
-        async append({ placements }: { readonly placements: readonly Placement[] }) {
+        async append({ placements = [] }: { readonly placements?: readonly Placement[] }) {
           for (const { id, soleVoter } of placements) {
             if (soleVoter === undefined) continue;
             decided.set(id, soleVoter);

@@ -6,29 +6,39 @@
  * 2. The lost nodes lose their votes, so that their streams are placed on other nodes.
  * 3. `_meta` names the one copy that each stream continues with. The node with that copy makes its replica the only
  *    voter (`placement/reconciler.ts`), and other nodes copy the stream from that replica. The stream's consumers
- *    move back to the end of that copy first.
+ *    move back to the end of that copy first, and `_meta` records the branch, which pauses the stream's retention.
  * 4. Once the stream has a leader, `_meta` records that the decision was carried out. A stream whose deletion was
  *    waiting for a leader is deleted.
  * @module
  */
 
+import type { MetaChange } from "../catalogue/change.ts";
 import { TailraceError } from "../model/errors.ts";
 import { consumersName } from "../model/stream-name.ts";
 import type { NodeCopies } from "../peer/copies.ts";
 import { diskOf, type NodeId, nodeOf } from "../raft/types.ts";
+import type { RepairedCopies, ResumeProgress } from "../routing/cluster-changes.ts";
 import type { RecoveredStream } from "../routing/cluster-view.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
-import { currentLevel, isGuaranteed } from "../wire/features.ts";
+import { isGuaranteed } from "../wire/features.ts";
 import { type AdminContext, notReady, rejected } from "./admin-context.ts";
 import { readDiskHistory } from "./disk-history.ts";
+import { otherReaders } from "./feature-gate.ts";
 import { nodesOf } from "./group-status.ts";
-import { type CopiesSeen, copyLeft, isLostReplica, type LostMajority, lostMajorities } from "./lost-copies.ts";
+import {
+  type CopiesSeen,
+  copyLeft,
+  isLostReplica,
+  type LostMajority,
+  lostMajorities,
+  repairedLosses,
+} from "./lost-copies.ts";
 import { revokeVote } from "./voter-changes.ts";
 
 const what = "Cannot recover streams";
 const unfinished = "Cannot finish the recovery";
 const unfinishedHint =
-  'Run the command again. It omits the streams that are already recovered: find their offsets in the nodes\' logs, at "continues with the copy"';
+  'Run the command again. It omits the streams that are already recovered: "tailrace streams describe" shows their branches';
 /** Time to wait for the recovered streams. There may be thousands, and each needs an election. */
 const recoveryMaxMs = 30_000;
 /**
@@ -50,7 +60,11 @@ export async function recoverStreams(
 ): Promise<readonly RecoveredStream[]> {
   const recovery = { lostNodes, history: await readDiskHistory(context.streams.meta.batches(0)) };
   const scan = async () => {
-    const seen = { ...(await askAll(context, recovery)), streams: [...context.streams.catalogue.streams()] };
+    const seen = {
+      ...recovery,
+      ...(await askAll(context, lostNodes)),
+      streams: [...context.streams.catalogue.streams()],
+    };
     return { ...seen, found: lostMajorities(seen) };
   };
   // Right after startup, gossip doesn't know all nodes yet. Wait for it, so that a live node isn't taken for lost.
@@ -78,6 +92,34 @@ export async function recoverStreams(
   return await resumeStreams(context, recovery, found, [...answers.keys()]);
 }
 
+/**
+ * One round of the recovery of streams whose only copy a repair has shortened on `node`. The repair had the operator's
+ * consent. The node repeats its request until no stream waits.
+ * @throws {TailraceError}
+ */
+export async function resumeRepaired(context: AdminContext, { node, ids }: RepairedCopies): Promise<ResumeProgress> {
+  // A new leader may not have applied all creations yet.
+  const unknown = ids.filter((id) => id >= context.streams.catalogue.end);
+  const streams = ids.flatMap((id) => context.streams.catalogue.stream(id) ?? []);
+  const { answers } = await askAll(context, []);
+  const silent = silentNode(context, answers);
+  if (silent !== undefined) throw notReported(silent);
+  const readers = otherReaders(context);
+  const observers = context
+    .members()
+    .flatMap(({ id, role }) => (role === "observer" && readers.includes(id) ? id : []));
+  const losses = repairedLosses({ streams, answers, node, observers });
+  const obstacle = await decide(context, losses);
+  if (obstacle !== undefined) throw consumersUnavailable(obstacle);
+  await endDeletions(context, stuckDeletions(losses));
+  const waiting = new Set(losses.map(({ stream }) => stream.id));
+  await completeDecisions(
+    context,
+    streams.filter(({ id }) => !waiting.has(id)),
+  );
+  return { waitingIds: [...waiting, ...unknown], missing: [...new Set(losses.flatMap(({ missing }) => missing))] };
+}
+
 /** A running node that hasn't listed its copies. It may have the best one, even if it is an observer. */
 function silentNode(context: AdminContext, answers: ReadonlyMap<NodeId, NodeCopies>): NodeId | undefined {
   return context.members().find(({ id }) => !answers.has(id) && context.isUp(id))?.id;
@@ -88,15 +130,18 @@ function notReported(node: NodeId): TailraceError {
   return notReady(what, `node "${node}" is up, but has not reported which copies it has`, hint);
 }
 
-/** Rejects a recovery if the cluster has consumers, and a running node is too old to move them back. */
-export async function checkCanRewind(context: AdminContext): Promise<void> {
-  if (consumersIdOf(context) === undefined || isGuaranteed(currentLevel, context.streams.catalogue.facts)) return;
+/**
+ * The gate of the feature `branches`. Unlike other gates, it skips the nodes that don't answer, because lost nodes never
+ * will. One that returns with an older version stops at the catalogue.
+ */
+export async function checkCanBranch(context: AdminContext): Promise<void> {
+  if (isGuaranteed("branches", context.streams.catalogue.facts)) return;
   const others = context.maybeUp().filter((node) => node !== context.self);
-  const answers = await Promise.all(others.map((node) => context.dependencies.askWhetherReads(node, currentLevel)));
+  const answers = await Promise.all(others.map((node) => context.dependencies.askWhetherReads(node, "branches")));
   const older = others.filter((_, at) => answers[at] === false);
   if (older.length === 0) return;
-  const why = `consumers would skip new records, because these nodes are too old to move them back: ${older.join(", ")}`;
-  throw rejected(what, why, "Upgrade those nodes, then run the command again");
+  const why = `retention could delete the records that are left, because these nodes are too old to pause it: ${older.join(", ")}`;
+  throw rejected(what, why, "Upgrade those nodes first");
 }
 
 function consumersIdOf({ streams }: AdminContext): number | undefined {
@@ -124,7 +169,7 @@ async function resumeStreams(
   let obstacle: TailraceError | undefined;
   await context.until(async () => {
     const streams = [...context.streams.catalogue.streams()];
-    const seen = { ...(await askAll(context, recovery)), streams };
+    const seen = { ...recovery, ...(await askAll(context, recovery.lostNodes)), streams };
     const { answers, unsure } = seen;
     // One missed answer must not discard a copy. For a named node, it would even make its current disk count as lost.
     if (running.some((node) => !answers.has(node))) return false;
@@ -154,10 +199,7 @@ async function resumeStreams(
     const isAbsent = (node: NodeId) => !context.isUp(node) || (answers.has(node) && !unsure.includes(node));
     return [...open].every((id) => left.get(id)?.missing.some(isAbsent) || needsRepair(left.get(id)));
   }, recoveryMaxMs);
-  if (obstacle !== undefined) {
-    const why = `their consumers must be moved back first, but "${consumersName}" is unavailable (${obstacle.why})`;
-    throw notReady(what, why, "Start the nodes that hold it, or name them as lost too. Then run the command again");
-  }
+  if (obstacle !== undefined) throw consumersUnavailable(obstacle);
   const kept = new Set(
     [...context.streams.catalogue.streams()].flatMap(({ id, isDeleting }) => (isDeleting ? [] : id)),
   );
@@ -166,8 +208,16 @@ async function resumeStreams(
     .map((loss) => recovered(loss, !open.has(loss.stream.id)));
 }
 
+function consumersUnavailable(cause: TailraceError): TailraceError {
+  const why = `their consumers must be moved back first, but "${consumersName}" is unavailable (${cause.why})`;
+  return notReady(what, why, "Start the nodes that hold it, or name them as lost too. Then run the command again");
+}
+
 /** Asks all nodes, including this one, for their copies. */
-async function askAll(context: AdminContext, { lostNodes, history }: Recovery): Promise<Omit<CopiesSeen, "streams">> {
+async function askAll(
+  context: AdminContext,
+  lostNodes: readonly NodeId[],
+): Promise<Omit<CopiesSeen, "streams" | keyof Recovery>> {
   const answers = new Map<NodeId, NodeCopies>();
   const started = new Set<NodeId>();
   const members = context.members().map(({ id }) => id);
@@ -191,7 +241,7 @@ async function askAll(context: AdminContext, { lostNodes, history }: Recovery): 
   const { removed, lostDisks } = context.streams.catalogue.facts.chosen;
   const everVoted = [...new Set([...voters, ...removed])];
   const unsure = [...new Set([...mayVote, ...everVoted])].filter(isUnsure);
-  return { lostNodes, history, answers, unsure, everVoted, lostDisks };
+  return { answers, unsure, everVoted, lostDisks };
 }
 
 function wasDeclaredLost(context: AdminContext, node: NodeId): boolean {
@@ -282,23 +332,44 @@ async function decide(context: AdminContext, losses: readonly LostMajority[]): P
   });
   const consumersId = consumersIdOf(context);
   const ofConsumers = decisions.find(({ placement }) => placement.id === consumersId);
-  if (ofConsumers !== undefined) await place(context, [ofConsumers.placement]);
+  if (ofConsumers !== undefined) await record(context, [ofConsumers]);
   // With its last copy, `_consumers` has lost all positions. Waiting for it would keep every stream from recovering.
   const isGone = losses.some(({ stream, best, isPending }) => stream.id === consumersId && !best && !isPending);
   const others = decisions.filter((decision) => decision !== ofConsumers);
   for (let at = 0; at < others.length; at += decisionsMax) {
     const some = others.slice(at, at + decisionsMax);
-    const ends = new Map(some.map(({ placement, endOffset }) => [placement.id, endOffset]));
     try {
-      if (consumersId !== undefined && !isGone) await context.dependencies.rewindConsumers?.(ends);
+      if (consumersId !== undefined && !isGone) await context.dependencies.rewindConsumers?.(endsOf(some));
     } catch (error) {
       if (error instanceof TailraceError && error.code === "unavailable") return error;
       throw error;
     }
-    const placements = some.map(({ placement }) => placement);
-    await place(context, placements);
+    await record(context, some);
   }
   return undefined;
+}
+
+interface Decision {
+  readonly placement: Placement;
+  readonly endOffset: number;
+}
+
+function endsOf(decisions: readonly Decision[]): Map<number, number> {
+  return new Map(decisions.map(({ placement, endOffset }) => [placement.id, endOffset]));
+}
+
+/** The branches come first, so the chosen node has paused a stream's retention before it resumes the stream. */
+async function record(context: AdminContext, decisions: readonly Decision[]): Promise<void> {
+  if (!context.streams.catalogue.uses("branches")) await append(context, { kind: "featureUsed", feature: "branches" });
+  await append(context, { kind: "branched", ends: endsOf(decisions) });
+  await place(
+    context,
+    decisions.map(({ placement }) => placement),
+  );
+}
+
+function append(context: AdminContext, change: MetaChange): Promise<void> {
+  return context.committed(unfinished, context.streams.meta.append(change), unfinishedHint);
 }
 
 /** Records that the decisions about these streams were carried out. */
@@ -313,8 +384,7 @@ async function completeDecisions(context: AdminContext, streams: readonly Stored
 
 async function place(context: AdminContext, placements: readonly Placement[]): Promise<void> {
   for (let at = 0; at < placements.length; at += decisionsMax) {
-    const change = { kind: "placed", placements: placements.slice(at, at + decisionsMax) } as const;
-    await context.committed(unfinished, context.streams.meta.append(change), unfinishedHint);
+    await append(context, { kind: "placed", placements: placements.slice(at, at + decisionsMax) });
   }
 }
 
@@ -323,11 +393,18 @@ async function place(context: AdminContext, placements: readonly Placement[]): P
  * have a leader again. A stream without a placement may be among them: the catalogue doesn't say which node had it.
  */
 async function completeDeletions(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
-  const stuck = losses.filter(({ stream, missing }) => stream.isDeleting && missing.length === 0);
   const unplaced = [...context.streams.catalogue.streams()].filter(
     ({ isDeleting, nodes }) => isDeleting && nodes.length === 0,
   );
-  const ids = new Set([...stuck.map(({ stream }) => stream), ...unplaced].map(({ id }) => id));
+  await endDeletions(context, [...stuckDeletions(losses), ...unplaced]);
+}
+
+function stuckDeletions(losses: readonly LostMajority[]): StoredStream[] {
+  return losses.flatMap(({ stream, missing }) => (stream.isDeleting && missing.length === 0 ? stream : []));
+}
+
+async function endDeletions(context: AdminContext, streams: readonly StoredStream[]): Promise<void> {
+  const ids = new Set(streams.map(({ id }) => id));
   await Promise.all(
     [...ids].map((id) => context.committed(unfinished, context.streams.endDeletion(id), unfinishedHint)),
   );

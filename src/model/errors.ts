@@ -5,6 +5,7 @@
  */
 
 import type { ProducerPosition } from "./batch.ts";
+import type { Branch } from "./branch.ts";
 import type { CloseReason } from "./close-reason.ts";
 import type { VersionedSettings } from "./stream-settings.ts";
 import { withoutTokenSecrets } from "./token-secrets.ts";
@@ -127,6 +128,7 @@ export interface ErrorFacts {
   /** The last writer sequence of the stream. */
   readonly writerSequence?: Uint8Array;
   readonly closeReason?: CloseReason;
+  readonly branches?: readonly Branch[];
   readonly retryAfterMs?: number;
   /** The archive has not delivered the requested records. */
   readonly needsArchive?: true;

@@ -68,6 +68,7 @@ function catalogueCluster({ current }: Replicating): CatalogueCluster {
     propose: (change) =>
       current.serving?.proposals.propose(change, itself) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     renewAtLeader: (ids) => current.routing?.routed.renew(ids) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
+    caughtUp: () => current.routing?.routed.caughtUp() ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     mayTrimCatalogue: () => current.isOnAllNodes("short_lived_streams"),
   };
 }

@@ -6,11 +6,18 @@
 
 import * as path from "node:path";
 import { shellWord } from "../base/shell-word.ts";
-import type { DiskReads } from "../host/disk.ts";
+import { systemClock } from "../host/clock.ts";
+import type { Disk, DiskReads } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
+import { systemRandom } from "../host/random.ts";
+import { openToRepair } from "../log/data-folder.ts";
 import { loadId } from "../log/format/folder-id.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../membership/bootstrap-file.ts";
+import { resumeHint } from "../model/branch.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import { changingFolder, noDataFolder, readingFolder } from "./check/open-folder.ts";
+import { isOwnLog } from "./check/voters.ts";
+import { recordLoss } from "./record-loss.ts";
 
 /** Returns `undefined` if the folder is not marked as a copy. */
 export async function copyRecordOf(disk: DiskReads, folder: string): Promise<CopyRecord | undefined> {
@@ -50,11 +57,25 @@ export async function keepDiskId(
     return false;
   }
   await changingFolder(absolute, async (disk) => {
+    await recordLossOfOnlyCopies(disk, absolute);
     const file = await BootstrapFile.open(absolute, disk, systemHash);
     await file.saveCopy(undefined);
   });
   await print([
     `done: a node with this data folder can join its cluster again. Never restart the node at ${copy.original} with its old data folder`,
+    `Retention and expiry are paused for streams that have no other voter. ${resumeHint}`,
   ]);
   return true;
+}
+
+/** The other node may have extended any stream whose only voter has this disk id. */
+async function recordLossOfOnlyCopies(disk: Disk, path: string): Promise<void> {
+  const folder = await openToRepair({ path, disk, clock: systemClock, hash: systemHash, random: systemRandom });
+  try {
+    const logs = [...folder.groups()].flatMap((id) => folder.log(id) ?? []);
+    const own = logs.filter((log) => log.group !== metaGroup && isOwnLog(log, [folder.diskId]));
+    await recordLoss(disk, path, folder, new Map(own.map(({ group, durableEnd }) => [group, durableEnd.offset])));
+  } finally {
+    await folder.close();
+  }
 }

@@ -14,10 +14,14 @@ test("a restore renews every idle lifetime, and keeps the defaults, the quotas a
   const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
   const streams = [{ id: 1, createdMicros: 5e6, creation, nodes: [], isDeleting: false, lifetime }].map(salvagedEntry);
   const quotas = [{ ...quotaIn(), prefix: "a/{sub}/", maxBytes: 1 }];
-  const kept = { quotas, defaults: new Map([["a/", { idleTtlS: 1 }]]), features: ["quotas" as const, lifecycle] };
+  const kept = {
+    quotas,
+    defaults: new Map([["a/", { idleTtlS: 1 }]]),
+    features: ["quotas" as const, "branches" as const, lifecycle],
+  };
   const facts = { ...kept, chosen: noneChosen };
   const position = { index: 9, offset: 9, term: 1, sinceMicros: 0 };
-  const lost = { old: undefined, clusterId: undefined, settings: undefined, emptied: [] };
+  const lost = { old: undefined, clusterId: undefined, settings: undefined, emptied: [], ends: new Map() };
   const voter = { diskId: new Uint8Array(16), generation: 0 };
   const options = { hash: systemHash, nowMicros: 9e12, clusterId: new Uint8Array(16) };
   const batch = catalogueCheckpoint({ ...position, ...lost, facts, streams }, voter, options);

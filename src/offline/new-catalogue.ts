@@ -1,4 +1,5 @@
 import { featuresOfPolicy } from "../access/policy.ts";
+import { branched } from "../catalogue/change-kinds.ts";
 import type { Hash } from "../host/hash.ts";
 import { firstCheckpoint } from "../log/format/batch-writer.ts";
 import { builtInSettings, type VersionedSettings } from "../model/stream-settings.ts";
@@ -19,7 +20,8 @@ import type { NewCatalogue } from "./repair-plan.ts";
 const defaultSettings: VersionedSettings = { version: 1, ...builtInSettings };
 
 /**
- * Builds the first checkpoint of the new catalogue, encoded as a stored batch.
+ * Builds the first checkpoint of the new catalogue, encoded as a stored batch. Every stream gets a branch, even one whose log
+ * is intact, because the lost part of the catalogue may have paused its retention.
  * @param voter The only voter of the catalogue, and of the streams that are recreated empty.
  */
 export function catalogueCheckpoint(
@@ -30,6 +32,10 @@ export function catalogueCheckpoint(
   const { index, offset, term, facts } = plan;
   const made = new Set(plan.emptied);
   const clusterId = plan.clusterId ?? options.clusterId;
+  const streams = plan.streams.map((stream) => {
+    const branch = { offset: plan.ends.get(stream.id) ?? stream.creation.startOffset, micros: options.nowMicros };
+    return branched(made.has(stream.id) ? votedBy(stream, voter) : stream, branch);
+  });
   const state = encodeCheckpoint({
     name: "_meta",
     voters: [voter],
@@ -41,7 +47,7 @@ export function catalogueCheckpoint(
     catalogue: {
       ...facts,
       clusterId,
-      streams: plan.streams.map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),
+      streams,
       ...(facts.features.includes(archiveFeature) && {
         archiveId: facts.archiveId ?? clusterId,
         shortenedIndex: index,
@@ -49,6 +55,7 @@ export function catalogueCheckpoint(
       // The policy and the quotas may have outlived the record of their features.
       features: [
         ...facts.features,
+        ...(streams.length > 0 ? ["branches" as const] : []),
         ...(facts.policy ? featuresOfPolicy(facts.policy.text) : []),
         ...(facts.quotas.length > 0 ? ["quotas" as const] : []),
       ],

@@ -2,9 +2,12 @@ import { sameBytes } from "../base/bytes.ts";
 import { counted } from "../base/units.ts";
 import type { SegmentPosition } from "../log/state/group-state.ts";
 import type { LogPosition } from "../log/state/types.ts";
+import { resumeHint } from "../model/branch.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
+import { lifetimeOf } from "../model/lifetime.ts";
 import { consumersName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import { createdStateOf } from "../replica/checkpoints.ts";
 import type { CatalogueFacts, StoredStream } from "../wire/catalogue.ts";
 import type { StoredReplica } from "../wire/checkpoint.ts";
 import { archiveFeature, snapshotsFeature } from "../wire/features.ts";
@@ -45,6 +48,8 @@ export interface NewCatalogue {
   readonly streams: readonly StoredStream[];
   /** Ids of the streams whose logs are lost completely. */
   readonly emptied: readonly number[];
+  /** The next offsets of the other streams, by id. */
+  readonly ends: ReadonlyMap<number, number>;
   readonly clusterId: Uint8Array | undefined;
   readonly settings: VersionedSettings | undefined;
   /** The archive's id stays when the cluster gets a new id, so that the new cluster can adopt the archive. */
@@ -72,6 +77,8 @@ export interface RepairPlan {
   readonly takesOver: boolean;
   /** The folder leaves its cluster, and becomes the only voter of all its logs in a new cluster. */
   readonly isAlone: boolean;
+  /** The catalogue has other voters after the repair. */
+  readonly hasPeers: boolean;
   /** The plans of all logs, changed or not. */
   readonly logs: readonly LogPlan[];
   /** Set if the catalogue is rebuilt. In that case, `logs` doesn't include the catalogue. */
@@ -159,6 +166,7 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
     formerDisks,
     takesOver,
     isAlone: alone,
+    hasPeers: isShared && !alone,
     logs,
     catalogue,
     emptied,
@@ -199,18 +207,31 @@ function newCatalogue(
   );
   const index = Math.max(meta?.knownEnd.index ?? 0, highest + 1) + skippedIndexes;
   const vote = journal?.groups.get(metaGroup)?.state.vote;
+  const ends = new Map(logs.flatMap(({ known, end }) => (end ? [[known.group, end.offset] as const] : [])));
   return {
     old: meta,
+    ends,
     index,
     offset: meta?.knownEnd.offset ?? index,
     emptied,
     term: Math.max(meta?.end?.term ?? 0, vote?.term ?? 0),
     sinceMicros: meta?.end?.appendTimeMicros ?? 0,
-    streams: [...ids, ...emptied].sort((a, b) => a - b).flatMap((group) => names.stream(group) ?? []),
+    streams: [...ids, ...emptied]
+      .sort((a, b) => a - b)
+      .flatMap((group) => names.stream(group) ?? [])
+      .map((stream) => completedIfCopied(stream, ends.get(stream.id))),
     clusterId: names.clusterId,
     settings: names.settings,
     facts: names.salvaged,
   };
+}
+
+/** The completion of a fork may be lost. As a draft it would expire, with all records that were appended since. */
+function completedIfCopied(stream: StoredStream, endOffset = 0): StoredStream {
+  const { fork, lifetime: _, ...lasting } = stream;
+  if (!fork?.isDraft || stream.isDeleting || endOffset < fork.endOffset + Math.sign(fork.partialBytes)) return stream;
+  const lifetime = lifetimeOf(createdStateOf(stream.creation).settings);
+  return { ...lasting, fork: { ...fork, isDraft: false }, ...(lifetime && { lifetime }) };
 }
 
 const emptyPolicy = { version: 1, text: '{"rules":[]}' };
@@ -315,7 +336,31 @@ export function planLines(plan: RepairPlan): string[] {
   for (const log of logs.filter(isChanged)) lines.push(logLine(plan, log));
   for (const group of [...emptied, ...bare].filter((id) => !isRefilled(plan, id)))
     lines.push(`${describeStream(checked, group)}: will be empty when the node starts`);
+  for (const { id, fork } of catalogue?.streams ?? [])
+    if (fork?.isDraft) lines.push(`${describeStream(checked, id)}: an incomplete fork, which the node deletes`);
+  lines.push(...pauseLines(plan));
   return checked.names.features.has(archiveFeature) ? [...lines, ...archiveLines(plan)] : lines;
+}
+
+/** Whether a log may have had more batches than the repair keeps. A lost frame doesn't say which logs it extended. */
+export function isShortened({ checked, takesOver, hasPeers }: RepairPlan, plan: LogPlan): boolean {
+  if (plan.log.known.group === metaGroup) return false;
+  if (checked.journal?.isCorrupt || (takesOver && hasPeers)) return true;
+  return isChanged(plan) && (plan.lost !== undefined || plan.end === undefined);
+}
+
+function pauseLines(plan: RepairPlan): string[] {
+  const { checked, catalogue, logs, hasPeers, formerDisks } = plan;
+  const disks = [...(checked.id.id ? [checked.id.id.diskId] : []), ...formerDisks];
+  const shortened = logs.filter((one) => {
+    const state = checked.journal?.groups.get(one.log.known.group)?.state;
+    return isShortened(plan, one) && (state === undefined || isOwnLog(state, disks));
+  });
+  if ((catalogue?.streams ?? shortened).length === 0) return [];
+  const resumption =
+    "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back";
+  const which = catalogue ? "all streams" : "the streams that may lose records";
+  return [...(hasPeers ? [resumption] : []), `retention and expiry: paused for ${which}. ${resumeHint}`];
 }
 
 /** Describes what a repair means for archived records. Only a stream's log lists them. */
@@ -367,7 +412,7 @@ export function renameLines({ misplaced }: RepairPlan): string[] {
 }
 
 /** Whether a log has other voters after the repair. They refill it: only a recovery can make its stream shorter. */
-export function isRefilled({ checked, isAlone }: RepairPlan, group: number): boolean {
+function isRefilled({ checked, isAlone }: RepairPlan, group: number): boolean {
   const note = checked.journal?.groups.get(group)?.state.note;
   return !isAlone && note !== undefined && votersIn(note).length > 1;
 }

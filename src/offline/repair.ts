@@ -2,13 +2,14 @@
  * Repairs a data folder. A repair deletes nothing, and can be run again after a kill at any step:
  * - Misplaced segments are renamed, and the folder is checked again.
  * - Data that is not kept is moved or copied to `aside/`. This step doesn't fix the corruption yet.
+ * - The loss is recorded (`record-loss.ts`).
  * - If the journal is intact, each corrupt stream is truncated by the log's normal truncation code. If the stream
  *   has other voters, the log becomes a new replica first.
  * - If the journal is corrupt, or the folder needs a new disk id, the journaled batches are flushed to segments. A new
  *   journal and `id` file are written beside the old ones, and replace them. Moving the old journal to quarantine is
  *   the commit point.
- * - Logs whose only voter was the folder's old disk get the new disk as voter. With `--alone`, this applies to all
- *   logs.
+ * - If the catalogue has no other voter, logs whose only voter was the folder's old disk get the new disk as voter. With
+ *   `--alone`, this applies to all logs.
  *
  * `--new-disk-id` is for a copy of a node's folder. The original node may still be running, so the copy doesn't inherit
  * the original's role as a voter. If the original was the only voter, the copy starts a new cluster.
@@ -26,6 +27,7 @@ import { shortenFile, writeSynced } from "../log/disk/files.ts";
 import { type FolderId, makeId } from "../log/format/folder-id.ts";
 import { peersMarkerName } from "../log/format/format.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "../log/recovery/new-journal.ts";
+import { keepRepaired } from "../log/repaired-marker.ts";
 import { newClusterId } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import { groupOf } from "../replica/cluster-replicas.ts";
@@ -36,12 +38,14 @@ import { isOnlyVoter, VotersSeen } from "./check/voters.ts";
 import { flushLogs } from "./flush-logs.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
+import { recordLoss } from "./record-loss.ts";
 import { renameSegments } from "./rename-segments.ts";
 import {
   assumesNoPeers,
   dropsBytes,
   isChanged,
   isNeeded,
+  isShortened,
   type LogPlan,
   losesUnflushed,
   planLines,
@@ -53,7 +57,7 @@ import {
   withPolicy,
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
-import { consumersIdOf, isOwn, rewindConsumers } from "./rewind-consumers.ts";
+import { consumersIdOf, isOwn, keptEndOf, rewindConsumers } from "./rewind-consumers.ts";
 import { repeatSoleVoter, takeOver } from "./take-over.ts";
 
 export interface RepairOptions extends RepairRequest {
@@ -86,6 +90,8 @@ export async function repairOn(disk: Disk, folder: string, options: RepairOption
   if (step.kind === "prepared") {
     const { plan, quarantine } = step;
     quarantines.push(quarantine.name);
+    // The consent to an earlier repair was for the node that this folder no longer is.
+    if (plan.isAlone || options.newDiskId) await keepRepaired(disk, folder, []);
     if (plan.isNewDisk) await exchange(disk, folder, () => quarantine.move("journal"));
     else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
     const named = await applyThroughLog(disk, folder, plan, print);
@@ -186,13 +192,14 @@ async function replaceId(disk: Disk, folder: string, bytes: Uint8Array): Promise
 }
 
 /**
- * Opens the folder as a node does, rewinds consumers, truncates logs, changes voters, and stops cleanly. Returns the
+ * Opens the folder as a node does, records the branches, rewinds consumers, truncates logs, changes voters, and stops cleanly. Returns the
  * number of logs with a new voter.
  */
 async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, print: Print): Promise<number> {
   const open = () => openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
   let opened = await open();
   const truncate = async (logs: readonly LogPlan[]) => {
+    if (plan.isNewDisk) return;
     await truncateLogs(opened, plan, logs);
     // Recovery doesn't list a segment that is corrupt above the flushed position, so its kept part can't be read yet.
     if (!logs.some(losesUnflushed)) return;
@@ -201,21 +208,33 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan, pri
   };
   try {
     const consumersId = consumersIdOf(plan);
-    const first = plan.logs.filter(({ log }) => [metaGroup, consumersId].includes(log.known.group));
+    // Only a corrupt catalogue makes a log an orphan, so orphans go before the catalogue is rebuilt.
+    const isFirst = ({ log, isOrphan }: LogPlan) => isOrphan || log.known.group === metaGroup;
+    const streams = plan.logs.filter((one) => !isFirst(one));
+    await truncate(plan.logs.filter(isFirst));
+    await recordBranches(disk, opened, plan);
     const own = plan.logs.filter((one) => isChanged(one) && isOwn(opened, plan, one.log.known.group));
-    if (!plan.isNewDisk) await truncate(first);
+    await truncate(streams.filter(({ log }) => log.known.group === consumersId));
     for (const line of await rewindConsumers(opened, plan)) await print([line]);
-    if (!plan.isNewDisk) {
-      const others = plan.logs.filter((log) => !first.includes(log));
-      await truncate(others);
-      const checkpoint = checkpointOf(plan, opened.diskId, opened.log(metaGroup)?.generation);
-      if (checkpoint) await opened.log(metaGroup)?.install(checkpoint);
-      for (const { log } of own) await keepVote(opened, plan, log.known.group);
-    }
+    await truncate(streams.filter(({ log }) => log.known.group !== consumersId));
+    if (!plan.isNewDisk) for (const { log } of own) await keepVote(opened, plan, log.known.group);
     return await takeOver(opened, plan.formerDisks, plan.isAlone);
   } finally {
     await opened.close();
   }
+}
+
+/** A rebuilt catalogue has the branches in its checkpoint. A new journal begins with that checkpoint. */
+async function recordBranches(disk: Disk, folder: RepairableFolder, plan: RepairPlan): Promise<void> {
+  if (plan.catalogue) {
+    const checkpoint = !plan.isNewDisk && checkpointOf(plan, folder.diskId, folder.log(metaGroup)?.generation);
+    if (checkpoint) await folder.log(metaGroup)?.install(checkpoint);
+    return;
+  }
+  const ends = plan.logs
+    .filter((one) => isShortened(plan, one) && isOwn(folder, plan, one.log.known.group))
+    .map(({ log: { known }, end }) => [known.group, keptEndOf(plan, known.group, end?.offset)] as const);
+  await recordLoss(disk, plan.checked.path, folder, new Map(ends));
 }
 
 /** The lost batches of a log may include the one that made this folder its only voter. */

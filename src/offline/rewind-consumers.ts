@@ -11,8 +11,7 @@ import type { DataFolder } from "../log/state/types.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import { isOwnLog } from "./check/voters.ts";
-import { isRefilled, type RepairPlan } from "./repair-plan.ts";
-import { describeStream } from "./report.ts";
+import type { RepairPlan } from "./repair-plan.ts";
 import { visitFrom } from "./visit-log.ts";
 
 /** Concurrent appends share a sync. */
@@ -26,8 +25,7 @@ export function consumersIdOf(plan: RepairPlan): number | undefined {
 /** `_consumers` must be intact. Returns the lines to print. */
 export async function rewindConsumers(folder: DataFolder, plan: RepairPlan): Promise<string[]> {
   const id = consumersIdOf(plan);
-  if (id === undefined) return [];
-  if (!isOwn(folder, plan, id)) return warnings(plan, id);
+  if (id === undefined || !isOwn(folder, plan, id)) return [];
   const log = folder.log(id);
   if (log === undefined) return [];
   const seen = new ConsumersSeen(endsOf(folder, plan));
@@ -48,23 +46,14 @@ export function isOwn(folder: DataFolder, { isAlone, formerDisks }: RepairPlan, 
   return isAlone || (log !== undefined && isOwnLog(log, [folder.diskId, ...formerDisks]));
 }
 
+export function keptEndOf(plan: RepairPlan, id: number, kept: number | undefined): number {
+  return kept ?? plan.checked.names.stream(id)?.creation.startOffset ?? 0;
+}
+
 function endsOf(folder: DataFolder, plan: RepairPlan): NewEnds {
   const kept = new Map(plan.logs.map(({ log, end }) => [log.known.group, end?.offset]));
-  const endOf = (id: number) => kept.get(id) ?? plan.checked.names.stream(id)?.creation.startOffset ?? 0;
   const own = streamIdsOf(plan).filter((id) => id !== metaGroup && isOwn(folder, plan, id));
   // A log that keeps its close has lost no record. A subscription that has delivered the close is one beyond its end.
   const open = own.filter((id) => kept.get(id) === undefined || !plan.checked.names.closed.has(id));
-  return new Map(open.map((id) => [id, endOf(id)]));
-}
-
-/** Only a majority of its voters can change `_consumers`. */
-function warnings(plan: RepairPlan, consumersId: number): string[] {
-  const { checked, logs } = plan;
-  return logs.flatMap(({ log: { known }, lost, end }) =>
-    lost === undefined || known.group === metaGroup || known.group === consumersId || isRefilled(plan, known.group)
-      ? []
-      : `${describeStream(checked, known.group)}: other nodes store its consumers. Unless another replica has the lost records, ` +
-        `move those beyond offset ${end?.offset ?? 0} back once this node runs, or they skip new records: see "tailrace cursors set", ` +
-        '"tailrace groups set --to" and "tailrace push replay --from"',
-  );
+  return new Map(open.map((id) => [id, keptEndOf(plan, id, kept.get(id))]));
 }

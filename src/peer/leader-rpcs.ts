@@ -2,7 +2,8 @@
  * The RPCs that other nodes use to ask a leader for changes that the public API doesn't offer:
  * - creating system streams, and appending to `_audit`;
  * - renewing streams that have an idle lifetime;
- * - appending a change to the catalogue.
+ * - appending a change to the catalogue;
+ * - resuming streams whose only copy was repaired.
  * @module
  */
 
@@ -10,7 +11,7 @@ import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
 import { decodeMetaChange, kindOf, requestOf } from "../catalogue/change.ts";
 import { TailraceError } from "../model/errors.ts";
 import { type ErrorMapper, rejectionOf } from "../protocol/errors.ts";
-import { hasPublicRpc } from "../routing/cluster-changes.ts";
+import { hasPublicRpc, type RepairedCopies, type ResumeProgress } from "../routing/cluster-changes.ts";
 import type { ClusterView } from "../routing/cluster-view.ts";
 import { auditName } from "../stream/audit-settings.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
@@ -20,7 +21,9 @@ import { fromPosition, toPosition } from "../wire/position.ts";
 import { asLeader, inCluster } from "./peer-call.ts";
 
 export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get" | "renew">;
-export type Proposals = Pick<ClusterView, "propose" | "features">;
+export interface Proposals extends Pick<ClusterView, "propose" | "features"> {
+  resumeRepaired(copies: RepairedCopies, requester: Requester): Promise<ResumeProgress>;
+}
 
 /** @param own Returns undefined unless this node belongs to the given cluster. */
 export function systemStreamsService(
@@ -61,8 +64,18 @@ const forwarded: Requester = { address: "", routing: "forwarded" };
 export function proposalsService(
   own: (clusterId: string) => Proposals | undefined,
   mapError: ErrorMapper,
-): Pick<ServiceImpl<typeof PeerService>, "changeTokens"> {
+): Pick<ServiceImpl<typeof PeerService>, "changeTokens" | "resumeRepaired"> {
   return {
+    resumeRepaired: async ({ clusterId, nodeId: node, ids }) => {
+      const cluster = inCluster(own(clusterId));
+      try {
+        const copies = { node, ids: ids.map((id) => toPosition(id, "ids")) };
+        const { waitingIds, missing } = await cluster.resumeRepaired(copies, forwarded);
+        return { waitingIds: waitingIds.map(fromPosition), missingNodeIds: [...missing] };
+      } catch (error) {
+        throw mapError(error, { callId: "", rpc: "PeerService/ResumeRepaired" });
+      }
+    },
     changeTokens: async ({ clusterId, change: payload }) => {
       const cluster = inCluster(own(clusterId));
       try {

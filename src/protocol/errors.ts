@@ -10,6 +10,7 @@ import type { Logger } from "pino";
 import { DiskError } from "../model/disk-errors.ts";
 import { CallEndedError, type ErrorCode, type ErrorFacts, type Reason, TailraceError } from "../model/errors.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
+import { branchMessage } from "../wire/branch.ts";
 import { fromCloseReason } from "../wire/close-reason.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason as WireReason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition } from "../wire/position.ts";
@@ -232,6 +233,7 @@ function fromFacts(facts: ErrorFacts) {
     fence: facts.fence,
     writerSequence: facts.writerSequence,
     closeReason: fromCloseReason(facts.closeReason),
+    ...(facts.branches && { branches: facts.branches.map(branchMessage) }),
     needsArchive: facts.needsArchive ?? false,
     producer: producer && { ...producer, sequence: fromPosition(producer.sequence) },
     settings: settings && settingsMessage(settings),

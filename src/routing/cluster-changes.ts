@@ -20,6 +20,20 @@ export interface LeaderChanges {
   removeVoter(node: string, force: boolean): Promise<readonly string[]>;
   transferLeadership(request: LeadershipRequest): Promise<LeadershipMoved>;
   recoverStreams(lostNodes: readonly string[], acceptLoss: boolean): Promise<readonly RecoveredStream[]>;
+  resumeRepaired(copies: RepairedCopies): Promise<ResumeProgress>;
+}
+
+/** The only copies of streams that a repair has shortened on one node. */
+export interface RepairedCopies {
+  readonly node: string;
+  readonly ids: readonly number[];
+}
+
+export interface ResumeProgress {
+  /** The streams that haven't resumed yet. */
+  readonly waitingIds: readonly number[];
+  /** The nodes that may have longer copies of them, and don't answer. */
+  readonly missing: readonly string[];
 }
 
 /**
@@ -57,6 +71,11 @@ export function clusterAt(peers: Peers, node: string, callOptions: PeerCallOptio
         failed: toPosition(failed, "failed"),
         failure: failure === "" ? undefined : failure,
       };
+    },
+    resumeRepaired: async ({ node: nodeId, ids }) => {
+      const request = { clusterId: peers.clusterId, nodeId, ids: ids.map(fromPosition) };
+      const { waitingIds, missingNodeIds } = await call(PeerService.method.resumeRepaired, request);
+      return { waitingIds: waitingIds.map((id) => toPosition(id, "waiting_ids")), missing: missingNodeIds };
     },
     recoverStreams: async (lostNodes, acceptLoss) => {
       const request = { lostNodeIds: [...lostNodes], acceptLoss };

@@ -208,7 +208,7 @@ describe("a stream without a local copy", () => {
   });
 
   test("passes on another node's rejection, and detects its deletion", async () => {
-    let rejection = pastEnd("s", 9, { logStart: 0, nextOffset: 4 });
+    let rejection = pastEnd({ name: "s", logStart: 0, highWatermark: 4, branches: [] }, 9);
     const read = () => Promise.reject(rejection);
     const { stream } = streamOf(new ScriptedGroup(false), { read }, ["a", "b"]);
     await assertRejectsWith(stream.read(readFrom(9)), { reason: "past_end", facts: { nextOffset: 4 } });

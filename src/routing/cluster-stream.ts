@@ -379,8 +379,7 @@ export class ClusterStream implements ServedStream {
     await this.#local.ready();
     if (offset <= this.highWatermark) return;
     await this.confirm();
-    const { name, logStart, highWatermark } = this;
-    if (offset > highWatermark) throw pastEnd(name, offset, { logStart, nextOffset: highWatermark });
+    if (offset > this.highWatermark) throw pastEnd(this, offset);
   }
 
   /** Waits until this node has committed all batches below `index`. Returns false if the log moves to another node. */

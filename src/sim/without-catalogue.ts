@@ -18,6 +18,7 @@ export const withoutCatalogue = {
   renewals: { use: () => {}, hold: () => () => {}, admit: (_, append) => append.proceed() },
   time: { now: () => undefined },
   mayTrimCatalogue: () => false,
+  confirmCatalogue: async () => {},
   archive: undefined,
   mayBeArchived: () => false,
   closedCount: 0,

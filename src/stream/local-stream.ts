@@ -406,6 +406,6 @@ export class LocalStream implements Stream, RetainedStream {
   #checkOffset(offset: number): void {
     const { logStart, highWatermark } = this;
     if (offset < logStart) throw belowLogStart(this.name, offset, { logStart, nextOffset: highWatermark });
-    if (offset > highWatermark) throw pastEnd(this.name, offset, { logStart, nextOffset: highWatermark });
+    if (offset > highWatermark) throw pastEnd(this, offset);
   }
 }

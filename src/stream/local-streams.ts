@@ -96,6 +96,8 @@ export interface CatalogueCluster {
   readonly renewAtLeader: Renew;
   /** See `ClusterView.propose`. */
   readonly propose: (change: MetaChange) => Promise<unknown>;
+  /** See `Streams.caughtUp`. */
+  readonly caughtUp: () => Promise<void>;
   /** Whether all nodes can follow a `_meta` that is trimmed. */
   readonly mayTrimCatalogue: () => boolean;
 }
@@ -171,7 +173,7 @@ export class LocalStreams implements Streams<LocalStream> {
       renewals,
       time,
       mayTrimCatalogue: cluster?.mayTrimCatalogue ?? (() => logs.isStandalone),
-      confirmCatalogue: () => meta.replica.confirm().then(() => this.caughtUp()),
+      confirmCatalogue: cluster?.caughtUp ?? (() => this.caughtUp()),
       archive,
       // The catalogue alone is not enough: this node's copy may lag behind its copy of a stream.
       mayBeArchived: () => archive !== undefined || meta.catalogue.facts.archiveId !== undefined,

@@ -4,6 +4,7 @@
  */
 
 import type { ProducerPosition } from "../model/batch.ts";
+import type { Branch } from "../model/branch.ts";
 import { type CloseReason, closedAs } from "../model/close-reason.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
@@ -80,13 +81,48 @@ export function belowLogStart(name: string, offset: number, facts: StreamOffsets
   return new TailraceError("below_log_start", words, { stream: name, ...facts });
 }
 
-export function pastEnd(name: string, offset: number, facts: StreamOffsets): TailraceError {
+/** A stream as a reader finds it. */
+interface ReadStream {
+  readonly name: string;
+  readonly logStart: number;
+  readonly highWatermark: number;
+  readonly branches: readonly Branch[];
+}
+
+export function pastEnd(stream: ReadStream, offset: number): TailraceError {
+  const { name, logStart, highWatermark } = stream;
   const words = {
     what: `Cannot read stream "${name}" from offset ${offset}`,
-    why: `the next offset is ${facts.nextOffset}, and the stream starts at offset ${facts.logStart}`,
-    todo: `Read from offset ${facts.nextOffset} or an earlier one`,
+    why: `the next offset is ${highWatermark}, and the stream starts at offset ${logStart}`,
+    todo: rereadHint(stream, offset) ?? `Read from offset ${highWatermark} or an earlier one`,
   };
-  return new TailraceError("past_end", words, { stream: name, ...facts });
+  return new TailraceError("past_end", words, readFacts(stream));
+}
+
+/** The records before `offset` are not those that the reader has seen. */
+export function historyChanged(stream: ReadStream, offset: number, why: string): TailraceError {
+  const todo =
+    rereadHint(stream, offset) ??
+    "Find out at which offset the cluster was restored or recovered, and reread from there";
+  return new TailraceError(
+    "history_changed",
+    { what: `Stream "${stream.name}" has lost records`, why, todo },
+    readFacts(stream),
+  );
+}
+
+function rereadHint({ branches }: ReadStream, offset: number): string | undefined {
+  const places = branches
+    .filter((branch) => branch.offset < offset)
+    .map((branch) => `to offset ${branch.offset} at ${new Date(branch.micros / 1000).toISOString()}`);
+  if (places.length === 0) return undefined;
+  const start =
+    places.length === 1 ? "that offset if your last read was earlier" : "the lowest one since your last read";
+  return `The stream was shortened ${places.join(", and ")}: reread from ${start}`;
+}
+
+function readFacts({ name, logStart, highWatermark, branches }: ReadStream): ErrorFacts {
+  return { stream: name, logStart, nextOffset: highWatermark, ...(branches.length > 0 && { branches }) };
 }
 
 export function trimPastEnd(name: string, offset: number, facts: StreamOffsets): TailraceError {

@@ -62,7 +62,7 @@ export interface StreamContext {
   readonly writers: { heard(log: StreamLog): void; appending(log: StreamLog, append: Promise<unknown>): void };
   readonly time: Pick<AgreedClock, "now">;
   readonly mayTrimCatalogue: () => boolean;
-  /** Resolves once this node has applied all committed changes of the catalogue. @throws {NotLeaderError} */
+  /** Resolves once this node has applied all committed changes of the catalogue. Fails without its leader. */
   readonly confirmCatalogue: () => Promise<void>;
   /** Undefined if this node was started without an archive. */
   readonly archive: ArchiveReads | undefined;
@@ -207,7 +207,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#stored.isRetentionPaused === true || !this.context.logs.isCatalogueCurrent;
   }
 
-  /** Whether the leader may delete records for retention now. @throws {NotLeaderError} */
+  /** Whether the leader may delete records for retention now. Throws like `confirmCatalogue`. */
   async mayApplyRetention(): Promise<boolean> {
     if (this.isCatalogue) return true;
     // A node can copy a recovered stream, and lead it, before its catalogue has the pause. The term shows the recovery.

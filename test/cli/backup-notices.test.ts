@@ -125,7 +125,7 @@ test("the pieces of 16 MiB that the second release has written are not copied ag
   await runOk("", ["restore", location, "--check"]);
 });
 
-test("restore warns of idle lifetimes, and --no-lifetimes removes them", async () => {
+test("restore pauses idle lifetimes, and --no-lifetimes removes them", async () => {
   const [node, location] = [await start(), newPath()];
   await using client = connect(node.url);
   await client.stream("used", { codec: text, idleTtlMs: 600_000 }).append("a");

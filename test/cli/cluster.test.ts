@@ -297,7 +297,7 @@ describe("a cluster", () => {
           "STREAM  COPY LEFT  MAY BE LOST                  LOST COPIES  STATE\n" +
           "orders  a          records from offset 1234 on  b, c         accepts appends\n\n" +
           "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.\n" +
-          "Lost offsets are reused. Nodes of this version have moved cursors, groups and subscriptions back to match: do the same for readers that keep their own offset.\n",
+          'Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.\nRetention and expiry of the recovered streams are paused. Check the settings, which may have reverted, then run "tailrace streams resume-retention".\n',
       },
       json: { stream: "orders", copy: { node: "a", endOffset: 1234 }, lost: ["b", "c"], missing: [], recovered: true },
     },

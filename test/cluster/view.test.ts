@@ -277,6 +277,7 @@ describe("a cluster of three", () => {
       addVoter: (voter) => cluster.addVoter(voter, forwarded),
       removeVoter: (voter, force) => cluster.removeVoter(voter, force, forwarded),
       transferLeadership: (request) => cluster.transferLeadership(request, forwarded),
+      resumeRepaired: () => assert.fail("no copy was repaired"),
       recoverStreams: (lost, acceptLoss) => cluster.recoverStreams(lost, acceptLoss, forwarded),
     };
   };

@@ -1,4 +1,5 @@
 /** The rules agree with the runbook, the chart and the alert matrix, and are silent for a default node. */
+
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -7,6 +8,7 @@ import type { Command } from "commander";
 import { createProgram } from "../../src/cli/program.ts";
 import { connect } from "../../src/client/index.ts";
 import { render, whyNoHelm } from "../deploy/kubernetes/support/chart.ts";
+import { runOk } from "../support/backups.ts";
 import { startCluster } from "../support/cluster.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
@@ -76,6 +78,23 @@ test("records that a subscription has missed fire an alert", scenes.options, asy
     await recording.hold(3);
   });
   assert.deepEqual([...alerts.keys()], ["TailraceSubscriptionMissedRecords"]);
+});
+
+test("a restored node fires an alert until its retention is resumed", scenes.options, async () => {
+  await using cluster = await startCluster({ nodes: 1, standalone: true, folder: scenes.folder() });
+  const [node, backup] = [cluster.node("a"), scenes.folder()];
+  await append(node, 10);
+  await runOk(node.url, ["backup", backup]);
+  await node.end("SIGTERM");
+  fs.rmSync(node.data, { recursive: true });
+  await runOk("", ["restore", backup, node.data, "--node-id", "a"]);
+  await cluster.start();
+  const [paused, resumed] = [new Recording([node]), new Recording([node])];
+  await paused.hold(20);
+  assert.deepEqual([...paused.alerts().keys()], ["TailraceRetentionPaused"]);
+  await runOk(node.url, ["streams", "resume-retention"]);
+  await resumed.hold(20);
+  assert.deepEqual([...resumed.alerts().keys()], []);
 });
 
 test("each alert has a fault in the matrix", () => {

@@ -70,11 +70,15 @@ describe("in a cluster of several nodes", () => {
     assert.deepEqual(await votersOf(data, old), expected);
   });
 
-  test("a folder that lost its journal votes only where its old disk was the only voter", async () => {
+  test("a folder that lost its journal leaves its only copies to the cluster", async () => {
     const data = await ofThree();
     const old = diskOf(data);
     flip(data, "journal/0", fs.readFileSync(path.join(data, "journal/0")).indexOf("record of own"));
     await repairOn(disk, data, { acceptLoss: true }, async () => {});
-    assert.deepEqual(await votersOf(data, old), ["old lost lost", "new", "elsewhere"]);
+    assert.deepEqual(await votersOf(data, old), ["old lost lost", "old", "elsewhere"]);
+    assert.equal(fs.readdirSync(path.join(data, "repaired")).length, 1);
+    const printed: string[] = [];
+    await repairOn(disk, data, { acceptLoss: true }, async (lines) => void printed.push(...lines));
+    assert.deepEqual(printed, ["no corruption found: there is nothing to repair"]);
   });
 });

@@ -195,6 +195,6 @@ test(
     await client.services.consumers.commitCursor({ stream, cursor: "billing" });
     await cluster.end("SIGTERM", ["c"]);
     const { code, stderr } = await runCli(url, ["cluster", "recover", "c", "--accept-loss"]);
-    assert.deepEqual([code, /too old to move them back: b/.test(stderr)], [1, true], stderr);
+    assert.deepEqual([code, /too old to pause it: b/.test(stderr)], [1, true], stderr);
   },
 );

@@ -6,11 +6,12 @@
 import { countOf, type Manifest, streamsOf } from "../../archive/manifest.ts";
 import { chooseBackup } from "../../backup/choice.ts";
 import { damageJson, damageLines, salvageHint } from "../../backup/damage-report.ts";
-import { expiryWarnings, idleWarnings } from "../../backup/expiry.ts";
+import { expiryWarnings } from "../../backup/expiry.ts";
 import { restoreFolder } from "../../backup/restore-folder.ts";
 import { findArchive, strandedWarnings } from "../../backup/stranded.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { counted } from "../../base/units.ts";
+import { resumeHint } from "../../model/branch.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import { consumersName } from "../../model/stream-name.ts";
 import type { StoredPolicy } from "../../wire/catalogue.ts";
@@ -36,6 +37,7 @@ interface RestoreOptions extends CheckOptions {
 
 const pushHint =
   'Any subscriptions are paused until "tailrace push resume". They may then send a close again, with another reason and fewer records: receivers must not overwrite what they have saved';
+const pauseHint = `Retention and expiry are paused for all restored streams, so disks may fill up. ${resumeHint}`;
 const purgeHint =
   "Purge any CDN or caching proxy in front of the cluster: it may serve the lost records at reused offsets for a year";
 
@@ -53,7 +55,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     expiring,
     streams: entries,
   } = await withDiskHints(() => restoreFolder(dataFolder, source, { nodeId, withProgress }));
-  for (const warning of [...expiryWarnings(expiring), ...idleWarnings(entries)]) notice(warning);
+  for (const warning of expiryWarnings(expiring)) notice(warning);
   for (const warning of archive ? await strandedWarnings(archive.store, restored) : []) notice(warning);
   if (damaged.length > 0) notice(`${salvageHint}.`);
   const streams = streamsOf(restored).length;
@@ -68,11 +70,19 @@ export async function restore(place: string, dataFolder: string, options: Restor
     `restored backup ${manifest.name} of cluster ${manifest.clusterId} to ${dataFolder}: ${countOf(restored)}${loss}`,
     `${start}. For a cluster, let nodes with empty folders join that node`,
   ];
-  const facts = { ...jsonOf(restored), folder: dataFolder, damaged: damageJson(damaged, options.part), expiring };
+  const retentionPaused = entries.length > 0;
+  const facts = {
+    ...jsonOf(restored),
+    folder: dataFolder,
+    damaged: damageJson(damaged, options.part),
+    expiring,
+    retentionPaused,
+  };
   const hints = [
     ...(archiveId === undefined ? [] : archiveHints(place, restored, options)),
     ...(policy ? [policyHint(policy)] : []),
     ...(restored.logs.some(({ name }) => name === consumersName) ? [pushHint] : []),
+    ...(retentionPaused ? [pauseHint] : []),
     purgeHint,
   ];
   await printResult(options, facts, [...lines, ...hints].join("\n"));

@@ -12,11 +12,12 @@ import { reachableFirst, withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { isOlderNode, sentences } from "../common/failure.ts";
+import { notice } from "../common/notice.ts";
 import { jsonLine, printResult, printResults, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { steadyOverview } from "./ask-nodes.ts";
 import { membersText, serverJson, statusJson, statusText } from "./printer.ts";
-import { recoveryJson, recoveryText } from "./recovery.ts";
+import { pauseNotice, recoveryJson, recoveryText } from "./recovery.ts";
 import { watchCluster } from "./watch.ts";
 
 /** The exit code is `failed` if there is a problem, or with `strict` a warning. */
@@ -66,6 +67,7 @@ export async function recoverStreams(
   const { server, acceptLoss = false } = options;
   const { streams } = await withCluster(server, ({ cluster }) => cluster.recoverStreams({ lostNodeIds, acceptLoss }));
   await printResults(options, streams.map(recoveryJson), recoveryText(streams, lostNodeIds, acceptLoss));
+  if (options.json && streams.some(({ recovered }) => recovered)) notice(pauseNotice);
   return !acceptLoss || streams.every(({ recovered }) => recovered) ? exitCodes.ok : exitCodes.failed;
 }
 

@@ -3,13 +3,15 @@
  * at risk.
  * @module
  */
+import { resumeHint } from "../../model/branch.ts";
 import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { columns } from "../common/table.ts";
 
 const revertedSettings =
-  "Changes of settings in the lost part revert too. An earlier retention then applies at once, and may delete the records that are left: " +
-  "copy the folder first, and check the settings afterwards.";
+  "Changes of settings in the lost part revert too. So retention and expiry of these streams would be paused until you resume them.";
+
+export const pauseNotice = `Retention and expiry of the recovered streams are paused. ${resumeHint}.`;
 
 /** @param isDone Whether the loss was accepted. False for a dry run. */
 export function recoveryText(
@@ -100,7 +102,8 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   }
   if (streams.some(({ recovered }) => recovered)) {
     lines.push(
-      "Lost offsets are reused. Nodes of this version have moved cursors, groups and subscriptions back to match: do the same for readers that keep their own offset.",
+      "Lost offsets are reused. Cursors, groups and subscriptions have moved back to match: do the same for readers that keep their own offset.",
+      pauseNotice,
     );
   }
   return lines.join("\n");

@@ -17,6 +17,7 @@ import { LocalView, withDeparted } from "../local-view.ts";
 import { registerClusterMetrics } from "../metrics.ts";
 import { metricsSource } from "../metrics-source.ts";
 import { PeerHealthCache } from "../peer-health.ts";
+import { resumeRepairedStreams } from "./resume-repaired.ts";
 import { catalogueProblem, type Routing, seedsProblem } from "./route.ts";
 
 /** The cluster side of a running node. */
@@ -118,5 +119,6 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): ClusterVi
     proposals: view,
     metrics: registerClusterMetrics(registry, source),
   });
+  resumeRepairedStreams(routing, view);
   return view;
 }

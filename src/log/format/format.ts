@@ -299,3 +299,5 @@ export const restoreDraftName = "restore.new";
 
 /** See `log/peers-marker.ts`. */
 export const peersMarkerName = "peers";
+/** See `repaired-marker.ts`. */
+export const repairedMarkerName = "repaired";

@@ -4,7 +4,7 @@
  */
 import type { DiskReads } from "../../host/disk.ts";
 import { isVolumeEntry } from "../../log/disk/volume-entries.ts";
-import { isSegmentFile, peersMarkerName } from "../../log/format/format.ts";
+import { isSegmentFile, peersMarkerName, repairedMarkerName } from "../../log/format/format.ts";
 import { draftName } from "../../log/recovery/new-journal.ts";
 import { leftoversIn } from "../../log/segments/segment-files.ts";
 import type { Finding } from "./finding.ts";
@@ -17,6 +17,7 @@ const explanations = new Map([
   ["leftover", "used for deleting streams. The next start removes it"],
   ["id.new", removedAtStart],
   [draftName, "from an interrupted repair. Run the repair again"],
+  [repairedMarkerName, "lists repaired streams. They resume once the node has joined its cluster"],
   ["aside", "files that a repair moved aside"],
 ]);
 

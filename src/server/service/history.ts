@@ -8,10 +8,12 @@
 import { RecentValues } from "../../base/recent-values.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { StoredBatch } from "../../model/batch.ts";
+import { branchedMicros } from "../../model/branch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import type { ServedReadResult } from "../../routing/peers.ts";
 import { isArchiveFailure, nodeLags } from "../../routing/rejections.ts";
 import type { ServedStream } from "../../routing/served-stream.ts";
+import { historyChanged } from "../../stream/stream-errors.ts";
 
 /** The digest of a position that has none: the record before it was trimmed, or never existed. */
 export const noDigest: Uint8Array = new Uint8Array(0);
@@ -21,7 +23,7 @@ export const shortDigestBytes = 8;
 const digestBytes = 32;
 
 const knownMax = 10_000;
-/** Shorter than any recovery, which can change a stream's history while this node is running. */
+/** Short, because this node may still read the lost records for a moment after it has learned of a branch. */
 const knownMaxAgeMs = 1_000;
 
 /** A position's digest, and the place in the log of the batch that it belongs to. */
@@ -75,13 +77,13 @@ export class History {
   /** Notes the digest of a position that a read has just reached. Returns a copy, which retains no read buffer. */
   reached(stream: ServedStream, offset: number, batch: StoredBatch): Uint8Array {
     const position = positionAfter(batch);
-    this.#remember(`${stream.id} ${offset}`, { atMs: this.#clock.monotonicMs(), position: Promise.resolve(position) });
+    this.#remember(keyOf(stream, offset), { atMs: this.#clock.monotonicMs(), position: Promise.resolve(position) });
     return position.digest;
   }
 
   async #positionAt(stream: ServedStream, offset: number): Promise<CheckedPosition> {
     if (offset <= stream.logStart) return unknown;
-    const [key, atMs] = [`${stream.id} ${offset}`, this.#clock.monotonicMs()];
+    const [key, atMs] = [keyOf(stream, offset), this.#clock.monotonicMs()];
     const known = this.#known.get(key);
     // Another caller's read may have failed for reasons of its own, such as its deadline. But a second wait for the
     // archive would outlast a forwarded call.
@@ -114,13 +116,12 @@ function matching(
   expected: Uint8Array,
 ): CheckedPosition {
   if (expected.every((byte, at) => byte === position.digest[at])) return position;
-  const { name, logStart, highWatermark: nextOffset } = stream;
-  const words = {
-    what: `Stream "${name}" has lost records`,
-    why: `it has a different record at offset ${offset - 1} than before`,
-    todo: "Find out at which offset the cluster was restored or recovered, and reread from there",
-  };
-  throw new TailraceError("history_changed", words, { stream: name, logStart, nextOffset });
+  throw historyChanged(stream, offset, `it has a different record at offset ${offset - 1} than before`);
+}
+
+/** A new branch voids the known positions of its stream. */
+function keyOf({ id, branches }: ServedStream, offset: number): string {
+  return `${id} ${branchedMicros(branches)} ${offset}`;
 }
 
 async function readPosition(stream: ServedStream, offset: number): Promise<CheckedPosition> {

@@ -256,6 +256,8 @@ export class CatalogueNode {
       },
       cluster: {
         mayTrimCatalogue: () => true,
+        // Only a recovered stream asks, and none has a pause here.
+        caughtUp: async () => {},
         propose: (change) => {
           const leader = nodes.find((node) => node.leads(metaGroup) && this.#reaches(node));
           return this.#call(clock, leader, ({ streams }) => streams.meta.append(change));

@@ -33,6 +33,7 @@ export const backup: Scenario = {
       await namespace.run(`${withTestBucket(commandWith("restore.from=s3"))} --set extraCa.configMapName=authorities`);
       // kubectl fails until the container has started.
       await namespace.eventually(() => namespace.runFromPage("--container restore"));
+      await namespace.eventually(() => namespace.runFromPage("resume-retention"));
       assert.notEqual((await untilHealthy(namespace)).id, id);
       await assertGreetings(namespace, 2);
     },

@@ -49,6 +49,7 @@ export const recovery: Scenario = {
       ]) {
         await namespace.run(blockWith(text));
       }
+      await namespace.eventually(() => namespace.runFromPage("resume-retention"));
       await untilHealthy(namespace);
       await namespace.runFromPage("tailrace append greetings");
       await assertGreetings(namespace, 2);

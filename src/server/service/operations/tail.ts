@@ -15,9 +15,11 @@
 import { settlesWithin, sleep } from "../../../base/sleep.ts";
 import type { CatalogueEvent } from "../../../catalogue/catalogue.ts";
 import type { Timer } from "../../../host/clock.ts";
+import { branchedMicros } from "../../../model/branch.ts";
 import type { CloseReason } from "../../../model/close-reason.ts";
 import { atField, TailraceError } from "../../../model/errors.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
+import { historyChanged } from "../../../stream/stream-errors.ts";
 import type { BatchSlice, ReadRequest, ReadResult } from "../../../stream/types.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
@@ -332,6 +334,8 @@ class FollowedStream implements FeedReader {
   /** The term and the index of the last batch that was sent or checked. */
   #lastTerm: number | undefined;
   #lastIndex: number | undefined;
+  /** The time of the newest branch that the position has been compared with. */
+  #branchedMicros: number;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
   /** Whether the last read found nothing, not even control batches. */
@@ -350,6 +354,7 @@ class FollowedStream implements FeedReader {
     this.#request = request;
     this.stream = stream;
     this.#nextOffset = startOffset;
+    this.#branchedMicros = branchedMicros(stream.branches);
     this.#feed = tail.api.feeds.join(this);
     if (tail.query.isPassive) return;
     stream.use();
@@ -387,6 +392,7 @@ class FollowedStream implements FeedReader {
    */
   async checkHistory(maxMs?: number): Promise<void> {
     const { api, call } = this.#tail;
+    this.#checkBranches();
     const expected = this.#digest ?? this.#request.previousDigest;
     if (!expected) return;
     const wasEnd = isOpenEnd(this.stream, this.#nextOffset);
@@ -402,6 +408,14 @@ class FollowedStream implements FeedReader {
     this.#digest = digest;
     this.#lastTerm = batch?.term;
     this.#lastIndex = batch?.index;
+  }
+
+  /** Needs no digest, so it covers a position that can't be checked. @throws {TailraceError} `history_changed` */
+  #checkBranches(): void {
+    const { branches } = this.stream;
+    const lost = branches.find(({ offset, micros }) => micros > this.#branchedMicros && offset < this.#nextOffset);
+    if (lost) throw historyChanged(this.stream, this.#nextOffset, `it was recovered at offset ${lost.offset}`);
+    this.#branchedMicros = branchedMicros(branches);
   }
 
   /** The object that serves this stream in the next turn. Undefined after the last frame. */
@@ -450,6 +464,7 @@ class FollowedStream implements FeedReader {
     // Fails if a recovery has removed records that were sent. The reader would skip those that take their offsets.
     if (this.#nextOffset > stream.highWatermark)
       await tail.call.race(stream.resolve({ at: "offset", offset: this.#nextOffset }));
+    this.#checkBranches();
     // The close must be known before the read, or the read could miss the control batch that closes the stream.
     const { closeReason } = stream;
     this.#isDrained = tail.query.form !== "stored" && !this.#owesCheck;
@@ -531,6 +546,7 @@ class FollowedStream implements FeedReader {
 
   /** A recovery may have happened while the tail was open. It always adds control batches in a new term. */
   #needsCheck(slices: readonly BatchSlice[]): boolean {
+    if (branchedMicros(this.stream.branches) !== this.#branchedMicros) return true;
     const first = slices[0]?.batch;
     if (first === undefined || !this.#digest?.length) return false;
     return this.#owesCheck || first.term !== this.#lastTerm || first.index - 1 !== this.#lastIndex;

@@ -1,0 +1,50 @@
+/**
+ * Records that streams lose records, before they do: a killed repair must not leave a log that is intact, but shorter
+ * than the cluster knows. Only streams without other voters can lose records in one folder.
+ * @module
+ */
+import { present } from "../base/assert.ts";
+import { concurrently } from "../base/concurrently.ts";
+import { encodeMetaChange, type MetaChange } from "../catalogue/change.ts";
+import { streamsPerChangeMax } from "../catalogue/change-kinds.ts";
+import type { NewEnds } from "../consumer/rewind.ts";
+import type { Disk } from "../host/disk.ts";
+import type { RepairableFolder } from "../log/data-folder.ts";
+import { markRepaired } from "../log/repaired-marker.ts";
+import { stateless } from "../log/state/log-state.ts";
+import type { GroupLog } from "../log/state/types.ts";
+import { BatchKind } from "../model/batch.ts";
+import { metaGroup } from "../model/stream-name.ts";
+import { becomeSoleVoter } from "../replica/sole-voter.ts";
+import { isOwnLog, isSuccessor, votersIn } from "./check/voters.ts";
+
+/** Concurrent changes share a sync. */
+const logsAtOnce = 500;
+
+/**
+ * The catalogue's only voter records the branches itself. Any other node gives up its votes in these streams, and leaves
+ * the rest to a recovery (`cluster/start/resume-repaired.ts`).
+ */
+export async function recordLoss(disk: Disk, path: string, folder: RepairableFolder, ends: NewEnds): Promise<void> {
+  if (ends.size === 0) return;
+  const meta = folder.log(metaGroup);
+  if (meta && isOwnLog(meta, [folder.diskId])) return await appendBranches(meta, ends);
+  const logs = [...ends.keys()].flatMap((id) => folder.log(id) ?? []);
+  await markRepaired(disk, path, [...ends.keys()]);
+  await concurrently(logs, logsAtOnce, async (log) => {
+    // A new journal has reset the generation.
+    while (!isSuccessor(log)) await folder.nextGeneration(log.group);
+  });
+}
+
+async function appendBranches(meta: GroupLog, ends: NewEnds): Promise<void> {
+  // Another node may have fetched a batch of the last term that this disk never synced.
+  await becomeSoleVoter(meta, present(votersIn(meta.note)[0], "the catalogue has one voter"));
+  meta.attach(stateless);
+  const append = (change: MetaChange) =>
+    meta.append({ kind: BatchKind.records, recordCount: 1, payload: encodeMetaChange(change), freesSpace: true });
+  await append({ kind: "featureUsed", feature: "branches" });
+  const all = [...ends];
+  for (let at = 0; at < all.length; at += streamsPerChangeMax)
+    await append({ kind: "branched", ends: new Map(all.slice(at, at + streamsPerChangeMax)) });
+}

@@ -1,0 +1,101 @@
+/** In a cluster too, a shortened stream gets a branch, its retention is paused, and its consumers move back. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { test } from "node:test";
+import { connect, text } from "../../src/client/index.ts";
+import { flip, segmentsOf } from "../offline/folders.ts";
+import { run, runOk, valuesOf } from "../support/backups.ts";
+import type { Cluster } from "../support/cluster.ts";
+import type { ClusterNode } from "../support/cluster-node.ts";
+import { eagerRetention, retentionRounds } from "../support/retention.ts";
+import { until } from "../support/until.ts";
+import { withCluster } from "../support/with-cluster.ts";
+import { callRpc } from "./support/dormancy.ts";
+import { agreed } from "./support/judge.ts";
+import { fillStream } from "./support/stored-batches.ts";
+
+const timeout = 240_000;
+const name = "orders";
+
+/** A stream of ten records with one replica, and a cursor at its end. */
+async function onlyCopy(cluster: Cluster) {
+  const { url } = cluster.node("a");
+  const id = await fillStream(url, name, 1n);
+  await runOk(url, ["cursors", "set", name, "reader", "10"]);
+  const holder = await cluster.leaderOf(name);
+  return { id, holder, other: cluster.others(holder)[0] ?? assert.fail() };
+}
+
+async function repairFromOffset8(holder: ClusterNode, id: number): Promise<string> {
+  await holder.end("SIGTERM");
+  fs.rmSync(path.join(holder.data, segmentsOf(holder.data, id)[2] ?? assert.fail()));
+  return await runOk("", ["repair", holder.data, "--accept-loss"]);
+}
+
+async function assertResumesAt({ url }: ClusterNode, offset: number): Promise<void> {
+  await using client = connect(url);
+  const orders = client.stream(name, { codec: text });
+  assert.equal((await orders.append("next")).offset, offset);
+  assert.equal(JSON.parse(await runOk(url, ["cursors", "ls", name, "--json"])).offset, offset);
+  const { branches, retentionPaused } = await orders.describe();
+  assert.deepEqual([branches?.at(-1)?.offset, retentionPaused], [offset, true]);
+}
+
+test("a repaired only copy resumes by itself, beside a node that is down", { timeout }, () =>
+  withCluster({ nodes: 3, args: eagerRetention }, async (cluster) => {
+    const { id, holder, other } = await onlyCopy(cluster);
+    const output = await repairFromOffset8(holder, id);
+    await cluster.others(holder)[1]?.end("SIGTERM");
+    holder.start();
+    await assertResumesAt(other, 8);
+    assert.match(output, /retention and expiry: paused/);
+    await until(() => !fs.existsSync(path.join(holder.data, "repaired")));
+
+    // The stream's leader must ask another node whether its catalogue is current.
+    await until(async () => (await run(other.url, ["cluster", "transfer", "_meta", "--to", other.id])).code === 0);
+    await using client = connect(holder.url);
+    await client.services.streams.updateStream({ name, settings: { retentionAgeS: 1n } });
+    await retentionRounds(client);
+    assert.equal((await valuesOf(client, name)).length, 9);
+    await runOk(holder.url, ["streams", "resume-retention", name]);
+    await until(async () => (await client.stream(name).describe()).startOffset === 9);
+  }),
+);
+
+test("a repaired only copy waits for an observer, whose longer copy wins, also after a lost journal", { timeout }, () =>
+  withCluster({ nodes: ["a", "b", "c", { id: "o", role: "observer" }] }, async (cluster) => {
+    const { id, holder, other } = await onlyCopy(cluster);
+    const observer = cluster.node("o");
+    await agreed([holder, observer], name);
+    await observer.end("SIGTERM");
+    await using client = connect(other.url);
+    for (const value of ["in the journal", "after it"]) await client.stream(name, { codec: text }).append(value);
+    await holder.end("SIGTERM");
+    flip(holder.data, "journal/0", fs.readFileSync(path.join(holder.data, "journal/0")).indexOf("in the journal"));
+    assert.match(await repairFromOffset8(holder, id), /disk id: replaced/);
+    holder.start();
+    await until(() => /Start o, which may have the lost records/.test(holder.output));
+    observer.start();
+    await assertResumesAt(other, 10);
+  }),
+);
+
+test("a recovery pauses retention, and ends a tail without digests beyond the branch", { timeout }, () =>
+  withCluster({ nodes: 3 }, async (cluster) => {
+    const { holder, other } = await onlyCopy(cluster);
+    await using client = connect(other.url);
+    const frames = client.services.log
+      .tail({ streams: [{ stream: name, start: { at: { case: "offset", value: 10n } } }] })
+      [Symbol.asyncIterator]();
+    await frames.next();
+    const ending = (async () => {
+      while (!(await frames.next()).done);
+    })().catch((error: unknown) => error);
+    await holder.end("SIGKILL");
+    await until(async () => (await run(other.url, ["cluster", "recover", holder.id, "--accept-loss"])).code === 0);
+    await assertResumesAt(other, 0);
+    assert.match(String(await ending), /has lost records|the next offset is/);
+    assert.deepEqual((await callRpc(other, "StreamService/ResumeRetention", { streams: ["*"] })).streams, [name]);
+  }),
+);

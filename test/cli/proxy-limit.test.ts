@@ -11,7 +11,7 @@ import { restartingNode, temporaryFolder } from "./support.ts";
 const timeout = 60_000;
 
 describe(
-  "an input of 3 MB fails, and the message names nginx's limit",
+  "without retries, an input of 3 MB fails, and the message names nginx's limit",
   unless(hasNginx, "nginx is not installed"),
   () => {
     const folder = temporaryFolder();
@@ -26,7 +26,7 @@ describe(
       test(name, { timeout }, async () => {
         const nginx = await start();
         try {
-          const { code, stderr } = await runCli(nginx.url, ["append", name, input]);
+          const { code, stderr } = await runCli(nginx.url, ["append", name, input, "--retries", "0"]);
           assert.equal(code, 5, stderr);
           assert.match(stderr, says);
           assert.match(stderr, /the limit is 1 MB by default: set "client_max_body_size 0;"/);

@@ -67,7 +67,7 @@ function hintOf(error: RequestError): string {
         return 'Start a node with "tailrace serve", or give the address of a running node with --server';
       return tlsHintOf(tlsProblem(error)) ?? "Check the address in --server, the node, and any proxy in front of it";
     case "lost":
-      return "Try again when the node is back";
+      return "A change may have taken effect all the same. Try again when the node is back";
     case "refused":
     case "aborted":
       return error.code === Code.Unauthenticated ? credentialHint(error.todo) : error.todo;

@@ -8,8 +8,9 @@ import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
 import { counted, formatBytes, formatCount, hex } from "../../base/units.ts";
 import { createChecked, ignoresLocalRetention } from "../../client/append/create.ts";
+import { isDeletion, toRequestError } from "../../client/common/errors.ts";
 import { whenAdmitted } from "../../client/common/retry.ts";
-import { fenceStream as fence } from "../../client/index.ts";
+import { fenceStream as fence, type NodeClient } from "../../client/index.ts";
 import { inOrder, orderOf } from "../../client/list.ts";
 import { systemClock } from "../../host/clock.ts";
 import { closedAs, type GivenCloseReason } from "../../model/close-reason.ts";
@@ -179,7 +180,11 @@ export async function trimStream(name: string, offset: number, options: TrimOpti
 export async function deleteStreams(names: readonly string[], options: ClientOptions): Promise<void> {
   await withCluster(options.server, async ({ streams }) => {
     for (const name of names) {
-      const { streamId } = await streams.deleteStream({ name });
+      const id = options.server.length > 1 ? await currentId(streams, name) : undefined;
+      const { streamId } = await streams.deleteStream({ name, streamId: id }).catch((error: unknown) => {
+        if (id === undefined || !isDeletion(toRequestError(error))) throw error;
+        return { streamId: id };
+      });
       await printResult(options, { name, id: toPosition(streamId, "stream_id") }, `deleted ${name} (id ${streamId})`);
     }
   });
@@ -200,6 +205,12 @@ export async function resumeRetention(patterns: string[], options: ResumeOptions
     ...(remaining > 0 ? [`still paused: ${counted(remaining, "other stream")}`] : []),
   ];
   await printResult(options, { count, streams, remaining, dryRun }, lines.join("\n"));
+}
+
+/** With the id, a deletion is safe to repeat at the next address. Unlike GetStream, a list asks the cluster's leader. */
+async function currentId(client: NodeClient["streams"], name: string): Promise<bigint | undefined> {
+  const page = await client.listStreams({ prefix: name, pageSize: 1 }).catch(() => undefined);
+  return page?.stale ? undefined : page?.streams.find((stream) => stream.name === name)?.id;
 }
 
 /** The node knows that the stream exists, but not its current state. */

@@ -20,7 +20,7 @@ import type { StreamSettingsSchema } from "../../wire/gen/tailrace/v1/stream_pb.
 import { fromPosition, positionLimit } from "../../wire/position.ts";
 import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
-import { type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
+import { marksOf, type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
 import { toPosition } from "../common/position.ts";
 import { defaultTriesMax, patientTriesMax, pause, retryDelays, whenAdmitted, whenAnswered } from "../common/retry.ts";
 import { bytesOf } from "./new-record.ts";
@@ -237,8 +237,8 @@ export function acknowledged(response: AppendResponse): AppendResponse {
 
 /** A sequence number so high that no producer ever reaches it. */
 const unreachableSequence = positionLimit - 1;
-/** Serialized Records: one empty record. */
-const emptyRecord = Uint8Array.of(0x0a, 0);
+/** Serialized Records for an append that is never stored. The value is `0`, which a JSON stream accepts too. */
+export const probePayload: Uint8Array = Uint8Array.of(0x0a, 3, 0x1a, 1, 0x30);
 
 /**
  * The epoch and sequence of the batch that the stream expects next from a producer; sequence 0 if it doesn't know the
@@ -252,8 +252,8 @@ export async function producerPlace(
   producer: Producer,
 ): Promise<ProducerPlace> {
   try {
-    const request = { stream, batch: emptyRecord, producer: producerMessage(producer, unreachableSequence) };
-    acknowledged(await whenAdmitted(() => client.log.append(request)));
+    const request = { stream, batch: probePayload, producer: producerMessage(producer, unreachableSequence) };
+    acknowledged(await atAnyNode(() => client.log.append(request)));
   } catch (error) {
     const failure = toRequestError(error);
     const { conflict } = failure;
@@ -266,6 +266,13 @@ export async function producerPlace(
     throw new RequestError("refused", failure.code, message, failure.detail, failure);
   }
   throw new RequestError("refused", Code.Internal, "the node accepted a batch with a wrong sequence");
+}
+
+/** Repeats a request that stores nothing, while its node fails and the client has another one. */
+function atAnyNode<T>(request: () => Promise<T>, triesLeft = defaultTriesMax): Promise<T> {
+  return whenAdmitted(request).catch((failure: RequestError) =>
+    marksOf(failure).hasFallback && triesLeft > 1 ? atAnyNode(request, triesLeft - 1) : Promise.reject(failure),
+  );
 }
 
 /**

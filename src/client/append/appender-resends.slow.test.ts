@@ -252,7 +252,7 @@ describe("an appender that resumes", () => {
 
   for (const [name, faults, expected] of [
     ["stores a batch once if its response is lost", { losesAt: "c" }, ["abcde", undefined]],
-    ["does not resend a first batch that may be stored", { losesAt: "a" }, ["a", "unknown"]],
+    ["stores its first batch once if the response is lost", { losesAt: "a" }, ["abcde", undefined]],
     ["goes on if the stream forgets its producer", { forgetsAt: "c" }, ["abcde", undefined]],
     ["stops if the stream was rewound", { forgetsAt: "c", movesBy: -3n }, ["abcd", "unknown"]],
     ["stops if others have refilled a rewound stream", { forgetsAt: "c", movesBy: 50n }, ["abcd", "unknown"]],

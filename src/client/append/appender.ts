@@ -9,7 +9,7 @@
  *   ones. The node has stored none of them.
  * - With a producer, the appender reconnects and resends all unacknowledged batches in order, with the same sequence
  *   numbers. The stream stores each of them once.
- * - With `resumes`, it does the same with a throwaway producer, from its second batch on.
+ * - With `resumes`, it does the same with a throwaway producer.
  * @module
  */
 
@@ -31,7 +31,14 @@ import {
 import { fromPosition } from "../../wire/position.ts";
 import { checkCloseReason } from "../common/arguments.ts";
 import type { TailraceClient } from "../common/client.ts";
-import { hasTooManyOpen, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
+import {
+  hasTooManyOpen,
+  marksOf,
+  RequestError,
+  SilenceError,
+  toRequestError,
+  withUnknownOutcome,
+} from "../common/errors.ts";
 import { backoffMs, defaultTriesMax, firstContactMaxMs, pause, silenceMaxMs, Watchdog } from "../common/retry.ts";
 import type { NewStreamSettings } from "./append.ts";
 import { acknowledged, checkDuplicate, type Producer, producerMessage, tryMaxMs } from "./append.ts";
@@ -60,10 +67,7 @@ export interface AppenderOptions<B extends AppendBatch> {
   readonly maxInFlight?: number;
   /** The producer. Its batches are numbered from `sequence`, which defaults to 0. */
   readonly producer?: (Producer & { readonly sequence?: number | undefined }) | undefined;
-  /**
-   * Without `producer`: reconnect and resend all the same, unless the first batch may be stored. Only later batches get
-   * a throwaway producer, so that a single append leaves none for the stream to remember.
-   */
+  /** Without `producer`: reconnect and resend all the same, with a throwaway producer. */
   readonly resumes?: boolean | undefined;
   /** Append only if the stream has this fence token. Without a token, append only if the stream has none. */
   readonly fence?: Uint8Array | undefined;
@@ -180,6 +184,8 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #isFirst = true;
   /** Whether a call was retried with a new credential since the last response. */
   #wasRenewed = false;
+  /** Whether a node has failed while the client had another one. */
+  #hasFailedOver = false;
   #isFinished = false;
   #failure: AppendError | undefined;
   readonly #ended: Promise<void>;
@@ -190,6 +196,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#maxInFlight = options.maxInFlight ?? 32;
     this.#producer = options.producer;
     this.#sequence = options.producer?.sequence ?? 0;
+    if (options.resumes && options.producer === undefined) this.#useThrowawayProducer([]);
     this.#ended = this.#run();
   }
 
@@ -224,7 +231,6 @@ export class Appender<B extends AppendBatch = AppendBatch> {
       mayBeStored: false,
       isSent: false,
     });
-    if (this.#options.resumes && this.#producer === undefined) this.#useThrowawayProducer([]);
     if (this.#options.hasNewCredential?.()) this.#endCall();
     this.#sendMore();
   }
@@ -327,13 +333,15 @@ export class Appender<B extends AppendBatch = AppendBatch> {
 
   #shouldRetry(failure: RequestError): boolean {
     const { producer, resumes, triesMax = defaultTriesMax } = this.#options;
-    // A short input that no node accepts fails promptly.
-    const isShort = this.#isFinished && this.#streamId === undefined;
-    const isOverdue = isShort && Date.now() - (this.#inFlight[0]?.sinceMs ?? 0) >= firstContactMaxMs;
+    this.#hasFailedOver ||= marksOf(failure).hasFallback === true;
+    const isFirstContact = this.#streamId === undefined && !this.#hasFailedOver;
+    // A short input that no node accepts fails promptly. So does any input behind a proxy that buffers the call.
+    const isShort = this.#isFinished && Date.now() - (this.#inFlight[0]?.sinceMs ?? 0) >= firstContactMaxMs;
+    const isOverdue = isFirstContact && (isShort || failure instanceof SilenceError);
     if (producer === undefined && (!resumes || isOverdue)) return false;
     if (!this.#canResend(failure) || this.#abort.signal.aborted || this.#failedTries + 1 >= triesMax) return false;
     // Don't retry if the node was never reached: a wrong address is more likely than a restarting node.
-    const wasNeverReached = failure.kind === "unreachable" && this.#failedTries === 0 && this.#streamId === undefined;
+    const wasNeverReached = failure.kind === "unreachable" && this.#failedTries === 0 && isFirstContact;
     return failure.isWorthATry && !wasNeverReached;
   }
 

@@ -272,6 +272,8 @@ interface Marks {
   isOpaque?: boolean;
   /** Only this call's connection has failed. */
   isNodeUp?: boolean;
+  /** The node is down, and a retry would go to another one. */
+  hasFallback?: boolean;
   firstContact?: FirstContact;
 }
 

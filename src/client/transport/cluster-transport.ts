@@ -4,7 +4,7 @@
  *   request that confirms that the expected node answers there. As long as no address is confirmed, calls go to the
  *   configured addresses, and the nodes there forward them.
  * - A client reads its own appends, whichever node answers.
- * - A call is retried only if it is a read, if it never reached a node, or if it is an append that stored nothing.
+ * - A call is retried only if it is idempotent, if it never reached a node, or if it is an append that stored nothing.
  * - Calls leave a node that says that it is stale, unless there is no better one.
  * - An idle client stops discovery and checks, so it doesn't keep its process alive.
  * - In Cloudflare Workers, no work outlives a request (see `sharing.ts`). There, a call starts one round of discovery when
@@ -89,6 +89,10 @@ const staleMs = 12_000;
 const stayMinMs = 3_000;
 /** A tail with fresh streams leaves each node only once in this time for a stream that stays stale. */
 const leaveAgainMs = 300_000;
+
+/** The calls besides reads of records that may take effect twice. */
+const idempotentMethods =
+  /^(Get|List|Check|Pause|Resume|(Create|Fork|Trim|Close)Stream|Set(Snapshot|Cursor|Defaults|Quota)|(Add|Remove)Voter)/;
 
 /** An address, and the state of the node at that address. */
 class Node implements ReachableNode {
@@ -264,6 +268,8 @@ export class ClusterTransport implements Transport {
     let notReady: unknown;
     /** With "configured", later addresses are only fallbacks, and may not even exist. */
     let firstUnreachable: unknown;
+    /** The error of a try that may have taken effect. It must not be reported as a call that reached no node. */
+    let lost: unknown;
     const tried = new Set<Node>();
     for (let redirects = 0; ; ) {
       const { node, isDirect } = this.#pick(call, tried, redirects < redirectsMax);
@@ -301,13 +307,16 @@ export class ClusterTransport implements Transport {
         const isRead = call?.kind === "read";
         // A read that timed out is retried on one other node only.
         const isInTime = failure.code !== Code.DeadlineExceeded || tried.size === 1;
-        const isRepeatable = failure.kind === "unreachable" || (isRead ? isInTime : call && failure.nothingWritten);
+        const isLost = failure.kind === "lost" && !call && isIdempotent(method, input);
+        if (isLost) lost = error;
+        const isRepeatable =
+          failure.kind === "unreachable" || (isRead || isLost ? isInTime : call && failure.nothingWritten);
         const mayBeElsewhere = this.#failed(node, failure, !isRead) || (isRead && isCopyFailure(failure));
         if (!mayBeElsewhere || !isRepeatable || signal?.aborted) throw error;
         const prefersFirst = failure.kind === "unreachable" && this.#options.picker === "configured";
         if (prefersFirst) firstUnreachable ??= error;
         if (tried.has(this.#anyNode(tried)))
-          throw (!failure.detail && notReady) || (prefersFirst ? firstUnreachable : error);
+          throw lost || (!failure.detail && notReady) || (prefersFirst ? firstUnreachable : error);
         if (failure.reason === "NOT_READY") notReady = error;
       }
     }
@@ -400,6 +409,7 @@ export class ClusterTransport implements Transport {
     // The node is not at fault if the token function has failed.
     if (kind === "aborted" || code === Code.Unauthenticated || marksOf(failure).isNodeUp) return false;
     node.isUp = false;
+    marksOf(failure).hasFallback = this.#anyNode().isUp;
     // The connection may be dead without having closed, and the transport would reuse it.
     if (code === Code.DeadlineExceeded) node.transport = this.#options.transportOf(node.url);
     this.#resolveAtMs = Math.min(this.#resolveAtMs, Date.now() + resolveSoonMs);
@@ -589,6 +599,13 @@ function callOf(method: string, input: unknown): Omit<PickedCall, "leader"> | un
   if (method === "Read") return { kind: "read", stream };
   if (method === "GetSnapshot") return { kind: "read", stream: name };
   return method === "Tail" ? { kind: "read", stream: streams?.[0]?.stream ?? "" } : undefined;
+}
+
+function isIdempotent(method: string, input: unknown): boolean {
+  // Without its id, a second deletion could hit a stream that was created in between.
+  return method === "DeleteStream"
+    ? Boolean((input as { streamId?: bigint }).streamId)
+    : idempotentMethods.test(method);
 }
 
 /** Whether a read specifies its own freshness, or continues an earlier read. */

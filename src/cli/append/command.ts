@@ -16,6 +16,7 @@ export function addAppend(program: Command, ended: Ended): void {
       Appends lines to a stream, one record per line, and exits when all of them are durable.
 
       A record is the line without its newline, byte for byte: a \\r, a byte-order mark and the encoding are preserved.
+      Only for a stream whose content type is JSON, blank lines and byte-order marks are skipped.
       UTF-16 and UTF-32 text is rejected, because its newlines have several bytes: convert it with iconv. Lines are sent
       in batches that fit the stream's limits, and each batch is appended atomically. A line from a slow input is sent
       within 5 ms. If the node stops or dies midway, the command reconnects, and stores each line once.

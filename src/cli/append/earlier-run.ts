@@ -6,6 +6,7 @@
  * @module
  */
 
+import { probePayload } from "../../client/append/append.ts";
 import {
   appendBatch,
   atOffset,
@@ -15,18 +16,12 @@ import {
   readParts,
   type TailraceClient,
 } from "../../client/index.ts";
-import { eachRecord, recordHeader, recordValue } from "../../model/records.ts";
+import { eachRecord, recordHeader } from "../../model/records.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { CommandError } from "../common/exit.ts";
 import { sentences } from "../common/failure.ts";
-import {
-  type InputPosition,
-  isFullBatch,
-  newlineHeaderName,
-  positionHeaderName,
-  readPosition,
-} from "./line-batcher.ts";
+import { type InputPosition, inputOfRecord, isFullBatch, positionHeaderName, readPosition } from "./line-batcher.ts";
 
 /** The input is not the one that the producer appended before. */
 export class OtherInputError extends CommandError {}
@@ -75,15 +70,12 @@ export async function findEarlierRun(client: TailraceClient, writer: Writer): Pr
   // Resend the last sequence number with a dummy payload to learn where that batch is. The node treats the request as a
   // duplicate without comparing payloads, and responds with the offsets of the original.
   const again = { ...producer, sequence: batches - 1 };
-  const appended = await appendBatch(client, { stream, triesMax, payload: emptyRecord, producer: again });
+  const appended = await appendBatch(client, { stream, triesMax, payload: probePayload, producer: again });
   const last = await lastBatch(client, stream, appended);
   // A trimmed batch has lost its position header. That is harmless only for the first batch, which starts the input.
   if (last.input === undefined && batches > 1) throw lastLinesGone();
   return { producer, batches, last };
 }
-
-/** A serialized Records with one empty record. */
-const emptyRecord = Uint8Array.of(0x0a, 0);
 
 async function lastBatch(client: TailraceClient, stream: string, appended: AppendResponse): Promise<LastBatch> {
   const { startOffset = 0n, nextOffset = 0n, streamId } = appended;
@@ -106,8 +98,6 @@ async function lastBatch(client: TailraceClient, stream: string, appended: Appen
   return { appended, records, input: undefined, start: undefined, isFull: false };
 }
 
-const newline = Uint8Array.of(0x0a);
-const newlineName = new TextEncoder().encode(newlineHeaderName);
 const positionName = new TextEncoder().encode(positionHeaderName);
 
 /** Reconstructs the input bytes of a batch, and their position. */
@@ -116,8 +106,7 @@ function inputOf(payload: Uint8Array): Pick<LastBatch, "input" | "start"> {
   let position: Uint8Array | undefined;
   eachRecord(payload, (start, end) => {
     if (pieces.length === 0) position = recordHeader(payload, start, end, positionName);
-    pieces.push(recordValue(payload, start, end));
-    if (recordHeader(payload, start, end, newlineName) === undefined) pieces.push(newline);
+    pieces.push(...inputOfRecord(payload, start, end));
   });
   return { input: Buffer.concat(pieces), start: position && readPosition(position) };
 }

@@ -6,10 +6,11 @@
  * @module
  */
 import { recycle } from "../../base/buffer-pool.ts";
+import { byteLengthOf } from "../../base/bytes.ts";
 import { AppendError, Appender, type AppenderOptions, type TailraceClient } from "../../client/index.ts";
-import { eachRecord, recordHeader, recordValue } from "../../model/records.ts";
+import { eachRecord } from "../../model/records.ts";
 import { RecordsWriter } from "../../model/records-writer.ts";
-import { type InputPosition, type LineBatch, newlineHeaderName, positionHeader } from "./line-batcher.ts";
+import { type InputPosition, inputOfRecord, type LineBatch, positionHeader } from "./line-batcher.ts";
 
 /** A batch and its sequence number. */
 export interface SentBatch {
@@ -157,8 +158,6 @@ export class FittingAppender {
   }
 }
 
-const newlineName = new TextEncoder().encode(newlineHeaderName);
-
 /** Splits a batch into pieces within the limits. A record that exceeds them by itself becomes a piece, too. */
 function splitBatch(batch: LineBatch, limits: BatchLimits, storesPosition: boolean): LineBatch[] {
   const { payload, expectedOffset } = batch;
@@ -190,8 +189,7 @@ function splitBatch(batch: LineBatch, limits: BatchLimits, storesPosition: boole
     const record = payload.subarray(from, to);
     const needsPosition = storesPosition && writer.count === 0 && (pieces.length > 0 || !batch.hasPosition);
     writer.add(record, 0, 0, needsPosition ? Buffer.concat([record, positionHeader(start)]) : record);
-    const hasNewline = recordHeader(payload, from, to, newlineName) === undefined;
-    inputBytes += recordValue(payload, from, to).length + (hasNewline ? 1 : 0);
+    inputBytes += byteLengthOf(inputOfRecord(payload, from, to));
   });
   seal(true);
   return pieces;

@@ -4,6 +4,7 @@
  * - A last line without `\n` is marked by a header, so that `read` can reproduce the input exactly.
  * - Batch boundaries depend only on the input, not on the chunks in which it arrives. A producer's batch is identified
  *   by its sequence number, so different boundaries in a later run would lose or duplicate lines.
+ * - For a JSON stream, *filler* is left out: blank lines and byte order marks. It counts as input of the next record.
  * - With `isWhole`, each input is one record, newlines included.
  *
  * `line-feed.ts` decides when a batch is sent.
@@ -12,11 +13,13 @@
 
 import { borrowBytes } from "../../base/buffer-pool.ts";
 import { joinBytes } from "../../base/bytes.ts";
+import { jsonLineStart } from "../../base/json-lines.ts";
 import { ValueSplitter } from "../../base/value-splitter.ts";
 import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import type { RecordFields } from "../../model/record-fields.ts";
+import { recordHeader, recordValue } from "../../model/records.ts";
 import { encodeHeader, RecordsWriter } from "../../model/records-writer.ts";
 import { CommandError } from "../common/exit.ts";
 
@@ -39,7 +42,19 @@ const restOfLine = encodeHeader(restHeaderName, new TextEncoder().encode("true")
  * position.
  */
 export const positionHeaderName = "tailrace-input-position";
+/** Holds the filler before a producer's record, because a later run compares its input with the last batch. */
+const fillerHeaderName = "tailrace-skipped-input";
 const newline = 0x0a;
+const newlineBytes = Uint8Array.of(newline);
+const newlineName = new TextEncoder().encode(newlineHeaderName);
+const fillerName = new TextEncoder().encode(fillerHeaderName);
+
+/** The pieces of the input from which the record `payload[start, end)` was made. */
+export function inputOfRecord(payload: Uint8Array, start: number, end: number): Uint8Array[] {
+  const filler = recordHeader(payload, start, end, fillerName);
+  const hasNewline = recordHeader(payload, start, end, newlineName) === undefined;
+  return [...(filler ? [filler] : []), recordValue(payload, start, end), ...(hasNewline ? [newlineBytes] : [])];
+}
 
 /** A position in an input, given as the number of bytes and records before it. */
 export interface InputPosition {
@@ -68,7 +83,7 @@ export interface LineBatch extends AppendBatch {
   readonly hasPosition: boolean;
   /** Number of input bytes that the batch covers, including newlines. */
   readonly inputBytes: number;
-  /** The origin of the batch's first record, and of the first record from each further input. */
+  /** The origin of the batch's first record, and of the first record from each further input or after filler. */
   readonly origins: readonly LineOrigin[];
 }
 
@@ -99,16 +114,17 @@ export class LineBatcher {
   readonly #isWhole: boolean;
   readonly #fields: RecordFields | undefined;
   /** Whether records are plain lines, with no key or time taken from their fields. */
-  readonly #isPlain: boolean;
+  #isPlain: boolean;
+  #fillerGoesTo: "records" | "headers" | "nowhere" = "records";
+  /** The filler since the last record. It is kept only for a header. */
+  readonly #filler: number[] = [];
+  #fillerBytes = 0;
   #source = "";
   /** Number of the line that comes next, from 1. */
   #line = 1;
   readonly #lines = new ValueSplitter({
     checkLength: (lineBytes) => this.#checkLength(lineBytes),
-    onValue: (bytes, start, end) => {
-      this.#add(bytes, start, end);
-      this.#inputBytes++; // The newline.
-    },
+    onValue: (bytes, start, end) => this.#addLine(bytes, start, end, true),
   });
   #inputBytes = 0;
   #origins: LineOrigin[] = [];
@@ -123,6 +139,12 @@ export class LineBatcher {
     this.#isWhole = isWhole;
     this.#fields = fields;
     this.#isPlain = !isWhole && fields === undefined;
+  }
+
+  /** Leaves out filler from now on. */
+  expectJson({ isResumable }: { readonly isResumable: boolean }): void {
+    this.#fillerGoesTo = isResumable ? "headers" : "nowhere";
+    this.#isPlain = false;
   }
 
   /** Begins the next input. */
@@ -194,7 +216,7 @@ export class LineBatcher {
   end(): void {
     if (this.#lines.partialBytes === 0 && !this.#isWhole) return;
     const line = this.#lines.takePartial();
-    this.#add(line, 0, line.length, noNewline);
+    this.#addLine(line, 0, line.length, false);
   }
 
   /** Returns the batch and begins a new one. An unfinished line is kept. */
@@ -215,12 +237,39 @@ export class LineBatcher {
     return batch;
   }
 
+  #addLine(bytes: Uint8Array, start: number, end: number, hasNewline: boolean): void {
+    const isJson = this.#fillerGoesTo !== "records";
+    const valueStart = isJson ? jsonLineStart(bytes, start, end) : start;
+    if (valueStart > start) this.#addFiller(bytes.subarray(start, valueStart));
+    if (isJson && valueStart === end && !this.#isWhole) {
+      if (hasNewline) this.#addFiller(newlineBytes);
+      this.#isRest = false;
+      this.#line++;
+      return;
+    }
+    let headers = hasNewline ? undefined : noNewline;
+    if (this.#filler.length > 0) {
+      const filler = encodeHeader(fillerHeaderName, Uint8Array.from(this.#filler.splice(0)));
+      headers = headers ? joinBytes([headers, filler]) : filler;
+    }
+    this.#add(bytes, valueStart, end, headers);
+    this.#inputBytes += this.#fillerBytes + (hasNewline ? 1 : 0);
+    this.#fillerBytes = 0;
+  }
+
+  #addFiller(bytes: Uint8Array): void {
+    this.#fillerBytes += bytes.length;
+    if (this.#fillerGoesTo !== "headers") return;
+    this.#checkLength(this.#fillerBytes);
+    for (const byte of bytes) this.#filler.push(byte);
+  }
+
   #add(bytes: Uint8Array, start: number, end: number, ownHeaders?: Uint8Array): void {
     const headers = this.isEmpty && this.#writesPosition ? this.#withPosition(ownHeaders) : ownHeaders;
     let fields = this.#fields?.encode(bytes.subarray(start, end));
     if (headers !== undefined) fields = fields === undefined ? headers : joinBytes([fields, headers]);
     this.#checkLength(end - start + (fields?.length ?? 0));
-    if (this.isEmpty || this.#line === 1) {
+    if (this.isEmpty || this.#line === 1 || this.#fillerBytes > 0) {
       const line = this.#isWhole ? undefined : this.#line;
       this.#origins.push({ record: this.#records.count, source: this.#source, line });
     }

@@ -15,6 +15,7 @@ import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { type EarlierRun, lastLinesGone, otherInput } from "./earlier-run.ts";
 import { FittingAppender, type SentBatch } from "./fitting-appender.ts";
 import { checkShape } from "./input-shape.ts";
+import { isJsonStream, mayBeJson, mayHaveFiller } from "./json-input.ts";
 import { type LineBatch, LineBatcher, type RecordFormat } from "./line-batcher.ts";
 import type { LineSource } from "./line-source.ts";
 import { type Amount, Pacer, type Rate } from "./rate.ts";
@@ -55,6 +56,8 @@ export class LineFeed {
   readonly #onWarning: LineFeedOptions["onWarning"];
   readonly #earlier: EarlierRun | undefined;
   readonly #onAppended: LineFeedOptions["onAppended"];
+  /** Undefined once the answer is known. */
+  #askWhetherJson: (() => Promise<boolean>) | undefined;
   /** Number of batches that were sent or skipped. */
   #batches = 0;
   /** Number of input bytes that were skipped. */
@@ -85,6 +88,8 @@ export class LineFeed {
     this.#isWhole = format.isWhole === true;
     this.#hasFields = format.fields?.readsValues ?? false;
     this.#onWarning = onWarning;
+    this.#askWhetherJson = () =>
+      isJsonStream(client, { name: options.stream, contentType: options.settings?.contentType });
     this.#pacer = rate && new Pacer(rate);
     this.#earlier = earlier;
     this.#beginLastBatch();
@@ -148,7 +153,9 @@ export class LineFeed {
         }
         const warning = isFirst && !this.#isWhole ? checkShape(source.name, chunk.value, this.#hasFields) : undefined;
         if (warning !== undefined) this.#onWarning?.(warning);
+        if (isFirst && !mayBeJson(chunk.value)) this.#askWhetherJson = undefined;
         isFirst = false;
+        await this.#checkForJson(chunk.value);
         if (this.#pacer === undefined) await this.#takeChunk(chunk.value);
         else await this.#takePaced(chunk.value, this.#pacer, signal);
       }
@@ -178,6 +185,14 @@ export class LineFeed {
     clearTimeout(this.#timer);
     this.#pacer?.close();
     this.#appender.close();
+  }
+
+  async #checkForJson(chunk: Uint8Array): Promise<void> {
+    const ask = this.#askWhetherJson;
+    // The rest of a line that an earlier run has appended may be blank, too.
+    if (ask === undefined || !(this.#earlier?.last || mayHaveFiller(chunk))) return;
+    this.#askWhetherJson = undefined;
+    if (await ask()) this.#batcher.expectJson({ isResumable: this.#earlier !== undefined });
   }
 
   async #takePaced(chunk: Uint8Array, pacer: Pacer, signal: AbortSignal): Promise<void> {

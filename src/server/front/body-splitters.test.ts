@@ -20,7 +20,7 @@ test("lines don't depend on chunk boundaries", () => {
     fc.property(fc.string({ unit: fc.constantFrom("\n", "\r", "é", "\0") }), chunkBytes, (text, size) => {
       const lines = text === "" ? [] : text.replace(/\n$/, "").split("\n");
       assert.deepEqual(split("lines", Buffer.from(text), size), lines);
-      const trimmed = lines.map((line) => line.replace(/\r$/, "")).filter((line) => line !== "");
+      const trimmed = lines.map((line) => line.replace(/\r$/, "")).filter((line) => line.trim() !== "");
       assert.deepEqual(split("ndjson", Buffer.from(text), size), trimmed);
     }),
   );

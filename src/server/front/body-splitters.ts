@@ -7,6 +7,7 @@
 import { present } from "../../base/assert.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import * as json from "../../base/json-field.ts";
+import { jsonLineStart } from "../../base/json-lines.ts";
 import { jsonMisshape, type Misshape, misshapeTexts } from "../../base/line-shape.ts";
 import { wideEncoding } from "../../base/text-file.ts";
 import { ValueSplitter } from "../../base/value-splitter.ts";
@@ -16,10 +17,10 @@ import type { RecordFields } from "../../model/record-fields.ts";
 import { RecordsWriter } from "../../model/records-writer.ts";
 
 /**
- * `lines` keeps every byte but the newlines. `ndjson` skips empty lines, and drops a carriage return at the end of a
- * line.
+ * `lines` keeps every byte but the newlines. `json lines` also skips blank lines and byte order marks. `ndjson` also
+ * drops a carriage return at the end of a line.
  */
-export type SplitFormat = "lines" | "ndjson" | "array";
+export type SplitFormat = "lines" | "json lines" | "ndjson" | "array";
 
 /**
  * Receives the value `bytes[start, end)`, which is valid only during the call.
@@ -50,13 +51,14 @@ export function wholePayload(body: Uint8Array, format: BodyFormat): Uint8Array {
 export function splitterFor({ split, fields }: BodyFormat, valueMaxBytes: number, onValue: OnValue): Splitter {
   if (split === "array") return new ArraySplitter("element", valueMaxBytes, withoutTrailingSpace(onValue));
   const expects = fields?.readsValues ? "objects" : split === "ndjson" ? "json" : "text";
-  return new LineSplitter(expects, valueMaxBytes, split === "ndjson" ? asNdjson(onValue) : onValue);
+  return new LineSplitter(expects, valueMaxBytes, split === "lines" ? onValue : asJsonLine(split, onValue));
 }
 
-function asNdjson(onValue: OnValue): OnValue {
+function asJsonLine(split: SplitFormat, onValue: OnValue): OnValue {
   return (bytes, start, end, bodyBytes) => {
-    const valueEnd = end > start && bytes[end - 1] === carriageReturn ? end - 1 : end;
-    if (valueEnd > start) onValue(bytes, start, valueEnd, bodyBytes);
+    const valueEnd = split === "ndjson" && end > start && bytes[end - 1] === carriageReturn ? end - 1 : end;
+    const valueStart = jsonLineStart(bytes, start, valueEnd);
+    if (valueEnd > valueStart) onValue(bytes, valueStart, valueEnd, bodyBytes);
   };
 }
 

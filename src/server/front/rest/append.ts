@@ -8,9 +8,14 @@
  */
 
 import { toJsonString } from "@bufbuild/protobuf";
+import { byteOrderMark } from "../../../base/json-field.ts";
+import { jsonLineStart } from "../../../base/json-lines.ts";
+import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
+import { isJsonType } from "../../../model/content-type.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { RecordFields } from "../../../model/record-fields.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
+import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { decompressChunks, encodingHeader, encodingsIn } from "../../../protocol/compression.ts";
 import { RequestBody } from "../../../protocol/request-body.ts";
 import { AppendResponseSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
@@ -42,13 +47,14 @@ const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
 export async function appendBody(web: WebRequest, api: FrontContext, call: HttpCall): Promise<WebResponse> {
   const stream = streamOf(web);
   const query = queryOf(web, appendNames);
-  const split = splitOf(web, query);
+  const asked = splitOf(web, query);
   const paths = { keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") };
   const fields = RecordFields.of(paths, dueTimeIn(query, api.agreedMicros));
   const options = { ...conditionsIn(query), field: "body" };
   const isRefusedElsewhere = routingOf(query) === Routing.REFUSE;
   const { streamId } = idOf(query);
   const settings = creationSettingsIn(query);
+  const split = asked === "lines" && takesJson(api, stream, settings) ? "json lines" : asked;
   // A request with a producer is always stored as one batch. Each batch takes one sequence number, so a second batch
   // would take the number of the client's next request, which would then be dropped as a duplicate. A
   // second batch would also repeat the writer sequence.
@@ -64,7 +70,9 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
   const body = await bodyOf(web, api, call, split === undefined);
   // An empty body is an empty record, unless it closes the stream.
   const isRecord = split === undefined && !(options.close && body.length === 0);
-  const payload = isRecord ? oneRecord(body, fields) : wholePayload(body, { split: split ?? "lines", fields });
+  const isMarked = isRecord && body[0] === byteOrderMark[0] && takesJson(api, stream, settings);
+  const value = isMarked ? body.subarray(jsonLineStart(body, 0, body.length)) : body;
+  const payload = isRecord ? oneRecord(value, fields) : wholePayload(body, { split: split ?? "lines", fields });
   const command = { stream, streamId, payload, message: undefined, isRefusedElsewhere, options, settings };
   const receipt = await api.pipeline.run(logService.append, command, call);
   return receiptResponse(receiptJson(receipt), fields && { ...fields.missing });
@@ -86,6 +94,14 @@ function splitOf(web: WebRequest, query: Query): SplitFormat | undefined {
   if (split !== "array" && jsonLinesType.test(type)) return "ndjson";
   const isCurlUpload = web.method === "PUT" && type === "";
   return split ?? (isCurlUpload ? "lines" : undefined);
+}
+
+/** Whether the stream accepts only JSON, or will if this request creates it. */
+function takesJson(api: FrontContext, name: string, given: Partial<StreamSettings> = {}): boolean {
+  const state = api.state();
+  if (state.kind !== "serving") return false;
+  const known = state.streams.list({ prefix: name, limit: 1 }).streams.find((stream) => stream.name === name);
+  return isJsonType((known?.settings ?? withDefaults(state.streams.defaults, name, given)).contentType ?? "");
 }
 
 function pathOf(query: Query, name: string): string | undefined {

@@ -48,7 +48,6 @@ for (const commit of isLong ? [thirdReleasedCommit, fourthReleasedCommit] : [fou
     for (const node of cluster.nodes) await change(node, cliCommand);
     await change(last, released);
     await untilPrints(first, ["streams", "create", "typed", "--content-type", "text/plain"], /created/);
-    if (commit === fourthReleasedCommit) return await assertAllStored(writers, cluster.urls);
     const finalize = ["cluster", "finalize"];
     assert.match((await runCli(first.url, finalize)).stderr, /these nodes can't: n2 \(version /);
     await change(last, cliCommand);

@@ -257,7 +257,12 @@ export abstract class Exchange {
     if (this.#isClosed || this.#isHeadSent) return;
     this.#isHeadSent = true;
     const isLast = !this.isHttp2 && (!this.isReceived || this.#isStopping());
-    const complete = status === 401 ? { "www-authenticate": challenge, ...headers } : headers;
+    let complete = status === 401 ? { "www-authenticate": challenge, ...headers } : headers;
+    if (status >= 400 && this.method === "HEAD") {
+      // GET would get another text, or no error at all.
+      const { "content-length": _, ...others } = complete;
+      complete = others;
+    }
     this.sendHead(status, isLast ? { ...complete, connection: "close" } : complete, this.extraHeaders);
   }
 
@@ -304,7 +309,9 @@ export abstract class Exchange {
   async respond(response: Response, taken: (bytes: number) => void = () => {}): Promise<void> {
     const { status } = response;
     const headers = Object.fromEntries(response.headers);
-    if (status === 204 || status === 304) {
+    // HEAD may state only the length that GET would send. Without the body, that is unknown.
+    const isBareHead = this.method === "HEAD" && response.body === null;
+    if (status === 204 || status === 304 || isBareHead) {
       this.writeHead(status, headers);
       this.end();
     } else if (headers["content-type"]?.startsWith("text/event-stream")) {

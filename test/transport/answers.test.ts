@@ -85,7 +85,7 @@ for (const { runtime, program } of runtimePrograms)
           if (method !== "GET" || path === "/metrics") continue;
           const head = await readAnswer(node.url, { version, method: "HEAD", path, headers });
           assert.deepEqual([head.status, head.body.length], [answer.status, 0], name);
-          assertHeadLength(Number(head.headers.get("content-length")), answer, name);
+          assert.equal(head.headers.get("content-length"), answer.status < 400 ? stated : undefined, name);
         }
       });
 
@@ -96,8 +96,43 @@ for (const { runtime, program } of runtimePrograms)
         if (method !== "GET" || path === "/metrics") continue;
         const head = await rawRequest(node.url, { method: "HEAD", path, headers });
         assert.equal(head.status, answer.status, name);
-        assertHeadLength(Number(head.headers["content-length"]), answer, name);
+        assert.equal(head.headers["content-length"], answer.status < 400 ? `${answer.body.length}` : undefined, name);
       }
+    });
+
+    test("HEAD states no other length than GET", { timeout: 30_000 }, async () => {
+      for (const path of ["/v1/stream/ended", "/v1/snapshots/ended?offset=1"]) {
+        const headers = { "content-type": "text/plain", "stream-closed": "true" };
+        const answer = await fetch(node.url + path, { method: "PUT", headers, body: record });
+        assert.ok(answer.ok, await answer.text());
+      }
+      const wrong: string[] = [];
+      for (const path of [
+        "/v1/stream/ended",
+        "/v1/stream/ended?offset=-1&live=sse",
+        "/v1/stream/none",
+        "/v1/snapshots/ended",
+        "/v1/snapshots/large",
+        "/v1/streams/ended",
+        "/v1/streams/ended/records",
+        "/v1/streams/ended/records?follow=true",
+        "/v1/events?stream=ended",
+        "/v1/openapi.json",
+        "/",
+        `${readPath}?encoding=json&message=${encodeURIComponent('{"stream":"ended"}')}`,
+      ]) {
+        for (const headers of [{}, { "accept-encoding": "gzip" }, { accept: "text/event-stream" }]) {
+          const { body } = await rawRequest(node.url, { method: "GET", path, headers });
+          const head = { method: "HEAD", path, headers };
+          for (const stated of [
+            (await readAnswer(node.url, head)).headers.get("content-length"),
+            (await rawRequest(node.url, head)).headers["content-length"],
+          ]) {
+            if (stated && Number(stated) !== body.length) wrong.push(`${path} ${Object.values(headers)}: ${stated}`);
+          }
+        }
+      }
+      assert.deepEqual(wrong, []);
     });
 
     test("a large response arrives unchanged", { timeout: 30_000 }, async () => {
@@ -302,11 +337,4 @@ async function cutAfter(url: string, answerMaxBytes: number): Promise<{ url: str
   const address = server.address();
   assert.ok(address !== null && typeof address === "object");
   return { url: `http://127.0.0.1:${address.port}`, server };
-}
-
-/** Checks the length that a HEAD response states against the response to the GET just before it. */
-function assertHeadLength(length: number, answer: { status: number; body: Uint8Array }, name: string): void {
-  // An error contains its request id, which can be one character longer than the previous id.
-  const longer = length - answer.body.length;
-  assert.ok(longer === 0 || (longer === 1 && answer.status >= 400), `${name}: ${longer} more bytes`);
 }

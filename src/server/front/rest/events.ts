@@ -34,12 +34,16 @@ const commonNames = ["from", "values", "heartbeat_ms", "last_event_id"];
 /** Without the charset, the Python library `requests` decodes the body as Latin-1. */
 const headers = { "content-type": `${eventsType}; charset=utf-8`, "cache-control": noStore, "x-accel-buffering": "no" };
 
-/** Whether a GET of a stream's records asks for events. */
+/** Whether a GET or HEAD of a stream's records asks for events. */
 export function wantsEvents(web: WebRequest): boolean {
-  if (web.isHead) return false;
   const follow = web.query.get("follow");
   if (follow !== null) return follow === "true";
   return !web.query.has("format") && acceptedFormat(web) === "events";
+}
+
+/** The response to a HEAD whose GET would send events. */
+export function eventsHead(position: Record<string, string>): Response {
+  return new Response(null, { headers: { ...position, ...headers } });
 }
 
 /** Follows the stream in the path. */

@@ -15,6 +15,7 @@ import type { FrontContext, HttpCall } from "../context.ts";
 import { mayGzip } from "../gzip.ts";
 import type { WebRequest } from "../web-request.ts";
 import type { AnyResponse } from "../web-response.ts";
+import { eventsHead, wantsEvents } from "./events.ts";
 import { formatOf } from "./format.ts";
 import {
   bigintOf,
@@ -54,6 +55,7 @@ export async function readRecords(web: WebRequest, api: FrontContext, call: Http
   });
   const answer = await api.pipeline.run(logService.read, readQuery(request, api.limits, "encoded"), call);
   const headers = positionHeaders(answer, query);
+  if (web.isHead && wantsEvents(web)) return eventsHead(headers);
   // Some CDNs, such as Cloudflare, ignore `vary`, and would serve the first reader's format to all others.
   headers["cache-control"] = query.has("format") ? cacheControl(api, answer, { stream, streamId }) : noStore;
   // Send the same `vary` header for all formats. Otherwise nginx replaces one cached format with another.

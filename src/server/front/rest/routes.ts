@@ -106,7 +106,7 @@ export function serveRest(api: FrontContext, web: WebRequest, pattern: string): 
       ),
     );
   }
-  const chosen = found === read && wantsEvents(web) ? follow : found;
+  const chosen = found === read && !web.isHead && wantsEvents(web) ? follow : found;
   const endpoint = chosen.endpoint.pattern === pattern ? chosen.endpoint : { ...chosen.endpoint, pattern };
   if ("follow" in chosen) return serveDirect(api, web, endpoint, (call) => chosen.follow(web, api, call), protocol);
   return serveWeb(api, web, endpoint, (call) => chosen.serve(web, api, call), protocol);

@@ -21,7 +21,7 @@ import { isPublic, matchesTag, noCache, noStore } from "../caching.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
 import { formatOffset, parseOffset } from "../durable-streams/offsets.ts";
 import { contentHeaders, safetyHeaders } from "../durable-streams/reply.ts";
-import { gzipHeaders } from "../gzip.ts";
+import { gzipHeaders, mayGzip } from "../gzip.ts";
 import { decodedName, pathBelow, snapshotsPrefix } from "../paths.ts";
 import type { WebRequest } from "../web-request.ts";
 import { json } from "../web-response.ts";
@@ -97,13 +97,14 @@ export async function getSnapshot(web: WebRequest, api: FrontContext, call: Http
   });
   const known = web.header("if-none-match");
   if (web.isHead || known !== undefined) {
-    const { headers, content } = await represent(api, { ...request, omitValue: true }, call);
+    const { headers, content, sizeBytes } = await represent(api, { ...request, omitValue: true }, call);
     if (matchesTag(known, headers.etag)) return new Response(null, { status: 304, headers });
-    if (web.isHead) return new Response(null, { headers: { ...headers, ...content } });
+    const length = !mayGzip(call, sizeBytes) && { "content-length": String(sizeBytes) };
+    if (web.isHead) return new Response(null, { headers: { ...headers, ...content, ...length } });
   }
   const { headers, content, value } = await represent(api, request, call);
   const zipped = await api.gzip.whole(call, [value]);
-  const encoding = zipped && { ...gzipHeaders, "content-length": String(zipped.length) };
+  const encoding = { ...(zipped && gzipHeaders), "content-length": String((zipped ?? value).length) };
   return new Response(zipped ?? (value as Uint8Array<ArrayBuffer>), {
     headers: { ...headers, ...content, ...encoding },
   });
@@ -137,11 +138,8 @@ async function represent(api: FrontContext, request: GetSnapshotRequest, call: H
     "stream-next-offset": formatOffset(Number(snapshot.offset)),
     ...(found.stale && { "tailrace-stale": "true" }),
   };
-  const content = {
-    ...contentHeaders(found.contentType || anyBytesType),
-    "content-length": String(snapshot.sizeBytes),
-  };
-  return { headers, content, value };
+  const content = contentHeaders(found.contentType || anyBytesType);
+  return { headers, content, value, sizeBytes: Number(snapshot.sizeBytes) };
 }
 
 /** The time tells equal values apart that have another content type or history. Weak, like the tags of reads. */

@@ -31,7 +31,8 @@ const staging = mkdtempSync(join(tmpdir(), "tailrace-client-"));
 try {
   rmSync(target, { recursive: true, force: true });
   cpSync(join(root, "src"), join(staging, "src"), { recursive: true });
-  symlinkSync(join(root, "node_modules"), join(staging, "node_modules"));
+  // On Windows, other kinds of links need an administrator.
+  symlinkSync(join(root, "node_modules"), join(staging, "node_modules"), "junction");
   await runStep("node", [join("scripts", "descriptors.mjs"), join(staging, "src", "wire", "gen")]);
   for (const format of Object.values(formats)) await compile(format);
   writeJson(join(target, "package.json"), manifest());
@@ -83,7 +84,7 @@ function copyReached(folder, extension) {
 }
 
 function manifest() {
-  const { version, license, engines, dependencies, peerDependencies } = JSON.parse(
+  const { version, keywords, repository, license, engines, dependencies, peerDependencies } = JSON.parse(
     readFileSync(join(root, "package.json"), "utf8"),
   );
   const versionsOf = (...names) => Object.fromEntries(names.map((name) => [name, dependencies[name]]));
@@ -94,6 +95,8 @@ function manifest() {
     name: "tailrace-client",
     version,
     description: "The client of tailrace, a durable, replicated log: for browsers, functions and servers",
+    keywords,
+    repository,
     license,
     engines,
     sideEffects: false,

@@ -1,4 +1,4 @@
-# Publishes the version of a tag: executables, image, npm package and Helm chart, each with a signed attestation of its origin.
+# Publishes the version of a tag: executables, image, npm packages and Helm chart, each with a signed attestation of its origin.
 # deploy/README.md says what the repository needs before the first release, and how to verify one.
 name: release
 
@@ -64,11 +64,17 @@ jobs:
             tar -czf "release/$(basename "$file").tar.gz" LICENSE -C build tailrace
           done
           node scripts/describe-executable.mjs > release/tailrace.cdx.json
-      - name: Pack the npm package
+      - name: Name the repository
         run: |
           # npm accepts a provenance only from the repository that the package names.
           npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+      - name: Pack the npm package
+        run: |
           mv "$(npm pack --silent | tail -n 1)" release/tailrace-npm.tgz
+      - name: Pack the client's npm package
+        run: |
+          npm run build:client
+          mv "$(npm pack --silent ./build/tailrace-client)" release/tailrace-client-npm.tgz
       - name: Pack the chart
         env:
           VERSION: ${{ steps.names.outputs.version }}
@@ -228,11 +234,13 @@ jobs:
         run: helm push release/tailrace-chart.tgz "oci://$REGISTRY/charts"
       # npm accepts a version only once, so a second run of this job skips it.
       # It adds a provenance by itself if the repository is public. Asking for one would fail in a private repository.
-      - name: Publish the npm package
+      - name: Publish the npm packages
         run: |
-          if [[ -z $(npm view "tailrace@$VERSION" version 2> /dev/null) ]]; then
-            npm publish ./release/tailrace-npm.tgz --access public --tag "$CHANNEL"
-          fi
+          for name in tailrace tailrace-client; do
+            if [[ -z $(npm view "$name@$VERSION" version 2> /dev/null) ]]; then
+              npm publish "./release/$name-npm.tgz" --access public --tag "$CHANNEL"
+            fi
+          done
       - name: Publish the release
         env:
           GH_TOKEN: ${{ github.token }}

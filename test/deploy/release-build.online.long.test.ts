@@ -79,10 +79,7 @@ describe("a release", unless(process.platform === "linux", "releases are built o
   });
 
   test("has a package that npx runs in an empty folder", { timeout }, async () => {
-    succeed("Pack the npm package", {
-      GITHUB_SERVER_URL: "https://github.example",
-      GITHUB_REPOSITORY: "owner/tailrace",
-    });
+    succeed("Pack the npm package");
     const tarball = path.join(checkout, "release/tailrace-npm.tgz");
     const npx = ["npx", "--yes", `--cache=${path.join(elsewhere, "cache")}`, `--package=${tarball}`, "tailrace"];
     const program = ["sh", "-c", 'cd "$0" && exec "$@"', elsewhere, ...npx];

@@ -59,6 +59,18 @@ for (const { tag, manifest, source, channel } of [
   });
 }
 
+test("both npm packages are published, and a second run skips one that already is", { timeout }, () => {
+  const npm = '#!/bin/sh\ncase "$1 $2" in "view $PUBLISHED") echo 1.2.3;; publish*) echo "$2";; *) exit 1;; esac\n';
+  fs.writeFileSync(path.join(folder, "npm"), npm, { mode: 0o755 });
+  const env = { VERSION: "1.2.3", CHANNEL: "latest", PATH: `${folder}:${process.env["PATH"]}` };
+  assert.deepEqual(
+    ["", "tailrace@1.2.3"].map(
+      (PUBLISHED) => runStep("Publish the npm packages", folder, { ...env, PUBLISHED }).stdout,
+    ),
+    ["./release/tailrace-npm.tgz\n./release/tailrace-client-npm.tgz\n", "./release/tailrace-client-npm.tgz\n"],
+  );
+});
+
 test("the packed chart has the version and the image of the release", {
   timeout,
   ...unless(helm !== undefined && process.platform === "linux", "the step needs Helm and GNU sed"),

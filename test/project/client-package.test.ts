@@ -1,10 +1,11 @@
-/** The package `tailrace-client`: built, packed, installed into an empty folder, and used from there. */
+/** The package `tailrace-client`: packed by the release workflow, installed into an empty folder, and used from there. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { runStep } from "../deploy/support/workflow.ts";
 import { install, run } from "../support/commands.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
@@ -13,7 +14,7 @@ import { needs, unless } from "../support/skip.ts";
 import { downloads, olderTypeScript } from "../tools/downloads.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-const { version, dependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
+const { dependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
 const folder = temporaryFolder();
 const app = path.join(folder, "app");
 const installed = path.join(app, "node_modules", "tailrace-client");
@@ -28,14 +29,31 @@ before(async () => {
 after(() => node.end("SIGTERM"));
 
 test("installs three packages, itself included", slow, () => {
-  run(root, "npm", "run", "build:client", "--", folder);
-  run(folder, "npm", "pack", "./tailrace-client");
-  install(app, `../tailrace-client-${version}.tgz`);
+  const checkout = path.join(folder, "checkout");
+  fs.mkdirSync(path.join(checkout, "release"), { recursive: true });
+  for (const name of ["scripts", "src", "LICENSE", "package.json", "tsconfig.json"]) {
+    fs.cpSync(path.join(root, name), path.join(checkout, name), { recursive: true });
+  }
+  fs.symlinkSync(path.join(root, "node_modules"), path.join(checkout, "node_modules"));
+  for (const step of ["Name the repository", "Pack the client's npm package"]) {
+    const { status, stdout, stderr } = runStep(step, checkout, {
+      GITHUB_SERVER_URL: "https://github.example",
+      GITHUB_REPOSITORY: "a/b",
+    });
+    assert.equal(status, 0, stdout + stderr);
+  }
+  install(app, path.join(checkout, "release", "tailrace-client-npm.tgz"));
   const { packages } = JSON.parse(fs.readFileSync(path.join(app, "package-lock.json"), "utf8"));
   assert.deepEqual(
     Object.keys(packages).map((name) => name.replace("node_modules/", "")),
     ["", "@bufbuild/protobuf", "@connectrpc/connect", "tailrace-client"],
   );
+});
+
+test("has keywords, and the repository that its provenance needs", slow, () => {
+  const { keywords, repository } = JSON.parse(fs.readFileSync(path.join(installed, "package.json"), "utf8"));
+  assert.ok(keywords.includes("durable-streams"));
+  assert.deepEqual(repository, { type: "git", url: "git+https://github.example/a/b.git" });
 });
 
 test("has a licence and a README, and nothing of the server", slow, () => {

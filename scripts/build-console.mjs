@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { readdir, readFile, rename, writeFile } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { join, resolve, sep } from "node:path";
 import { gzipSync } from "node:zlib";
 import { logoUrl } from "../src/console/shell/logo.ts";
 import { root } from "./run.mjs";
@@ -76,7 +76,9 @@ async function bundled(extension) {
 
 /** The name, version and licence of each bundled package, with the text of its licence file if it has one. */
 async function licenceNotices() {
-  const folders = Object.keys(metafile.inputs).flatMap((file) => /.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []);
+  const folders = Object.keys(metafile.inputs).flatMap(
+    (file) => /.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file.replaceAll(sep, "/")) ?? [],
+  );
   const notices = [...new Set(folders.map((folder) => resolve(folder)))].map(async (folder) => {
     const { name, version, license } = JSON.parse(await readFile(join(folder, "package.json"), "utf8"));
     const file = (await readdir(folder)).find((entry) => /^licen[cs]e/i.test(entry));

@@ -2,6 +2,7 @@
  * Runs the development tools. Those that `npm ci` installed take precedence over the system's.
  */
 import { spawn } from "node:child_process";
+import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -46,11 +47,13 @@ export function run(command, args, { timeoutMs = 0, env = {} } = {}) {
   const begin = performance.now();
   return new Promise((resolve) => {
     const output = [];
-    const child = spawn(command, args, {
+    const [program, ...first] = commandLineOf(command);
+    const child = spawn(program, [...first, ...args], {
       cwd: root,
       env: { ...process.env, PATH: path, AWS_EC2_METADATA_DISABLED: "true", ...env },
       stdio: ["ignore", "pipe", "pipe"],
-      detached: true,
+      // Windows has no process groups, and would open a window.
+      detached: process.platform !== "win32",
     });
     if (child.pid !== undefined) groups.add(child.pid);
     let timer;
@@ -69,6 +72,15 @@ export function run(command, args, { timeoutMs = 0, env = {} } = {}) {
       resolve({ status: status ?? 1, output: output.join(""), seconds: (performance.now() - begin) / 1000 });
     });
   });
+}
+
+/** On Windows, npm's commands are batch files, which need a shell. So the tools of the build start by their own paths. */
+function commandLineOf(command) {
+  const line = {
+    bun: [join(root, "node_modules", "bun", "bin", "bun.exe")],
+    tsc: ["node", join(root, "node_modules", "typescript", "bin", "tsc")],
+  }[command];
+  return line && existsSync(line.at(-1)) ? line : [command];
 }
 
 /**

@@ -6,6 +6,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { root } from "../support/doc-pages.ts";
+import { linkPackages } from "../support/web-app.ts";
 
 const folder = temporaryFolder();
 const options = { timeout: 120_000 };
@@ -36,4 +37,20 @@ test("without development dependencies, installing succeeds and packing fails", 
     return status;
   });
   assert.deepEqual(statuses, [0, 1]);
+});
+
+test("the build starts its tools without npm's commands, which need a shell on Windows", options, () => {
+  const checkout = fs.mkdtempSync(path.join(folder, "checkout-"));
+  fs.cpSync(path.join(root, "scripts"), path.join(checkout, "scripts"), { recursive: true });
+  fs.mkdirSync(path.join(checkout, "node_modules"));
+  linkPackages(checkout, ["bun", "typescript"]);
+  const script = `
+    process.env.PATH = (await import("node:path")).dirname(process.execPath);
+    const { run } = await import("./scripts/run.mjs");
+    for (const tool of ["bun", "tsc"]) console.log((await run(tool, ["--version"])).output);`;
+  const { stdout, stderr } = spawnSync("node", ["--input-type=module", "-e", script], {
+    cwd: checkout,
+    encoding: "utf8",
+  });
+  assert.match(stdout, /^\d\S+\s+Version \d/, stdout + stderr);
 });

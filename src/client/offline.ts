@@ -15,6 +15,7 @@ import { type Attempt, OfflineStore, type Outcome, type Rejection } from "./appe
 import { checkWhole } from "./common/arguments.ts";
 import { isAboutRecords, RequestError, toRequestError } from "./common/errors.ts";
 import { backoffMs, pause } from "./common/retry.ts";
+import { checkApis } from "./common/runtime.ts";
 import { PageStream, type StreamContext } from "./stream.ts";
 
 export interface OfflineOutboxOptions {
@@ -68,6 +69,7 @@ export class OfflineOutbox<In, Out = In> {
     const { scope, keptMaxBytes = defaultKeptMaxBytes } = options ?? {};
     if (typeof scope !== "string" || scope === "") throw new TypeError("scope must be a non-empty string");
     checkWhole(keptMaxBytes, "keptMaxBytes");
+    checkApis("open the outbox", ["BroadcastChannel", "structuredClone", "addEventListener"]);
     this.#stream = PageStream.contextOf(stream);
     this.#options = options;
     const name = `tailrace-outbox ${stream.name} ${scope}`;

@@ -9,6 +9,7 @@ import { createClient, type NodeClient } from "./common/client.ts";
 import { bytes, type Codec } from "./common/codec.ts";
 import { checkOpen } from "./common/errors.ts";
 import { pause, stopMaxMs } from "./common/retry.ts";
+import { checkApis } from "./common/runtime.ts";
 import { PendingWork, SharedAbort } from "./common/sharing.ts";
 import type { TokenRequest, TokenSource } from "./common/token.ts";
 import { type ListOptions, listPage, type StreamList } from "./list.ts";
@@ -86,8 +87,9 @@ export class PageClient {
   readonly #appending = new PendingWork();
   readonly #outboxes = new RecentValues<Outbox>(outboxesMax, ({ calls }) => !calls.isEmpty);
 
-  /** @throws {TypeError} The connection would expose the token to others on the network. */
+  /** @throws {TypeError} The runtime lacks an API, or the connection would expose the token to others on the network. */
   constructor(address: Address | readonly Address[], options: ConnectOptions = {}) {
+    checkApis("connect", ["AbortSignal.any", "AbortSignal.timeout", "URL.canParse", "crypto.getRandomValues"]);
     const { http, region, resolver = clusterNodes, picker = nearest(region) } = options;
     const tokens = options.token === undefined ? undefined : new Tokens(options.token);
     this.#tokens = tokens;

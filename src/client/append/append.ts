@@ -23,6 +23,7 @@ import type { TailraceClient } from "../common/client.ts";
 import { marksOf, type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "../common/errors.ts";
 import { toPosition } from "../common/position.ts";
 import { defaultTriesMax, patientTriesMax, pause, retryDelays, whenAdmitted, whenAnswered } from "../common/retry.ts";
+import { checkApis } from "../common/runtime.ts";
 import { bytesOf } from "./new-record.ts";
 
 /** A condition of every kind of append. */
@@ -174,6 +175,7 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
   // appends would be dropped as duplicates.
   if (typeof batch.producer !== "string" || batch.producer === "")
     throw new TypeError("producer must be a non-empty string");
+  checkApis("append once", ["crypto.subtle"]);
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(batch.producer));
   const producer = { id: new Uint8Array(digest, 0, producerIdBytes), sequence };
   try {

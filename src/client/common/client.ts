@@ -7,6 +7,7 @@ import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { PushService } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { withReason } from "./errors.ts";
+import { completeSignals } from "./runtime.ts";
 
 /** The services that the low-level functions, such as `appendBatch`, need. */
 export interface TailraceClient {
@@ -28,6 +29,7 @@ export interface NodeClient extends TailraceClient {
  * `@connectrpc/connect-node`. `AppendStream` needs bidirectional streaming, which browsers don't offer.
  */
 export function createClient(transport: Transport): NodeClient {
+  completeSignals();
   return {
     log: serviceClient(LogService, transport),
     streams: serviceClient(StreamService, transport),

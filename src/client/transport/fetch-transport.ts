@@ -141,8 +141,10 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
         const bearer = await chosen?.bearer();
         const response = await openAlive({ ...call, signal: limit.signal, bearer }, method, {}, limit, chosen?.token);
         const rejected = () => bearer !== undefined && chosen?.token.reject(bearer);
-        const message = messagesOf(method.output, response, { trailer, limit, rejected });
-        return { stream: true, service: method.parent, method, header: response.headers, trailer, message };
+        // In Expo, each access returns new headers, but `progressListeners` needs their identity.
+        const { headers } = response;
+        const message = messagesOf(method.output, { headers, body: response.body }, { trailer, limit, rejected });
+        return { stream: true, service: method.parent, method, header: headers, trailer, message };
       });
     },
   };
@@ -168,7 +170,7 @@ export class CallLimit {
 
   constructor(caller: AbortSignal | undefined, timeoutMs: number | undefined) {
     this.#caller = caller;
-    const late = () => this.#abort.abort(new DOMException(timedOut, "TimeoutError"));
+    const late = () => this.#abort.abort(Object.assign(new Error(timedOut), { name: "TimeoutError" }));
     this.#timer = timeoutMs === undefined ? undefined : setTimeout(late, timeoutMs);
     caller?.addEventListener("abort", this.#follow);
     if (caller?.aborted) this.#follow();
@@ -354,7 +356,7 @@ interface Receiving {
 /** Yields messages as they arrive. The last frame says how the call ended. */
 async function* messagesOf<O extends DescMessage>(
   schema: O,
-  response: PostResponse,
+  response: Pick<PostResponse, "headers" | "body">,
   { trailer, limit, rejected }: Receiving,
 ): AsyncGenerator<MessageShape<O>, void> {
   const reader = readAhead(response.body)?.getReader();
@@ -446,7 +448,7 @@ export function failureOf(error: unknown, signal: AbortSignal): ConnectError {
   if (signal.reason instanceof ConnectError) return signal.reason;
   if (signal.reason instanceof SilenceError) return ConnectError.from(signal.reason, Code.DeadlineExceeded);
   if (signal.aborted) {
-    const isLate = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
+    const isLate = signal.reason?.name === "TimeoutError";
     const code = isLate ? Code.DeadlineExceeded : Code.Canceled;
     return new ConnectError(isLate ? timedOut : "aborted", code, undefined, undefined, error);
   }

@@ -237,7 +237,8 @@ class Worker<Out> {
     for (let failedTries = 0; ; ) {
       await this.#until(() => this.#running < this.#limit);
       if (signal.aborted) return;
-      const [receiveId = 0n] = crypto.getRandomValues(new BigUint64Array(1));
+      // Polyfills for React Native reject arrays of 64-bit numbers.
+      const receiveId = new DataView(crypto.getRandomValues(new Uint8Array(8)).buffer).getBigUint64(0);
       const [isIdle, sentAtMs, mustExist] = [this.#running === 0, Date.now(), streamId !== undefined];
       const request = { ...this.#name, streamId, receiveId, mustExist, leaseMs, waitMs };
       // The first call doesn't wait, so that the worker knows its group before that can be deleted. Nor does a

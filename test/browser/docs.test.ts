@@ -47,7 +47,7 @@ describe("the web application of the guide", ifChromium, () => {
       shell.folder,
       packages.map((name) => name.replace(/\/.*|@\d+$/, "")),
     );
-    shell.run(guide, "cp ", { "PATH-TO-THE-CHECKOUT": shellWord(root) });
+    shell.run(guide, "cp ", { "node_modules/tailrace": shellWord(root) });
     shell.write("server.ts", reader.adapted(shell.read("server.ts")));
     shell.env["PORT"] = "0";
     delete shell.env["NODE_ENV"];

@@ -73,9 +73,9 @@ for (const npm of ["11", "12"]) {
       const reader = new Reader(temporaryFolder());
       test(`the guide's chat answers after npm install ${source}`, { ...ifChromium, ...options }, async () => {
         const { shell } = reader;
-        run(shell.folder, shell.command(chatGuide, "npm init", { "PATH-TO-THE-CHECKOUT": source }));
+        run(shell.folder, shell.command(chatGuide, "npm init", { "PATH-TO-THE-TARBALL": source }));
         if (npm === "12") run(shell.folder, shell.command("guide/install.md", "npm install-scripts approve bun"));
-        shell.run(chatGuide, "cp ", { "PATH-TO-THE-CHECKOUT": "node_modules/tailrace" });
+        shell.run(chatGuide, "cp ");
         await assertChatAnswers(reader);
       });
     }

@@ -64,3 +64,11 @@ test("no command fetches a package by our name, which is not published", () => {
     [],
   );
 });
+
+test("no command links the checkout into a project, which would then load two copies of React", () => {
+  const links = /\b(npm|pnpm|bun|yarn) (link|(i|install|add) .*CHECKOUT(\s|$))/;
+  assert.deepEqual(
+    pages.flatMap((page) => [...commandLinesOf(page), ...spansOf(page)].filter((code) => links.test(code))),
+    [],
+  );
+});

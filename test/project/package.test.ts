@@ -26,12 +26,30 @@ const hasTasks = unless(fs.existsSync("/proc/self/task"), "only Linux lists the 
 const timeout = 240_000;
 
 describe("the published package", needs(downloads.npmPackages), () => {
-  test("is packed and installed", { timeout }, () => {
+  test("is packed, and installed as the README says", { timeout }, () => {
     run("npm", ["pack", "--pack-destination", folder], root);
     const [tarball = ""] = fs.readdirSync(folder);
     assert.equal(tarball, `tailrace-${manifest.version}.tgz`);
     fs.writeFileSync(path.join(folder, "package.json"), '{ "private": true, "type": "module" }');
-    install(folder, `./${tarball}`);
+    const [, source = ""] = /`npm install (\S+)`/.exec(fs.readFileSync(path.join(root, "README.md"), "utf8")) ?? [];
+    install(folder, source.replace("PATH-TO-THE-TARBALL", `./${tarball}`).replace("PATH-TO-THE-CHECKOUT", root));
+  });
+
+  test("renders useStream with the project's own React, on Node and Bun", { timeout }, () => {
+    // Links would lead to the checkout's React, and hide a second copy.
+    for (const name of ["react", "react-dom", "scheduler"]) {
+      fs.cpSync(path.join(root, "node_modules", name), path.join(folder, "node_modules", name), { recursive: true });
+    }
+    fs.writeFileSync(
+      path.join(folder, "view.js"),
+      `import { createElement } from "react";
+       import { renderToString } from "react-dom/server";
+       import { connect } from "tailrace/client";
+       import { useStream } from "tailrace/client/react";
+       const stream = connect("http://127.0.0.1:8400").stream("answers/42");
+       console.log(renderToString(createElement(() => useStream(stream).status)));`,
+    );
+    for (const runtime of ["node", process.execPath]) assert.equal(run(runtime, ["view.js"], folder), "loading\n");
   });
 
   test("has what a user needs, and no test", () => {

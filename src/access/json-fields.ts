@@ -28,8 +28,9 @@ export function textsOf(
   });
 }
 
+/** `null` is an empty list, because Go writes one so. */
 export function listOf(value: unknown, field: string): readonly unknown[] {
-  if (Array.isArray(value)) return value;
+  if (value === null || Array.isArray(value)) return value ?? [];
   throw invalidField(field, `it is ${kindOf(value)}, not a list`, "Write it in brackets, [...]");
 }
 
@@ -40,7 +41,7 @@ export function textOf(value: unknown, field: string): string {
 
 /** False if the field is absent. */
 export function flagOf(value: unknown, field: string): boolean {
-  if (value === undefined || typeof value === "boolean") return value === true;
+  if (value === undefined || value === null || typeof value === "boolean") return value === true;
   throw invalidField(field, `it is ${kindOf(value)}, not true or false`, "Write it without quotes");
 }
 

@@ -303,9 +303,11 @@ export class JwtVerifier {
   }
 
   #checkAudience(payload: JWTPayload): void {
-    const claim = this.#audienceClaims.find((name) => readClaim(payload, name) !== undefined);
+    const claim = this.#audienceClaims.find((name) => (readClaim(payload, name) ?? null) !== null);
     if (claim === undefined) {
-      const hint = "If the issuer names the audience in another claim, start the node with --jwt-audience-claim";
+      const hint =
+        "Make the issuer add an audience, for example with a JWT template. " +
+        "If the issuer names the audience in another claim, start the node with --jwt-audience-claim";
       throw malformed(`has no claim "${this.#audienceClaims.join('" or "')}"`, hint);
     }
     const named = [readClaim(payload, claim)].flat();

@@ -7,6 +7,7 @@ import * as http from "node:http";
 import * as https from "node:https";
 import type { LookupFunction } from "node:net";
 import { joinBytes } from "../base/bytes.ts";
+import { bareJson } from "../base/credential-text.ts";
 import { isLoopback } from "../base/loopback.ts";
 import { decodeText } from "../base/text-file.ts";
 import { errorCodeOf } from "../base/thrown.ts";
@@ -42,7 +43,7 @@ export function fileSource(path: string): KeySetSource {
     name: path,
     intervalMs: fileIntervalMs,
     knownKeysMaxMs: Number.POSITIVE_INFINITY,
-    read: () => readText(createReadStream(path)),
+    read: async () => bareJson(await readText(createReadStream(path))),
   };
 }
 

@@ -67,7 +67,7 @@ export function parsePolicy(text: string): Policy {
   checkLimit("policy_max_bytes", utf8.encode(text).length, "policy");
   const policy = fieldsOf(parseJson(text), "policy", ["blocked", "roles", "rules"]);
   const blocked = policy["blocked"] === undefined ? [] : blockedIn(policy["blocked"]);
-  const roles = policy["roles"] === undefined ? new Map() : rolesIn(policy["roles"]);
+  const roles = rolesIn(policy["roles"] ?? {});
   const rules = listOf(policy["rules"], "rules");
   checkLimit("policy_max_rules", rules.length, "rules");
   const parsed = { roles, rules: rules.map((rule, at) => ruleIn(rule, `rules[${at}]`)) };
@@ -215,7 +215,7 @@ function ruleIn(value: unknown, field: string): Rule {
       "Split it into two rules",
     );
   }
-  if (isOnCluster && rule["streams"] !== undefined) {
+  if (isOnCluster && rule["streams"] !== undefined && rule["streams"] !== null) {
     throw invalidField(
       `${field}.streams`,
       `${allow.join(" and ")} can't be limited to some streams`,

@@ -40,6 +40,7 @@ export interface ScopeEntry {
  * @throws {TailraceError} `invalid_field` or `limit`, naming the part of `field`.
  */
 export function parseScope(value: unknown, field: string, claimOf: (claim: string) => string | undefined): Scope {
+  checkNotNull(value, field);
   const scope = listOf(value, field).map((item, at) => {
     const { allow, streams = [] } = fieldsOf(item, `${field}[${at}]`, ["allow", "streams"]);
     const operations = textsOf(allow, `${field}[${at}].allow`, checkOperation).filter(isOperation);
@@ -56,6 +57,11 @@ export function parseScope(value: unknown, field: string, claimOf: (claim: strin
   if (actual <= scopePatternsMax) return scope;
   const limit = { name: "scope_patterns_max", value: scopePatternsMax, actual };
   throw limitExceeded(`Invalid ${field}`, limit, "Name a common prefix, such as users/{sub}/*", { field });
+}
+
+/** Unlike other lists, a scope that is absent differs from one that is empty, and `null` could mean either. */
+export function checkNotNull(scope: unknown, field: string): void {
+  if (scope === null) throw invalidField(field, "it is null", "Write [] to allow nothing, or leave the scope out");
 }
 
 export function isInScope(scope: Scope, operation: Operation, stream: string | undefined): boolean {

@@ -72,7 +72,8 @@ export async function parseKeySet(text: string, allowed: readonly JwtAlgorithm[]
 function membersOf(text: string): readonly unknown[] {
   let set: unknown;
   try {
-    set = JSON.parse(text);
+    // Some libraries write absent fields as null.
+    set = JSON.parse(text, (_, value) => value ?? undefined);
   } catch {
     throw new Error("it is not JSON");
   }

@@ -2,6 +2,8 @@
  * The URL of a bucket, and the prefix of its keys.
  * @module
  */
+
+import { bareValue } from "../base/credential-text.ts";
 import { ArchiveError } from "./archive-error.ts";
 
 export interface BucketAddress {
@@ -74,7 +76,7 @@ export function bucketAddress(
 
 /** The first of these variables that is not empty. */
 export function variableIn(environment: NodeJS.ProcessEnv, ...names: string[]): string | undefined {
-  return names.map((name) => environment[name]?.trim()).find(Boolean);
+  return names.map((name) => bareValue(environment[name] ?? "")).find(Boolean);
 }
 
 /** Escapes text for a URL exactly as a signature does. Some servers verify the signature against the URL as sent. */

@@ -10,6 +10,8 @@ import { Readable } from "node:stream";
 import { rootCertificates } from "node:tls";
 import { borrowBytes } from "../base/buffer-pool.ts";
 import { joinBytes } from "../base/bytes.ts";
+import { barePem } from "../base/credential-text.ts";
+import { decodeText } from "../base/text-file.ts";
 import { collectAfterBytes } from "../host/garbage.ts";
 import { lookupToConnect } from "../host/name-lookup.ts";
 import { codeOf } from "../host/system-errors.ts";
@@ -171,7 +173,7 @@ function certificatesIn(environment: NodeJS.ProcessEnv, variable: string): strin
   if (file === undefined) return undefined;
   let why = "it has no certificate";
   try {
-    const pem = fs.readFileSync(file, "utf8");
+    const pem = barePem(decodeText(fs.readFileSync(file)));
     if (pem.includes("-----BEGIN CERTIFICATE-----")) return pem;
   } catch (error) {
     why = codeOf(error) ?? String(error);

@@ -2,6 +2,7 @@
  * Reads and writes PEM. The reader accepts text around the blocks, CRLF, and lines of any length.
  * @module
  */
+import { barePem } from "../base/credential-text.ts";
 
 export interface PemBlock {
   /** Such as `CERTIFICATE`. */
@@ -10,7 +11,8 @@ export interface PemBlock {
   readonly bytes: Uint8Array<ArrayBuffer> | undefined;
 }
 
-export function pemBlocks(text: string): readonly PemBlock[] {
+export function pemBlocks(pem: string): readonly PemBlock[] {
+  const text = barePem(pem);
   const lines = [...text.matchAll(/-----(BEGIN|END) ([A-Z0-9 ]+)-----/g)];
   return lines.flatMap((line, at) => {
     const [begin, kind, label = ""] = line;

@@ -2,6 +2,8 @@
  * Verifies a request as Standard Webhooks specifies, with WebCrypto alone.
  * @module
  */
+
+import { bareValue } from "../base/credential-text.ts";
 import { readBody } from "./common/request-body.ts";
 
 /** A signing secret, or several of which any one may match. Undefined stands for a variable that is not set. */
@@ -67,7 +69,7 @@ function secretsOf(given: PushSecrets): Uint8Array<ArrayBuffer>[] {
   }
   return texts.map((text) => {
     const [, base64 = ""] =
-      /^whsec_((?:[A-Za-z\d+/]{4})*(?:[A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?)$/.exec(`${text}`.trim()) ?? [];
+      /^whsec_((?:[A-Za-z\d+/]{4})*(?:[A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?)$/.exec(bareValue(`${text}`)) ?? [];
     const bytes = fromBase64(base64);
     if (bytes.length >= secretMinBytes) return bytes;
     throw new TypeError(

@@ -4,8 +4,11 @@
  */
 import { fieldsOf, listOf, textsOf } from "../access/json-fields.ts";
 import { isClusterOperation, type Operation } from "../access/operations.ts";
-import { parseScope, scopeClaim } from "../access/scope.ts";
+import { checkNotNull, parseScope, scopeClaim } from "../access/scope.ts";
+import { bareJson } from "../base/credential-text.ts";
+import { decodeText } from "../base/text-file.ts";
 import { invalidField, TailraceError } from "../model/errors.ts";
+import { fromBase64 } from "./push-signature.ts";
 
 export interface SignTokenOptions {
   /** The private key from `tailrace keys create`: the text or bytes of its file, or the parsed JSON. */
@@ -76,7 +79,7 @@ async function sign(options: SignTokenOptions): Promise<string> {
 async function importKey(given: SignTokenOptions["key"]) {
   const invalid = (why: string) =>
     invalidField("key", why, 'Pass the contents of the private key\'s file from "tailrace keys create"');
-  const text = given instanceof Uint8Array || given instanceof ArrayBuffer ? new TextDecoder().decode(given) : given;
+  const text = given instanceof Uint8Array || given instanceof ArrayBuffer ? decodeText(new Uint8Array(given)) : given;
   const { kty, crv, x, y, d, keys, kid, iss = "backend" } = Object(typeof text === "string" ? parseKey(text) : text);
   if (keys !== undefined) throw invalid("it is a set of public keys");
   if (kty === undefined) throw invalid(whyNoKey(String(text ?? "").trim()));
@@ -96,13 +99,10 @@ function whyNoKey(text: string): string {
   return "it is not a key in JSON (JWK)";
 }
 
-/** Environment files and secret stores may leave quotes around the JSON, and escape those within it. */
 function parseKey(text: string): unknown {
-  const unquoted = text.trim().replace(/^(["'`])(.*)\1$/s, "$2");
+  const json = bareJson(text);
   try {
-    // In base64, a JSON object starts with one of these.
-    if (/^e[wy]/.test(unquoted)) return JSON.parse(atob(unquoted));
-    return JSON.parse(/^[^"]*\\"/.test(unquoted) ? JSON.parse(`"${unquoted}"`).trim() : unquoted);
+    return JSON.parse(json.includes("{") ? json : decodeText(fromBase64(json)));
   } catch {
     // The parser's message would quote the key.
     return undefined;
@@ -110,7 +110,8 @@ function parseKey(text: string): unknown {
 }
 
 function claimsOf(options: SignTokenOptions, issuerOfKey: string): Record<string, unknown> {
-  const { subject, claims = {}, roles, lifetimeMs = defaultLifetimeMs } = options;
+  const { subject, roles, lifetimeMs = defaultLifetimeMs } = options;
+  const claims = options.claims ?? {};
   const { issuer = issuerOfKey, audience = "tailrace" } = options;
   for (const [field, name] of Object.entries({ subject, issuer, audience })) checkName(name, field);
   if (roles !== undefined) textsOf(roles, "roles", checkName);
@@ -134,6 +135,7 @@ function checkName(name: unknown, field: string): void {
 
 /** The value of the scope's claim, checked as a node checks it. */
 function scopeOf(scope: readonly TokenScope[], claims: Record<string, unknown>): object[] {
+  checkNotNull(scope, "scope");
   const entries = listOf(scope, "scope").map((entry, at) => {
     const field = `scope[${at}]`;
     const { allow, streams = [], patterns = [] } = fieldsOf(entry, field, ["allow", "streams", "patterns"]);
@@ -146,7 +148,7 @@ function scopeOf(scope: readonly TokenScope[], claims: Record<string, unknown>):
   };
   for (const [at, { operations, streams }] of parseScope(entries, "scope", claimOf).entries()) {
     if (streams.length > 0 || operations.every(isClusterOperation)) continue;
-    if ((scope[at]?.streams ?? scope[at]?.patterns) !== undefined) continue;
+    if (scope[at]?.streams ?? scope[at]?.patterns) continue;
     throw invalidField(`scope[${at}]`, "it names no stream", 'Add "streams" or "patterns"');
   }
   return entries;

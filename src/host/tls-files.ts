@@ -10,6 +10,7 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFile, realpath, stat } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
+import { barePem } from "../base/credential-text.ts";
 import { extensionItems } from "../base/der.ts";
 import { every } from "../base/every.ts";
 import { HintedError } from "../base/hinted-error.ts";
@@ -282,7 +283,7 @@ function validityOf(pem: string): Validity {
 async function readText(path: string): Promise<string> {
   let text: string;
   try {
-    text = decodeText(await readFile(path));
+    text = barePem(decodeText(await readFile(path)));
   } catch (error) {
     throw new TlsFileError(
       `Cannot read ${path}: ${errorMessageOf(error)}`,

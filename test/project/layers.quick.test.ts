@@ -243,7 +243,7 @@ const layers: readonly Layer[] = [
   { part: "client/ai", imports: ["client", "model", "base"], packages: ["ai", "@connectrpc/connect"] },
   { part: "client/react.ts", imports: ["client"], packages: ["react"], touchesWorld: true },
   { part: "client/transport/http2-post.ts", imports: ["client", "base"], typesOf: ["http"], packages: ["node:*"] },
-  { part: "client/transport/certificates.ts", imports: [], packages: ["node:*"] },
+  { part: "client/transport/certificates.ts", imports: ["base"], packages: ["node:*"] },
   { part: "client/transport/open-calls.ts", imports: ["host"] },
   {
     part: "client/http2.ts",

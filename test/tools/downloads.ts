@@ -31,6 +31,7 @@ export const downloads = {
     "protobuf==7.37.1",
   ]),
   durableStreams: pythonEnvironment("durable-streams", ["durable-streams==0.1.0", "httpx==0.29.0"]),
+  pyJwt: pythonEnvironment("pyjwt", ["pyjwt==2.15.1", "cryptography==51.0.1"]),
   kubernetesSchemas: pythonEnvironment("kubernetes-validate", ["kubernetes-validate==1.37.0"]),
   npmPackages: new Download("npm-packages", {
     what: "an npm cache with the package's dependencies and TypeScript 5",

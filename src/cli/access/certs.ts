@@ -8,6 +8,7 @@ import * as path from "node:path";
 import { present } from "../../base/assert.ts";
 import { isLoopback } from "../../base/loopback.ts";
 import { shellWord } from "../../base/shell-word.ts";
+import { decodeText } from "../../base/text-file.ts";
 import { formatCount, formatDuration } from "../../base/units.ts";
 import {
   type Authority,
@@ -250,7 +251,7 @@ async function readAuthority(folder: string): Promise<Authority> {
   const [certificateFile, keyFile] = [path.join(folder, "ca.crt"), path.join(folder, "ca.key")];
   const hint = 'Set --authority to the folder with ca.crt and ca.key, or create them with "tailrace certs init"';
   const { certificates } = readCertificates(await readFile(certificateFile, hint));
-  const key = new TextDecoder().decode(await readFile(keyFile, hint));
+  const key = decodeText(await readFile(keyFile, hint));
   try {
     return await openAuthority(certificates, key);
   } catch (error) {

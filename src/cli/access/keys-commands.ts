@@ -58,6 +58,14 @@ export function addKeys(program: Command): void {
     .addOption(lifetimeOption("lifetime, such as 1h", "15m"))
     .option("--json", "print one JSON object")
     .action(async (subject, options) => (await import("./keys.ts")).printToken(subject, options));
+  subcommand(keys, "pem", {
+    summary: "print a private key in PEM format",
+    description: "Prints a private key in PEM format (PKCS #8), for a JWT library that can't read a JWK.",
+    examples: ["tailrace keys pem --key keys/backend.key"],
+  })
+    .option("--key <file>", "file of the private key", parseFile, "keys/backend.key")
+    .option("--json", "print one JSON object")
+    .action(async (options) => (await import("./keys.ts")).printPem(options));
 }
 
 function parseIssuer(text: string): string {

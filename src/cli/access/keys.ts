@@ -3,10 +3,11 @@
  * @module
  */
 
-import { generateKeyPairSync, randomBytes } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import type { Operation } from "../../access/operations.ts";
+import { bareJson } from "../../base/credential-text.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { decodeText } from "../../base/text-file.ts";
 import { type SignTokenOptions, signToken } from "../../client/sign-token.ts";
@@ -106,6 +107,19 @@ export async function printToken(subject: string, options: SignOptions): Promise
   await printResult(options, { token }, token);
 }
 
+export async function printPem(options: Pick<KeyFiles, "key"> & Printing): Promise<void> {
+  const text = readText(options.key);
+  let pem: string;
+  try {
+    const key = createPrivateKey({ key: JSON.parse(bareJson(text)), format: "jwk" });
+    pem = key.export({ type: "pkcs8", format: "pem" }).toString();
+  } catch {
+    // The parser's message could quote the key.
+    throw new CommandError(`${options.key} is not a private key from "tailrace keys create". Name one with --key.`);
+  }
+  await printResult(options, { pem }, pem.trimEnd());
+}
+
 /** @throws {CommandError} */
 export async function signWith(keyFile: string, options: Omit<SignTokenOptions, "key">): Promise<string> {
   try {
@@ -118,7 +132,7 @@ export async function signWith(keyFile: string, options: Omit<SignTokenOptions, 
 function readKeySet(file: string): PublicKey[] {
   const text = readText(file);
   try {
-    const { keys } = JSON.parse(text);
+    const { keys } = JSON.parse(bareJson(text));
     if (Array.isArray(keys) && keys.every((key) => "kty" in key && !("d" in key))) return keys;
   } catch {
     // The parser's message could quote a private key.

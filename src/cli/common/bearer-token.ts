@@ -4,6 +4,7 @@
  * @module
  */
 import * as fs from "node:fs";
+import { bareValue } from "../../base/credential-text.ts";
 import { isLoopback } from "../../base/loopback.ts";
 import { decodeText } from "../../base/text-file.ts";
 import { CommandError, exitCodes } from "./exit.ts";
@@ -65,7 +66,7 @@ export function checkMayHaveToken(server: string): void {
 
 /** Errors don't quote the text, because it may be a secret. */
 function tokenIn(text: string, source: string): string {
-  const token = text.trim();
+  const token = bareValue(text);
   if (token === "") throw new CommandError(`${source} is empty. Put an access token into it.`);
   if (/^[\w\-.~+/]+=*$/.test(token)) return token;
   throw new CommandError(`${source} has no access token: it must contain only the token, without spaces or quotes.`);

@@ -1,15 +1,15 @@
 import type { Command } from "commander";
+import { bareValue } from "../../base/credential-text.ts";
 import { nearestName } from "../../base/nearest-name.ts";
 
 /**
- * Strips spaces, carriage returns and a pair of quotes (docker --env-file keeps them) from the values of `TAILRACE_`
+ * Strips spaces, final line breaks and a pair of quotes (docker --env-file keeps them) from the values of `TAILRACE_`
  * variables. Also unsets empty variables, such as those that a compose file creates with `${NAME:-}`.
  */
 export function tidyEnvironment(environment: NodeJS.ProcessEnv): void {
   for (const [name, value = ""] of Object.entries(environment)) {
     if (!name.startsWith("TAILRACE_")) continue;
-    const [, , quoted] = /^(["'])(.*)\1$/s.exec(value.trim()) ?? [];
-    const tidy = (quoted ?? value).trim();
+    const tidy = bareValue(value);
     if (tidy === "") delete environment[name];
     else if (tidy !== value) environment[name] = tidy;
   }

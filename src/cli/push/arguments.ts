@@ -4,6 +4,7 @@
  */
 import * as fs from "node:fs";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { bareValue } from "../../base/credential-text.ts";
 import { parseIsoTime } from "../../base/iso-time.ts";
 import { decodeText } from "../../base/text-file.ts";
 import { formatBytes } from "../../base/units.ts";
@@ -55,7 +56,7 @@ export function timeOf(text: string, nowMs: number): Timestamp {
 
 /** Empty if the node should generate the secret. */
 export function secretOf({ secret, secretFile }: SecretFlags): string {
-  const given = secretFile === undefined ? secret : textOf(secretFile, "--secret-file").trim();
+  const given = secretFile === undefined ? secret && bareValue(secret) : bareValue(textOf(secretFile, "--secret-file"));
   if (given === "") throw usage("the secret is empty. Leave out the flag to get a generated secret");
   return given ?? "";
 }

@@ -3,6 +3,8 @@
  * them for all its programs, so an unusable value causes a warning and never prevents the node from starting.
  * @module
  */
+
+import { bareValue } from "../../base/credential-text.ts";
 import { CommandError } from "../common/exit.ts";
 import type { Value } from "./kinds.ts";
 import type { Setting } from "./schema.ts";
@@ -16,7 +18,7 @@ export function fromStandardVariables(
   environment: NodeJS.ProcessEnv,
   warn: Warn,
 ): { readonly value: Value; readonly source: Source } | undefined {
-  const variables: Variables = (name) => environment[name]?.trim() || undefined;
+  const variables: Variables = (name) => bareValue(environment[name] ?? "") || undefined;
   let given: Given | undefined;
   if (setting.key === "traceEndpoint") given = endpoint(variables, warn);
   else if (setting.key === "traceSampleRatio") given = sampleRatio(variables, warn);

@@ -77,7 +77,7 @@ function fieldsOf(fields: RecordFields): Uint8Array | undefined {
   const { key, time } = fields;
   const headers = headersOf(fields);
   if (key === undefined && headers === undefined && time === undefined) return undefined;
-  if (headers !== undefined && "" in headers) throw new TypeError("Cannot append: a header has no name");
+  if (headers && "" in headers) throw new TypeError("Cannot append: a header has no name");
   const message = create(RecordSchema, {
     headers: Object.entries(headers ?? {}).map(([name, text]) => ({ name, value: bytesOf(text, `header "${name}"`) })),
     ...(key === undefined ? {} : { key: bytesOf(key, "key") }),

@@ -3,6 +3,7 @@
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
+import { bareValue } from "../../base/credential-text.ts";
 import { NotConnectedError } from "./errors.ts";
 import { SharedWork } from "./sharing.ts";
 
@@ -114,6 +115,7 @@ export class Token {
     try {
       token = typeof this.#source === "function" ? await this.#source() : this.#source;
       if (typeof token !== "string") throw new TypeError(`it returned type ${typeof token}`);
+      token = bareValue(token);
     } catch (error) {
       if (!before || before === this.#rejected || expiryMs(before) <= Date.now()) throw failureOf(error);
       this.#renewAtMs = Date.now() + askAgainMs;

@@ -4,6 +4,8 @@
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
+import { barePem } from "../../base/credential-text.ts";
+import { decodeText } from "../../base/text-file.ts";
 
 /** Contents of PEM files. */
 export interface Certificates {
@@ -49,7 +51,7 @@ function checked(certificates: Certificates): Keys {
   for (const name of ["ca", "cert", "key"] as const) {
     const given = certificates[name];
     if (given === undefined) continue;
-    keys[name] = Buffer.from(given).toString();
+    keys[name] = barePem(decodeText(Buffer.from(given)));
     if (!keys[name].includes("-----BEGIN "))
       throw new TypeError(`${name} is not in PEM format. Give the contents of the file, not its path`);
   }

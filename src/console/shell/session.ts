@@ -3,6 +3,7 @@
  * @module
  */
 import { timestampMs } from "@bufbuild/protobuf/wkt";
+import { bareValue } from "../../base/credential-text.ts";
 import type { RequestError } from "../../client/common/errors.ts";
 import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { api, bearerToken, nodeUrl } from "../core/api.ts";
@@ -89,7 +90,7 @@ export async function signOut({ signal }: RequestOptions): Promise<void> {
 
 /** Accepts a token as it is copied from a terminal, a header or a JSON file. */
 function tokenIn(pasted: string): string {
-  const token = pasted
+  const token = bareValue(pasted)
     .replace(/["'`‘’“”]/g, " ")
     .replace(/^\s*(authorization\s*:\s*)?(bearer\s)?/i, "")
     .replace(/\s/g, "");

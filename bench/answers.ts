@@ -59,7 +59,7 @@ export async function compareAnswers(
   options: AnswersOptions,
 ): Promise<Measurement[]> {
   const due = chosen("loads", loads, options.loads);
-  const versions = versionsOf(options.commit, folder);
+  const versions = await versionsOf(options.commit, folder);
   const contenders = chosen("servers", contendersOf(versions, programs), options.servers).flat();
   if (!contenders.some(({ by }) => by)) throw new Error("--servers must include durable-streams or client");
   const newFolder = () => fs.mkdtempSync(path.join(folder, "run-"));
@@ -85,11 +85,11 @@ export async function compareAnswers(
   return measurementsOf(results);
 }
 
-function versionsOf(commit: string | undefined, folder: string): Version[] {
+async function versionsOf(commit: string | undefined, folder: string): Promise<Version[]> {
   const current = { name: "tailrace", sources: repository };
   if (commit === undefined) return [current];
   const sources = fs.mkdtempSync(path.join(folder, "sources-"));
-  dependenciesAt(commit)?.install();
+  await dependenciesAt(commit)?.install();
   unpackReleased(sources, commit);
   return [current, { name: `commit ${commit}`, sources }];
 }

@@ -53,7 +53,7 @@ export async function benchReleased(parent: string, options: ReleasedOptions): P
       sources: path.join(folder, "released-sources"),
     };
     fs.mkdirSync(run.sources);
-    dependenciesAt(run.commit)?.install();
+    await dependenciesAt(run.commit)?.install();
     unpackReleased(run.sources, run.commit);
     for (const load of chosen("loads", loads, options.loads))
       await load(fs.mkdtempSync(path.join(folder, "load-")), run);

@@ -31,7 +31,7 @@ async function unitTests() {
   const files = ["./src", "./test/project/layers.quick.test.ts", "--path-ignore-patterns=**/*.slow.test.ts"];
   const flags = ["--parallel=2", "--no-isolate", "--only-failures"];
   const { status, output } = await run("bun", ["test", ...files, ...flags], { env: shortRunEnvironment });
-  return status === 0 ? "" : output;
+  return status === 0 ? "" : output || `bun exited with ${status}`;
 }
 
 /** The risky folders with uncommitted changes outside tests. Without a Git checkout there are none. */

@@ -1,38 +1,41 @@
 /**
- * Runs test files, each in its own process, so that files share no state and a crash affects only one file.
+ * Runs test files. A *job* is the files of one process: see `jobsOf`.
  * @module
  */
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { report, run } from "./run.mjs";
-import { hasTag, isDeterministic, isHeavy } from "./tiers.mjs";
+import { join, resolve } from "node:path";
+import { report, root, run } from "./run.mjs";
+import { hasTag, isDeterministic, isHeavy, jobsOf } from "./tiers.mjs";
 
 /** A file that takes longer is killed and counts as failed. */
 const fileTimeoutMs = 15 * 60_000;
 const longFileTimeoutMs = 90 * 60_000;
+/** How the report says that a test or hook has exceeded the default time limit, or its own. */
+const timeoutPattern = /<failure type="(Timeout)?Error" message="test timed out( after \d+ms)?"/g;
 
 /**
  * Runs several files at a time, because most of them spend half their time waiting. Half of the lanes run the heavy
- * files first. Unless it is deterministic, a file that fails runs again at the end, on its own. If it then passes,
- * `unstable` in its result holds the output of the first run.
+ * files first. Except in the long tier, a file that merely timed out runs again at the end, on its own. Then
+ * `firstOutput` in its result holds the output of the first run.
  */
 export async function runTestFiles(files, { isLong }) {
   const reports = await mkdtemp(join(tmpdir(), "tailrace-test-"));
   const timeoutMs = isLong ? longFileTimeoutMs : fileTimeoutMs;
   const isolation = await findIsolation();
-  const runOne = (file) => runFile(file, { reports, timeoutMs, wrapper: hasTag(file, "online") ? [] : isolation });
+  const runOne = (job) => runJob(job, { reports, timeoutMs, wrapper: hasTag(job[0], "online") ? [] : isolation });
   const results = [];
   const runNext = async (queue) => {
-    for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
-      const result = await runOne(file);
+    for (let job = queue.shift(); job !== undefined; job = queue.shift()) {
+      const result = await runOne(job);
       printResult(result);
       results.push(result);
     }
   };
-  const solo = files.filter((file) => hasTag(file, "solo"));
-  const heavy = files.filter((file) => isHeavy(file) && !solo.includes(file));
-  const light = files.filter((file) => !isHeavy(file) && !solo.includes(file));
+  const jobs = isLong ? files.map((file) => [file]) : jobsOf(files);
+  const solo = jobs.filter(([file]) => hasTag(file, "solo"));
+  const heavy = jobs.filter((job) => isHeavy(job[0]) && !solo.includes(job));
+  const light = jobs.filter((job) => !isHeavy(job[0]) && !solo.includes(job));
   const heavyLane = () => runNext(heavy).then(() => runNext(light));
   // The long suite has only two lanes, so both may run heavy files.
   const lanes = isLong
@@ -41,11 +44,11 @@ export async function runTestFiles(files, { isLong }) {
   await Promise.all(lanes);
   await runNext(solo);
 
-  for (const first of results.filter((result) => result.failed > 0 && !isDeterministic(result.name))) {
-    console.log(`${first.name} failed: running it again by itself`);
-    const second = await runOne(first.name);
+  for (const first of results.filter((result) => result.hasMerelyTimedOut && !isLong)) {
+    console.log(`${first.name} timed out: running it again by itself`);
+    const second = await runOne(first.job);
     printResult(second);
-    results[results.indexOf(first)] = second.failed > 0 ? second : { ...second, unstable: first.output };
+    results[results.indexOf(first)] = { ...second, firstOutput: first.output };
   }
   await rm(reports, { recursive: true });
   return results;
@@ -61,13 +64,14 @@ async function findIsolation() {
   return (await run("unshare", [...args, "true"])).status === 0 ? ["unshare", ...args] : [];
 }
 
-/** Runs one file. The counts come from the report that `bun test` writes, never from the tests' output. */
-async function runFile(file, { reports, timeoutMs, wrapper }) {
+/** Runs one job. The counts come from the report that `bun test` writes, never from the tests' output. */
+async function runJob(job, { reports, timeoutMs, wrapper }) {
+  const [file] = job;
   const junit = join(reports, `${file.replaceAll("/", "_")}.xml`);
   await rm(junit, { force: true });
   // The empty pattern overrides bunfig.toml, which hides all but the quick tier.
   const flags = ["--path-ignore-patterns=", "--reporter=junit", `--reporter-outfile=${junit}`];
-  const [command, ...args] = [...wrapper, "bun", "test", `./${file}`, ...flags];
+  const [command, ...args] = [...wrapper, "bun", "test", ...job.map((each) => `./${each}`), ...flags];
   const { status, output, seconds } = await run(command, args, { timeoutMs });
   const xml = await readFile(junit, "utf8").catch(() => "");
   const [, head = ""] = /<testsuites ([^>]*)>/.exec(xml) ?? [];
@@ -75,17 +79,34 @@ async function runFile(file, { reports, timeoutMs, wrapper }) {
   const [tests, failures, skipped] = [count("tests"), count("failures"), count("skipped")];
   // Bun reports no test of a skipped `describe`, so only the reasons that `unless()` printed show that there was one.
   const reasons = [...new Set([...output.matchAll(/^# skip: (.*)$/gm)].map(([, reason]) => reason))];
-  const isEmpty = tests === 0 && status === 0 && reasons.length === 0;
-  // A file that crashed ends with an error but has no failed test.
-  const hasCrashed = (status !== 0 && failures === 0) || isEmpty;
+  const skips = skipped > 0 && reasons.length === 0 ? ["no reason given"] : reasons;
+  const reported = [...xml.matchAll(/^ {2}<testsuite name="([^"]*)"[^>]* tests="[1-9]/gm)].map(([, name]) =>
+    resolve(root, name),
+  );
+  const empty = job.filter((each) => !reported.includes(resolve(root, each)));
+  const failing = [...xml.matchAll(/^ {2}<testsuite name="([^"]*)"[^>]* failures="[1-9]/gm)].map(([, name]) => name);
+  const fault = faultOf({ hasReport: head !== "", status, empty, failures, skips });
+  const timeouts = xml.match(timeoutPattern)?.length ?? 0;
+  const hasOnlyTimeouts = timeouts > 0 && timeouts === xml.match(/<(failure|error)\b/g).length;
   return {
-    name: file,
+    job,
+    name: failing.join(", ") || (job.length === 1 ? file : `${file} and ${job.length - 1} more`),
     passed: tests - failures - skipped,
-    failed: failures + (hasCrashed ? 1 : 0),
-    skips: skipped > 0 && reasons.length === 0 ? ["no reason given"] : reasons,
-    output: isEmpty ? `${output}\nerror: there is no test in this file\n` : output,
+    failed: failures + (fault === undefined ? 0 : 1),
+    // test/support/timeouts.mjs prints these lines.
+    hasMerelyTimedOut: hasOnlyTimeouts && fault === undefined && !/^# unmet: /m.test(output) && !isDeterministic(file),
+    skips,
+    output: fault === undefined ? output : `${output}\nerror: ${fault}\n`,
     seconds,
   };
+}
+
+/** What is wrong with a job's run, apart from its failed tests. */
+function faultOf({ hasReport, status, empty, failures, skips }) {
+  if (!hasReport) return `the process ended before its tests, with status ${status}`;
+  if (status !== (failures === 0 ? 0 : 1)) return `the process ended with status ${status}`;
+  if (skips.length === 0) return empty.length > 0 ? `there is no test in ${empty.join(", ")}` : undefined;
+  if (process.env.TAILRACE_TEST_NO_SKIPS === "1") return `TAILRACE_TEST_NO_SKIPS forbids skips: ${skips.join("; ")}`;
 }
 
 function printResult({ name, passed, failed, skips, output, seconds }) {

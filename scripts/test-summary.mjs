@@ -19,11 +19,10 @@ export function printSummary(results) {
   const skips = results.flatMap(({ name, skips }) => skips.map((skip) => `  ${name}: ${skip}`));
   printPart("Skipped on this machine, wholly or in part:", skips);
 
-  const unstable = results.filter((result) => result.unstable !== undefined);
-  const title = `Unstable: ${unstable.length} failed, then passed when run again alone. Fix what they depend on:`;
+  const reruns = results.filter((result) => result.firstOutput !== undefined);
   printPart(
-    title,
-    unstable.flatMap((result) => [`  ${result.name}`, ...errorLines(result.unstable)]),
+    "Timed out, and ran again. Each is a bug, so fix its cause:",
+    reruns.flatMap((result) => [`  ${result.name}`, ...errorLines(result.firstOutput)]),
   );
 
   const failures = results.filter((result) => result.failed > 0);
@@ -35,7 +34,9 @@ export function printSummary(results) {
   const sum = (key) => results.reduce((total, result) => total + result[key], 0);
   const isEmpty = results.length === 0;
   if (isEmpty) console.log("\nThere is no test file at these paths.");
-  console.log(`\n${sum("passed")} passed, ${isEmpty ? 1 : sum("failed")} failed`);
+  console.log(`\nTAILRACE_TEST_SEED=${process.env.TAILRACE_TEST_SEED} repeats the random inputs of this run.`);
+  console.log(`${reruns.length} timed out and ran again`);
+  console.log(`${sum("passed")} passed, ${isEmpty ? 1 : sum("failed")} failed`);
   return !isEmpty && failures.length === 0;
 }
 
@@ -45,6 +46,6 @@ function printPart(title, lines) {
 
 /** The names of failed tests and the first lines of their errors. */
 function errorLines(output) {
-  const lines = output.split("\n").filter((line) => /^(\(fail\)|error: |\w*Error: )/.test(line));
+  const lines = output.split("\n").filter((line) => /^(\(fail\)|# unmet: |error: |\w*Error: )/.test(line));
   return lines.slice(0, repeatedLinesMax).map((line) => `    ${line.slice(0, repeatedLineMax)}`);
 }

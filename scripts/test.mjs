@@ -7,6 +7,7 @@
  *     … -- PATH…             instead, the files at these paths, whatever their tier
  *     … -- --list            prints the files, and runs nothing
  */
+import { randomInt } from "node:crypto";
 import { rmSync } from "node:fs";
 import { chmod, mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -19,7 +20,7 @@ import { runTestFiles } from "./test-files.mjs";
 import { printSummary } from "./test-summary.mjs";
 import { filesAt, tiers } from "./tiers.mjs";
 
-const { files, isLong, isListing, hasStaticChecks } = await readArguments().catch((error) => {
+const { files, seed, isLong, isListing, hasStaticChecks } = await readArguments().catch((error) => {
   console.error(
     `Cannot run the tests: ${error.message.split(". ")[0]}\nUsage: npm test -- [--system | --long] [--list] [PATH…]`,
   );
@@ -29,7 +30,8 @@ const { files, isLong, isListing, hasStaticChecks } = await readArguments().catc
 if (isListing) console.log(files.join("\n"));
 else {
   Object.assign(process.env, isLong ? { TAILRACE_TEST_LONG: "1" } : shortRunEnvironment);
-  await buildConsole();
+  process.env.TAILRACE_TEST_SEED = seed;
+  console.log(`TAILRACE_TEST_SEED=${seed}`);
   const [checks, tests] = await withExecutable(() =>
     Promise.all([hasStaticChecks ? runStaticChecks() : [], runTestFiles(files, { isLong })]),
   );
@@ -40,7 +42,11 @@ async function readArguments() {
   const options = { system: { type: "boolean" }, long: { type: "boolean" }, list: { type: "boolean" } };
   const { values, positionals: paths } = parseArgs({ options, allowPositionals: true });
   const tier = ["long", "system"].find((name) => values[name]) ?? "quick";
+  // Only the long tier draws a seed, so that a push never fails because of an unrelated input.
+  const seed = process.env.TAILRACE_TEST_SEED || String(tier === "long" ? randomInt(1, 1e9) : 1);
+  if (!/^[1-9]\d{0,9}$/.test(seed)) throw new Error(`TAILRACE_TEST_SEED must be a positive integer, not "${seed}"`);
   return {
+    seed,
     files: paths.length > 0 ? await filesAt(paths) : (await filesAt(["src", "test"])).filter(tiers[tier]),
     isLong: tier === "long",
     isListing: values.list === true,
@@ -50,9 +56,10 @@ async function readArguments() {
 
 /** Tests run the executable instead of the sources: see test/support/node-process.ts. */
 async function withExecutable(runTests) {
-  // The long tests run the sources, so that both are tested. When a test starts this runner, the executable already
-  // exists.
-  if (isLong || process.env.TAILRACE_TEST_EXECUTABLE !== undefined) return await runTests();
+  // When a test starts this runner, everything is already built.
+  if (process.env.TAILRACE_TEST_EXECUTABLE !== undefined) return await runTests();
+  // The long tests run the sources, so that both are tested.
+  if (isLong) return await buildConsole().then(runTests);
   const folder = await mkdtemp(join(tmpdir(), "tailrace-executable-"));
   // A signal ends the run with an exit, too.
   process.once("exit", () => rmSync(folder, { recursive: true }));

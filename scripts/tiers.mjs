@@ -7,6 +7,8 @@ import { readdir, stat } from "node:fs/promises";
 import { basename, join, relative, resolve, sep } from "node:path";
 import { root } from "./run.mjs";
 
+const jobFilesMax = 24;
+
 /** Whether a tier has a file. The long tier repeats some files of the others, with more or new random inputs. */
 export const tiers = {
   quick: (file) => file.startsWith("src/") || hasTag(file, "quick"),
@@ -14,7 +16,7 @@ export const tiers = {
   long: (file) => hasTag(file, "long") || hasTag(file, "scaled") || isDeterministic(file),
 };
 
-/** Such a file is never rerun: a failure is a bug, even if another random input doesn't reproduce it. */
+/** Unit tests and simulations. Such a file never runs again: even a timeout is a bug. */
 export function isDeterministic(file) {
   return /^(src|test\/sim)\//.test(file);
 }
@@ -22,6 +24,25 @@ export function isDeterministic(file) {
 /** Whether a file loads the machine, or has nodes that wait for each other. */
 export function isHeavy(file) {
   return /^test\/(browser|cluster|console|durability|sim)\//.test(file);
+}
+
+/**
+ * Divides files among processes. The quick files of a folder share one, because loading and compiling the sources would
+ * take most of their time. Unit tests come last: they are short, so all lanes end together.
+ */
+export function jobsOf(files) {
+  const jobs = [];
+  const open = new Map();
+  for (const file of files) {
+    const key = tiers.quick(file) && !hasTag(file, "slow") ? file.split("/", 2).join("/") : file;
+    if (!open.has(key) || open.get(key).length === jobFilesMax) {
+      open.set(key, []);
+      jobs.push(open.get(key));
+    }
+    open.get(key).push(file);
+  }
+  const rank = ([file]) => (!file.startsWith("src/") ? 0 : hasTag(file, "slow") ? 1 : 2);
+  return jobs.sort((a, b) => rank(a) - rank(b));
 }
 
 export function hasTag(file, tag) {

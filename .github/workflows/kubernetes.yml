@@ -40,7 +40,7 @@ jobs:
             --namespace cert-manager --create-namespace --set crds.enabled=true --wait
       - run: docker build -f deploy/Dockerfile -t tailrace . && kind load docker-image tailrace
       - run: npm ci
-      - run: npm run test:kubernetes -- --context kind-kind --image tailrace:latest
+      - run: TAILRACE_TEST_NO_SKIPS=1 npm run test:kubernetes -- --context kind-kind --image tailrace:latest
       - if: failure()
         uses: actions/upload-artifact@v7
         with:

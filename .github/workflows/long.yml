@@ -22,4 +22,4 @@ jobs:
           persist-credentials: false
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
-      - run: sudo env "PATH=$PATH" sh -c 'npm ci && npm run test:tools -- --long && npm run ${{ matrix.script }}'
+      - run: sudo env "PATH=$PATH" TAILRACE_TEST_NO_SKIPS=1 sh -c 'npm ci && npm run test:tools -- --long && npm run ${{ matrix.script }}'

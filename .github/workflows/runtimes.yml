@@ -48,9 +48,6 @@ jobs:
           node --version && npx bun --version && npx deno --version
       - run: npm run test:tools
       - name: Call a node on each runtime
-        run: |
-          npm test -- test/protocols/stock-clients.test.ts test/transport/upgrade.test.ts | tee output.txt
-          # Fails the job if a client is missing, so that a skipped test doesn't count as a pass.
-          if grep '^Skipped' output.txt; then exit 1; fi
+        run: TAILRACE_TEST_NO_SKIPS=1 npm test -- test/protocols/stock-clients.test.ts test/transport/upgrade.test.ts
       - if: ${{ !cancelled() }}
         run: npm test

@@ -22,4 +22,4 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
       # As root, because tests of clusters and containers need namespaces.
-      - run: sudo env "PATH=$PATH" .ci/run
+      - run: sudo env "PATH=$PATH" TAILRACE_TEST_NO_SKIPS=1 .ci/run

@@ -259,7 +259,7 @@ test("decisions match a reference implementation, before and after a policy chan
         }
       }
     }),
-    { seed: 16, numRuns: 300 },
+    { numRuns: 300 },
   );
 });
 
@@ -288,7 +288,7 @@ test("the rights of a subject cover exactly the requests that are allowed", () =
         );
       }
     }),
-    { seed: 17, numRuns: 1_000 },
+    { numRuns: 1_000 },
   );
 });
 

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { createHmac, createPublicKey } from "node:crypto";
 import { after, before, describe, test } from "node:test";
-import fc from "fast-check";
 import { CompactSign, calculateJwkThumbprint, type JWK, type JWTPayload } from "jose";
 import { encodePart, KeyServer, type SigningKey, signingKey, signToken } from "../../test/support/key-server.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
+import fc from "../../test/support/properties.ts";
 import { lookupToConnect } from "../host/name-lookup.ts";
 import { type JwtSettings, JwtVerifier, tokenMaxLength } from "./jwt.ts";
 import { TokenError, type TokenErrorReason } from "./token-error.ts";

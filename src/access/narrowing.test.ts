@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import fc from "../../test/support/properties.ts";
 import { Access, isWithin } from "./access.ts";
 import { narrowedTo, scopeForToken } from "./narrowing.ts";
 import type { Operation } from "./operations.ts";
@@ -18,7 +18,7 @@ const policies = scopes.map((scope) => {
   const rules = scope.map(({ operations: allow, streams }) => ({ subject: user.name, allow, streams }));
   return new Access({ roles: new Map(), rules });
 });
-const runs = { seed: 18, numRuns: 2_000 };
+const runs = { numRuns: 2_000 };
 
 function assertNoMore(access: Access, derived: Subject, origin: Subject): void {
   for (const name of ["a/1", "a/2", "b", "c"]) {

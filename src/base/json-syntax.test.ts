@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import fc from "../../test/support/properties.ts";
 import { findJsonSyntaxError } from "./json-syntax.ts";
 
 test("an error has its line and column", () => {
@@ -28,6 +28,6 @@ test("exactly the texts that JSON.parse rejects have an error", () => {
       if (findJsonSyntaxError(text) === undefined) JSON.parse(text);
       else assert.throws(() => JSON.parse(text));
     }),
-    { seed: 1, numRuns: 2_000 },
+    { numRuns: 2_000 },
   );
 });

@@ -7,6 +7,7 @@ import { defaultLimits, type Limits } from "../model/limits.ts";
 import { OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import { KeyedLog, type KeyedValues, spareRecords } from "./keyed-log.ts";
+import { isLong } from "../../test/support/long.ts";
 
 /** Any system stream will do. */
 async function systemStream(folder = new MemoryFolder()): Promise<LocalStream> {
@@ -218,7 +219,7 @@ describe("a keyed log", () => {
   });
 
   const sizes: readonly { name: string; limits: Partial<Limits>; changes: number }[] = [
-    { name: "default limits", limits: {}, changes: 10_000 },
+    { name: "default limits", limits: {}, changes: isLong ? 10_000 : 6_000 },
     { name: "few records in a batch", limits: { batchMaxRecords: 2 }, changes: 3_000 },
     { name: "small batches", limits: { batchMaxBytes: 2_000 }, changes: 3_000 },
   ];

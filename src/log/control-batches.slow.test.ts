@@ -10,6 +10,7 @@ import { chooseSeed, seeded } from "../../test/support/seeded.ts";
 import { BatchKind } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { DataFolder, GroupLog } from "./state/types.ts";
+import { runsOf } from "../../test/support/long.ts";
 
 const group = 3;
 const state = () => new Uint8Array(20);
@@ -59,7 +60,7 @@ describe("control batches", () => {
     });
     await made.made;
     let log = logIn(folder);
-    for (let round = 0; round < 40; round++) {
+    for (let round = 0; round < runsOf(40); round++) {
       for (let batch = 0; batch < 30; batch++) {
         const isControl = random.between(0, 5) === 0;
         const payload = new Uint8Array(isControl ? 10 : random.between(1, 60_000));

@@ -17,6 +17,7 @@ import { TailraceError } from "../model/errors.ts";
 import { openDataFolder } from "./data-folder.ts";
 import type { LogOptions } from "./state/settings.ts";
 import type { DataFolder, GroupLog } from "./state/types.ts";
+import { runsOf } from "../../test/support/long.ts";
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-log-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
@@ -626,7 +627,7 @@ describe("unflushed batches of a corrupt log", () => {
 
       const end = firstUnflushed + batches;
       // With different sizes, the relocated batches fit into one journal file, or continue in the next.
-      for (const [start, otherBytes] of [15_000, 11_000, 20_000, 9000, 17_000].entries()) {
+      for (const [start, otherBytes] of [15_000, 11_000, 20_000, 9000, 17_000].slice(0, runsOf(5)).entries()) {
         const corrupt = await open(data, { journalFiles: 4 });
         assert.match(logIn(corrupt).corruption ?? "", /is missing/);
         assert.equal(logIn(corrupt).durableEnd.index, end);

@@ -4,6 +4,7 @@ import { describe, test } from "node:test";
 import { chooseSeed, seeded } from "../../test/support/seeded.ts";
 import type { SubscriptionSettings } from "./changes.ts";
 import { type Reply, type Request, World } from "./testdata/world.ts";
+import { isLong } from "../../test/support/long.ts";
 
 const seed = chooseSeed("push to models of receivers");
 const options = { timeout: 60_000 };
@@ -162,7 +163,7 @@ describe("all good records arrive", () => {
   }
 
   for (const [status, hours] of [
-    [502, 6],
+    [502, isLong ? 6 : 1],
     [503, 1],
     [522, 1],
     [429, 1],

@@ -67,7 +67,11 @@ test("each record is stored once, in the order of the calls", async () => {
   assert.ok(appends > 6, "responses were lost");
 });
 
-test("a first append whose producer is forgotten before the retry is stored once", { timeout: 60_000 }, async () => {
+test("a first append whose producer is forgotten before the retry is stored once", async (t) => {
+  // With the real limit, the other producers would take most of the time for which the client retries.
+  const { producersMax } = producerLimits;
+  Object.assign(producerLimits, { producersMax: 50 });
+  t.after(() => Object.assign(producerLimits, { producersMax }));
   const { log } = connect(node.url, { http: http2() }).services;
   async function* others() {
     for (let i = 0; i < 2 * producerLimits.producersMax; i++) {

@@ -5,6 +5,7 @@ import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { runtimeCommand } from "../support/runtime.ts";
+import { randomOfRun } from "../support/seeded.ts";
 import { until } from "../support/until.ts";
 
 let node: TestNode;
@@ -131,7 +132,7 @@ test("each record is processed, although workers are killed", { timeout }, async
   try {
     for (let kill = 1; kill <= 5; kill++) {
       await until(() => done() >= kill * 30);
-      const [worker] = workers.splice(Math.floor(Math.random() * workers.length), 1, start());
+      const [worker] = workers.splice(Math.floor(randomOfRun() * workers.length), 1, start());
       if (worker !== undefined) killed.push(worker);
       await worker?.end("SIGKILL");
     }

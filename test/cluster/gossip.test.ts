@@ -14,6 +14,7 @@ import { GossipDriver } from "../../src/membership/gossip-driver.ts";
 import { gossipService, sendGossip } from "../../src/peer/gossip-network.ts";
 import { Transports } from "../../src/peer/transports.ts";
 import { GossipService } from "../../src/wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { randomOfRun } from "../support/seeded.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 120_000;
@@ -41,7 +42,7 @@ class GossipNode {
     this.#transports = transports;
     this.#sockets = sockets;
     this.driver = new GossipDriver({
-      ...{ id, peerAddress: this.address, cluster, settings, clock: systemClock, random: Math.random },
+      ...{ id, peerAddress: this.address, cluster, settings, clock: systemClock, random: randomOfRun },
       tags: { apiAddress: `${id}:8400`, region: "here", role: "voter", version: "0" },
       send: (to, message) => sendGossip(transports, to, message),
       changed: (event) => this.events.push(event),

@@ -14,9 +14,8 @@ import { toRequestError } from "../../src/client/index.ts";
 import type { ReceivedRecord } from "../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, longTest } from "../support/long.ts";
 import { chooseSeed, type Seeded, seeded } from "../support/seeded.ts";
-import { unless } from "../support/skip.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -82,10 +81,7 @@ test("every record is processed in the order of its key, while workers and leade
   });
 });
 
-test("workers get records through nodes that don't have the stream", {
-  timeout: 300_000,
-  ...unless(isLong, "only in npm run test:long"),
-}, async () => {
+longTest("workers get records through nodes that don't have the stream", { timeout: 300_000 }, async () => {
   await withCluster({ nodes: 5, voters: 3 }, async ({ nodes }) => {
     const connections = nodes.map(({ url }) => connectTo(url));
     const clients = connections.map(({ client }) => client.consumers);

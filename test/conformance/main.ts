@@ -8,6 +8,7 @@
 import "../support/aws-environment.ts";
 import { parseArgs } from "node:util";
 import { compileForNode, hasDeno, programsOf, type RuntimeProgram, removeCompiled } from "../support/runtimes.ts";
+import { forbidsSkips } from "../support/skip.ts";
 import type { Download } from "../tools/download.ts";
 import { downloads } from "../tools/downloads.ts";
 import { runConnectSuite } from "./connect.ts";
@@ -78,6 +79,7 @@ async function main(words: readonly string[], only: string | undefined): Promise
       if (setup !== undefined && !chosen(setups, words).includes(setup)) continue;
       if (download?.isInstalled === false) {
         console.log(`${name} is skipped: ${download.hint}`);
+        if (forbidsSkips) failed += 1;
         continue;
       }
       if (chosenRuntimes.includes("node")) compileForNode(source);
@@ -94,6 +96,7 @@ async function main(words: readonly string[], only: string | undefined): Promise
   } finally {
     removeCompiled();
   }
+  if (passed + failed === 0) throw new Error("No case ran: each chosen suite was skipped");
   console.log(`\n${passed} passed, ${failed} failed`);
   return failed === 0;
 }

@@ -6,6 +6,7 @@ import { AssertionError } from "node:assert";
 import * as path from "node:path";
 import { Argument, Command, InvalidArgumentError } from "commander";
 import { root } from "../support/doc-pages.ts";
+import { forbidsSkips } from "../support/skip.ts";
 import { backup } from "./scenarios/backup.ts";
 import { certManager } from "./scenarios/cert-manager.ts";
 import { recovery } from "./scenarios/recovery.ts";
@@ -47,7 +48,7 @@ async function runScenario(name: string, { needs, steps }: Scenario): Promise<vo
     await namespace.create();
     console.log(`${name}, in the namespace ${namespace.name}`);
     if (needs !== undefined && (await namespace.run(`kubectl get ${needs} --ignore-not-found`)) === "") {
-      if (command.args.includes(name)) throw new Error(`The cluster has no ${needs}.`);
+      if (command.args.includes(name) || forbidsSkips) throw new Error(`The cluster has no ${needs}.`);
       return console.log(`  skipped: the cluster has no ${needs}`);
     }
     let isBroken = false;

@@ -9,9 +9,10 @@ import { gzipSync } from "node:zlib";
 import { envelope } from "../protocols/support/raw-call.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
+import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
-const options = { timeout: 120_000, skip: process.platform !== "linux" && "needs /proc" };
+const options = { timeout: 120_000, ...unless(process.platform === "linux", "it needs /proc") };
 const log = "/tailrace.v1.LogService";
 const bytesOf = (...parts: (string | number[] | Uint8Array)[]) =>
   Buffer.concat(parts.map((part) => (typeof part === "string" ? Buffer.from(part) : Uint8Array.from(part))));

@@ -11,58 +11,93 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 const folder = temporaryFolder();
 const passes = `test("passes", () => {});`;
 const fails = `test("fails", () => { throw new Error("it is broken"); });`;
-/** The first run leaves a marker file, so that the second run passes. */
-const failsOnce = `
+const hangs = `test("hangs", { timeout: 10 }, () => new Promise(() => {}));`;
+const imports = `
+  import assert from "node:assert";
   import { existsSync, writeFileSync } from "node:fs";
-  test("fails once", () => {
+  import { after, describe, test } from "node:test";
+  import { unless } from "${root}test/support/skip.ts";
+  import { until } from "${root}test/support/until.ts";`;
+
+/** A file that runs `source` the first time, and passes from then on. */
+function atFirst(source: string): string {
+  return `
     const mark = import.meta.filename + ".ran";
-    if (existsSync(mark)) return;
-    writeFileSync(mark, "");
-    throw new Error("it came too early");
-  });`;
+    if (existsSync(mark)) { ${passes} } else { writeFileSync(mark, ""); ${source} }`;
+}
 
 /** Runs test files with the given sources. */
-function run(name: string, sources: Readonly<Record<string, string>>) {
+function run(name: string, sources: Readonly<Record<string, string>>, { flags = [] as string[], variables = {} } = {}) {
   const at = path.join(folder, name);
   fs.mkdirSync(at);
   for (const [file, source] of Object.entries(sources)) {
-    fs.writeFileSync(path.join(at, `${file}.test.ts`), `import { test } from "node:test";\n${source}`);
+    fs.writeFileSync(path.join(at, `${file}.test.ts`), `${imports}\n${source}`);
   }
-  const { status, stdout } = spawnSync("node", ["scripts/test.mjs", at], { cwd: root, encoding: "utf8" });
-  const [, summary = ""] = stdout.split(/\n(?=\n(?:Skipped|Unstable|Failed|\d+ passed))/);
-  return { status, stdout, summary, lastLine: stdout.trimEnd().split("\n").at(-1) };
+  const own = { TAILRACE_TEST_SEED: "", TAILRACE_TEST_NO_SKIPS: "", TAILRACE_TEST_EXECUTABLE: "unused" };
+  const options = { cwd: root, encoding: "utf8", env: { ...process.env, ...own, ...variables } } as const;
+  const { status, stdout } = spawnSync("node", ["scripts/test.mjs", ...flags, at], options);
+  const [reruns, lastLine] = stdout.trimEnd().split("\n").slice(-2);
+  return { status, stdout, reruns, lastLine };
 }
 
-const timeout = 60_000;
+const timeout = 120_000;
 
-test("a file that fails once and then passes counts as passed and is named as unstable", { timeout }, () => {
-  const { status, stdout, summary, lastLine } = run("unstable", { a: failsOnce, b: passes });
-  assert.equal(status, 0, stdout);
-  assert.equal(lastLine, "2 passed, 0 failed");
-  assert.match(summary, /^\nUnstable: 1 .*\n {2}.+unstable\/a\.test\.ts\n.*it came too early/);
-  assert.doesNotMatch(stdout, /\nFailed:/);
+test("a test that fails only on its first run fails the run", { timeout }, () => {
+  const { status, stdout, reruns, lastLine } = run("once", { a: atFirst(fails), b: passes });
+  assert.deepEqual([status, reruns, lastLine], [1, "0 timed out and ran again", "1 passed, 1 failed"]);
+  assert.match(stdout, /\nFailed:\n {2}.+once\/a\.test\.ts \(1\)\n.*it is broken/);
 });
 
-test("a file that always fails is run twice and counts as failed once", { timeout }, () => {
-  const { status, stdout, lastLine } = run("broken", { a: fails, b: passes });
-  assert.equal(status, 1);
-  assert.equal(lastLine, "1 passed, 1 failed");
-  assert.equal(stdout.match(/^FAILED {2}.+a\.test\.ts: 0 passed, 1 failed/gm)?.length, 2);
-  assert.match(stdout, /\nFailed:\n {2}.+broken\/a\.test\.ts \(1\)\n.*it is broken/);
-  assert.doesNotMatch(stdout, /\nUnstable/);
+test("a file that merely timed out runs again, and the line before the last counts it", { timeout }, () => {
+  const byDefault = `(await import("bun:test")).setDefaultTimeout(10); test("hangs", () => new Promise(() => {}));`;
+  const { status, stdout, reruns, lastLine } = run("slow", { a: atFirst(hangs), b: atFirst(byDefault) });
+  assert.deepEqual([status, reruns, lastLine], [0, "2 timed out and ran again", "2 passed, 0 failed"]);
+  assert.match(stdout, /\nTimed out, and ran again.*\n {2}.+slow\/[ab]\.test\.ts\n/);
 });
 
-for (const { what, source } of [
-  { what: "ends in its middle", source: `${passes} test("crashes", () => process.exit(3));` },
-  { what: "can't be loaded", source: `import "./missing.ts"; ${passes}` },
-  { what: "has no test", source: "" },
-]) {
-  test(`a file that ${what} counts as failed`, { timeout }, () => {
-    const { status, lastLine } = run(what.replaceAll(/\W/g, "-"), { a: source });
-    assert.equal(status, 1);
-    assert.match(lastLine ?? "", /^\d passed, 1 failed$/);
-  });
-}
+test("quick files share a process, and one that fails once or has no test is named", { timeout }, () => {
+  const { status, stdout, lastLine } = run("shared", { "a.quick": passes, "b.quick": atFirst(fails), "c.quick": "" });
+  assert.deepEqual([status, lastLine], [1, "1 passed, 2 failed"]);
+  assert.match(stdout, /\nFailed:\n {2}\S+\/b\.quick\.test\.ts .*there is no test in \S+\/c\.quick\.test\.ts\n/s);
+});
+
+test("a file that times out twice fails", { timeout }, () => {
+  const { status, reruns, lastLine } = run("hanging", { a: hangs });
+  assert.deepEqual([status, reruns, lastLine], [1, "1 timed out and ran again", "0 passed, 1 failed"]);
+});
+
+test("any other fault fails its file at once, also beside a timeout", { timeout }, () => {
+  const faults = {
+    "failed-test": hangs + fails,
+    "failed-hook": `${hangs} after(() => { throw new Error("it is broken"); });`,
+    "unmet-condition": `test("waits", { timeout: 10 }, () => until(() => false));`,
+    "late-assertion": `
+      const { promise, resolve } = Promise.withResolvers();
+      test("is late", { timeout: 10 }, () => promise.then(() => assert.equal(1, 2)));
+      test("follows", () => resolve());`,
+    "call-timeout": `test("calls", () => { throw new DOMException("The operation timed out.", "TimeoutError"); });`,
+    "crashed-server": `
+      const { ServerProcess } = await import("${root}test/support/node-process.ts");
+      test("serves", () => new ServerProcess(["echo", "The node failed because of a bug"]).ended);`,
+    crash: `${hangs} test("crashes", () => process.exit(3));`,
+    "early-exit": `unless(false, "no moon"); ${fails} test("exits", () => process.exit(0));`,
+    "missing-import": `await import("./missing.ts"); ${passes}`,
+    "no-test": "",
+  };
+  const sources = Object.fromEntries(Object.entries(faults).map(([name, source]) => [name, atFirst(source)]));
+  const { status, stdout, reruns } = run("faults", sources);
+  assert.deepEqual([status, reruns, stdout.match(/^ok .*/gm)], [1, "0 timed out and ran again", null], stdout);
+});
+
+test("the long tier gives all files the seed that it prints, and runs none again", { timeout }, () => {
+  const source = atFirst(`console.log("got", (await import("${root}test/support/seeded.ts")).seedOfRun); ${hangs}`);
+  const { status, stdout, reruns } = run("long", { a: source, b: source }, { flags: ["--long"] });
+  const [, seed] = /^TAILRACE_TEST_SEED=(\d+) repeats/m.exec(stdout) ?? [];
+  assert.deepEqual([status, reruns], [1, "0 timed out and ran again"]);
+  assert.deepEqual(stdout.match(/(?<=got )\d+/g), [seed, seed]);
+  const repeated = run("repeated", { a: source }, { flags: ["--long"], variables: { TAILRACE_TEST_SEED: seed } });
+  assert.deepEqual(repeated.stdout.match(/(?<=got )\d+/g), [seed]);
+});
 
 test("a process that a test leaves behind ends with its file", { timeout }, () => {
   const leaves = `
@@ -74,18 +109,22 @@ test("a process that a test leaves behind ends with its file", { timeout }, () =
 });
 
 const moon = `"needs a moon", unless(false, "there is no moon here")`;
-for (const [what, source, passed] of [
-  ["test", `test(${moon}, () => {});`, 0],
-  ["suite", `describe(${moon}, () => { ${fails} });`, 0],
-  ["suite beside a test", `describe(${moon}, () => { ${fails} }); ${passes}`, 1],
-] as const) {
-  test(`a skipped ${what} is listed with its reason`, { timeout }, () => {
-    const imports = `import { describe } from "node:test"; import { unless } from "${root}test/support/skip.ts";`;
-    const { status, summary, lastLine } = run(what, { a: imports + source });
-    assert.deepEqual([status, lastLine], [0, `${passed} passed, 0 failed`]);
-    assert.match(summary, /^\nSkipped on this machine.*\n {2}.+a\.test\.ts: there is no moon here$/);
-  });
-}
+const skipping = {
+  test: `test(${moon}, () => {});`,
+  suite: `describe(${moon}, () => { ${fails} });`,
+  beside: `describe(${moon}, () => { ${fails} }); ${passes}`,
+};
+
+test("a skipped test or suite is listed with its reason", { timeout }, () => {
+  const { status, stdout, lastLine } = run("skips", skipping);
+  assert.deepEqual([status, lastLine], [0, "1 passed, 0 failed"], stdout);
+  assert.match(stdout, /\nSkipped on this machine.*(\n {2}.+\.test\.ts: there is no moon here){3}\n/);
+});
+
+test("a skip fails where skips are forbidden", { timeout }, () => {
+  const { status, lastLine } = run("no-skips", skipping, { variables: { TAILRACE_TEST_NO_SKIPS: "1" } });
+  assert.deepEqual([status, lastLine], [1, "1 passed, 3 failed"]);
+});
 
 test("a run names its ten slowest files, the slowest first", { timeout }, () => {
   const { stdout } = run("slowest", Object.fromEntries([..."abcdefghijk"].map((name) => [name, passes])));

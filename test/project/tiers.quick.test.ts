@@ -33,8 +33,7 @@ test("each file is quick, a system test or long, and has only known tags", () =>
 });
 
 test("plain bun test runs the files of npm test", () => {
-  for (const file of ["bunfig.toml", "test/support/aws-environment.ts", "test/support/default-timeout.mjs"])
-    write(file, read(file));
+  write("bunfig.toml", read("bunfig.toml").replace(/^preload.*/m, ""));
   for (const file of all) write(file, `console.log("${file}");`);
   assert.deepEqual(
     run(folder, bun, "test")
@@ -60,6 +59,22 @@ test("no file of npm test asks for a download, the Git history or a network beyo
   );
 });
 
+test("no test draws random inputs that the run's seed can't repeat, and only a scaled file asks for its tier", () => {
+  const unseeded = /Math\.random|Date\.now\(\) %|from "fast-chec[k]"/;
+  const long = listed("--long");
+  const isWrong = (file: string) =>
+    unseeded.test(read(file)) || (/support\/long\.ts"/.test(read(file)) && !long.includes(file));
+  assert.deepEqual(all.filter(isWrong), []);
+});
+
+test("test:tools accepts a Firefox that is called firefox", () => {
+  const env = { PATH: path.join(folder, "browsers"), XDG_CACHE_HOME: path.join(folder, "cache") };
+  const plan = () => spawnSync(bun, ["test/tools/main.ts", "--dry-run"], { cwd: root, env, encoding: "utf8" }).stdout;
+  assert.match(plan(), /firefox/);
+  write("browsers/firefox", "");
+  assert.doesNotMatch(plan(), /firefox/);
+});
+
 test("test:tools says what it will install before it runs an installer, and survives one that fails", () => {
   write("tools/go", "#!/bin/sh\necho no network; exit 1");
   fs.symlinkSync("/bin/sh", path.join(folder, "tools/sh"));
@@ -78,16 +93,22 @@ test("test:tools says what it will install before it runs an installer, and surv
 });
 
 for (const [what, system, expected] of [
-  ["pass", "echo 20 passed, 0 failed", [0, "321 passed, 0 failed"]],
-  ["fail", "echo 20 passed, 2 failed; exit 1", [1, "321 passed, 2 failed"]],
-  ["crash", "exit 137", [1, "301 passed, 1 failed"]],
+  ["pass", "echo 20 passed, 0 failed", [0, "1 timed out and ran again", "321 passed, 0 failed"]],
+  ["fail", "echo 20 passed, 2 failed; exit 1", [1, "1 timed out and ran again", "321 passed, 2 failed"]],
+  ["crash", "exit 137", [1, "1 timed out and ran again", "301 passed, 1 failed"]],
+  ["end early", "exit 0", [1, "1 timed out and ran again", "301 passed, 1 failed"]],
+  [
+    "time out",
+    "echo 2 timed out and ran again; echo 20 passed, 0 failed",
+    [0, "3 timed out and ran again", "321 passed, 0 failed"],
+  ],
 ] as const) {
-  test(`the last line of .ci/run counts all tiers if the system tests ${what}`, () => {
+  test(`the last lines of .ci/run count all tiers if the system tests ${what}`, () => {
     write(
       "bin/npm",
       `#!/bin/sh
       case "$*" in
-        test) echo 1 passed, 0 failed ;;
+        test) echo 1 timed out and ran again; echo 1 passed, 0 failed ;;
         "run test:system") ${system} ;;
         "run test:conformance -- bun") echo 300 passed, 0 failed ;;
       esac`,
@@ -95,6 +116,6 @@ for (const [what, system, expected] of [
     write(".ci/run", read(".ci/run"));
     const env = { PATH: `${path.join(folder, "bin")}:${process.env["PATH"]}` };
     const { status, stdout } = spawnSync("bash", [".ci/run"], { cwd: folder, env, encoding: "utf8" });
-    assert.deepEqual([status, stdout.trimEnd().split("\n").at(-1)], expected);
+    assert.deepEqual([status, ...stdout.trimEnd().split("\n").slice(-2)], expected);
   });
 }

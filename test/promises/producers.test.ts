@@ -5,6 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { seedOfRun } from "../support/seeded.ts";
 import { runProducers } from "./support/producer-run.ts";
 
 const seeds = 300;
@@ -20,23 +21,21 @@ describe("producers' appends", () => {
   test(`are stored once, in order, and get correct responses, in ${seeds} runs on the simulated disk`, {
     timeout: 300_000,
   }, async () => {
-    const asked = process.env["TAILRACE_TEST_SEED"];
-    const trace = asked === undefined ? undefined : (line: string) => console.log(line);
-    const from = Number(asked ?? 1);
+    const from = seedOfRun;
     const counts = new Map<string, number>();
     const failed: string[] = [];
     const sinceMs = performance.now();
-    for (let seed = from; seed < from + (asked === undefined ? seeds : 1); seed++) {
-      const { failure, tally } = await runProducers(seed, trace);
+    for (let seed = from; seed < from + seeds; seed++) {
+      const { failure, tally } = await runProducers(seed);
       for (const [what, count] of tally) counts.set(what, (counts.get(what) ?? 0) + count);
       if (failure === undefined) continue;
+      if (failed.length === 0) await runProducers(seed, console.log);
       const replay = `TAILRACE_TEST_SEED=${seed} npm test -- test/promises/producers.test.ts`;
       failed.push(`seed ${seed}: ${failure.message}; replay it: ${replay}`);
     }
     console.log(`runs from seed ${from} on, in ${((performance.now() - sinceMs) / 1000).toFixed(1)} s`);
     for (const what of mustHappen) console.log(`${String(counts.get(what) ?? 0).padStart(9)}  ${what}`);
     assert.deepEqual(failed, []);
-    if (asked !== undefined) return;
     assert.deepEqual(
       mustHappen.filter((what) => !counts.has(what)),
       [],

@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { catalogueSimulation } from "../../src/sim/catalogue/simulation.ts";
 import { isLong } from "../support/long.ts";
+import { seedOfRun } from "../support/seeded.ts";
 import { catalogue } from "./mutants/catalogue.ts";
 import { testEach } from "./mutants/each.ts";
 
 test("a deleted stream never accepts an append again, whichever nodes crash", { timeout: 600_000 }, async () => {
-  const [first, seeds] = isLong ? [Date.now() % 1e9, 500] : [1, 25];
+  const [first, seeds] = [seedOfRun, isLong ? 500 : 25];
   const seen = new Set<string>();
   for (let seed = first; seed < first + seeds; seed++) {
     const { failure, tally } = await catalogueSimulation.run(seed, {});

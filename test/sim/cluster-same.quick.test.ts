@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { profileNames } from "../../src/sim/cluster/profiles.ts";
 import { runCluster } from "../../src/sim/cluster/run.ts";
+import { isLong } from "../support/long.ts";
 
 describe("a run of a cluster", () => {
-  for (const profile of [undefined, ...profileNames]) {
+  for (const profile of isLong ? [undefined, ...profileNames] : [undefined, "disks" as const]) {
     test(`gives the same trace and identical disks for the same seed: ${profile ?? "no profile"}`, {
       timeout: 120_000,
     }, async () => {
-      const seeds = profile === undefined ? [1, 2, 3, 4, 5, 6] : [1, 2];
+      const seeds = profile === undefined && isLong ? [1, 2, 3, 4, 5, 6] : [1, 2];
       const first = await Promise.all(seeds.map((seed) => run(seed)));
       for (const [i, seed] of seeds.entries()) {
         const again = await run(seed);

@@ -4,10 +4,11 @@ import { describe, test } from "node:test";
 import { runLog } from "../../src/sim/log-run.ts";
 import { numbersTo } from "../../src/sim/number-ranges.ts";
 import type { ProcessScript } from "../../src/sim/run-script.ts";
+import { isLong, runsOf } from "../support/long.ts";
 
 describe("a run of the log on the simulated disk", () => {
   test("the same seed gives the same run, call by call and byte by byte", { timeout: 120_000 }, async () => {
-    for (let seed = 3; seed < 40; seed++) {
+    for (let seed = 3; seed < runsOf(40); seed++) {
       const [first, second] = [await traced(seed), await traced(seed)];
       assert.ok(first.lines.length > 10, `seed ${seed} does nothing`);
       assert.deepEqual(first, second);
@@ -36,7 +37,7 @@ describe("a process dies at each of its disk calls", () => {
   for (const { name, script } of deaths) {
     test(name, { timeout: 120_000 }, async () => {
       // Each seed gives a different workload. The calls include those of the first start.
-      for (const seed of [11, 12]) {
+      for (const seed of isLong ? [11, 12] : [11]) {
         for (let atCall = 1; atCall <= 120; atCall++) {
           const { failure } = await runLog(seed, { script: script(atCall), faultKind: "none" });
           assert.equal(failure, undefined, `seed ${seed}, call ${atCall}: ${failure?.message}`);

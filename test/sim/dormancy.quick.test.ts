@@ -4,10 +4,11 @@ import { test } from "node:test";
 import { present } from "../../src/base/assert.ts";
 import type { SimNode } from "../../src/sim/cluster/node.ts";
 import { runCluster, type Stage } from "../../src/sim/cluster/run.ts";
+import { runsOf } from "../support/long.ts";
 import { Director } from "./steered-runs/director.ts";
 import { quiet } from "./steered-runs/runs.ts";
 
-const seeds = 3;
+const seeds = runsOf(3);
 /** Long enough for an election and what follows it. Virtual time. */
 const waitMaxMs = 4000;
 

@@ -8,9 +8,10 @@ import type { GroupLog } from "../../src/log/state/types.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { DiskError, NoSpaceError } from "../../src/model/disk-errors.ts";
 import { passTime } from "../../src/sim/timeline.ts";
+import { runsOf } from "../support/long.ts";
 import { ampleBytes, kibibyte, Machine, readAll } from "./support/machine.ts";
 
-const seeds = 30;
+const seeds = runsOf(30);
 /** A journal of two files. Batches are flushed to segments almost immediately. */
 const settings = { journalFiles: 2, unflushedMaxBytes: 1, flushedPositionDelayMs: 100 };
 

@@ -7,12 +7,13 @@ import { lifecycleSimulation } from "../../src/sim/catalogue/simulation.ts";
 import { outcomeOf, progressMs, runWorld, wait } from "../../src/sim/catalogue/world.ts";
 import { metaGroup } from "../../src/stream/meta-log.ts";
 import { isLong } from "../support/long.ts";
+import { seedOfRun } from "../support/seeded.ts";
 import { payloadOf } from "../support/streams.ts";
 
 const timeout = 1_200_000;
 
 test("no record vanishes early, nothing follows a close, and no stream comes back", { timeout }, async () => {
-  const [first, seeds] = isLong ? [Date.now() % 1e9, 100] : [1, 12];
+  const [first, seeds] = [seedOfRun, isLong ? 100 : 12];
   console.log(`seeds ${first} to ${first + seeds - 1}`);
   const seen = new Set<string>();
   for (let seed = first; seed < first + seeds; seed++) {

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { SimRandom } from "../../src/sim/random.ts";
 import { passTime, Timeline } from "../../src/sim/timeline.ts";
 import { follow, Side } from "./support/log-pair.ts";
+import { runsOf } from "../support/long.ts";
 
 const counts = new Map<string, number>();
 
@@ -91,7 +92,7 @@ async function converge(leader: Side, follower: Side, newTerm: () => number): Pr
   }
 }
 
-const [from, seeds] = [1, 200];
+const [from, seeds] = [1, runsOf(200)];
 
 test(`a follower's log equals the leader's, for seeds ${from} to ${from + seeds - 1}`, {
   timeout: 120_000,

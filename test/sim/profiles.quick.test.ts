@@ -8,6 +8,7 @@ import { logSimulation } from "../../src/sim/log-simulation.ts";
 import { SimRandom } from "../../src/sim/random.ts";
 import { readScript, scriptOf, scriptText } from "../../src/sim/run-script.ts";
 import { profileNamed } from "../../src/sim/simulation.ts";
+import { runsOf } from "../support/long.ts";
 
 const options = { timeout: 120_000 };
 
@@ -29,7 +30,7 @@ describe("a profile", () => {
       `${profile}: the same seed gives the same run, which differs from the run without a profile`,
       options,
       async () => {
-        for (let seed = 1; seed <= 5; seed++) {
+        for (let seed = 1; seed <= runsOf(5); seed++) {
           const [first, second] = [await traced(seed, profile), await traced(seed, profile)];
           assert.deepEqual(first, second);
           assert.notEqual(wordOf(seed, profile), wordOf(seed));

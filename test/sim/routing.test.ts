@@ -1,13 +1,9 @@
 /** Runs of the routing simulator, and the mutants that they must detect. */
 import { routingSimulation } from "../../src/sim/catalogue/routing.ts";
-import { isLong } from "../support/long.ts";
 import { testEach } from "./mutants/each.ts";
 import { routing } from "./mutants/routing.ts";
 import { randomRuns } from "./support/random-runs.ts";
 
 randomRuns(routingSimulation, { from: 1, seeds: 8, mustCover: routingSimulation.expectedEvents, longFactor: 30 });
 
-/** Each of these takes several runs to find. */
-const slowRules = ["dormant-needs-contact", "stale-source-is-passed-on", "recovery-skips-terms"];
-
-testEach({ ...routing, mutants: routing.mutants.filter(({ rule }) => isLong || !slowRules.includes(rule)) });
+testEach(routing);

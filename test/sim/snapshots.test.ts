@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { snapshotSimulation } from "../../src/sim/catalogue/simulation.ts";
 import { isLong } from "../support/long.ts";
+import { seedOfRun } from "../support/seeded.ts";
 
 test("a reported snapshot lasts until a later one replaces it", { timeout: 1_200_000 }, async () => {
-  const [first, seeds] = isLong ? [Date.now() % 1e9, 60] : [1, 3];
+  const [first, seeds] = [seedOfRun, isLong ? 60 : 3];
   const seen = new Set<string>();
   for (let seed = first; seed < first + seeds; seed++) {
     const { failure, tally } = await snapshotSimulation.run(seed, {});

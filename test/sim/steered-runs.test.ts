@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { failureOf } from "./mutants/simulations.ts";
 import { allRuns } from "./steered-runs/runs.ts";
+import { isLong } from "../support/long.ts";
 
-const seeds = 5;
+const seeds = isLong ? 5 : 1;
 
 /**
  * Test names for scenarios of the stream layer, which scripts of the Raft core can't express. They share their

@@ -12,7 +12,7 @@ import { between, client, type Host, type Hosts, type Link } from "../cluster/su
 import { isLeading } from "../cluster/support/leader-probe.ts";
 import type { TestAuthority } from "./certificates.ts";
 import { ClusterNode, mutualTls, type NodeOptions, peerAddressOf } from "./cluster-node.ts";
-import { pauseInWait, waitMaxMs } from "./until.ts";
+import { until } from "./until.ts";
 
 const defaultIds = "abcdefghijklmnopqrstuvwxyz";
 const thisMachine: Host = { name: client, ipv4: "127.0.0.1", wrapper: [] };
@@ -131,12 +131,13 @@ export class Cluster {
 
   /** Waits until a running, reachable node says that it leads the stream, and returns that node. */
   async leaderOf(stream: string, among: readonly ClusterNode[] = this.nodes): Promise<ClusterNode> {
-    const begin = performance.now();
-    while (performance.now() - begin < waitMaxMs) {
-      for (const node of among) if (node.isUp && (await isLeading(node, stream))) return node;
-      await pauseInWait(begin);
-    }
-    throw new Error(`${stream} has no leader after ${waitMaxMs} ms`);
+    let leader: ClusterNode | undefined;
+    const hasLeader = async () => {
+      for (const node of among) if (!leader && node.isUp && (await isLeading(node, stream))) leader = node;
+      return leader !== undefined;
+    };
+    await until(hasLeader, () => `${stream} has no leader`);
+    return present(leader, "the wait has found it");
   }
 
   /** All links of a host, including those to the test's clients. */

@@ -8,11 +8,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { awsIsolation } from "./aws-environment.ts";
 import { getSecurely } from "./certificates.ts";
 import { runtimeCommand } from "./runtime.ts";
-import { pauseInWait } from "./until.ts";
+import { pauseInWait, unmetConditions } from "./until.ts";
 
 const defaultStartMaxMs = 60_000;
 /** Limit for the retained output, in characters. The newest is kept. */
 const outputMax = 1_000_000;
+const crashSignals = ["SIGABRT", "SIGBUS", "SIGILL", "SIGSEGV", "SIGTRAP"];
+const crashMessage = /The node (failed because of a bug|is stopping after an internal error)/;
 
 /** `npm test` builds an executable, because it starts three times as fast as the sources. */
 const executable = "Bun" in globalThis ? process.env["TAILRACE_TEST_EXECUTABLE"] : undefined;
@@ -73,7 +75,13 @@ export class ServerProcess {
         resolve(this.#ending);
       };
       child.once("error", ({ message }) => end(message));
-      child.once("close", (code, signal) => end(code ?? signal ?? "unknown"));
+      child.once("close", (code, signal) => {
+        end(code ?? signal ?? "unknown");
+        // Uncaught on purpose: a test that restarts its nodes, or needs only a majority, wouldn't notice.
+        if (crashSignals.includes(signal ?? "") || crashMessage.test(this.#output)) {
+          throw new Error(`${command.join(" ")} crashed with ${this.#ending}:\n${this.#output}`);
+        }
+      });
     });
   }
 
@@ -115,9 +123,14 @@ export class ServerProcess {
   async until<Found>(what: string, check: () => Found | undefined | Promise<Found | undefined>): Promise<Found> {
     const { startMaxMs = defaultStartMaxMs, pollMs } = this.#options;
     const begin = performance.now();
+    const condition = { what };
+    unmetConditions.add(condition);
     while (this.#ending === undefined && performance.now() - begin < startMaxMs) {
       const found = await check();
-      if (found !== undefined) return found;
+      if (found !== undefined) {
+        unmetConditions.delete(condition);
+        return found;
+      }
       await (pollMs === undefined ? pauseInWait(begin) : sleep(pollMs));
     }
     const why = this.#ending === undefined ? `took more than ${startMaxMs} ms` : `ended with ${this.#ending}`;

@@ -1,17 +1,17 @@
 /**
- * Reproducible random numbers. Each test that uses them prints its seed. `npm test` always uses the same seed, so that
- * a push never fails because of an unrelated seed; `npm run test:long` uses a new one.
+ * Reproducible random numbers.
  * @module
  */
-import { freshSeed, isLong } from "./long.ts";
 
-/** The seed that TAILRACE_TEST_SEED asks for, or that of this run. */
-export const seedOfRun = Number(process.env["TAILRACE_TEST_SEED"] ?? (isLong ? freshSeed() : 1));
+/** The one seed of this run, which the runner chooses and prints. */
+export const seedOfRun = Number(process.env["TAILRACE_TEST_SEED"] || 1);
 
 /** A deterministic source of random values. */
 export interface Seeded {
   /** An integer from `low` to `high`, inclusive. */
   between(low: number, high: number): number;
+  /** Like `Math.random`. */
+  fraction(): number;
   /** `length` bytes, out of a pool. */
   bytes(length: number): Uint8Array;
 }
@@ -21,6 +21,9 @@ export function chooseSeed(test: string): number {
   console.log(`${test}: TAILRACE_TEST_SEED=${seedOfRun}`);
   return seedOfRun;
 }
+
+/** Replaces `Math.random` in tests. */
+export const randomOfRun = seeded(seedOfRun, 0).fraction;
 
 /** @param poolBytes Largest number of bytes that will be asked for at once. */
 export function seeded(seed: number, poolBytes: number): Seeded {
@@ -37,6 +40,7 @@ export function seeded(seed: number, poolBytes: number): Seeded {
   const pool = new Uint8Array(words.buffer);
   return {
     between,
+    fraction: () => next() / 2 ** 32,
     bytes(length) {
       const start = between(0, pool.length - length);
       return pool.subarray(start, start + length);

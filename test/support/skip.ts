@@ -1,6 +1,9 @@
 import * as os from "node:os";
 import type { Download } from "../tools/download.ts";
 
+/** Whether a skip is a failure, because this machine is meant to have every tool. */
+export const forbidsSkips = process.env["TAILRACE_TEST_NO_SKIPS"] === "1";
+
 export interface Skip {
   readonly skip?: string;
 }

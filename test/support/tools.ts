@@ -9,6 +9,9 @@ export function toolPath(command: string): string | undefined {
   return folders.map((folder) => folder && path.join(folder, command)).find((file) => file && fs.existsSync(file));
 }
 
+/** Debian has `firefox-esr`, and most other systems have `firefox`. */
+export const firefoxCommand = toolPath("firefox-esr") === undefined ? "firefox" : "firefox-esr";
+
 export function needsPrograms(...commands: readonly string[]): Skip {
   const missing = commands.filter((command) => toolPath(command) === undefined);
   return unless(missing.length === 0, `not installed: ${missing.join(", ")}`);

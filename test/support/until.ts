@@ -2,6 +2,9 @@
 export const waitMaxMs = 90_000;
 const pauseMaxMs = 100;
 
+/** The waits that haven't succeeded. If a test times out during one, the expected value may never have come. */
+export const unmetConditions = new Set<{ readonly what: unknown }>();
+
 /**
  * Resolves when the condition holds.
  * @param last Describes the last observed state, for the error.
@@ -9,10 +12,13 @@ const pauseMaxMs = 100;
  */
 export async function until(holds: () => boolean | Promise<boolean>, last = () => ""): Promise<void> {
   const beginMs = performance.now();
+  const condition = { what: holds };
+  unmetConditions.add(condition);
   while (!(await holds())) {
     if (performance.now() - beginMs > waitMaxMs) throw new Error(`timed out waiting for: ${holds}\n${last()}`);
     await pauseInWait(beginMs);
   }
+  unmetConditions.delete(condition);
 }
 
 /**

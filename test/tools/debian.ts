@@ -3,7 +3,7 @@
  * @module
  */
 import * as fs from "node:fs";
-import { toolPath } from "../support/tools.ts";
+import { firefoxCommand, toolPath } from "../support/tools.ts";
 import { runInstaller } from "./download.ts";
 
 /** Commands, and the Debian packages that provide them. */
@@ -15,7 +15,7 @@ const packages = {
   busybox: "busybox", // the commands of Alpine Linux
   chromium: "chromium", // opens web pages that use the client
   "chromium-headless-shell": "chromium-headless-shell", // the same, faster
-  "firefox-esr": "firefox-esr", // a second browser
+  [firefoxCommand]: "firefox-esr", // a second browser
   WebKitWebDriver: "webkit2gtk-driver", // a third, with Safari's engine
   "xvfb-run": "xvfb", // a display for WebKit
   xauth: "xauth", // xvfb-run needs it
@@ -45,12 +45,13 @@ export function missingPackages(): Record<"programs" | "services", string[]> {
 }
 
 /** @throws {Error} with the output of apt-get, after it has installed the packages that it could. */
-export function installPackages(names: readonly string[]): void {
-  // One at a time, because other distributions lack some of these names.
+export function installPackages(names: readonly string[]): Promise<void> {
+  // Other distributions lack some of these names. There, the packages are installed one at a time.
   const script = `
     export DEBIAN_FRONTEND=noninteractive SYSTEMD_OFFLINE=1
     apt-get update -qq || true
-    for name in ${names.join(" ")}; do apt-get install -y -qq --no-install-recommends "$name" > /dev/null || status=1; done
+    add() { apt-get install -y -qq --no-install-recommends "$@" > /dev/null; }
+    add ${names.join(" ")} || for name in ${names.join(" ")}; do add "$name" || status=1; done
     exit "\${status:-0}"`;
-  runInstaller({ what: "some of the system's packages", script, cwd: "/" });
+  return runInstaller({ what: "some of the system's packages", script, cwd: "/" });
 }

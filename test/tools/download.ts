@@ -2,7 +2,7 @@
  * Programs and packages that `npm run test:tools` puts into the user's cache. Tests only use them.
  * @module
  */
-import { spawnSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -52,20 +52,28 @@ export class Download {
   }
 
   /** @throws {Error} with the output of the script. */
-  install(): void {
+  async install(): Promise<void> {
     if (this.isInstalled) return;
     const { what, files = {}, script } = this.recipe;
     fs.rmSync(this.folder, { recursive: true, force: true });
     fs.mkdirSync(this.folder, { recursive: true });
     for (const [name, text] of Object.entries(files)) fs.writeFileSync(this.path(name), text);
-    runInstaller({ what, script, cwd: this.folder });
+    await runInstaller({ what, script, cwd: this.folder });
     fs.writeFileSync(this.path("installed"), "");
   }
 }
 
 /** @throws {Error} with the output of the script. */
-export function runInstaller({ what, script, cwd }: Pick<Recipe, "what" | "script"> & { readonly cwd: string }): void {
-  const options = { cwd, encoding: "utf8", timeout: installMaxMs } as const;
-  const { status, error, stdout, stderr } = spawnSync("sh", ["-ec", script], options);
-  if (status !== 0) throw new Error(`Cannot install ${what}: ${error?.message ?? (stdout + stderr).trim()}`);
+export function runInstaller({
+  what,
+  script,
+  cwd,
+}: Pick<Recipe, "what" | "script"> & { readonly cwd: string }): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const child = execFile("sh", ["-ec", script], { cwd, timeout: installMaxMs }, (error, stdout, stderr) => {
+      if (error === null) resolve();
+      else reject(new Error(`Cannot install ${what}: ${(stdout + stderr).trim() || error.message}`));
+    });
+    child.stdin?.end();
+  });
 }

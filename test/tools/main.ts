@@ -14,7 +14,7 @@ interface Step {
   readonly what: string;
   /** What this machine needs before the step can run. */
   readonly lacks: readonly string[];
-  readonly install: () => void;
+  readonly install: () => Promise<void>;
 }
 
 const flags = process.argv.slice(2);
@@ -38,7 +38,14 @@ print(
   "Cannot be installed here, so their tests will be skipped:",
   steps.filter((step) => !isPossible(step)),
 );
-if (!flags.includes("--dry-run")) for (const step of steps.filter(isPossible)) run(step);
+if (!flags.includes("--dry-run")) {
+  // apt-get mostly waits for the disk, so the downloads run beside it.
+  await Promise.all(
+    [system, cached].map(async (lane) => {
+      for (const step of lane.filter(isPossible)) await run(step);
+    }),
+  );
+}
 
 function systemSteps(): Step[] {
   const { programs, services } = missingPackages();
@@ -57,7 +64,7 @@ function downloadSteps(download: Download): Step[] {
 function releaseSteps(commit: string): Step[] {
   const download = dependenciesAt(commit);
   if (download !== undefined) return downloadSteps(download);
-  return [{ what: `the release ${commit}`, lacks: ["a clone with the whole history"], install: () => {} }];
+  return [{ what: `the release ${commit}`, lacks: ["a clone with the whole history"], install: async () => {} }];
 }
 
 function missing(commands: readonly string[]): string[] {
@@ -69,10 +76,10 @@ function print(title: string, list: readonly Step[]): void {
   if (lines.length > 0) console.log(`${title}\n${lines.join("")}`);
 }
 
-function run({ what, install }: Step): void {
+async function run({ what, install }: Step): Promise<void> {
   const beginMs = performance.now();
   try {
-    install();
+    await install();
     console.log(`Installed ${what} (${Math.round((performance.now() - beginMs) / 1000)} s)`);
   } catch (error) {
     console.log(`${error instanceof Error ? error.message : error}\nThe tests that need this will be skipped.`);

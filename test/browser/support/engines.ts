@@ -10,7 +10,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { freePorts } from "../../../src/cli/serve/free-ports.ts";
 import type { Skip } from "../../support/skip.ts";
-import { needsPrograms } from "../../support/tools.ts";
+import { firefoxCommand, needsPrograms } from "../../support/tools.ts";
 import { until, waitMaxMs } from "../../support/until.ts";
 import { ifChromium, launchChromium } from "./pages.ts";
 
@@ -38,7 +38,7 @@ export interface Tab {
 }
 
 export const chromium: Engine = { name: "Chromium", needs: ifChromium, launch: driveChromium };
-export const firefox: Engine = { name: "Firefox", needs: needsPrograms("firefox-esr"), launch: driveFirefox };
+export const firefox: Engine = { name: "Firefox", needs: needsPrograms(firefoxCommand), launch: driveFirefox };
 export const webkit: Engine = {
   name: "WebKit",
   needs: needsPrograms("WebKitWebDriver", "xvfb-run", "xauth"),
@@ -80,7 +80,7 @@ const firefoxPreferences = {
 async function driveFirefox(): Promise<Browser> {
   const lines = Object.entries(firefoxPreferences).map(([name, value]) => `user_pref("${name}", ${value});\n`);
   const args = ["--headless", "--profile", ".", "--remote-debugging-port", "0"];
-  const group = startGroup("firefox-esr", args, { "user.js": lines.join("") });
+  const group = startGroup(firefoxCommand, args, { "user.js": lines.join("") });
   const address = () => /listening on (ws:\S+)\n/.exec(group.output())?.[1];
   await until(() => address() !== undefined, group.output);
 

@@ -17,6 +17,7 @@ import { lanSettings, type ReplicaId, replicaId } from "../../../src/raft/types.
 import { hexOf } from "../../../src/replica/core-batch.ts";
 import type { RaftDriverOptions } from "../../../src/replica/driver-options.ts";
 import { RaftDriver } from "../../../src/replica/raft-driver.ts";
+import { randomOfRun } from "../../support/seeded.ts";
 import { openPeerPort } from "./peer-port.ts";
 
 export class TestNode {
@@ -78,7 +79,7 @@ export class TestNode {
         clock: systemClock,
         hash: systemHash,
       },
-      ...{ random: Math.random, settings: lanSettings },
+      ...{ random: randomOfRun, settings: lanSettings },
       ...(stepped && { stepped }),
     });
     const { url, close } = await openPeerPort(network);

@@ -35,6 +35,7 @@ import { metaGroup, metaName } from "../../../src/stream/meta-log.ts";
 import { builtInSettings } from "../../../src/stream/settings.ts";
 import { noneChosen } from "../../../src/wire/catalogue.ts";
 import { createTestApi } from "../../support/api.ts";
+import { randomOfRun } from "../../support/seeded.ts";
 import { openPeerPort } from "./peer-port.ts";
 
 /** The state that all nodes of a test cluster share. */
@@ -148,7 +149,7 @@ export class ServedNode {
     );
     const driver: RaftDriver = new RaftDriver({
       ...{ node: id, disk: hexOf(folder.diskId), incarnation, folder, net: network },
-      ...{ clock: systemClock, hash: systemHash, random: Math.random, settings: lanSettings },
+      ...{ clock: systemClock, hash: systemHash, random: randomOfRun, settings: lanSettings },
     });
     const logs = new ClusterReplicas({
       ...{ driver, folder, isObserver: false, shared: sharedLimits(limits), place: () => cluster.place() },

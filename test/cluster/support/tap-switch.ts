@@ -10,6 +10,7 @@
 
 import { dlopen } from "bun:ffi";
 import * as fs from "node:fs";
+import { randomOfRun } from "../../support/seeded.ts";
 import type { Bottleneck, LinkQuality } from "./host.ts";
 
 type Order =
@@ -114,7 +115,7 @@ function takeFrames(from: Port): void {
 
 function take(from: Port, port: Port, packet: Uint8Array): void {
   const quality = qualityByLink.get(`${from.number}>${port.number}`) ?? defaultQuality;
-  if (Math.random() < quality.loss || queue.length >= queueMax) return;
+  if (randomOfRun() < quality.loss || queue.length >= queueMax) return;
   const { delayMs, jitterMs, bottleneck } = quality;
   let sentAtMs = performance.now();
   if (bottleneck) {
@@ -123,7 +124,7 @@ function take(from: Port, port: Port, packet: Uint8Array): void {
     sentAtMs += waitMs + (8000 * packet.length) / bottleneck.bitsPerSecond;
     freeAtMs.set(bottleneck, sentAtMs);
   }
-  const due = { atMs: sentAtMs + delayMs + Math.random() * jitterMs, port, packet };
+  const due = { atMs: sentAtMs + delayMs + randomOfRun() * jitterMs, port, packet };
   if (delayMs + jitterMs === 0 && !bottleneck && queue.length === 0) {
     send(port, packet);
     return;

@@ -3,16 +3,17 @@ import { test } from "node:test";
 import { runCampaign } from "../../../src/sim/campaign.ts";
 import type { Tally } from "../../../src/sim/disk.ts";
 import type { Simulation } from "../../../src/sim/simulation.ts";
-import { freshSeed, isLong } from "../../support/long.ts";
+import { isLong } from "../../support/long.ts";
+import { seedOfRun } from "../../support/seeded.ts";
 
 export interface RandomRuns<Profile extends string> {
-  /** The first seed and the number of seeds in `npm run test:system`. */
+  /** The first seed and the number of seeds in `npm run test:system`. The run's seed shifts the range. */
   readonly from: number;
   readonly seeds: number;
   readonly profile?: Profile;
   /** Events that must occur, or else the runs don't test what they should. */
   readonly mustCover: readonly string[];
-  /** `npm run test:long` multiplies the number of seeds by this factor, and starts from a fresh seed. */
+  /** `npm run test:long` multiplies the number of seeds by this factor. */
   readonly longFactor: number;
 }
 
@@ -22,7 +23,8 @@ export function randomRuns<Script, Profile extends string>(
   { profile, mustCover, longFactor, ...short }: RandomRuns<Profile>,
   counts: Tally = new Map(),
 ): void {
-  const { from, seeds } = isLong ? { from: freshSeed(), seeds: longFactor * short.seeds } : short;
+  const factor = isLong ? longFactor : 1;
+  const [from, seeds] = [seedOfRun + factor * (short.from - 1), factor * short.seeds];
   const steered = profile === undefined ? "" : ` of the profile ${profile}`;
   test(`keeps its invariants for seeds ${from} to ${from + seeds - 1}${steered}`, {
     timeout: 1_800_000,

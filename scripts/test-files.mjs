@@ -6,7 +6,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { report, root, run } from "./run.mjs";
-import { hasTag, isDeterministic, isHeavy, jobsOf } from "./tiers.mjs";
+import { hasTag, isDeterministic, isHeavy, jobsOf, measuresMemory } from "./tiers.mjs";
 
 /** A file that takes longer is killed and counts as failed. */
 const fileTimeoutMs = 15 * 60_000;
@@ -15,15 +15,14 @@ const longFileTimeoutMs = 90 * 60_000;
 const timeoutPattern = /<failure type="(Timeout)?Error" message="test timed out( after \d+ms)?"/g;
 
 /**
- * Runs several files at a time, because most of them spend half their time waiting. Half of the lanes run the heavy
+ * Runs several files at a time, because most of them spend half their time waiting. Some lanes run the heavy
  * files first. Except in the long tier, a file that merely timed out runs again at the end, on its own. Then
  * `firstOutput` in its result holds the output of the first run.
  */
 export async function runTestFiles(files, { isLong }) {
   const reports = await mkdtemp(join(tmpdir(), "tailrace-test-"));
-  const timeoutMs = isLong ? longFileTimeoutMs : fileTimeoutMs;
   const isolation = await findIsolation();
-  const runOne = (job) => runJob(job, { reports, timeoutMs, wrapper: hasTag(job[0], "online") ? [] : isolation });
+  const runOne = (job) => runJob(job, { reports, isLong, wrapper: hasTag(job[0], "online") ? [] : isolation });
   const results = [];
   const runNext = async (queue) => {
     for (let job = queue.shift(); job !== undefined; job = queue.shift()) {
@@ -37,10 +36,8 @@ export async function runTestFiles(files, { isLong }) {
   const heavy = jobs.filter((job) => isHeavy(job[0]) && !solo.includes(job));
   const light = jobs.filter((job) => !isHeavy(job[0]) && !solo.includes(job));
   const heavyLane = () => runNext(heavy).then(() => runNext(light));
-  // The long suite has only two lanes, so both may run heavy files.
-  const lanes = isLong
-    ? [heavyLane(), runNext(light).then(heavyLane)]
-    : [heavyLane(), runNext(light), heavyLane(), runNext(light)];
+  const lanes = [heavyLane(), runNext(light).then(heavyLane)];
+  if (!isLong) lanes.push(heavyLane(), runNext(light), runNext(light).then(heavyLane));
   await Promise.all(lanes);
   await runNext(solo);
 
@@ -65,14 +62,17 @@ async function findIsolation() {
 }
 
 /** Runs one job. The counts come from the report that `bun test` writes, never from the tests' output. */
-async function runJob(job, { reports, timeoutMs, wrapper }) {
+async function runJob(job, { reports, isLong, wrapper }) {
   const [file] = job;
   const junit = join(reports, `${file.replaceAll("/", "_")}.xml`);
   await rm(junit, { force: true });
   // The empty pattern overrides bunfig.toml, which hides all but the quick tier.
   const flags = ["--path-ignore-patterns=", "--reporter=junit", `--reporter-outfile=${junit}`];
   const [command, ...args] = [...wrapper, "bun", "test", ...job.map((each) => `./${each}`), ...flags];
-  const { status, output, seconds } = await run(command, args, { timeoutMs });
+  const timeoutMs = isLong ? longFileTimeoutMs : fileTimeoutMs;
+  // Bun's periodic garbage collections take a quarter of the CPU time of a node that has little to do.
+  const env = isLong || job.some(measuresMemory) ? {} : { BUN_GC_TIMER_DISABLE: "1" };
+  const { status, output, seconds } = await run(command, args, { timeoutMs, env });
   const xml = await readFile(junit, "utf8").catch(() => "");
   const [, head = ""] = /<testsuites ([^>]*)>/.exec(xml) ?? [];
   const count = (attribute) => Number(new RegExp(`\\b${attribute}="(\\d+)"`).exec(head)?.[1] ?? 0);

@@ -26,6 +26,11 @@ export function isHeavy(file) {
   return /^test\/(browser|cluster|console|durability|sim)\//.test(file);
 }
 
+/** Whether a file checks how much memory a process takes. */
+export function measuresMemory(file) {
+  return /memory|^test\/(overload\/|durability\/many-readers|deploy\/image|push\/greedy|transport\/http2)/.test(file);
+}
+
 /**
  * Divides files among processes. The quick files of a folder share one, because loading and compiling the sources would
  * take most of their time. Unit tests come last: they are short, so all lanes end together.

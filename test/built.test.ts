@@ -19,8 +19,10 @@ test("the package is built", slow, () => {
   for (const name of ["package.json", "bin"])
     fs.cpSync(path.join(root, name), path.join(folder, name), { recursive: true });
   fs.symlinkSync(path.join(root, "node_modules"), path.join(folder, "node_modules"));
+  // test/project/package.test.ts tests the declarations.
+  const onlyCode = ["--noCheck", "--declaration", "false", "--stripInternal", "false"];
   const compiler = path.join(root, "node_modules", ".bin", "tsc");
-  execFileSync(compiler, ["-p", path.join(root, "tsconfig.build.json"), "--outDir", built]);
+  execFileSync(compiler, ["-p", path.join(root, "tsconfig.build.json"), "--outDir", built, ...onlyCode]);
   execFileSync("node", [path.join(root, "scripts", "descriptors.mjs"), path.join(built, "wire", "gen")]);
 });
 

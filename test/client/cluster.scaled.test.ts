@@ -150,7 +150,7 @@ test("the leader is killed repeatedly: each record is stored once, and each read
     const urls = cluster.nodes.map(({ url }) => url);
     await connect(urls).services.streams.createStream({ name: stream });
     const workers = startWorkers({ connect, json }, urls, stream);
-    await killLeaders(cluster, { stream, kills: isLong ? 20 : 2, appended: async () => [...workers.appended] });
+    await killLeaders(cluster, { stream, kills: isLong ? 20 : 1, appended: async () => [...workers.appended] });
     await workers.stop();
     assertExact(workers);
   });

@@ -19,7 +19,7 @@ import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { StoredChain } from "../support/stored-chain.ts";
 
-const cycles = isLong ? 20 : 5;
+const cycles = isLong ? 20 : 3;
 const streams = 200;
 /** Number of streams that get one pipelined call each. The others get sequential unary calls. */
 const pipelinedStreams = 20;

@@ -13,7 +13,7 @@ import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { json, request } from "./requests.ts";
 
-const kills = isLong ? 20 : 3;
+const kills = isLong ? 20 : 1;
 const sources = temporaryFolder();
 const name = "orders";
 /** The producer sends five batches at a time. The test keeps a few more queued, so that each kill interrupts some. */

@@ -25,7 +25,7 @@ function write(file: string, text: string): void {
 test("each file is quick, a system test or long, and has only known tags", () => {
   const onlyLong = listed("--long").filter((file) => file.endsWith(".long.test.ts"));
   assert.deepEqual([...quick, ...listed("--system"), ...onlyLong].sort(), all);
-  const known = /^(src\/[^.]+(\.slow|\.quick)?|test\/[^.]+((\.scaled)?(\.quick)?|\.solo|(\.online)?\.long))\.test\.ts$/;
+  const known = /^(src\/[^.]+(\.slow|\.quick)?|test\/[^.]+((\.scaled)?(\.quick|\.solo)?|(\.online)?\.long))\.test\.ts$/;
   assert.deepEqual(
     all.filter((file) => !known.test(file)),
     [],

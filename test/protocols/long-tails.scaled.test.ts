@@ -10,7 +10,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { TailRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { appendLines, EventReader } from "../support/events.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import { Metrics } from "../support/metrics.ts";
 import { hasNginx, type Nginx, startGrpcNginx, startNginx } from "../support/nginx.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
@@ -73,7 +73,7 @@ describe("tails", unless(hasNginx && hasDeno, "nginx or Deno is not installed"),
   const nodes = new Map<string, NodeProcess>();
   before(async () => {
     compileForNode();
-    for (const { runtime, program } of runtimePrograms) {
+    for (const { runtime, program } of variantsOf(runtimePrograms)) {
       nodes.set(
         runtime,
         await startNode({ data: path.join(folder, runtime), program, args: ["--client-requests-max-per-s", "none"] }),
@@ -111,7 +111,7 @@ describe("tails", unless(hasNginx && hasDeno, "nginx or Deno is not installed"),
     for (const proxy of proxies) await proxy.close();
   });
 
-  for (const { runtime } of runtimePrograms) {
+  for (const { runtime } of variantsOf(runtimePrograms)) {
     test(`C040: clients disconnect with FIN or RST, and a node on ${runtime} serves the others`, {
       timeout,
     }, async () => {

@@ -1,30 +1,18 @@
 /** Random runs of the lifecycle simulator, and directed runs of its cluster. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { describe, test } from "node:test";
 import { founder } from "../../src/sim/catalogue/founding.ts";
 import type { CatalogueNode, CatalogueProcess, CatalogueWorld } from "../../src/sim/catalogue/node.ts";
 import { lifecycleSimulation } from "../../src/sim/catalogue/simulation.ts";
 import { outcomeOf, progressMs, runWorld, wait } from "../../src/sim/catalogue/world.ts";
 import { metaGroup } from "../../src/stream/meta-log.ts";
-import { isLong } from "../support/long.ts";
-import { seedOfRun } from "../support/seeded.ts";
 import { payloadOf } from "../support/streams.ts";
+import { randomRuns } from "./support/random-runs.ts";
 
 const timeout = 1_200_000;
 
-test("no record vanishes early, nothing follows a close, and no stream comes back", { timeout }, async () => {
-  const [first, seeds] = [seedOfRun, isLong ? 100 : 12];
-  console.log(`seeds ${first} to ${first + seeds - 1}`);
-  const seen = new Set<string>();
-  for (let seed = first; seed < first + seeds; seed++) {
-    const { failure, tally } = await lifecycleSimulation.run(seed, {});
-    assert.equal(failure, undefined, `npm run sim -- lifecycle --from ${seed} --trace: ${failure?.message}`);
-    for (const event of tally.keys()) seen.add(event);
-  }
-  assert.deepEqual(
-    lifecycleSimulation.expectedEvents.filter((event) => !seen.has(event)),
-    [],
-  );
+describe("no record vanishes early, nothing follows a close, and no stream comes back", () => {
+  randomRuns(lifecycleSimulation, { from: 1, seeds: 12, mustCover: lifecycleSimulation.expectedEvents, longFactor: 9 });
 });
 
 /** Three nodes without faults of their own. */

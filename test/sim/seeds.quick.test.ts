@@ -5,14 +5,14 @@ import { type SimulationName, simulationNames } from "../../src/sim/simulation.t
 import { randomRuns } from "./support/random-runs.ts";
 
 const seeds: Record<SimulationName, number> = {
-  log: 10,
-  cluster: 3,
-  catalogue: 1,
-  lifecycle: 1,
-  archive: 1,
+  log: 30,
+  cluster: 10,
+  catalogue: 3,
+  lifecycle: 2,
+  archive: 2,
   snapshots: 1,
-  routing: 1,
-  gossip: 2,
+  routing: 2,
+  gossip: 5,
 };
 
 const cluster = await loadSimulation("cluster");
@@ -23,6 +23,6 @@ describe("a restored replica that regains its batches from a follower", () => {
 for (const name of simulationNames) {
   const simulation = await loadSimulation(name);
   describe(`the ${name} simulator`, () => {
-    randomRuns(simulation, { from: 1, seeds: seeds[name], mustCover: [], longFactor: 3 });
+    randomRuns(simulation, { from: 1, seeds: seeds[name], mustCover: [], longFactor: 1 });
   });
 }

@@ -3,7 +3,7 @@
  * the tag `scaled`.
  * @module
  */
-import { type TestOptions, test } from "node:test";
+import { type TestContext, type TestOptions, test } from "node:test";
 
 /** Whether this is `npm run test:long`. */
 export const isLong = process.env["TAILRACE_TEST_LONG"] === "1";
@@ -13,7 +13,16 @@ export function runsOf(longRuns: number): number {
   return isLong ? longRuns : Math.ceil(longRuns / 3);
 }
 
-/** Defines a test that only `npm run test:long` runs, because it varies another test of the file. */
-export function longTest(name: string, options: TestOptions, body: () => void | Promise<void>): void {
+/** The variants of one behaviour: all of them in `npm run test:long`, otherwise the first. */
+export function variantsOf<Variant>(all: readonly Variant[]): readonly Variant[] {
+  return isLong ? all : all.slice(0, 1);
+}
+
+/** Defines a test that only `npm run test:long` runs, because it varies another test. */
+export function longTest(
+  name: string,
+  options: TestOptions,
+  body: (context: TestContext) => void | Promise<void>,
+): void {
   if (isLong) void test(name, options, body);
 }

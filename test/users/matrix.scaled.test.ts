@@ -15,7 +15,7 @@ import { runOk } from "../support/backups.ts";
 import { type Cluster, type ClusterOptions, startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { isLong } from "../support/long.ts";
+import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
@@ -115,51 +115,52 @@ test("users are kept apart without a majority, through a follower, and through a
   await checkMatrix(single, { isOwnerScoped: true });
 });
 
-test("beside an older node only plain rules work, and everything after its upgrade", {
-  timeout,
-  ...needsRelease(thirdReleasedCommit),
-}, async () => {
-  unpackReleased(sources, thirdReleasedCommit);
-  const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
-  // Each version forwards to the other. The long tier also calls the leader itself.
-  const ids = ["a", "b"];
-  const runs = ids.flatMap((leader) =>
-    ids.filter((id) => isLong || id !== leader).map((called) => ({ leader, called, scenes: newScenes() })),
-  );
-  const homes = opened.flatMap(({ sub, home, neighbour, neighbourHome }) => [
-    [sub, `${home}*`],
-    [neighbour, `${neighbourHome}*`],
-  ]);
-  await using cluster = await start({ nodes: ["a", { id: "b", program }] });
-  assert.equal((await setPolicy(cluster.node("a"), policyOf(Object.fromEntries(homes)))).status, 200);
-  const older = cluster.node("b");
-  const excuses: MatrixOptions["excuses"] = ({ code, text }, { rpc, isScoped }) => {
-    // The older node lacks some RPCs and fields.
-    if (code === "unimplemented") return /Quota|Stranded|Finalize|KeepAlive|Snapshot/.test(rpc);
-    if (rpc.endsWith("Snapshot") && /\/v1\/snapshots|SNAPSHOT_NOT_FOUND/.test(text)) return code === "not_found";
-    if (rpc === "KeepAlive" && text.includes("/v1/keep-alive")) return code === "not_found";
-    if (text.includes("Invalid order")) return true;
-    if (isScoped) return ["unauthenticated", "failed_precondition", "unavailable"].includes(code);
-    if (code === "ok") return rpc === "GetSnapshot" || (rpc.includes("Quota") && text === "{}");
-    return code === "failed_precondition" && ["FinalizeUpgrade", "SetQuota", "SetSnapshot"].includes(rpc);
-  };
+longTest(
+  "beside an older node only plain rules work, and everything after its upgrade",
+  {
+    timeout,
+    ...needsRelease(thirdReleasedCommit),
+  },
+  async () => {
+    unpackReleased(sources, thirdReleasedCommit);
+    const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
+    const ids = ["a", "b"];
+    const runs = ids.flatMap((leader) => ids.map((called) => ({ leader, called, scenes: newScenes() })));
+    const homes = opened.flatMap(({ sub, home, neighbour, neighbourHome }) => [
+      [sub, `${home}*`],
+      [neighbour, `${neighbourHome}*`],
+    ]);
+    await using cluster = await start({ nodes: ["a", { id: "b", program }] });
+    assert.equal((await setPolicy(cluster.node("a"), policyOf(Object.fromEntries(homes)))).status, 200);
+    const older = cluster.node("b");
+    const excuses: MatrixOptions["excuses"] = ({ code, text }, { rpc, isScoped }) => {
+      // The older node lacks some RPCs and fields.
+      if (code === "unimplemented") return /Quota|Stranded|Finalize|KeepAlive|Snapshot/.test(rpc);
+      if (rpc.endsWith("Snapshot") && /\/v1\/snapshots|SNAPSHOT_NOT_FOUND/.test(text)) return code === "not_found";
+      if (rpc === "KeepAlive" && text.includes("/v1/keep-alive")) return code === "not_found";
+      if (text.includes("Invalid order")) return true;
+      if (isScoped) return ["unauthenticated", "failed_precondition", "unavailable"].includes(code);
+      if (code === "ok") return rpc === "GetSnapshot" || (rpc.includes("Quota") && text === "{}");
+      return code === "failed_precondition" && ["FinalizeUpgrade", "SetQuota", "SetSnapshot"].includes(rpc);
+    };
 
-  for (const { leader, called, scenes } of runs) {
-    await created(scenes, cluster.node(called));
-    await lead(cluster.node(leader), scenes);
-    for (const node of cluster.nodes) {
-      const { status, body } = await setPolicy(node, userRule);
-      assert.equal(status, 400, body);
-      assert.match(body, node === older ? /invalid_argument/ : /failed_precondition/);
+    for (const { leader, called, scenes } of runs) {
+      await created(scenes, cluster.node(called));
+      await lead(cluster.node(leader), scenes);
+      for (const node of cluster.nodes) {
+        const { status, body } = await setPolicy(node, userRule);
+        assert.equal(status, 400, body);
+        assert.match(body, node === older ? /invalid_argument/ : /failed_precondition/);
+      }
+      await Promise.all(scenes.map((scene) => checkOwnerRejected(scene, { isOwnerScoped: true, excuses })));
+      await checkMatrix(scenes, { excuses });
     }
-    await Promise.all(scenes.map((scene) => checkOwnerRejected(scene, { isOwnerScoped: true, excuses })));
-    await checkMatrix(scenes, { excuses });
-  }
 
-  await older.restart({ program: cliCommand });
-  await admitUsers(older);
-  await checkMatrix(await created(newScenes(), older), { isOwnerScoped: true });
-});
+    await older.restart({ program: cliCommand });
+    await admitUsers(older);
+    await checkMatrix(await created(newScenes(), older), { isOwnerScoped: true });
+  },
+);
 
 function start(options: ClusterOptions): Promise<Cluster> {
   const archive = fs.mkdtempSync(path.join(folder, "archive-"));

@@ -157,7 +157,8 @@ function runBun(edits: Edits, [command, ...args]: [string, ...string[]]): Promis
     const preload = join(import.meta.dirname, "load.ts");
     const child = spawn(join(root, "node_modules", ".bin", "bun"), [command, "--preload", preload, ...args], {
       cwd: root,
-      env: { ...process.env, TAILRACE_MUTANT: JSON.stringify(edits) },
+      // A test may need all its seeds to notice the mutant.
+      env: { ...process.env, TAILRACE_TEST_LONG: "1", TAILRACE_MUTANT: JSON.stringify(edits) },
     });
     let output = "";
     let hangs = false;

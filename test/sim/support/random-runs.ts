@@ -3,12 +3,13 @@ import { test } from "node:test";
 import { runCampaign } from "../../../src/sim/campaign.ts";
 import type { Tally } from "../../../src/sim/disk.ts";
 import type { Simulation } from "../../../src/sim/simulation.ts";
-import { isLong } from "../../support/long.ts";
+import { isLong, runsOf } from "../../support/long.ts";
 import { seedOfRun } from "../../support/seeded.ts";
 
 export interface RandomRuns<Profile extends string> {
-  /** The first seed and the number of seeds in `npm run test:system`. The run's seed shifts the range. */
+  /** The first seed, which the run's seed shifts. */
   readonly from: number;
+  /** The shorter tiers run a third of these (`runsOf`), and more only until `mustCover` is covered. */
   readonly seeds: number;
   readonly profile?: Profile;
   /** Events that must occur, or else the runs don't test what they should. */
@@ -26,14 +27,19 @@ export function randomRuns<Script, Profile extends string>(
   const factor = isLong ? longFactor : 1;
   const [from, seeds] = [seedOfRun + factor * (short.from - 1), factor * short.seeds];
   const steered = profile === undefined ? "" : ` of the profile ${profile}`;
-  test(`keeps its invariants for seeds ${from} to ${from + seeds - 1}${steered}`, {
+  test(`keeps its invariants from seed ${from} on${steered}`, {
     timeout: 1_800_000,
   }, async () => {
-    const report = await runCampaign(simulation, { from, seeds, profile, mustCover });
-    for (const [event, count] of report.counts) counts.set(event, (counts.get(event) ?? 0) + count);
-    console.log(`${seeds} runs${steered} from seed ${from} on in ${report.seconds.toFixed(1)} s`);
-    for (const what of mustCover) console.log(`${String(report.counts.get(what) ?? 0).padStart(9)}  ${what}`);
-    assert.deepEqual(report.failed, []);
-    assert.deepEqual(report.missing, [], "these events never occurred");
+    const seen: Tally = new Map();
+    const missing = () => mustCover.filter((what) => !seen.has(what));
+    let runs = 0;
+    for (; runs < runsOf(seeds) || (runs < seeds && missing().length > 0); runs++) {
+      const report = await runCampaign(simulation, { from: from + runs, seeds: 1, profile, mustCover: [] });
+      assert.deepEqual(report.failed, []);
+      for (const tally of [seen, counts])
+        for (const [event, count] of report.counts) tally.set(event, (tally.get(event) ?? 0) + count);
+    }
+    console.log(`${runs} runs${steered} from seed ${from} on`);
+    assert.deepEqual(missing(), [], "these events never occurred");
   });
 }

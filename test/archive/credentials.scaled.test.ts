@@ -12,6 +12,7 @@ import { findSource } from "../../src/archive/credentials-source.ts";
 import { awsIsolation } from "../support/aws-environment.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
@@ -28,7 +29,7 @@ const programs = [{ runtime: "bun", program: cliCommand }, ...runtimePrograms.sl
 before(() => compileForNode());
 after(removeCompiled);
 
-for (const { runtime, program } of programs) {
+for (const { runtime, program } of variantsOf(programs)) {
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "Deno is not installed"), () => {
     test("the instance's role is used with IMDSv2", async () => {
       const { list } = await startCloud(program);

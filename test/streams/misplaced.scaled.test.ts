@@ -12,6 +12,7 @@ import { connectTo } from "../../src/cli/common/connection.ts";
 import { indexFile } from "../../src/log/format/format.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 
 const timeout = 120_000;
@@ -133,7 +134,7 @@ const cases: readonly Case[] = [
 ];
 
 describe("misplaced files of streams", () => {
-  for (const signal of ["SIGTERM", "SIGKILL"] as const) {
+  for (const signal of variantsOf(["SIGKILL", "SIGTERM"] as const)) {
     test(`are reported and kept, and everything else is served, after ${signal}`, { timeout }, async () => {
       const { data, ids } = await stopped(signal);
       const other = segmentsOf(data, ids.get("other") ?? 0);

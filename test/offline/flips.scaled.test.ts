@@ -8,6 +8,7 @@ import { type CheckedFolder, checkFolder } from "../../src/offline/check/folder-
 import { readingFolder } from "../../src/offline/check/open-folder.ts";
 import { once, python, readByPage } from "../format/both-readers.ts";
 import { agedFolder, appendMuch } from "../format/folder.ts";
+import { runsOf } from "../support/long.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { batchesIn, copied, fingerprint, flip, framesIn, place } from "./folders.ts";
 
@@ -81,7 +82,7 @@ describe("one flipped bit is found", () => {
       const random = seeded(seed, 8);
       const all = await pieces(data);
       const byFile = [...new Set(all.map(({ file }) => file))];
-      for (let round = 0; round < 30; round++) {
+      for (let round = 0; round < runsOf(30); round++) {
         // The file is chosen first. Otherwise the journal's few frames would rarely be hit.
         const file = byFile[random.between(0, byFile.length - 1)] ?? "";
         const inFile = all.filter((piece) => piece.file === file);

@@ -5,6 +5,7 @@ import { after, before, describe, test } from "node:test";
 import { openStore } from "../../src/archive/open-store.ts";
 import { type OpenStore, pageObjectsMax } from "../../src/archive/store.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { S3Proxy } from "../support/s3-proxy.ts";
 import { hasS3Server, type S3Server, s3ServerNames, startS3Server } from "../support/s3-servers.ts";
 import { unless } from "../support/skip.ts";
@@ -17,7 +18,7 @@ describe("a folder", () => {
   testContract(() => openStore(folder, { usedBy: "node" }));
 });
 
-for (const name of s3ServerNames) {
+for (const name of variantsOf(s3ServerNames)) {
   describe(name, unless(hasS3Server(name), `${name} is not installed`), () => {
     let server: S3Server;
     before(

@@ -8,6 +8,7 @@ import { after, before, describe, test } from "node:test";
 import * as zlib from "node:zlib";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -87,7 +88,7 @@ interface ErrorBody {
   readonly detail: { readonly reason: string; readonly fate: string; readonly limit?: { readonly name: string } };
 }
 
-for (const { runtime, program } of runtimePrograms)
+for (const { runtime, program } of variantsOf(runtimePrograms))
   describe(`a node on ${runtime}`, { ...unless(runtime !== "deno" || hasDeno, "npm did not install Deno") }, () => {
     let node: NodeProcess;
     before(async () => {

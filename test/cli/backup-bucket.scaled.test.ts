@@ -6,6 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { backupScene, fill, run, runOk } from "../support/backups.ts";
 import { TestAuthority } from "../support/certificates.ts";
+import { variantsOf } from "../support/long.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -19,7 +20,7 @@ before(async () => {
 });
 after(removeCompiled);
 
-for (const { runtime, program } of runtimePrograms) {
+for (const { runtime, program } of variantsOf(runtimePrograms)) {
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "Deno is not installed"), () => {
     test("a private authority is trusted if a variable names it, and the error says which", async () => {
       const authority = await TestAuthority.create(newPath());

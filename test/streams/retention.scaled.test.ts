@@ -13,6 +13,7 @@ import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import type { TailResponse } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { openFolder } from "../support/data-folder.ts";
+import { runsOf } from "../support/long.ts";
 import { assertBelow, RestartedNode, recordOf, rejectionOf, valuesOf } from "../support/restarted-node.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
@@ -146,7 +147,7 @@ describe("settings and retention of a real node", () => {
     const names = Array.from({ length: 10 }, (_, number) => `emptied/${number}`);
     for (const name of names) await node.client.streams.createStream({ name, settings: { retentionAgeS: 1n } });
     const starts = new Map<string, bigint>();
-    for (let run = 0; run < 4; run++) {
+    for (let run = 0; run < runsOf(4); run++) {
       const end = 2n * BigInt(run + 1);
       await Promise.all(names.map((name) => node.append(name, new Uint8Array([run]), new Uint8Array([run]))));
       if (run % 2 === 1) {

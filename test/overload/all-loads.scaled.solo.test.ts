@@ -9,6 +9,7 @@ import { needsMounts } from "../observability/support/control-groups.ts";
 import { askRpc, audience, type Credential, Credentials, issuer } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { delayedRecord, delayForMany, pushToSilence, rpc } from "../support/greedy-consumers.ts";
+import { isLong } from "../support/long.ts";
 import { ServerProcess, startNode } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
@@ -18,7 +19,7 @@ import type { GreedyPlan } from "./support/greedy-calls.ts";
 import { memoryLimit, peakBytes } from "./support/memory-limit.ts";
 
 const limitBytes = 1 << 30;
-const loadMs = 60_000;
+const loadMs = isLong ? 60_000 : 20_000;
 const options = { ...needsMounts, timeout: 400_000 };
 
 test("the node stays within 1 GiB, and a well-behaved caller gets no error", options, async () => {

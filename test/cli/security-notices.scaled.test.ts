@@ -15,6 +15,7 @@ import { ServerSchema } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { getText, TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { KeyServer, keySetText, signingKey } from "../support/key-server.ts";
+import { variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -170,7 +171,7 @@ describe("a private key", () => {
     await node.end("SIGTERM");
   });
 
-  for (const { runtime, program } of runtimePrograms) {
+  for (const { runtime, program } of variantsOf(runtimePrograms)) {
     test(`in a mounted secret is not reported on ${runtime}`, {
       timeout,
       ...unless(canMount, "only root can mount a read-only folder"),

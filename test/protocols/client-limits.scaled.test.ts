@@ -15,6 +15,7 @@ import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { getSecurely, TestAuthority } from "../support/certificates.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -197,7 +198,7 @@ test("connections beyond the limit that send nothing are closed", { timeout }, a
   for (const socket of sockets) socket.destroy();
 });
 
-for (const { runtime, program } of runtimePrograms)
+for (const { runtime, program } of variantsOf(runtimePrograms))
   test(`on ${runtime}, a client with TLS learns that it has too many connections`, {
     timeout: 60_000,
     ...unless(runtime !== "deno" || hasDeno, "npm did not install Deno"),

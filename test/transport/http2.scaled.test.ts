@@ -15,6 +15,7 @@ import {
 import { envelope } from "../protocols/support/raw-call.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { frame, headers, number, settings } from "../support/http2-frames.ts";
+import { variantsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -48,7 +49,7 @@ function append(value: string): Uint8Array {
   );
 }
 
-for (const { runtime, program } of runtimePrograms)
+for (const { runtime, program } of variantsOf(runtimePrograms))
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
     test("100,000 cancelled calls disturb neither a tail nor an append", { timeout: 240_000 }, async () => {
       const node = await startNode({ data: path.join(folder, runtime), program });

@@ -9,6 +9,7 @@ import { after, before, describe, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { startChangingProxy } from "../protocols/support/changing-proxy.ts";
 import { runCli, startCli } from "../support/cli.ts";
+import { variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { temporaryFolder } from "./support.ts";
@@ -53,7 +54,9 @@ describe("a closed pipe ends a command quietly", () => {
     ["cluster", "status", "--watch"],
     ["append", "--help"],
   ];
-  for (const { runtime, program } of runtimePrograms.filter(({ runtime }) => runtime !== "deno" || hasDeno)) {
+  for (const { runtime, program } of variantsOf(runtimePrograms).filter(
+    ({ runtime }) => runtime !== "deno" || hasDeno,
+  )) {
     test(`on ${runtime}`, { timeout }, async () => {
       for (const args of commands) {
         const [command = "", ...rest] = [...program, ...args];

@@ -23,6 +23,7 @@ import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, needsRelease, unpackReleased } from "../support/released.ts";
 import { payloadOf } from "../support/streams.ts";
@@ -46,7 +47,7 @@ const options = {
   timeout: 300_000,
 };
 
-test("nodes are upgraded one after the other while clients append", options, async () => {
+longTest("nodes are upgraded one after the other while clients append", options, async () => {
   await using cluster = await startCluster({ nodes: 3, program: released });
   const { nodes } = cluster;
   const writer = new Writer(nodes);

@@ -13,6 +13,7 @@ import { makeHosts, whyNoCuts } from "../cluster/support/hosts.ts";
 import { getSecurely, TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { needsIsolation, unless } from "../support/skip.ts";
@@ -34,7 +35,7 @@ before(async () => {
 after(removeCompiled);
 
 describe("behind a trusted proxy", unless(process.platform === "linux", oneAddress), () => {
-  for (const { runtime, program } of runtimePrograms)
+  for (const { runtime, program } of variantsOf(runtimePrograms))
     describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
       let node: NodeProcess;
       let proxy: Proxy;

@@ -11,8 +11,9 @@ import { controlKinds } from "../../src/wire/control-kinds.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { allCallers, type Caller } from "../protocols/support/callers.ts";
 import { type RealNode, startRealNode } from "../protocols/support/real-node.ts";
+import { runsOf } from "../support/long.ts";
 
-const takeovers = 40;
+const takeovers = runsOf(40);
 const inFlight = 4;
 const serialsMax = 200;
 /** Number of rejections that each append loop accepts before it stops. */

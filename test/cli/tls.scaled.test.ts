@@ -9,6 +9,7 @@ import * as tls from "node:tls";
 import type { PemPair } from "../../src/certs/authority.ts";
 import { type CertificateFiles, TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";
+import { variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -83,7 +84,7 @@ async function urlOf(server: net.Server): Promise<string> {
   return `https://127.0.0.1:${address.port}`;
 }
 
-for (const { runtime, program } of runtimePrograms)
+for (const { runtime, program } of variantsOf(runtimePrograms))
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
     const run = (url: string, { ca }: TestAuthority, flags: readonly string[] = []) =>
       runCli(url, ["streams", "ls", "--ca", ca, ...flags], undefined, program);

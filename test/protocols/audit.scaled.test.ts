@@ -13,6 +13,7 @@ import { clientOperations } from "../../src/server/service/operations/all.ts";
 import { auditRetentionAgeS, auditRetentionBytes } from "../../src/stream/audit-settings.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -385,7 +386,7 @@ describe("the stream", () => {
 describe("an entry names the client's address", () => {
   before(() => compileForNode());
   after(removeCompiled);
-  for (const { runtime, program } of runtimePrograms) {
+  for (const { runtime, program } of variantsOf(runtimePrograms)) {
     const options = { ...unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), timeout: 90_000 };
     test(`on ${runtime}`, options, async () => {
       const { server, authority } = known;

@@ -5,6 +5,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { variantsOf } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
@@ -103,7 +104,7 @@ async function lostLines(port: number): Promise<number> {
   return Number(/^tailrace_lost_log_lines_total (\d+)$/m.exec(metrics)?.[1]);
 }
 
-for (const { runtime, program } of runtimePrograms.filter(({ runtime }) => runtime !== "deno" || hasDeno)) {
+for (const { runtime, program } of variantsOf(runtimePrograms).filter(({ runtime }) => runtime !== "deno" || hasDeno)) {
   describe(`a node on ${runtime} keeps running when its output is`, () => {
     for (const [name, { losesLines, open }] of Object.entries(outputs)) {
       test(name, { timeout }, async () => {

@@ -7,6 +7,7 @@ import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { SmallVolume } from "../durability/support/small-volume.ts";
 import { runCli } from "../support/cli.ts";
+import { variantsOf } from "../support/long.ts";
 import { cliCommand, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -68,7 +69,7 @@ describe("a data folder that is the root of a volume", () => {
 });
 
 describe("other users can't read the streams", () => {
-  for (const { runtime, program } of runtimePrograms) {
+  for (const { runtime, program } of variantsOf(runtimePrograms)) {
     test(`on ${runtime}`, {
       timeout,
       ...unless(runtime !== "deno" || hasDeno, "npm did not install Deno"),

@@ -5,10 +5,11 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { runsOf } from "../support/long.ts";
 import { seedOfRun } from "../support/seeded.ts";
 import { runProducers } from "./support/producer-run.ts";
 
-const seeds = 300;
+const seeds = runsOf(300);
 
 /** Events that must occur, or the runs prove nothing. */
 const mustHappen = [
@@ -30,7 +31,7 @@ describe("producers' appends", () => {
       for (const [what, count] of tally) counts.set(what, (counts.get(what) ?? 0) + count);
       if (failure === undefined) continue;
       if (failed.length === 0) await runProducers(seed, console.log);
-      const replay = `TAILRACE_TEST_SEED=${seed} npm test -- test/promises/producers.test.ts`;
+      const replay = `TAILRACE_TEST_SEED=${seed} npm test -- test/promises/producers.scaled.test.ts`;
       failed.push(`seed ${seed}: ${failure.message}; replay it: ${replay}`);
     }
     console.log(`runs from seed ${from} on, in ${((performance.now() - sinceMs) / 1000).toFixed(1)} s`);

@@ -8,6 +8,7 @@ import { appendBatch } from "../../src/client/append/append.ts";
 import { fewStreamsMax } from "../../src/wire/features.ts";
 import { startCluster } from "../support/cluster.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
+import { longTest } from "../support/long.ts";
 import { createStreams, useManyStreams } from "../support/many-streams.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
 import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
@@ -72,45 +73,49 @@ test("behind the gate, a stream gets the replicas of a new factor, whichever nod
   }
 });
 
-test("a rolling upgrade from the release ends with dormant streams, and fails no append", {
-  timeout,
-  ...released,
-}, async (t) => {
-  const program = releasedProgram();
-  const root = fs.mkdtempSync(path.join(folder, "upgrade-"));
-  const cluster = await startCluster({ nodes: voters, folder: root, program });
-  t.after(() => cluster.close());
-  const idle = Array.from({ length: 12 }, (_, at) => `idle/${at}`);
-  for (const name of idle) await appendValue(cluster.node("a"), name, "old");
-  const writers = voters.map((id) => {
-    const { client, close } = connectTo(cluster.node(id).url);
-    const stream = `from/${id}`;
-    const append = (producer: { id: Buffer; sequence: number }) =>
-      appendBatch(client, { stream, payload: payloadOf(`${producer.sequence}`), producer });
-    return new SteadyWriter(stream, append, close);
-  });
-  const roll = async (afterEach: (id: string) => Promise<void>) => {
-    for (const id of voters) {
-      await cluster.node(id).restart({ program: cliCommand, args: ["--streams-max", "20000"] });
-      await Promise.all(writers.map((writer) => writer.appendMore()));
-      await afterEach(id);
-    }
-  };
-  await roll(async (id) => assert.equal(await metricAt(cluster.node(id), "tailrace_groups_dormant"), 0));
-  await useManyStreams(cluster.urls);
-  await roll(async () => {});
-  for (const id of voters) await untilMetric(cluster.node(id), "tailrace_groups_dormant", idle.length);
-
-  for (const writer of writers) await writer.stop();
-  for (const { stream, acknowledged } of writers) {
-    const { highWatermark } = await callRpc(cluster.node("b"), "LogService/Read", {
-      stream,
-      consistency: "CONSISTENCY_LINEARIZABLE",
+longTest(
+  "a rolling upgrade from the release ends with dormant streams, and fails no append",
+  {
+    timeout,
+    ...released,
+  },
+  async (t) => {
+    const program = releasedProgram();
+    const root = fs.mkdtempSync(path.join(folder, "upgrade-"));
+    const cluster = await startCluster({ nodes: voters, folder: root, program });
+    t.after(() => cluster.close());
+    const idle = Array.from({ length: 12 }, (_, at) => `idle/${at}`);
+    for (const name of idle) await appendValue(cluster.node("a"), name, "old");
+    const writers = voters.map((id) => {
+      const { client, close } = connectTo(cluster.node(id).url);
+      const stream = `from/${id}`;
+      const append = (producer: { id: Buffer; sequence: number }) =>
+        appendBatch(client, { stream, payload: payloadOf(`${producer.sequence}`), producer });
+      return new SteadyWriter(stream, append, close);
     });
-    assert.equal(highWatermark, `${acknowledged}`);
-  }
-  for (const name of idle) {
-    assert.deepEqual(await valuesAt(cluster.node("c"), name), ["old"]);
-    await appendValue(cluster.node("b"), name, "new", { expectedOffset: "1" });
-  }
-});
+    const roll = async (afterEach: (id: string) => Promise<void>) => {
+      for (const id of voters) {
+        await cluster.node(id).restart({ program: cliCommand, args: ["--streams-max", "20000"] });
+        await Promise.all(writers.map((writer) => writer.appendMore()));
+        await afterEach(id);
+      }
+    };
+    await roll(async (id) => assert.equal(await metricAt(cluster.node(id), "tailrace_groups_dormant"), 0));
+    await useManyStreams(cluster.urls);
+    await roll(async () => {});
+    for (const id of voters) await untilMetric(cluster.node(id), "tailrace_groups_dormant", idle.length);
+
+    for (const writer of writers) await writer.stop();
+    for (const { stream, acknowledged } of writers) {
+      const { highWatermark } = await callRpc(cluster.node("b"), "LogService/Read", {
+        stream,
+        consistency: "CONSISTENCY_LINEARIZABLE",
+      });
+      assert.equal(highWatermark, `${acknowledged}`);
+    }
+    for (const name of idle) {
+      assert.deepEqual(await valuesAt(cluster.node("c"), name), ["old"]);
+      await appendValue(cluster.node("b"), name, "new", { expectedOffset: "1" });
+    }
+  },
+);

@@ -11,11 +11,13 @@ import { fromPosition, toPosition } from "../wire/position.ts";
 import { settingsMessage } from "../wire/settings.ts";
 import type { LeaderRoute, LeaderWork, RouteContext } from "./leader-route.ts";
 import { callPeer, itself } from "./peers.ts";
+import { hasReason, nameNotFreeYet } from "./rejections.ts";
 import type { ServedStream } from "./served-stream.ts";
 
 export interface ClusterForksOptions {
   readonly context: RouteContext;
   readonly local: Forks<LocalStream>;
+  readonly isDeleting: (name: string) => boolean;
   readonly served: (local: LocalStream, requester: Requester) => ServedStream;
   readonly metaRoute: (requester: Requester) => LeaderRoute;
   readonly caughtUp: (requester: Requester, name: string) => Promise<void>;
@@ -72,6 +74,10 @@ export class ClusterForks implements Forks<ServedStream> {
     const route = this.#options.metaRoute(requester);
     const label = { what: `Cannot create stream "${name}"`, stream: name };
     route.checkAcceptsChanges(label);
-    return await route.lead({ label, ...work, repeats: true });
+    return await route.lead({ label, ...work, repeats: true }).catch((error: unknown) => {
+      throw hasReason(error, "not_ready", "fate_unknown") && this.#options.isDeleting(name)
+        ? nameNotFreeYet(label)
+        : error;
+    });
   }
 }

@@ -48,6 +48,7 @@ import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult 
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
 import {
+  beingDeleted,
   corruptCopy,
   hasReason,
   noCurrentCopy,
@@ -132,6 +133,11 @@ export class ClusterStream implements ServedStream {
     return this.#local.deleted || (this.#replica === undefined && this.#view().isDeleted);
   }
 
+  get isDeleting(): boolean {
+    const { log } = this.#local;
+    return log.isDeleting && !log.hasExpired;
+  }
+
   get closed(): boolean {
     return this.closeReason !== undefined;
   }
@@ -176,7 +182,7 @@ export class ClusterStream implements ServedStream {
   append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
     const { pipeline, ...rest } = options;
     if (pipeline === undefined) return this.#append(payload, rest);
-    const rejection = rejectionOfChange(this.#context, this.#label("append to stream"));
+    const rejection = this.#rejectionOfChange("append to stream");
     if (rejection) {
       pipeline.isBroken = true;
       return Promise.reject(rejection);
@@ -317,7 +323,12 @@ export class ClusterStream implements ServedStream {
 
   atLeader<T>(request: LeaderRequest<T>): Promise<T> {
     const { withoutLeader } = request;
-    if (withoutLeader === undefined || this.#route.isKnown || this.#local.log.replica?.isCorrupt !== false)
+    if (
+      withoutLeader === undefined ||
+      this.isDeleting ||
+      this.#route.isKnown ||
+      this.#local.log.replica?.isCorrupt !== false
+    )
       return this.#atLeader(request);
     const tried = this.#local
       // After a start, a closed stream is current only once it is loaded.
@@ -329,7 +340,7 @@ export class ClusterStream implements ServedStream {
   }
 
   #atLeader<T>({ verb, here, there, repeats, isRead = false, isChange = !isRead }: LeaderRequest<T>): Promise<T> {
-    const rejection = isChange ? rejectionOfChange(this.#context, this.#label(verb)) : undefined;
+    const rejection = isChange ? this.#rejectionOfChange(verb) : undefined;
     if (rejection) return Promise.reject(rejection);
     return this.#route.lead({
       label: { ...this.#label(verb), isRead },
@@ -337,6 +348,11 @@ export class ClusterStream implements ServedStream {
       there: (node, callOptions) => this.#forward(node, there, callOptions),
       repeats,
     });
+  }
+
+  /** The stream's leader may not know of the deletion yet. */
+  #rejectionOfChange(verb: string): TailraceError | undefined {
+    return this.isDeleting ? beingDeleted(this.name) : rejectionOfChange(this.#context, this.#label(verb));
   }
 
   atHolder<T>({ verb, here, there }: StreamRequest<T>): Promise<T> {

@@ -39,7 +39,7 @@ import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
 import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peers.ts";
-import { hasReason, notKnownYet } from "./rejections.ts";
+import { deletionPending, hasReason, nameNotFreeYet, notKnownYet } from "./rejections.ts";
 import type { RemoteView } from "./remote-view.ts";
 import type { ServedStream } from "./served-stream.ts";
 import { Waits } from "./waits.ts";
@@ -95,6 +95,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     this.forks = new ClusterForks({
       context: this.#context,
       local: local.forks,
+      isDeleting: (name) => this.#isDeleting(name),
       served: (stream, requester) => this.#served(stream, requester),
       metaRoute: (requester) => this.metaRoute(requester),
       caughtUp: (requester, name) => this.caughtUp(requester, name),
@@ -136,7 +137,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     requester: Requester = itself,
     settings: Partial<StreamSettings> = {},
   ): Promise<ServedStream> {
-    if (!this.#createOnAppend || streamId !== undefined || this.#local.has(name)) {
+    if (!this.#createOnAppend || streamId !== undefined || (this.#local.has(name) && !this.#isDeleting(name))) {
       return await this.find(name, streamId, requester);
     }
     checkStreamName(name, "stream");
@@ -341,6 +342,7 @@ export class ClusterStreams implements Streams<ServedStream> {
         repeats: true,
       });
     } catch (error) {
+      if (hasReason(error, "not_ready", "fate_unknown") && this.#isDeleting(name, id)) throw deletionPending(label);
       // An earlier attempt with an unknown outcome may have deleted the stream.
       if (!isNotFound(error) || error.facts.fate !== "unknown") throw error;
     }
@@ -377,12 +379,20 @@ export class ClusterStreams implements Streams<ServedStream> {
       repeats: true,
     });
     const { id, created } = await creation.catch((error: unknown) => {
+      if (hasReason(error, "not_ready", "fate_unknown", "stream_exists") && this.#isDeleting(name))
+        throw nameNotFreeYet(label);
       // The route retries `not_ready`, and then reports that there is no leader.
       const holder = hasReason(error, "not_ready") ? this.forks.holderOf(name) : undefined;
       throw holder !== undefined && this.forks.originOf(holder)?.isDraft ? nameReserved(name) : error;
     });
     if (!(await this.#untilChanged(() => this.#local.has(name, id)))) throw notKnownYet(label, this.#context.limits);
+    // An older leader responds with the stream that it is deleting.
+    if (!created && this.#isDeleting(name, id)) throw nameNotFreeYet(label);
     return { stream: this.get(name, id, requester), created };
+  }
+
+  #isDeleting(name: string, id?: number): boolean {
+    return this.#local.has(name, id) && this.#local.get(name).log.isDeleting;
   }
 
   /** This node, if the client will write here, and the node would keep the leadership. */

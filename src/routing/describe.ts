@@ -51,14 +51,14 @@ export function describeAtLeader(stream: ServedStream): Promise<StreamMessage> {
 }
 
 /** @param minEnd Returns the end that a copy must have reached. It drops if the stream loses records. */
-function describeRequest({ name, id }: ServedStream, minEnd: () => number): StreamRequest<StreamMessage> {
+function describeRequest({ name, id, isDeleting }: ServedStream, minEnd: () => number): StreamRequest<StreamMessage> {
   const minEndBefore = minEnd();
   const checkedEnd = (found: StreamMessage) => {
     const atLeast = Math.min(minEndBefore, minEnd());
     const ends = { logStart: Number(found.logStart), nextOffset: Number(found.highWatermark) };
     // rule describe-no-earlier-end: this node has reported more, so the next copy must be asked
     if (ends.nextOffset < atLeast) throw nodeLags(name, atLeast, ends);
-    return found;
+    return isDeleting ? { ...found, state: StreamState.DELETING } : found;
   };
   return {
     verb: "describe stream",

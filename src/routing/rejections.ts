@@ -5,7 +5,7 @@
 
 import { type ErrorFacts, type NodeAddress, type Reason, TailraceError } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";
-import { type StreamOffsets, withUnknownOutcome } from "../stream/stream-errors.ts";
+import { type StreamOffsets, streamNotFound, withUnknownOutcome } from "../stream/stream-errors.ts";
 
 /** Describes a request in errors. */
 export interface RequestLabel {
@@ -68,6 +68,32 @@ export function corruptCopy({ what }: RequestLabel, why: string, facts: ErrorFac
 export function notKnownYet(label: RequestLabel, limits: Limits): TailraceError {
   const why = `the stream was created, but this node did not learn of it within ${leaderWait(limits)}`;
   return notReady(label, why, "Try again: a retry doesn't create the stream twice");
+}
+
+/** Any other error would suggest that the stream stays. */
+export function deletionPending({ what, stream }: RequestLabel): TailraceError {
+  const words = {
+    what: `${what} yet`,
+    why: "the deletion is recorded, and will complete by itself once the cluster's leader reaches the stream's leader",
+    todo: "To wait for that, repeat the request. If it takes long, see tailrace cluster status",
+  };
+  return new TailraceError("not_ready", words, { stream, retryAfterMs });
+}
+
+export function nameNotFreeYet(label: RequestLabel): TailraceError {
+  const todo = "Try again when the deletion is complete. If it takes long, see tailrace cluster status";
+  return notReady(label, "a stream of this name is still being deleted", todo);
+}
+
+export function beingDeleted(stream: string): TailraceError {
+  return streamNotFound(stream, "it is being deleted", { fate: "nothing_written" });
+}
+
+/** A creation has succeeded, but its response needs a description, which has failed with `error`. */
+export function createdButUndescribed(stream: string, error: unknown): unknown {
+  if (!(error instanceof TailraceError) || error.code !== "unavailable") return error;
+  const label = { what: `Stream "${stream}" was created, but can't be described yet`, stream };
+  return notReady(label, error.why, "Try again: a retry doesn't create the stream twice");
 }
 
 /** The node that was asked doesn't know the stream yet. */

@@ -8,6 +8,7 @@ import { clone, type DescMessage, fromBinary, type MessageShape, toBinary } from
 import type { LocalRequest, Stream } from "../stream/types.ts";
 import { fromPosition } from "../wire/position.ts";
 import { pathOf, type UnaryMethod } from "./peers.ts";
+import { beingDeleted } from "./rejections.ts";
 
 /**
  * A stream as operations use it, whether it is a `Stream` of a standalone node or a `ClusterStream`. The methods that
@@ -37,12 +38,19 @@ export interface ServedStream
   readonly certainOffset?: number;
   /** Whether other nodes serve the reads. `settings` may then be those of the creation. Absent on a standalone node. */
   readonly isRemote?: boolean;
+  /** The deletion is recorded, but not complete: only reads are served. Absent on a standalone node. */
+  readonly isDeleting?: boolean;
   /** Whether this node would not learn of new records now. Absent on a standalone node. */
   isStale?(): boolean;
   /** Serves a request at the stream's leader. @throws {TailraceError} */
   atLeader<T>(request: LeaderRequest<T>): Promise<T>;
   /** Serves a request at a node that has a copy of the stream, preferably at this node. @throws {TailraceError} */
   atHolder<T>(request: StreamRequest<T>): Promise<T>;
+}
+
+/** For a request that builds on the stream without changing its log, which `atLeader` would reject. */
+export function checkNotDeleting({ name, isDeleting }: ServedStream): void {
+  if (isDeleting) throw beingDeleted(name);
 }
 
 /** A request that any node with a copy of the stream can serve. */

@@ -332,7 +332,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "stream", "appended to");
     const mayCreate = this.#options.createOnAppend && streamId === undefined;
-    if (mayCreate && this.#byName.get(name)?.log.hasExpired) await this.#deleteOnce(this.#byName.get(name));
+    if (mayCreate && isEnding(this.#byName.get(name))) await this.#deleteOnce(this.#byName.get(name));
     if (mayCreate) checkNoDraft(this.#byName.get(name));
     if (!mayCreate || this.#byName.has(name)) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
@@ -357,7 +357,7 @@ export class LocalStreams implements Streams<LocalStream> {
     if (wishes.unlessForks && this.hasForks(name)) throw nameHasForks(name);
     const asked = this.#settingsOf(name, given);
     const settings = this.quotas.boundsOf(name).settings(asked, given);
-    if (this.#byName.get(name)?.log.hasExpired) await this.#deleteOnce(this.#byName.get(name));
+    if (isEnding(this.#byName.get(name))) await this.#deleteOnce(this.#byName.get(name));
     const existing = this.#byName.get(name);
     checkNoDraft(existing);
     const pending = this.#creations.get(name);
@@ -368,7 +368,7 @@ export class LocalStreams implements Streams<LocalStream> {
       const found = await current(existing).catch((error: unknown) =>
         existing.deleted ? undefined : Promise.reject(error),
       );
-      if (found === undefined) return await this.create(name, given, requester, wishes, current);
+      if (found === undefined || isEnding(existing)) return await this.create(name, given, requester, wishes, current);
       if (!this.quotas.boundsOf(name).explains(found, asked, given)) throw streamExists(name, found, settings);
     } else if (pending !== undefined && !sameSettings(pending.settings, settings)) {
       // The other creation may fail. Its error is then thrown here too.
@@ -393,7 +393,7 @@ export class LocalStreams implements Streams<LocalStream> {
     const { name, settings } = draft;
     this.#checkServed();
     const old = this.#byName.get(name);
-    if (old?.log.hasExpired || old?.log.isDeleting) await this.#deleteOnce(old);
+    if (isEnding(old)) await this.#deleteOnce(old);
     const stream =
       this.#byName.get(name) ??
       (await (this.#creations.get(name) ?? this.#creations.start(name, settings, requester, { draft })).stream);
@@ -407,7 +407,7 @@ export class LocalStreams implements Streams<LocalStream> {
 
   hasForks(name: string): boolean {
     const isLiving = (stream: LocalStream | undefined) =>
-      stream !== undefined && !stream.log.isDraft && !stream.log.isDeleting && !stream.log.hasExpired;
+      stream !== undefined && !stream.log.isDraft && !isEnding(stream);
     if (isLiving(this.#byName.get(name))) return false;
     for (const id of this.#meta.catalogue.descendantsOf(name)) if (isLiving(this.byId(id))) return true;
     return false;
@@ -605,6 +605,11 @@ function extentOf(log: StreamLog, closedEnd: number) {
   const extent = { name, createdMicros: stored.createdMicros, startOffset: stored.creation.startOffset, endOffset };
   const canTell = replica?.isLoaded && replica.durableOffset >= endOffset;
   return canTell ? { ...extent, closed: log.machine.closedAt !== undefined } : extent;
+}
+
+/** Whether a creation must first complete the deletion of this holder of its name. */
+function isEnding(stream: LocalStream | undefined): boolean {
+  return stream !== undefined && (stream.log.hasExpired || stream.log.isDeleting);
 }
 
 function checkNoDraft(stream: LocalStream | undefined): void {

@@ -20,7 +20,12 @@ import { TailraceError } from "../../../model/errors.ts";
 import { checkStreamName, consumersName } from "../../../model/stream-name.ts";
 import { describeAtLeader } from "../../../routing/describe.ts";
 import { itself, type UnaryMethod } from "../../../routing/peers.ts";
-import { type ForwardedRequest, forwarded, type ServedStream } from "../../../routing/served-stream.ts";
+import {
+  checkNotDeleting,
+  type ForwardedRequest,
+  forwarded,
+  type ServedStream,
+} from "../../../routing/served-stream.ts";
 import { positionPastEnd } from "../../../stream/stream-errors.ts";
 import type { Requester, Stream } from "../../../stream/types.ts";
 import { StreamState } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
@@ -45,7 +50,10 @@ export function withNamedStream<T>(
   call: Call,
   work: (stream: ServedStream) => Promise<T>,
 ): Promise<T> {
-  return withStream(api, { name: request.stream, streamId: requestedStreamId(request) }, call, work);
+  return withStream(api, { name: request.stream, streamId: requestedStreamId(request) }, call, (stream) => {
+    checkNotDeleting(stream);
+    return work(stream);
+  });
 }
 
 /**

@@ -20,7 +20,9 @@ import { checkNoSecret, isSystemName } from "../../../model/stream-name.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { describeAtLeader, settingsIn } from "../../../routing/describe.ts";
 import { itself } from "../../../routing/peers.ts";
+import { createdButUndescribed } from "../../../routing/rejections.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
+import { checkNotDeleting } from "../../../routing/served-stream.ts";
 import { checkedRecords } from "../../../stream/append-records.ts";
 import { fillSettings, limitsOf } from "../../../stream/settings.ts";
 import { nameReserved, streamExists, streamNotFound, systemStream } from "../../../stream/stream-errors.ts";
@@ -71,8 +73,9 @@ export async function forkStream(api: ApiContext, request: ForkStreamRequest, ca
   const conflict = conflictOf(command, fork, settings, api);
   if (conflict !== undefined) throw fork.isDraft ? nameReserved(name) : conflict;
   const created = fork.isDraft && (await complete(api, stream, fork, call));
+  const undescribed = (error: unknown) => Promise.reject(createdButUndescribed(name, error));
   const described = api.permissions.allows(call, "view", name)
-    ? withOrigin(api, await describeLatest(stream, call), call)
+    ? withOrigin(api, await describeLatest(stream, call).catch(undescribed), call)
     : create(StreamSchema, { name, id: fromPosition(id), settings: request.settings });
   return create(ForkStreamResponseSchema, { stream: described, created, endOffset: fromPosition(copyEndOf(fork)) });
 }
@@ -108,6 +111,7 @@ async function planDraft(api: ApiContext, command: ForkCommand, call: Call): Pro
   checkNoSecret(name, "name");
   const streams = openStreams(api);
   const source = await call.race(streams.find(command.source, command.sourceId, call));
+  checkNotDeleting(source);
   const described = await asUse(source, describeLatest(source, call));
   // The source's writer doesn't write to the fork.
   const inherited = { ...settingsIn(described), writerTimeoutS: 0 };

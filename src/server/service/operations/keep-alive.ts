@@ -9,7 +9,7 @@ import { Waker } from "../../../base/waker.ts";
 import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
-import { forwarded, type ServedStream } from "../../../routing/served-stream.ts";
+import { checkNotDeleting, forwarded, type ServedStream } from "../../../routing/served-stream.ts";
 import { streamClosed, streamNotFound, systemStream } from "../../../stream/stream-errors.ts";
 import type { Stream } from "../../../stream/types.ts";
 import {
@@ -46,6 +46,7 @@ export async function keepAlive(api: ApiContext, request: KeepAliveRequest, call
 }
 
 async function signAtLeader(stream: ServedStream, request: KeepAliveRequest): Promise<ServedStream> {
+  checkNotDeleting(stream);
   // Without a timeout there is nothing to note, and the leader may be of an older version.
   if (stream.settings.writerTimeoutS === 0 || stream.closed) await stream.resolve({ at: "latest" });
   else {
@@ -71,6 +72,7 @@ async function waitForEnd(api: ApiContext, stream: ServedStream, endMs: number, 
 
 function checkOpen(stream: ServedStream): void {
   if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
+  checkNotDeleting(stream);
   if (stream.closeReason) throw streamClosed(stream.name, stream.highWatermark, stream.closeReason, undefined);
 }
 

@@ -87,7 +87,8 @@ async function findOrCreate(api: ApiContext, command: AppendCommand, call: Call)
     return await streams.getForAppend(name, streamId, call);
   }
   try {
-    return streams.get(name, undefined, call);
+    const known = streams.get(name, undefined, call);
+    if (!known.isDeleting) return known;
   } catch (error) {
     if (!isNotFound(error)) throw error;
   }

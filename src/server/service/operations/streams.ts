@@ -10,6 +10,7 @@ import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
 import { describe, describeWithStaleness, streamMessage } from "../../../routing/describe.ts";
+import { createdButUndescribed } from "../../../routing/rejections.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
@@ -328,7 +329,10 @@ async function createStream(api: ApiContext, request: CreateStreamRequest, call:
   if (call.routing === "forwarded")
     return create(CreateStreamResponseSchema, { stream: { id: fromPosition(stream.id) }, created });
   const mayView = api.permissions.allows(call, "view", request.name);
-  const described = mayView ? await call.race(describe(stream)) : givenStream(request, fromPosition(stream.id));
+  const undescribed = (error: unknown) => Promise.reject(createdButUndescribed(request.name, error));
+  const described = mayView
+    ? await call.race(describe(stream)).catch(undescribed)
+    : givenStream(request, fromPosition(stream.id));
   return create(CreateStreamResponseSchema, { stream: described, created });
 }
 

@@ -131,8 +131,7 @@ test("restore pauses idle lifetimes, and --no-lifetimes removes them", async () 
   await client.stream("used", { codec: text, idleTtlMs: 600_000 }).append("a");
   await client.stream("empty", { idleTtlMs: 900_000 }).create();
   await backUp(node, location);
-  const { stderr } = await run("", ["restore", location, newPath()]);
-  assert.match(stderr, /2 restored streams: "used" is the first to expire.*paused.*--no-lifetimes/);
+  assert.match(await runOk("", ["restore", location, newPath()]), /Retention and expiry are paused/);
   const copy = await restored(location, "--no-lifetimes");
   assert.equal(copy.stderr, "");
   for (const name of ["used", "empty"]) {

@@ -1,4 +1,5 @@
 /** In a cluster too, a shortened stream gets a branch, its retention is paused, and its consumers move back. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -8,6 +9,8 @@ import { flip, segmentsOf } from "../offline/folders.ts";
 import { run, runOk, valuesOf } from "../support/backups.ts";
 import type { Cluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { fourthReleasedCommit, needsRelease, unpackReleased } from "../support/released.ts";
 import { eagerRetention, retentionRounds } from "../support/retention.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -81,21 +84,22 @@ test("a repaired only copy waits for an observer, whose longer copy wins, also a
   }),
 );
 
-test("a recovery pauses retention, and ends a tail without digests beyond the branch", { timeout }, () =>
-  withCluster({ nodes: 3 }, async (cluster) => {
-    const { holder, other } = await onlyCopy(cluster);
-    await using client = connect(other.url);
-    const frames = client.services.log
-      .tail({ streams: [{ stream: name, start: { at: { case: "offset", value: 10n } } }] })
-      [Symbol.asyncIterator]();
-    await frames.next();
-    const ending = (async () => {
-      while (!(await frames.next()).done);
-    })().catch((error: unknown) => error);
-    await holder.end("SIGKILL");
-    await until(async () => (await run(other.url, ["cluster", "recover", holder.id, "--accept-loss"])).code === 0);
-    await assertResumesAt(other, 0);
-    assert.match(String(await ending), /has lost records|the next offset is/);
-    assert.deepEqual((await callRpc(other, "StreamService/ResumeRetention", { streams: ["*"] })).streams, [name]);
-  }),
-);
+test("a recovery pauses retention, and needs all nodes upgraded except the lost ones", {
+  timeout,
+  ...needsRelease(fourthReleasedCommit),
+}, () => {
+  const sources = temporaryFolder();
+  unpackReleased(sources, fourthReleasedCommit);
+  const older = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
+  return withCluster({ nodes: ["a", "b", older] }, async (cluster) => {
+    const [a, c] = [cluster.node("a"), cluster.node("c")];
+    const create = (at: number) =>
+      callRpc(a, "StreamService/CreateStream", { name: `s${at}`, settings: { replicationFactor: 1 } });
+    let at = 0;
+    await until(() => create(++at).then(async () => (await cluster.leaderOf(`s${at}`)) === c));
+    assert.match((await run(a.url, ["cluster", "recover", "--accept-loss"])).stderr, /too old to pause it: c/);
+    await c.end("SIGKILL");
+    await until(async () => (await run(a.url, ["cluster", "recover", "c", "--accept-loss"])).code === 0);
+    assert.deepEqual((await callRpc(a, "StreamService/ResumeRetention", { streams: ["*"] })).streams, [`s${at}`]);
+  });
+});

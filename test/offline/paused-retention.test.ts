@@ -5,6 +5,9 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, test } from "node:test";
 import { connect, RequestError, text } from "../../src/client/index.ts";
+import { systemHash } from "../../src/host/hash.ts";
+import { nodeDisk } from "../../src/host/node-disk.ts";
+import { BootstrapFile } from "../../src/membership/bootstrap-file.ts";
 import { builtInSettings } from "../../src/model/stream-settings.ts";
 import { creationOf } from "../../src/replica/checkpoints.ts";
 import { emptyState } from "../../src/replica/types.ts";
@@ -100,14 +103,14 @@ test("readers beyond a branch are told where it is", { timeout }, async () => {
   const old = await start(data);
   const id = await fillStream(old.url, "orders");
   await using earlier = connect(old.url);
-  const after = (await all(earlier.stream("orders").read()))[8]?.position ?? assert.fail();
+  const position = (await all(earlier.stream("orders").read()))[8]?.position ?? assert.fail();
   await old.end("SIGTERM");
   await changeBatch(data, { id, offset: 8 }, flipBit);
   await runOk("", ["repair", data, "--accept-loss"]);
   await using client = connect((await start(data)).url);
   const orders = client.stream("orders", { codec: text });
   for (const reason of ["PAST_END", "HISTORY_CHANGED"]) {
-    const error = await all(orders.read({ after })).catch((thrown: unknown) => thrown);
+    const error = await all(orders.read({ from: { position } })).catch((thrown: unknown) => thrown);
     assert.ok(error instanceof RequestError, `${reason}: ${error}`);
     assert.deepEqual([error.reason, error.detail?.branches.map(({ offset }) => offset)], [reason, [8n]]);
     assert.match(error.todo, /shortened to offset 8 at/);
@@ -138,6 +141,16 @@ test("paused streams outlive their lifetimes, also if they are appended to", { t
   );
   await client.services.streams.resumeRetention({ streams: ["*"] });
   await until(async () => (await namesOf(client)).length === 0);
+});
+
+test("a copy that replaces its original has its retention paused", { timeout }, async () => {
+  const data = copied(original);
+  const diskId = fs.readFileSync(path.join(data, "id")).toString("hex", 16, 32);
+  await (await BootstrapFile.open(data, nodeDisk(), systemHash)).saveCopy({ diskId, original: "127.0.0.1:1" });
+  await runOk("", ["repair", data, "--keep-disk-id", "--accept-loss"]);
+  await using client = connect((await start(data)).url);
+  const { branches, retentionPaused } = await client.stream("orders").describe();
+  assert.deepEqual([branches?.map(({ offset }) => offset), retentionPaused], [[101], true]);
 });
 
 test("a fork whose completion is lost keeps its records", { timeout }, async () => {

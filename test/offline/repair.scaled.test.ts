@@ -584,6 +584,11 @@ describe("repair", () => {
         const appended = steps % 2 === 0 ? await appendIfItStarts(data) : 0;
         await repairOn(dying(1e9).disk, data, flags, print);
         await assertWholeHere(data, large + small + appended);
+        const reopened = await openFolder(data);
+        const streams = await streamsOf(reopened);
+        if (large < largeRecords) assert.ok(streams.paused.has(folder.large), `paused after step ${steps}`);
+        streams.stop();
+        await reopened.close();
         // Only a few iterations start a real node, because each start takes a second.
         if (steps % 16 === 7) await assertServed(data, large, small);
         fs.rmSync(path.dirname(data), { recursive: true });

@@ -218,7 +218,7 @@ export async function checkByReading(
   }
   const { stream } = read;
   const message = `Stream "${stream}" has lost records: it has a different record at offset ${offset - 1} than before`;
-  const todo = "Find out at which offset the cluster was restored or recovered, and reread from there";
+  const todo = "Describe the stream, and reread from the lowest branch since your last read";
   const detail = create(ErrorDetailSchema, { reason: Reason.HISTORY_CHANGED, stream, todo });
   throw new RequestError("refused", Code.DataLoss, message, detail);
 }

@@ -6,32 +6,11 @@
 
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import { checkNoSecret, checkStreamName, isSystemName, streamNameMaxBytes } from "../model/stream-name.ts";
-import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
+import type { PrefixDefaults } from "../model/stream-settings.ts";
 import { catalogueMaxBytes } from "./entries.ts";
 
 /** Limit on the prefixes that have defaults. */
 const prefixDefaultsMax = 1_000;
-
-/** The settings that a new stream gets from its prefixes and its creator. The node's defaults supply the rest. */
-export function withDefaults(
-  defaults: PrefixDefaults,
-  name: string,
-  given: Partial<StreamSettings>,
-): Partial<StreamSettings> {
-  let settings: Partial<StreamSettings> = {};
-  for (let length = 0; defaults.size > 0 && length <= name.length; length++) {
-    const ofPrefix = defaults.get(name.slice(0, length));
-    if (ofPrefix !== undefined) settings = overlaid(settings, ofPrefix);
-  }
-  return overlaid(settings, given);
-}
-
-/** A lifetime replaces a lifetime of the other kind, too. Otherwise a default could end a stream before its creator meant. */
-export function overlaid(below: Partial<StreamSettings>, above: Partial<StreamSettings>): Partial<StreamSettings> {
-  const given = Object.fromEntries(Object.entries(above).filter(([, value]) => value !== undefined));
-  const hasLifetime = above.expiresAt !== undefined || above.idleTtlS !== undefined;
-  return { ...below, ...(hasLifetime ? { expiresAt: 0, idleTtlS: 0 } : {}), ...given };
-}
 
 /** Returns the prefix without a trailing `*`. @throws {TailraceError} `invalid_field` */
 export function checkedPrefix(pattern: string): string {

@@ -7,12 +7,12 @@
  */
 
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
-import { withDefaults } from "../catalogue/prefix-defaults.ts";
 import type { ProducerPosition } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import { isShortLived } from "../model/lifetime.ts";
 import { checkStreamName, consumersName } from "../model/stream-name.ts";
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
+import { withDefaults } from "../model/with-defaults.ts";
 import type { Replica } from "../replica/replica.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { auditName } from "../stream/audit-settings.ts";

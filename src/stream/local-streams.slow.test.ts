@@ -233,6 +233,7 @@ describe("create()", () => {
       while (folder.log(3) === undefined) await new Promise((resolve) => setImmediate(resolve));
       folder.refuse = 1;
       await assertRejectsWith(creation, { reason: "disk_full" });
+      await assert.rejects(creation, /"a" was created, but/);
       const stream = streams.get("a");
       assert.deepEqual(await stream.read({ startOffset: 0, maxBytes: 1, controlBatches: true }), {
         batches: [],

@@ -11,11 +11,11 @@
 
 import type { CatalogueEvent, CatalogueView } from "../catalogue/catalogue.ts";
 import type { MetaChange } from "../catalogue/change.ts";
-import { withDefaults } from "../catalogue/prefix-defaults.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, consumersName, isSystemName } from "../model/stream-name.ts";
 import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
+import { withDefaults } from "../model/with-defaults.ts";
 import { isExpectedError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
@@ -402,7 +402,8 @@ export class LocalStreams implements Streams<LocalStream> {
   }
 
   async #createLog({ name, log }: LocalStream): Promise<void> {
-    if (this.#options.logs.holds(log.stored)) await orDiskFull(log.createLog(), cannotCreate(name), { stream: name });
+    const what = log.isDraft ? cannotCreate(name) : `Stream "${name}" was created, but its log can't be stored yet`;
+    if (this.#options.logs.holds(log.stored)) await orDiskFull(log.createLog(), what, { stream: name });
   }
 
   hasForks(name: string): boolean {

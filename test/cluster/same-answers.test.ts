@@ -13,6 +13,8 @@ const options = { timeout: 120_000 };
 const records = [{ value: btoa("1") }];
 const producer = { id: btoa("0123456789abcdef"), epoch: 1 };
 const otherDigest = btoa("x".repeat(32));
+/** One caller for each protocol and encoding. */
+const protocols = /^(gRPC|gRPC-Web over HTTP\/1.1|Connect over HTTP\/2|Connect JSON over HTTP\/2, by GET.*)$/;
 const json = { "content-type": "application/json" };
 const produced = (epoch: number, sequence: number, id = "p") => ({
   "producer-id": id,
@@ -181,7 +183,9 @@ async function compare(request: Request, reason: string | undefined): Promise<vo
 
 async function answersTo(request: Request, { url, callers }: (typeof nodes)[number]): Promise<{ reason: unknown }[]> {
   if ("rpc" in request) {
-    const able = callers.filter((caller) => caller.canStreamRequests || !request.rpc.endsWith("AppendStream"));
+    const able = callers
+      .filter(({ name }) => protocols.test(name))
+      .filter((caller) => caller.canStreamRequests || !request.rpc.endsWith("AppendStream"));
     return await Promise.all(
       able.map(async (caller) => {
         const { answers, error } = await caller.call(request.rpc, request.message, { timeoutMs: 30_000 });

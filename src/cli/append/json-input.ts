@@ -4,10 +4,10 @@
  * @module
  */
 import { byteOrderMark, isJsonSpace } from "../../base/json-field.ts";
-import { withDefaults } from "../../catalogue/prefix-defaults.ts";
 import { responseMaxMs, whenAdmitted } from "../../client/common/retry.ts";
 import { type TailraceClient, toRequestError } from "../../client/index.ts";
 import { isJsonType } from "../../model/content-type.ts";
+import { withDefaults } from "../../model/with-defaults.ts";
 import { givenSettings } from "../../wire/settings.ts";
 
 const inTime = { timeoutMs: responseMaxMs };

@@ -10,12 +10,12 @@
 import { toJsonString } from "@bufbuild/protobuf";
 import { byteOrderMark } from "../../../base/json-field.ts";
 import { jsonLineStart } from "../../../base/json-lines.ts";
-import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
 import { isJsonType } from "../../../model/content-type.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { RecordFields } from "../../../model/record-fields.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
+import { withDefaults } from "../../../model/with-defaults.ts";
 import { decompressChunks, encodingHeader, encodingsIn } from "../../../protocol/compression.ts";
 import { RequestBody } from "../../../protocol/request-body.ts";
 import { AppendResponseSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";

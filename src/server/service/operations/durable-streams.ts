@@ -4,11 +4,11 @@
  * @module
  */
 
-import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
 import type { CloseReason } from "../../../model/close-reason.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { type StreamSettings, settingsInUse } from "../../../model/stream-settings.ts";
+import { withDefaults } from "../../../model/with-defaults.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { nameHasForks } from "../../../stream/stream-errors.ts";
 import { featuresOf } from "../../../wire/features.ts";

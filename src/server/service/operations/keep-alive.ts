@@ -6,9 +6,9 @@
 import { create } from "@bufbuild/protobuf";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
-import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
+import { withDefaults } from "../../../model/with-defaults.ts";
 import { checkNotDeleting, forwarded, type ServedStream } from "../../../routing/served-stream.ts";
 import { streamClosed, streamNotFound, systemStream } from "../../../stream/stream-errors.ts";
 import type { Stream } from "../../../stream/types.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { withDefaults } from "../../../catalogue/prefix-defaults.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import { hasDueTimes } from "../../../model/due-time.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { settingsInUse } from "../../../model/stream-settings.ts";
+import { withDefaults } from "../../../model/with-defaults.ts";
 import { emptyState } from "../../../replica/types.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { checkedRecords } from "../../../stream/append-records.ts";

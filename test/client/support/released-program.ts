@@ -1,6 +1,6 @@
 /**
  * A program that was written for the client of 1e7a800, and uses what that release documented. Don't adapt it to a
- * later client: test/client/released.test.ts runs it with both. Arguments: a node's URL, and a prefix for its streams.
+ * later client: test/client/released.scaled.test.ts runs it with both. Arguments: a node's URL, and a prefix for its streams.
  */
 import { http2 } from "../../../src/client/http2.ts";
 import {

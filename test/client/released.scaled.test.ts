@@ -5,6 +5,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import {
   fourthReleasedCommit,
@@ -27,7 +28,7 @@ const given = [
   ...["RequestError", "StoredRecord<string>", "Stream<string>", "Tailrace"],
 ];
 
-for (const commit of [secondReleasedCommit, fourthReleasedCommit]) {
+for (const commit of isLong ? [secondReleasedCommit, fourthReleasedCommit] : [fourthReleasedCommit]) {
   describe(`the client of ${commit}`, needsRelease(commit), () => {
     const released = temporaryFolder();
     before(() => {

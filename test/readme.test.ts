@@ -8,6 +8,7 @@ import { shellWord } from "../src/base/shell-word.ts";
 import { temporaryFolder } from "./support/data-folder.ts";
 import { commandLinesOf, read, root } from "./support/doc-pages.ts";
 import { Reader } from "./support/reader.ts";
+import { compileForNode } from "./support/runtimes.ts";
 import { needsPrograms } from "./support/tools.ts";
 import { until } from "./support/until.ts";
 
@@ -17,12 +18,13 @@ const reader = new Reader();
 const { shell } = reader;
 
 test("the install line puts the checkout's command on the path", options, () => {
-  // `npm ci` has already built the real checkout. Building it again would disturb the tests that run meanwhile.
+  // Not the real checkout, whose dist/ is missing while the test of the package rebuilds it.
   const [checkout, prefix] = [temporaryFolder(), temporaryFolder()];
   const { scripts: _, ...manifest } = JSON.parse(read("package.json"));
   fs.writeFileSync(path.join(checkout, "package.json"), JSON.stringify(manifest));
   fs.cpSync(path.join(root, "bin"), path.join(checkout, "bin"), { recursive: true });
-  fs.symlinkSync(path.join(root, "dist"), path.join(checkout, "dist"));
+  compileForNode("src/cli/main.ts", path.join(checkout, "dist/cli"));
+  fs.symlinkSync(path.join(root, "node_modules"), path.join(checkout, "dist/node_modules"));
   const install = shell.command(readme, "npm ci && npm install", { "npm ci && ": "" });
   shell.sh(`cd ${shellWord(checkout)} && npm_config_offline=true npm_config_prefix=${shellWord(prefix)} ${install}`);
   assert.equal(shell.sh(`${shellWord(prefix)}/bin/tailrace --version`), `${manifest.version}\n`);

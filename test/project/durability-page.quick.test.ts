@@ -35,10 +35,14 @@ describe(pageName, () => {
 
   for (const { words, tests } of all) {
     test(`names a test for: ${words.slice(0, 80)}`, () => {
-      assert.notEqual(tests.length, 0, `no test is named for: ${words}`);
+      assert.ok(
+        tests.some(({ file }) => !file.includes(".long.")),
+        `no test of .ci/run is named for: ${words}`,
+      );
       for (const { file, name } of tests) {
         const source = fs.readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");
         assert.ok(source.includes(name), `${file} has no test "${name}"`);
+        assert.ok(!source.includes(`longTest("${name}`), `only test:long runs "${name}"`);
       }
     });
   }

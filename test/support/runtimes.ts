@@ -39,8 +39,7 @@ export const runtimePrograms = programsOf(cli).map((each) =>
 );
 
 /** Bundles the program for Node, which is ten times as fast as compiling it. `removeCompiled` deletes it. */
-export function compileForNode(source = cli): void {
-  const outdir = path.dirname(compiledPath(source));
+export function compileForNode(source = cli, outdir = compiled): void {
   execFileSync(bun, ["build", path.join(root, source), "--target=node", "--packages=external", "--outdir", outdir]);
 }
 

@@ -18,6 +18,7 @@ import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import { ErrorDetailSchema, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { endSegments } from "../support/end-segments.ts";
+import { longTest, runsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { RestartedFolder } from "./support/kill-cycles.ts";
@@ -33,7 +34,7 @@ function volume(): SmallVolume {
   return mounted;
 }
 
-const cycles = 5;
+const cycles = runsOf(5);
 /** Appends must succeed within this many milliseconds once there is space. */
 const againMs = 5_000;
 /** Milliseconds between appends to a full volume. */
@@ -184,58 +185,62 @@ describe("a volume that is full to its last byte", () => {
     { name: "has created the segment but not written to it", fillsAt: ".log" },
     { name: "has created the segment but not its index", fillsAt: ".index" },
   ]) {
-    test(`C017: the volume fills up when a segment roll ${name}; the next append succeeds once there is space`, {
-      ...skip,
-      timeout: 30_000,
-    }, async () => {
-      const data = path.join(volume().folder, "roll");
-      let armed = false;
-      const disk = fillingDisk(fillsAt, () => armed && volume().fill());
-      const folder = await open(data, disk);
-      const log = make(folder);
-      const contents: number[] = [];
-      const append = async () => {
-        const { index } = await log.append({
-          kind: BatchKind.records,
-          payload: payload(contents.length),
-          recordCount: 1,
-        });
-        contents[index] = contents.length;
-      };
-      for (let i = 0; i < 30; i++) await append();
-      armed = true;
-      let rejected = 0;
-      for (let i = 0; i < 200 && rejected < 3; i++) {
-        await append().catch((error: unknown) => {
-          assert.ok(error instanceof NoSpaceError, String(error));
-          rejected++;
-        });
-      }
-      armed = false;
-      assert.ok(rejected > 0 || fillsAt === ".index");
-      volume().empty();
-      await untilTaken(append);
-      for (let i = 0; i < 30; i++) await append();
-      await checkRead(log);
-      await folder.close();
-      const names = fs.readdirSync(path.join(data, "groups", "1", "1")).sort();
-      const orphans = names.filter(
-        (file) => file.endsWith(".index") && !names.includes(file.replace(".index", ".log")),
-      );
-      assert.deepEqual(orphans, []);
-      const again = await open(data, nodeDisk());
-      const found = again.log(1);
-      assert.ok(found);
-      await checkRead(found);
-      await again.close();
+    longTest(
+      `C017: the volume fills up when a segment roll ${name}; the next append succeeds once there is space`,
+      {
+        ...skip,
+        timeout: 30_000,
+      },
+      async () => {
+        const data = path.join(volume().folder, "roll");
+        let armed = false;
+        const disk = fillingDisk(fillsAt, () => armed && volume().fill());
+        const folder = await open(data, disk);
+        const log = make(folder);
+        const contents: number[] = [];
+        const append = async () => {
+          const { index } = await log.append({
+            kind: BatchKind.records,
+            payload: payload(contents.length),
+            recordCount: 1,
+          });
+          contents[index] = contents.length;
+        };
+        for (let i = 0; i < 30; i++) await append();
+        armed = true;
+        let rejected = 0;
+        for (let i = 0; i < 200 && rejected < 3; i++) {
+          await append().catch((error: unknown) => {
+            assert.ok(error instanceof NoSpaceError, String(error));
+            rejected++;
+          });
+        }
+        armed = false;
+        assert.ok(rejected > 0 || fillsAt === ".index");
+        volume().empty();
+        await untilTaken(append);
+        for (let i = 0; i < 30; i++) await append();
+        await checkRead(log);
+        await folder.close();
+        const names = fs.readdirSync(path.join(data, "groups", "1", "1")).sort();
+        const orphans = names.filter(
+          (file) => file.endsWith(".index") && !names.includes(file.replace(".index", ".log")),
+        );
+        assert.deepEqual(orphans, []);
+        const again = await open(data, nodeDisk());
+        const found = again.log(1);
+        assert.ok(found);
+        await checkRead(found);
+        await again.close();
 
-      async function checkRead(of: GroupLog) {
-        const belowIndex = of.durableEnd.index;
-        const batches = await of.read({ from: { index: 0 }, belowIndex, maxBytes: 1 << 30 });
-        const values = batches.filter(({ kind }) => kind === BatchKind.records).map((batch) => batch.payload);
-        assert.deepEqual(values, contents.filter((value) => value !== undefined).map(payload));
-      }
-    });
+        async function checkRead(of: GroupLog) {
+          const belowIndex = of.durableEnd.index;
+          const batches = await of.read({ from: { index: 0 }, belowIndex, maxBytes: 1 << 30 });
+          const values = batches.filter(({ kind }) => kind === BatchKind.records).map((batch) => batch.payload);
+          assert.deepEqual(values, contents.filter((value) => value !== undefined).map(payload));
+        }
+      },
+    );
   }
 });
 

@@ -10,6 +10,7 @@ import { archiveArgs } from "../support/archived-streams.ts";
 import { runCli } from "../support/cli.ts";
 import type { Cluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -33,7 +34,6 @@ interface Case {
 
 const intact = /^orders +c +records from offset 10 on +a, b /m;
 const cases: readonly Case[] = [
-  { name: "one repaired replica is refilled, and votes again", loses: { a: 1 }, isRepaired: true, kept: 10 },
   {
     name: "two repaired replicas don't outvote an intact one",
     loses: { a: 1, b: 1 },
@@ -41,6 +41,7 @@ const cases: readonly Case[] = [
     row: intact,
     kept: 10,
   },
+  { name: "one repaired replica is refilled, and votes again", loses: { a: 1 }, isRepaired: true, kept: 10 },
   {
     name: "two emptied replicas don't outvote an intact one",
     loses: { a: 0, b: 0 },
@@ -71,7 +72,7 @@ const cases: readonly Case[] = [
   },
 ];
 
-for (const one of cases) {
+for (const one of variantsOf(cases)) {
   test(one.name, { timeout: 180_000 }, () =>
     withCluster({ nodes: 3 }, async (cluster) => {
       await corrupt(cluster, one);
@@ -81,7 +82,7 @@ for (const one of cases) {
   );
 }
 
-test("a dormant stream with repaired replicas is reported and recovered", { timeout: 180_000 }, () =>
+longTest("a dormant stream with repaired replicas is reported and recovered", { timeout: 180_000 }, () =>
   withCluster({ nodes: 3 }, async (cluster) => {
     await useManyStreams(cluster.urls);
     await corrupt(cluster, { loses: { a: 0, b: 1, c: 2 }, isRepaired: true });
@@ -90,7 +91,7 @@ test("a dormant stream with repaired replicas is reported and recovered", { time
   }),
 );
 
-test("all replicas agree on the start of a stream that has lost its trim", { timeout: 180_000 }, () =>
+longTest("all replicas agree on the start of a stream that has lost its trim", { timeout: 180_000 }, () =>
   withCluster({ nodes: 3, args: archiveArgs(temporaryFolder()) }, async (cluster) => {
     await useManyStreams(cluster.urls);
     const id = await fillStream(cluster.node("c").url, stream, 3n);
@@ -111,7 +112,7 @@ test("all replicas agree on the start of a stream that has lost its trim", { tim
   }),
 );
 
-test("a stream that is recovered from an observer returns to its voters", { timeout: 180_000 }, () =>
+longTest("a stream that is recovered from an observer returns to its voters", { timeout: 180_000 }, () =>
   withCluster({ nodes: ["a", "b", "c", { id: "o", role: "observer" }] }, async (cluster) => {
     await corrupt(cluster, { loses: { a: 1, b: 1, c: 1 }, isRepaired: true });
     await recover(cluster, /^orders +o +records from offset 10 on/m);
@@ -119,7 +120,7 @@ test("a stream that is recovered from an observer returns to its voters", { time
   }),
 );
 
-test("a recovery finds a corrupt voter from which the stream is moving away", { timeout: 180_000 }, () =>
+longTest("a recovery finds a corrupt voter from which the stream is moving away", { timeout: 180_000 }, () =>
   withCluster({ nodes: 3 }, async (cluster) => {
     await corrupt(cluster, { loses: { a: 1, b: 1 }, isRepaired: false });
     await succeed(cluster.node("c").url, ["cluster", "remove", "a"]);
@@ -128,19 +129,23 @@ test("a recovery finds a corrupt voter from which the stream is moving away", { 
   }),
 );
 
-test("a recovery finds replicas that were cut back to the time of a standalone node", {
-  timeout: 180_000,
-}, async () => {
-  const data = place();
-  const standalone = await startNode({ data, args: ["--node-id", "a"] });
-  const id = await fillStream(standalone.url, stream).finally(() => standalone.end("SIGTERM"));
-  await withCluster({ nodes: [{ data }, "b", "c"], voters: 1 }, async (cluster) => {
-    for (const node of cluster.nodes) await until(() => votesIn(node, stream));
-    await corrupt(cluster, { loses: { a: 0, b: 1 }, isRepaired: true }, id);
-    await recover(cluster, intact);
-    await assertContinuesAt(cluster, 10);
-  });
-});
+longTest(
+  "a recovery finds replicas that were cut back to the time of a standalone node",
+  {
+    timeout: 180_000,
+  },
+  async () => {
+    const data = place();
+    const standalone = await startNode({ data, args: ["--node-id", "a"] });
+    const id = await fillStream(standalone.url, stream).finally(() => standalone.end("SIGTERM"));
+    await withCluster({ nodes: [{ data }, "b", "c"], voters: 1 }, async (cluster) => {
+      for (const node of cluster.nodes) await until(() => votesIn(node, stream));
+      await corrupt(cluster, { loses: { a: 0, b: 1 }, isRepaired: true }, id);
+      await recover(cluster, intact);
+      await assertContinuesAt(cluster, 10);
+    });
+  },
+);
 
 async function corrupt(
   cluster: Cluster,

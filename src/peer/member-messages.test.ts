@@ -76,9 +76,9 @@ describe("a round trip preserves", () => {
     });
   }
 
-  test("the response to a join", () => {
+  test("the response to a join, also with a voter that was standalone", () => {
     const firstBatch = { checkpoint: new Uint8Array([1, 2]), startOffset: 0, appendTimeMicros: 2 ** 51 };
-    const answer: JoinResponse = { firstBatch, voters: [replica] };
+    const answer: JoinResponse = { firstBatch, voters: [replica, `/${"ab".repeat(16)}/0`] };
     assert.deepEqual(readJoinResponse(sent(JoinResponseSchema, joinResponse(answer))), answer);
   });
 });

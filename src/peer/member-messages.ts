@@ -191,7 +191,8 @@ export function readJoinResponse({
   appendTimeMicros,
   voters,
 }: WireJoinResponse): JoinResponse {
-  for (const voter of voters) checkReplica(voter, "voters");
+  // The voter of a formerly standalone or restored node has no node id in the logs of other nodes.
+  for (const voter of voters) checkReplica(voter.startsWith("/") ? `unnamed${voter}` : voter, "voters");
   return {
     firstBatch: {
       checkpoint,

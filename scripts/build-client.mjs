@@ -57,7 +57,7 @@ async function compile({ folder, type }) {
     include: [],
     files: Object.values(entries).map((entry) => `src/${entry}.ts`),
   });
-  await runStep("tsc", ["-p", staging]);
+  await runStep("tsc", ["-p", staging, "--checkers", "1"]);
   copyReached(folder, ".js");
   copyReached(folder, ".d.ts");
   // Bundlers read `sideEffects` from the nearest package.json.
@@ -119,6 +119,6 @@ function writeJson(file, value) {
 }
 
 async function runStep(command, args) {
-  const { status, output } = await run(command, args);
+  const { status, output } = await run(command, args, { env: { GOGC: "400" } });
   if (status !== 0) throw new Error(`Cannot build tailrace-client: ${command} failed.\n${output}`);
 }

@@ -17,10 +17,10 @@ if (!hasCompiler) {
 await buildConsole();
 await rm(join(root, "dist"), { recursive: true, force: true });
 for (const [command, ...args] of [
-  ["tsc", "-p", "tsconfig.build.json"],
+  ["tsc", "-p", "tsconfig.build.json", "--checkers", "1"],
   ["node", join("scripts", "descriptors.mjs"), join("dist", "wire", "gen")],
 ]) {
-  const { status, output } = await run(command, args);
+  const { status, output } = await run(command, args, { env: { GOGC: "400" } });
   if (status === 0) continue;
   console.error(output.trimEnd());
   process.exit(1);

@@ -142,8 +142,8 @@ test("a corrupt copy is reported, and not chosen", async () => {
 test("a recovery that loses the leader says that it is unfinished", async (t) => {
   const { context, decided } = clusterWith([]);
   const { mock } = t.mock.method(context.streams.meta, "append");
-  mock.mockImplementationOnce(() => Promise.reject(new OutcomeUnknownError("the leader has changed")), 1);
-  await assert.rejects(recoverStreams(context, lostNodes, true), { message: /Cannot finish/, todo: /nodes' logs/ });
+  mock.mockImplementationOnce(() => Promise.reject(new OutcomeUnknownError("the leader has changed")), 3);
+  await assert.rejects(recoverStreams(context, lostNodes, true), { message: /Cannot finish/, todo: /branches/ });
   assert.equal(decided.get(1)?.replica, "a/disk/0");
 });
 

@@ -27,8 +27,14 @@ export async function copyRecordOf(disk: DiskReads, folder: string): Promise<Cop
   return copy?.diskId === Buffer.from(id.diskId).toString("hex") ? copy : undefined;
 }
 
-/** Explains the two ways to use a copied folder. */
-export function copyLines(folder: string, { original }: CopyRecord): string[] {
+/** Explains how to use a copied folder. */
+export function copyLines(folder: string, { original, isOutdated }: CopyRecord): string[] {
+  if (isOutdated) {
+    return [
+      `${folder} is an old copy, from before its cluster grew. Start the node with an empty folder.`,
+      `Only if all other disks are lost, run "tailrace repair ${shellWord(folder)} --alone"`,
+    ];
+  }
   return [
     `${folder} is a copy: the node at ${original} has used the same disk id in the cluster, so a node with this folder cannot join. Either:`,
     `  run "tailrace repair ${shellWord(folder)} --new-disk-id --node-id NEW" to make it a new node, and start it with --node-id NEW. If the cluster had only one node, the copy starts its own cluster. Or`,
@@ -47,6 +53,10 @@ export async function keepDiskId(
   if (!copy) {
     await print(["nothing to do: this data folder is not marked as a copy"]);
     return true;
+  }
+  if (copy.isOutdated) {
+    await print(copyLines(absolute, copy));
+    return false;
   }
   if (!acceptLoss) {
     await print([

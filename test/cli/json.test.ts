@@ -62,7 +62,7 @@ test("restore and repair print one object", { timeout }, async () => {
   await node.append("saved", "a");
   const [{ copiedBytes, removed, replaced, ...backup }] = await json("backup", location);
   assert.deepEqual(await json("restore", location, restored), [
-    { ...backup, folder: restored, damaged: [], expiring: [] },
+    { ...backup, folder: restored, damaged: [], expiring: [], retentionPaused: true },
   ]);
   const [{ needsRepair, check, report }] = await json("repair", restored);
   assert.deepEqual(

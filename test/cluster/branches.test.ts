@@ -41,7 +41,7 @@ async function assertResumesAt({ url }: ClusterNode, offset: number): Promise<vo
   const orders = client.stream(name, { codec: text });
   assert.equal((await orders.append("next")).offset, offset);
   assert.equal(JSON.parse(await runOk(url, ["cursors", "ls", name, "--json"])).offset, offset);
-  const { branches, retentionPaused } = await orders.describe();
+  const { branches, retentionPaused } = (await orders.describe()) ?? assert.fail();
   assert.deepEqual([branches?.at(-1)?.offset, retentionPaused], [offset, true]);
 }
 
@@ -62,7 +62,7 @@ test("a repaired only copy resumes by itself, beside a node that is down", { tim
     await retentionRounds(client);
     assert.equal((await valuesOf(client, name)).length, 9);
     await runOk(holder.url, ["streams", "resume-retention", name]);
-    await until(async () => (await client.stream(name).describe()).startOffset === 9);
+    await until(async () => (await client.stream(name).describe())?.startOffset === 9);
   }),
 );
 

@@ -92,8 +92,8 @@ for (const [name, prepare] of Object.entries(commands)) {
     assert.deepEqual((await streams.resumeRetention({ streams: ["*"], dryRun: true })).streams, paused);
     await assert.rejects(streams.resumeRetention({ streams: ["ordres"] }), /ordres/);
     await runOk(url, ["streams", "resume-retention"]);
-    await until(async () => (await client.stream("orders").describe()).startOffset === 100);
-    const { branches, retentionPaused } = await client.stream("orders").describe();
+    await until(async () => (await client.stream("orders").describe())?.startOffset === 100);
+    const { branches, retentionPaused } = (await client.stream("orders").describe()) ?? assert.fail();
     assert.deepEqual([branches?.map(({ offset }) => offset), retentionPaused], [[100], undefined]);
   });
 }
@@ -143,13 +143,19 @@ test("paused streams outlive their lifetimes, also if they are appended to", { t
   await until(async () => (await namesOf(client)).length === 0);
 });
 
-test("a copy that replaces its original has its retention paused", { timeout }, async () => {
+test("a copy that replaces its original has its retention paused, and an outdated one is rejected", {
+  timeout,
+}, async () => {
   const data = copied(original);
   const diskId = fs.readFileSync(path.join(data, "id")).toString("hex", 16, 32);
-  await (await BootstrapFile.open(data, nodeDisk(), systemHash)).saveCopy({ diskId, original: "127.0.0.1:1" });
+  const file = await BootstrapFile.open(data, nodeDisk(), systemHash);
+  await file.saveCopy({ diskId, original: "b", isOutdated: true });
+  const { code, stdout } = await run("", ["repair", data, "--keep-disk-id", "--accept-loss"]);
+  assert.deepEqual([code, /is an old copy/.test(stdout)], [1, true]);
+  await file.saveCopy({ diskId, original: "127.0.0.1:1" });
   await runOk("", ["repair", data, "--keep-disk-id", "--accept-loss"]);
   await using client = connect((await start(data)).url);
-  const { branches, retentionPaused } = await client.stream("orders").describe();
+  const { branches, retentionPaused } = (await client.stream("orders").describe()) ?? assert.fail();
   assert.deepEqual([branches?.map(({ offset }) => offset), retentionPaused], [[101], true]);
 });
 
@@ -187,8 +193,8 @@ test("the archive keeps the records and the objects of a paused stream", { timeo
   await client.services.streams.trimStream({ name: "old", logStart: 4n });
   await client.services.streams.updateStream({ name: "old", settings: { retentionBytes: 1n << 20n } });
   await Promise.all([retentionRounds(client), sweeps(archive)]);
-  assert.equal((await client.stream("old").describe()).startOffset, 4);
+  assert.equal((await client.stream("old").describe())?.startOffset, 4);
   assert.deepEqual(pieces.filter(fs.existsSync), pieces);
   await client.services.streams.resumeRetention({ streams: ["old"] });
-  await until(async () => (await client.stream("old").describe()).startOffset === 8);
+  await until(async () => (await client.stream("old").describe())?.startOffset === 8);
 });

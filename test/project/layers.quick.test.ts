@@ -297,6 +297,7 @@ const layers: readonly Layer[] = [
     imports: [
       "offline/check",
       "access",
+      "catalogue",
       "membership",
       "consumer",
       "stream",

@@ -14,7 +14,7 @@ test("a new branch ends the tails beyond it, although they have no digest and th
   const frames = tail[Symbol.asyncIterator]();
   await frames.next();
   const nextFrameAfterBranch = async (offset: number) => {
-    await node.streams.meta.append({ kind: "branched", ends: new Map([[stream.id, offset]]) });
+    await node.meta.append({ kind: "branched", ends: new Map([[stream.id, offset]]) });
     await stream.append(payloadOf("next"));
     for (;;) {
       const { frame } = (await frames.next()).value;

@@ -10,6 +10,6 @@ export async function retentionRounds(client: Tailrace): Promise<void> {
   const witness = client.stream(name, { codec: text });
   for (const end of [1, 2]) {
     await witness.append("old");
-    await until(async () => (await witness.describe()).startOffset === end);
+    await until(async () => (await witness.describe())?.startOffset === end);
   }
 }

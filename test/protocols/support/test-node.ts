@@ -19,6 +19,7 @@ import { AuditLog } from "../../../src/server/service/audit/audit-log.ts";
 import type { OpenCalls } from "../../../src/server/service/auth/open-calls.ts";
 import type { Permissions } from "../../../src/server/service/auth/permissions.ts";
 import type { NodeState } from "../../../src/server/service/context.ts";
+import type { LocalStreams } from "../../../src/stream/local-streams.ts";
 import { builtInSettings } from "../../../src/stream/settings.ts";
 import type { Streams } from "../../../src/stream/types.ts";
 import { ampleBudgets } from "../../support/ample-budgets.ts";
@@ -31,6 +32,7 @@ export interface TestNode {
   readonly port: number;
   readonly folder: MemoryFolder;
   readonly streams: Streams;
+  readonly meta: LocalStreams["meta"];
   /** A test may change the state. */
   state: NodeState;
   /** Lines of the log, parsed. */
@@ -102,5 +104,5 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
     files?.close();
     tokens?.close();
   };
-  return Object.assign(node, { url, port, folder, streams, logged, audited, api, registry, close });
+  return Object.assign(node, { url, port, folder, streams, meta: inner.meta, logged, audited, api, registry, close });
 }

@@ -4,12 +4,15 @@
  * exists.
  * @module
  */
+
 import { sameBytes } from "../base/bytes.ts";
 import { counted } from "../base/units.ts";
 import type { ArchiveList } from "../model/archive-list.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import { decodeList, encodeList } from "../wire/archive-list.ts";
 import type { StoredPolicy } from "../wire/catalogue.ts";
+import { gatedFeature } from "../wire/features.ts";
+import { ArchiveError } from "./archive-error.ts";
 import { corruptNote, encodeNote, readNote } from "./notes.ts";
 import { keyOf, type Piece, pieceOf } from "./pieces.ts";
 import type { Store } from "./store.ts";
@@ -29,6 +32,8 @@ export interface Manifest {
    * manifests of earlier versions.
    */
   readonly policy?: StoredPolicy | null | undefined;
+  /** The features beyond the first level that the catalogue uses. Undefined if there are none. */
+  readonly needs?: readonly string[] | undefined;
 }
 
 export interface CopiedLog {
@@ -43,7 +48,7 @@ export interface CopiedLog {
 }
 
 const folder = "backups/";
-const newestFormat = 3;
+const newestFormat = 4;
 
 export function nameAt(time: Date): string {
   return time.toISOString().replace(/[-:]/g, "");
@@ -89,17 +94,19 @@ export async function isStored(store: Store, manifest: Manifest): Promise<boolea
 }
 
 function encoded(manifest: Manifest): Uint8Array {
-  const { clusterId, archiveId, selection, policy } = manifest;
+  const { clusterId, archiveId, selection, policy, needs } = manifest;
   const logs = manifest.logs.map((log) => ({
     ...log,
     pieces: log.pieces.map(keyOf),
     archived: log.archived && Buffer.from(encodeList(log.archived)).toString("base64"),
   }));
-  return encodeNote({ clusterId, archiveId, logs, selection, policy }, formatOf(manifest));
+  return encodeNote({ clusterId, archiveId, logs, selection, policy, needs }, formatOf(manifest));
 }
 
 /** The lowest format that no earlier version would misread. */
 function formatOf(manifest: Manifest): number {
+  // They would skip a catalogue that they can't read, and report the restore of no stream as a success.
+  if (manifest.needs !== undefined) return 4;
   // They would restore streams without their archived records, and remove a backup without its hold.
   if (manifest.archiveId !== undefined) return 3;
   // They would take chosen streams for all, and don't know numbered copies.
@@ -127,8 +134,10 @@ export async function readManifest(store: Store, name: string): Promise<Manifest
     }),
     archived: log.archived === undefined ? undefined : decodeList(Buffer.from(log.archived, "base64")),
   }));
-  const { clusterId, archiveId, selection, policy } = content;
-  return { name, clusterId, archiveId, logs, selection, policy };
+  const { clusterId, archiveId, selection, policy, needs } = content;
+  if (needs?.some((need) => gatedFeature(need) === undefined))
+    throw new ArchiveError({ why: `Backup ${name} was written by a newer version`, hint: "Upgrade this command" });
+  return { name, clusterId, archiveId, logs, selection, policy, needs };
 }
 
 interface StoredManifest extends Omit<Manifest, "name" | "logs"> {

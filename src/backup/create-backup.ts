@@ -23,6 +23,7 @@ import { concurrently } from "../base/concurrently.ts";
 import { counted, hex } from "../base/units.ts";
 import { consumersName, metaName } from "../model/stream-name.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
+import { featuresUpTo, firstLevel } from "../wire/features.ts";
 import { BackupError } from "./backup-error.ts";
 import { readCatalogue } from "./catalogue.ts";
 import type { CopyContext } from "./copy-context.ts";
@@ -122,7 +123,16 @@ async function copyLogs(
   if (!(await hold.set(copies, ids))) return undefined;
   const logs = [meta, consumers, ...copies].filter((log) => log !== undefined);
   const archiveId = seen.archiveId || logs.some(({ archived }) => archived) ? ids.archiveId : undefined;
-  const manifest = { name, clusterId, archiveId, logs, selection, policy: seen.facts.policy ?? null };
+  const needs = [...seen.features].filter((feature) => !featuresUpTo(firstLevel).includes(feature));
+  const manifest = {
+    name,
+    clusterId,
+    archiveId,
+    logs,
+    selection,
+    policy: seen.facts.policy ?? null,
+    ...(needs.length > 0 && { needs }),
+  };
   return { manifest, streamIds: new Set(seen.catalogue.keys()) };
 }
 

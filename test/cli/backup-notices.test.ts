@@ -68,6 +68,7 @@ test("restore warns of the records that retention will delete, and --no-retentio
   assert.deepEqual([copy.stderr, stream?.settings?.retentionAgeS], ["", 0n]);
   assert.deepEqual(await valuesOf(copy, "brief"), ["0:a", "1:b"]);
   await streams.updateStream({ name: "brief", settings: { retentionAgeS: 1n } });
+  await streams.resumeRetention({ streams: ["brief"] });
   await until(async () => (await streams.getStream({ name: "brief" })).stream?.logStart === 2n);
 });
 
@@ -105,13 +106,17 @@ test("this version and the second release restore and extend each other's backup
   assert.deepEqual(await valuesOf(copy, "s"), await valuesOf(client, "s"));
   assert.equal((await backUp(node, location, "--keep", "1")).copiedBytes, 0);
 
-  await copy.stream("s", { codec: text }).append("new");
-  await backUp(copy, location);
+  await client.stream("s", { codec: text }).append("new");
+  await backUp(node, location);
   await runOk("", ["restore", location, data], program);
   const old = await startNode({ data, program });
   running.push(old);
-  assert.deepEqual(await valuesOf(connect(old.url), "s"), await valuesOf(copy, "s"));
-  await backUp(copy, location, "--exclude", "s");
+  assert.deepEqual(await valuesOf(connect(old.url), "s"), await valuesOf(client, "s"));
+  // The release can't read a catalogue with branches, and would restore no stream.
+  const branched = newPath();
+  await backUp(copy, branched);
+  assert.match((await run("", ["restore", branched, newPath()], program)).stderr, /written by a newer version/);
+  await backUp(node, location, "--exclude", "s");
   assert.match((await run("", ["restore", location, "--check"], program)).stderr, /written by a newer version/);
 });
 

@@ -6,7 +6,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { report, root, run } from "./run.mjs";
-import { hasTag, isDeterministic, isHeavy, jobsOf, measuresMemory } from "./tiers.mjs";
+import { hasTag, isHeavy, jobsOf, mayRunAgain, measuresMemory } from "./tiers.mjs";
 
 /** A file that takes longer is killed and counts as failed. */
 const fileTimeoutMs = 15 * 60_000;
@@ -94,7 +94,7 @@ async function runJob(job, { reports, isLong, wrapper }) {
     passed: tests - failures - skipped,
     failed: failures + (fault === undefined ? 0 : 1),
     // test/support/timeouts.mjs prints these lines.
-    hasMerelyTimedOut: hasOnlyTimeouts && fault === undefined && !/^# unmet: /m.test(output) && !isDeterministic(file),
+    hasMerelyTimedOut: hasOnlyTimeouts && fault === undefined && !/^# unmet: /m.test(output) && mayRunAgain(file),
     skips,
     output: fault === undefined ? output : `${output}\nerror: ${fault}\n`,
     seconds,

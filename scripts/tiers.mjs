@@ -16,8 +16,13 @@ export const tiers = {
   long: (file) => hasTag(file, "long") || hasTag(file, "scaled") || isDeterministic(file),
 };
 
-/** Unit tests and simulations. Such a file never runs again: even a timeout is a bug. */
-export function isDeterministic(file) {
+/** Whether a file may run again after a timeout. In the tests of durability, a reader that hangs may lack a record. */
+export function mayRunAgain(file) {
+  return !isDeterministic(file) && !/^test\/(durability|promises)\//.test(file);
+}
+
+/** Unit tests and simulations. */
+function isDeterministic(file) {
   return /^(src|test\/sim)\//.test(file);
 }
 

@@ -16,6 +16,7 @@ import { type RunOptions, runOnCluster, runOnStandaloneNode } from "./durable-st
 import { connectExceptions, durableStreamsExceptions, type Exception, h2specExceptions } from "./exceptions.ts";
 import { runH2spec } from "./h2spec.ts";
 import { judge, type Outcomes } from "./outcomes.ts";
+import { seedOfRun } from "../support/seeded.ts";
 
 interface Suite {
   readonly name: string;
@@ -72,6 +73,7 @@ async function main(words: readonly string[], only: string | undefined): Promise
   if (only !== undefined && chosen(names, words).some((name) => name !== "durable-streams")) {
     throw new Error("Only durable-streams can select cases: name it, or remove --only");
   }
+  console.log(`TAILRACE_TEST_SEED=${seedOfRun}`);
   let [passed, failed] = [0, 0];
   try {
     for (const { name, setup, source, download, run, exceptions } of suites) {

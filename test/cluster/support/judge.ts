@@ -17,7 +17,7 @@ import type { LogBatch, SeenBatch } from "../../../src/sim/history/history.ts";
 import { Form } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../../src/wire/gen/tailrace/v1/record_pb.ts";
 import type { ClusterNode } from "../../support/cluster-node.ts";
-import { waitMaxMs } from "../../support/until.ts";
+import { until } from "../../support/until.ts";
 import { connect, hex, seen } from "./cluster-client.ts";
 import type { Load } from "./load.ts";
 import { votesIn } from "./servers.ts";
@@ -51,51 +51,39 @@ export async function judge(load: Load, nodes: readonly ClusterNode[], stream: s
 async function held(nodes: readonly ClusterNode[], stream: string): Promise<void> {
   // A single node always serves its own copy.
   if (nodes.length === 1) return;
-  const begin = performance.now();
-  for (;;) {
-    const voting = await Promise.all(nodes.map((node) => votesIn(node, stream)));
-    const count = voting.filter((votes) => votes).length;
-    if (count >= Math.min(nodes.length, usualVoters)) return;
-    assert.ok(performance.now() - begin < waitMaxMs, `${count} nodes vote in ${stream} after ${waitMaxMs} ms`);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
+  let count = 0;
+  const isHeld = async () => {
+    count = (await Promise.all(nodes.map((node) => votesIn(node, stream)))).filter((votes) => votes).length;
+    return count >= Math.min(nodes.length, usualVoters);
+  };
+  await until(isHeld, () => `${count} nodes vote in ${stream}`);
 }
 
 /** Resolves when all nodes that hold the stream say that they have the same log, byte for byte. */
 export async function agreed(nodes: readonly ClusterNode[], stream: string): Promise<void> {
   if (nodes.length === 1) return;
-  const begin = performance.now();
-  for (;;) {
-    const all = await Promise.all(nodes.map((node) => endAt(node, stream)));
-    const ends = all.flatMap((end) => (end ? [`index ${end.index}, digest ${end.digest}`] : []));
+  let all: (string | undefined)[] = [];
+  const areEqual = async () => {
+    const answers = await Promise.all(nodes.map((node) => endAt(node, stream)));
+    all = answers.map((end) => end && `index ${end.index}, digest ${end.digest}`);
+    const ends = all.filter((end) => end !== undefined);
+    if (new Set(ends).size !== 1 || ends.length < Math.min(nodes.length, usualVoters)) return false;
     const silent = nodes.filter((_, i) => !all[i]);
-    if (new Set(ends).size === 1 && ends.length >= Math.min(nodes.length, usualVoters)) {
-      const voting = await Promise.all(silent.map((node) => votesIn(node, stream)));
-      if (!voting.includes(true)) return;
-    }
-    if (performance.now() - begin > waitMaxMs) {
-      const states = nodes.map(
-        ({ id }, i) => `${id}: ${all[i] ? `index ${all[i].index}, digest ${all[i].digest}` : "no answer"}`,
-      );
-      throw new Error(`the replicas of ${stream} still differ after ${waitMaxMs} ms:\n${states.join("\n")}`);
-    }
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
+    return !(await Promise.all(silent.map((node) => votesIn(node, stream)))).includes(true);
+  };
+  await until(areEqual, () => nodes.map(({ id }, i) => `${stream} at ${id}: ${all[i] ?? "no answer"}`).join("\n"));
 }
 
 /** Resolves when a node has committed every batch that the others have now. */
 export async function caughtUp(node: ClusterNode, others: readonly ClusterNode[], stream: string): Promise<void> {
-  const ends = await Promise.all(others.map((other) => endAt(other, stream)));
-  const due = Math.max(...ends.map((end) => end?.index ?? 0));
-  const begin = performance.now();
-  for (;;) {
-    const index = (await endAt(node, stream))?.index ?? 0;
-    if (index >= due) return;
-    if (performance.now() - begin > waitMaxMs) {
-      throw new Error(`node ${node.id} has ${index} of ${due} batches of ${stream} after ${waitMaxMs} ms`);
-    }
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
+  const indexAt = async (asked: ClusterNode) => (await endAt(asked, stream))?.index ?? 0;
+  let [index, due] = [0, 0];
+  const hasCaughtUp = async () => {
+    due ||= Math.max(0, ...(await Promise.all(others.map(indexAt))));
+    index = await indexAt(node);
+    return due > 0 && index >= due;
+  };
+  await until(hasCaughtUp, () => `node ${node.id} has ${index} of ${due} batches of ${stream}`);
 }
 
 /** All batches of a stream as one node has them. */

@@ -6,7 +6,7 @@ import { connectTo } from "../../../src/cli/common/connection.ts";
 import { type GetServersResponse, ServerState } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { getSecurely, getText } from "../../support/certificates.ts";
 import type { ClusterNode } from "../../support/cluster-node.ts";
-import { waitMaxMs } from "../../support/until.ts";
+import { until, waitMaxMs } from "../../support/until.ts";
 
 const answerMaxMs = 2_000;
 const transferMaxMs = 10_000;
@@ -29,16 +29,15 @@ export async function untilReported(
   what: string,
   holds: (answer: GetServersResponse) => boolean,
 ): Promise<void> {
-  const begin = performance.now();
-  for (;;) {
-    const answer = await serversAt(node);
-    if (answer && holds(answer)) return;
-    if (performance.now() - begin > waitMaxMs) {
-      const reported = answer ? answer.servers.map(({ id, state, isVoter }) => ({ id, state, isVoter })) : "nothing";
-      throw new Error(`timed out waiting until ${what}; node ${node.id} reports ${JSON.stringify(reported)}`);
-    }
-    await new Promise((resolve) => setTimeout(resolve, 100));
-  }
+  let answer: GetServersResponse | undefined;
+  const isReported = async () => {
+    answer = await serversAt(node);
+    return answer !== undefined && holds(answer);
+  };
+  await until(isReported, () => {
+    const reported = answer?.servers.map(({ id, state, isVoter }) => ({ id, state, isVoter })) ?? "nothing";
+    return `expected that ${what}; node ${node.id} reports ${JSON.stringify(reported)}`;
+  });
 }
 
 /** Whether a node's replica of a stream votes. If so, the node has caught up, and serves reads from its own copy. */

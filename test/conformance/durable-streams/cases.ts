@@ -2,6 +2,7 @@
  * The file that Vitest runs: the suite of the Durable Streams protocol, against the server at `DURABLE_STREAMS_URL`.
  * @module
  */
+import "../../support/properties.ts";
 import { runConformanceTests } from "@durable-streams/server-conformance-tests";
 
 const baseUrl = process.env["DURABLE_STREAMS_URL"];

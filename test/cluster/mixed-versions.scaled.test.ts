@@ -239,7 +239,7 @@ test("the first access policy waits until the last node is upgraded", options, a
   for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
 });
 
-test("the first access token waits until the last node is upgraded", options, async () => {
+longTest("the first access token waits until the last node is upgraded", options, async () => {
   const root = temporaryFolder();
   const authority = await TestAuthority.create(root);
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
@@ -269,7 +269,7 @@ test("the first access token waits until the last node is upgraded", options, as
   await endsBecauseOfMeta(old);
 });
 
-test(
+longTest(
   "cursors and groups are unavailable while a released node leads _consumers, but none is lost",
   options,
   async () => {
@@ -316,7 +316,7 @@ test(
   },
 );
 
-test("a released node ignores the audit stream, but replicates it like any other", options, async () => {
+longTest("a released node ignores the audit stream, but replicates it like any other", options, async () => {
   const root = temporaryFolder();
   const known = await Credentials.create(path.join(root, "certs"));
   const admin = await known.certificate("root", { roles: ["admin"] });

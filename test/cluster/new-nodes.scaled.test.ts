@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/client/index.ts";
 import type { Cluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { callRpc } from "./support/dormancy.ts";
@@ -50,7 +50,7 @@ test("one node grows to three and to five, and can be killed as soon as the new 
   });
 });
 
-for (const kind of ["awake", "dormant"]) {
+for (const kind of variantsOf(["dormant", "awake"])) {
   test(
     `a new observer and new voters have a standalone node's ${kind} streams when they are ready`,
     options,

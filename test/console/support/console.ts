@@ -7,6 +7,7 @@ import * as fs from "node:fs";
 import { createRequire } from "node:module";
 import type { AxeResults } from "axe-core";
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
+import { isLong } from "../../support/long.ts";
 import { waitMaxMs } from "../../support/until.ts";
 
 const axeSource = fs.readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
@@ -76,6 +77,8 @@ export function rowsOf(page: Page, table: string): Promise<string[][]> {
     .evaluateAll((rows) => rows.map((row) => [...row.children].map((cell) => cell.textContent?.trim() ?? "")));
 }
 
+let checkedViews = 0;
+
 /**
  * Checks the page as it is now, in light on a desktop and in dark on a phone: axe finds no serious fault, and nothing
  * is wider than the screen. If TAILRACE_TEST_SCREENSHOTS names a folder, saves pictures of both themes and sizes there.
@@ -88,16 +91,19 @@ export async function checkLooks(page: Page, name: string): Promise<void> {
     ...(folder === undefined ? [] : [{ colorScheme: "dark", viewport: desktop, suffix: "dark" } as const]),
     { colorScheme: "light", viewport: desktop, suffix: "light" },
   ] as const;
+  // axe is slow, so outside the long tier the looks take turns.
+  const chosen = looks[checkedViews++ % looks.length]?.suffix;
   for (const { colorScheme, viewport, suffix } of looks) {
     await page.setViewportSize(viewport);
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
     await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
-    const { violations } = await page.evaluate<AxeResults>("axe.run({ resultTypes: ['violations'], preload: false })");
     if (folder !== undefined) await page.screenshot({ path: `${folder}/${name}-${suffix}.png`, fullPage: true });
+    const width = await page.evaluate(() => document.documentElement.scrollWidth);
+    assert.ok(width <= viewport.width, `${name} is ${width} pixels wide on a screen of ${viewport.width}`);
+    if (!isLong && suffix !== chosen) continue;
+    const { violations } = await page.evaluate<AxeResults>("axe.run({ resultTypes: ['violations'], preload: false })");
     const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
     const found = serious.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`));
     assert.deepEqual(found, [], `${name}, ${suffix}`);
-    const width = await page.evaluate(() => document.documentElement.scrollWidth);
-    assert.ok(width <= viewport.width, `${name} is ${width} pixels wide on a screen of ${viewport.width}`);
   }
 }

@@ -10,6 +10,7 @@ import { connect, text } from "../../src/client/index.ts";
 import type { Cluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
+import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
@@ -124,7 +125,7 @@ async function fillCatalogue(cluster: Cluster): Promise<void> {
 
 const withRelease = { timeout, ...needsRelease(secondReleasedCommit) };
 
-test(
+longTest(
   "under load, the features wait for the last upgrade, and a downgrade works until their first use",
   withRelease,
   () => {

@@ -6,13 +6,14 @@ import { switchedHosts, whyNoSlowLinks } from "../cluster/support/hosts.ts";
 import { agreed } from "../cluster/support/judge.ts";
 import { lead } from "../cluster/support/servers.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
+import { runsOf } from "../support/long.ts";
 import { unless } from "../support/skip.ts";
 import { withCluster } from "../support/with-cluster.ts";
 
 const options = { ...unless(whyNoSlowLinks === undefined, whyNoSlowLinks ?? ""), timeout: 200_000 };
 const name = "notes";
 const delayMs = 200;
-const rounds = 3;
+const rounds = runsOf(3);
 const text = { "content-type": "text/plain" };
 
 test("a follower and an observer that lag answer with everything that was acknowledged", options, async () => {

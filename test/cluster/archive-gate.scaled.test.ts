@@ -18,6 +18,7 @@ import { filesIn, run, runOk, valuesOf } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import type { NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { until } from "../support/until.ts";
@@ -130,41 +131,45 @@ test("a majority opens the gate, and a node that returns to its failed claim upl
   assert.deepEqual(await valuesAt(c), written);
 });
 
-test("a rolling upgrade archives nothing until its end, then what the release wrote", {
-  timeout,
-  ...released,
-}, async (t) => {
-  const [sources, archive] = [newFolder(), newFolder()];
-  unpackReleased(sources, secondReleasedCommit);
-  const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")], args: [] };
-  const upgraded = { program: cliCommand, args: archiveArgs(archive) };
-  const cluster = await startCluster({ nodes: ids, ...old });
-  t.after(() => cluster.close());
-  const [a = "", b = "", c = ""] = cluster.urls;
-  await fillSegments(a, "orders");
-  const written = await valuesAt(a);
-  assert.equal(written.length, 14);
+longTest(
+  "a rolling upgrade archives nothing until its end, then what the release wrote",
+  {
+    timeout,
+    ...released,
+  },
+  async (t) => {
+    const [sources, archive] = [newFolder(), newFolder()];
+    unpackReleased(sources, secondReleasedCommit);
+    const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")], args: [] };
+    const upgraded = { program: cliCommand, args: archiveArgs(archive) };
+    const cluster = await startCluster({ nodes: ids, ...old });
+    t.after(() => cluster.close());
+    const [a = "", b = "", c = ""] = cluster.urls;
+    await fillSegments(a, "orders");
+    const written = await valuesAt(a);
+    assert.equal(written.length, 14);
 
-  for (const id of ["a", "b"]) await restart(cluster, id, upgraded);
-  for (const leader of ["c", "a"]) {
-    for (const stream of ["_meta", "orders"]) await lead({ id: leader, url: cluster.node(leader).url }, stream);
-    await assertAllRejected(b, /these nodes can't: c \(version /);
-  }
-  // The old node forwards the fields that it doesn't know.
-  const set = ["streams", "set", "orders", "--local-retention-bytes", "1MiB", "--retention-age", "365d"];
-  assert.match((await run(c, set)).stderr, /these nodes can't: c \(version /);
-  // As the leader, it ignores them.
-  await lead({ id: "c", url: c }, "orders");
-  assert.match((await run(c, set)).stderr, /a local retention: the node is too old/);
-  assert.deepEqual(filesIn(archive), []);
-  await restart(cluster, "a", old);
-  assert.deepEqual(await valuesAt(a), written);
+    for (const id of ["a", "b"]) await restart(cluster, id, upgraded);
+    for (const leader of ["c", "a"]) {
+      for (const stream of ["_meta", "orders"]) await lead({ id: leader, url: cluster.node(leader).url }, stream);
+      await assertAllRejected(b, /these nodes can't: c \(version /);
+    }
+    // The old node forwards the fields that it doesn't know.
+    const set = ["streams", "set", "orders", "--local-retention-bytes", "1MiB", "--retention-age", "365d"];
+    assert.match((await run(c, set)).stderr, /these nodes can't: c \(version /);
+    // As the leader, it ignores them.
+    await lead({ id: "c", url: c }, "orders");
+    assert.match((await run(c, set)).stderr, /a local retention: the node is too old/);
+    assert.deepEqual(filesIn(archive), []);
+    await restart(cluster, "a", old);
+    assert.deepEqual(await valuesAt(a), written);
 
-  for (const id of ["a", "c"]) await restart(cluster, id, upgraded);
-  await archiveSegments(c, "orders");
-  for (const url of [a, b, c]) {
-    await untilEvicted(url, "orders");
-    assert.deepEqual(await valuesAt(url), written);
-  }
-  assert.match(await runOk(a, ["archive", "check"]), /^orders: \d+ objects verified/);
-});
+    for (const id of ["a", "c"]) await restart(cluster, id, upgraded);
+    await archiveSegments(c, "orders");
+    for (const url of [a, b, c]) {
+      await untilEvicted(url, "orders");
+      assert.deepEqual(await valuesAt(url), written);
+    }
+    assert.match(await runOk(a, ["archive", "check"]), /^orders: \d+ objects verified/);
+  },
+);

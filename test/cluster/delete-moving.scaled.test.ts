@@ -1,12 +1,13 @@
 /** A deletion stops its stream's move, so the placement may name only nodes that never get a vote. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { variantsOf } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { callRpc } from "./support/dormancy.ts";
 
-for (const hasDormancy of [false, true]) {
+for (const hasDormancy of variantsOf([true, false])) {
   test(
     `${hasDormancy ? "dormant " : ""}streams with one replica are deleted while they move`,
     { timeout: 180_000 },

@@ -4,6 +4,7 @@ import * as fs from "node:fs";
 import { before, test } from "node:test";
 import { piecesIn, sweeps } from "../support/archived-streams.ts";
 import { backUp, backupScene, filesIn, fill, fillArchived, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
+import { runsOf } from "../support/long.ts";
 import { until } from "../support/until.ts";
 
 const options = { timeout: 120_000 };
@@ -137,10 +138,10 @@ test("a restored stream that is deleted before the adoption leaves its later rec
 
 for (const [cause, action, kept] of [
   ["a repair", "deleted", "s 0-20"],
+  ["a start from a snapshot", "trimmed", "s 8-20"],
   ["a repair", "trimmed", "s 0-20"],
   ["a start from a snapshot", "deleted", "s 0-20"],
-  ["a start from a snapshot", "trimmed", "s 8-20"],
-]) {
+].slice(0, runsOf(4))) {
   test(`after ${cause}, a stream that is ${action} before any survey leaves its lost records`, options, async () => {
     const [archive, data] = [copyOf(original), copyOf(snapshot)];
     if (cause === "a repair") {

@@ -14,7 +14,7 @@ test("on Node, the installed command encodes base64 natively", () => {
     const bytes = new Uint8Array([0, 251, 255, 254, 1]).subarray(1);
     const ways = [undefined, { omitPadding: true }, { alphabet: "base64url" }, { alphabet: "base64url", omitPadding: true }];
     console.log(JSON.stringify(ways.map((way) => bytes.toBase64(way))));
-    process.exit();`;
+    process.exit(0);`;
   const encoded = execFileSync("node", ["-e", script], { encoding: "utf8" });
   assert.deepEqual(JSON.parse(encoded), ["+//+AQ==", "+//+AQ", "-__-AQ==", "-__-AQ"]);
 });

@@ -34,6 +34,7 @@ import { Discovery, type ForeignSeed } from "./discovery.ts";
 import { DiskClaims } from "./disk-claims.ts";
 import { GossipMembers } from "./gossip-members.ts";
 import { defaultMembershipSettings, type MembershipOptions, type MembershipSettings } from "./membership-options.ts";
+import { outdatedError } from "./outdated-folder.ts";
 import type { Callback, Found, Handshake, HandshakeResponse, JoinResponse, MemberService } from "./types.ts";
 
 /**
@@ -607,15 +608,6 @@ function copyError({ folder, nodeId }: MembershipOptions, original: string): Dat
       `To use the data of this folder, run "tailrace repair ${shellWord(folder)} --new-disk-id --node-id NEW", and start the node with --node-id NEW. ` +
       "It then joins the cluster as a new node. If the cluster had only one node, it starts a new cluster instead. " +
       `If the other data folder is the copy, stop that node permanently and run "tailrace repair ${shellWord(folder)} --keep-disk-id --accept-loss": this loses the records that only the other node acknowledged`,
-  );
-}
-
-function outdatedError({ folder, nodeId }: MembershipOptions, accordingTo: NodeId): DataFolderError {
-  return new DataFolderError(
-    `The data folder ${folder} is an old copy, such as a disk snapshot: it has this node as the only voter, but node "${accordingTo}" knows of later voters`,
-    `Move the folder away, and keep it. Start the node with an empty folder, --node-id ${nodeId} and the other nodes as --seeds. ` +
-      'It then copies their data, and "tailrace cluster status" says whether anything is left to do. ' +
-      `Only if all other disks are lost, run "tailrace repair ${shellWord(folder)} --alone" to start a new cluster from this folder`,
   );
 }
 

@@ -3,13 +3,18 @@
  * @module
  */
 
+import { hex } from "../base/units.ts";
 import { joinCluster } from "../cluster/start/join.ts";
 import type { Listening } from "../cluster/start/listen.ts";
 import { type Replicating, startReplication } from "../cluster/start/replicate.ts";
 import { systemClock } from "../host/clock.ts";
 import { collectAfterEach } from "../host/garbage.ts";
+import { systemHash } from "../host/hash.ts";
+import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import type { DataFolder } from "../log/state/types.ts";
+import { readCopyRecord } from "../membership/bootstrap-file.ts";
+import { outdatedError } from "../membership/outdated-folder.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
 import { Features } from "../routing/first-use.ts";
@@ -32,6 +37,7 @@ export interface Catalogue {
 /** @throws {DataFolderError} The catalogue can't be read, or the node must stay out of its cluster. */
 export async function openCatalogue(context: NodeContext, ports: Ports, { folder }: Storage): Promise<Catalogue> {
   const { options, logger, status, limits, defaults, createOnAppend, archive, disposal } = context;
+  if (!ports.peers) await checkNotOutdated(context.dataFolder, folder);
   const replicating = ports.peers && (await join(ports.peers, folder, ports));
   const useFeature: UseFeature = (feature, action) =>
     replicating
@@ -61,6 +67,12 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   status.reach({ kind: "catalogue", folder, streams });
   keepHeapDense(streams);
   return { streams, replicating };
+}
+
+/** A standalone node meets no other node, but an earlier start with a peer port may have. */
+async function checkNotOutdated(path: string, { nodeId, diskId }: DataFolder): Promise<void> {
+  const copy = await readCopyRecord(path, nodeDisk(), systemHash);
+  if (copy?.isOutdated && copy.diskId === hex(diskId)) throw outdatedError({ folder: path, nodeId }, copy.original);
 }
 
 function catalogueCluster({ current }: Replicating): CatalogueCluster {

@@ -55,7 +55,7 @@ test("a restored node has the records, ids, settings, fences, producers, cursors
   await streams.updateStream({ name: "orders", settings: { retentionBytes: 1n << 30n } });
   const described = async ({ services }: Tailrace) =>
     (await services.streams.listStreams({})).streams.map(
-      ({ storedBytes, digest, nextIndex, replicas, ...same }) => same,
+      ({ storedBytes, digest, nextIndex, replicas, branches, retentionPaused, ...same }) => same,
     );
   const before = { streams: await described(client), trimmed: await valuesOf(client, "trimmed") };
 

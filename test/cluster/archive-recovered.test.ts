@@ -27,6 +27,7 @@ test("the archived records of a stream that a recovery has emptied outlast a tri
   await cluster.node(lost).end("SIGKILL");
   await until(async () => (await run(one, ["cluster", "recover", lost, "--accept-loss"])).code === 0);
   await until(() => cluster.nodes.some(({ output }) => /continues with the copy.*from offset 0 on/.test(output)));
+  assert.equal((await run(one, ["streams", "resume-retention"])).code, 0);
   await sweeps(archive);
 
   await using client = connect(one);

@@ -47,7 +47,10 @@ export function backupScene() {
   async function startWithArchive(archive: string, data = newPath()) {
     fs.mkdirSync(archive, { recursive: true });
     const node = await start(data, ["--archive", archive, "--archive-sweep-interval", "1s"]);
-    return Object.assign(node, { data, client: connect(node.url) });
+    const client = connect(node.url);
+    // After a restore or a repair, the pause would hide what the sweep does.
+    await client.services.streams.resumeRetention({ streams: ["*"] });
+    return Object.assign(node, { data, client });
   }
 
   /** The command line of a released version. */

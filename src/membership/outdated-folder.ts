@@ -1,0 +1,16 @@
+import { shellWord } from "../base/shell-word.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
+import type { NodeId } from "../raft/types.ts";
+
+/** The error for a folder that dates from when its node was the only voter. */
+export function outdatedError(
+  { folder, nodeId }: { folder: string; nodeId: NodeId },
+  accordingTo: NodeId,
+): DataFolderError {
+  return new DataFolderError(
+    `The data folder ${folder} is an old copy, such as a disk snapshot: it has this node as the only voter, but node "${accordingTo}" knows of later voters`,
+    `Move the folder away, and keep it. Start the node with an empty folder, --node-id ${nodeId} and the other nodes as --seeds. ` +
+      'It then copies their data, and "tailrace cluster status" says whether anything is left to do. ' +
+      `Only if all other disks are lost, run "tailrace repair ${shellWord(folder)} --alone" to start a new cluster from this folder`,
+  );
+}

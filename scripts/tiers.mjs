@@ -33,26 +33,28 @@ export function isHeavy(file) {
 
 /** Whether a file checks how much memory a process takes. */
 export function measuresMemory(file) {
-  return /memory|^test\/(overload\/|durability\/many-readers|deploy\/image|push\/greedy|transport\/http2)/.test(file);
+  return /\/memory\.|cluster-streams\.slow|^test\/(overload\/|durability\/many-readers|deploy\/image|push\/greedy|transport\/http2)/.test(
+    file,
+  );
 }
 
 /**
  * Divides files among processes. The quick files of a folder share one, because loading and compiling the sources would
- * take most of their time. Unit tests come last: they are short, so all lanes end together.
+ * take most of their time. The short jobs come last, so that all lanes end together.
  */
 export function jobsOf(files) {
   const jobs = [];
   const open = new Map();
   for (const file of files) {
-    const key = tiers.quick(file) && !hasTag(file, "slow") ? file.split("/", 2).join("/") : file;
+    const key = tiers.quick(file) && !measuresMemory(file) ? file.split("/", 2).join("/") : file;
     if (!open.has(key) || open.get(key).length === jobFilesMax) {
       open.set(key, []);
       jobs.push(open.get(key));
     }
     open.get(key).push(file);
   }
-  const rank = ([file]) => (!file.startsWith("src/") ? 0 : hasTag(file, "slow") ? 1 : 2);
-  return jobs.sort((a, b) => rank(a) - rank(b));
+  const rank = (job) => (!job[0].startsWith("src/") ? 0 : job.some((file) => hasTag(file, "slow")) ? 1 : 2);
+  return jobs.sort((a, b) => rank(a) - rank(b) || b.length - a.length);
 }
 
 export function hasTag(file, tag) {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { isLong } from "../../test/support/long.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { systemClock } from "../host/clock.ts";
@@ -7,7 +8,6 @@ import { defaultLimits, type Limits } from "../model/limits.ts";
 import { OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import { KeyedLog, type KeyedValues, spareRecords } from "./keyed-log.ts";
-import { isLong } from "../../test/support/long.ts";
 
 /** Any system stream will do. */
 async function systemStream(folder = new MemoryFolder()): Promise<LocalStream> {

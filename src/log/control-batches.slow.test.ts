@@ -6,11 +6,11 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { endSegments } from "../../test/support/end-segments.ts";
+import { runsOf } from "../../test/support/long.ts";
 import { chooseSeed, seeded } from "../../test/support/seeded.ts";
 import { BatchKind } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { DataFolder, GroupLog } from "./state/types.ts";
-import { runsOf } from "../../test/support/long.ts";
 
 const group = 3;
 const state = () => new Uint8Array(20);

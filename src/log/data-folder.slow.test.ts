@@ -6,6 +6,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { endSegments } from "../../test/support/end-segments.ts";
+import { runsOf } from "../../test/support/long.ts";
 import { systemClock } from "../host/clock.ts";
 import type { Disk } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
@@ -17,7 +18,6 @@ import { TailraceError } from "../model/errors.ts";
 import { openDataFolder } from "./data-folder.ts";
 import type { LogOptions } from "./state/settings.ts";
 import type { DataFolder, GroupLog } from "./state/types.ts";
-import { runsOf } from "../../test/support/long.ts";
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-log-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));

@@ -1,10 +1,10 @@
 /** The sender against models of receivers, in virtual time. By default, one counted failure makes a dead letter. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { isLong } from "../../test/support/long.ts";
 import { chooseSeed, seeded } from "../../test/support/seeded.ts";
 import type { SubscriptionSettings } from "./changes.ts";
 import { type Reply, type Request, World } from "./testdata/world.ts";
-import { isLong } from "../../test/support/long.ts";
 
 const seed = chooseSeed("push to models of receivers");
 const options = { timeout: 60_000 };

@@ -13,7 +13,9 @@ import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { json, request } from "./requests.ts";
 
-const kills = isLong ? 20 : 1;
+/** A kill may fall between two batches. Then the test kills again. */
+const killsMax = 20;
+const kills = isLong ? killsMax : 1;
 const sources = temporaryFolder();
 const name = "orders";
 /** The producer sends five batches at a time. The test keeps a few more queued, so that each kill interrupts some. */
@@ -21,7 +23,7 @@ const batchesQueued = 8;
 const batchMessages = 3;
 const retryAfterMs = 20;
 
-test(`the leader is killed ${kills} times: each message is stored once, and every reader gets each one in order`, {
+test("the leader is killed: each message is stored once, and every reader gets each one in order", {
   timeout: 600_000,
 }, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
@@ -49,7 +51,7 @@ test(`the leader is killed ${kills} times: each message is stored once, and ever
       };
 
       await progress();
-      for (let kill = 0; kill < kills; kill++) {
+      for (let kill = 0; kill < kills || (writer.retries === 0 && kill < killsMax); kill++) {
         const leader = await cluster.leaderOf(name);
         await leader.end("SIGKILL");
         await progress();

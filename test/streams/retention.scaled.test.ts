@@ -147,7 +147,8 @@ describe("settings and retention of a real node", () => {
     const names = Array.from({ length: 10 }, (_, number) => `emptied/${number}`);
     for (const name of names) await node.client.streams.createStream({ name, settings: { retentionAgeS: 1n } });
     const starts = new Map<string, bigint>();
-    for (let run = 0; run < runsOf(4); run++) {
+    const runs = runsOf(4);
+    for (let run = 0; run < runs; run++) {
       const end = 2n * BigInt(run + 1);
       await Promise.all(names.map((name) => node.append(name, new Uint8Array([run]), new Uint8Array([run]))));
       if (run % 2 === 1) {
@@ -172,7 +173,7 @@ describe("settings and retention of a real node", () => {
     assert.ok(moved > 0, "no stream was emptied in any run");
     await until(async () => {
       const ends = await Promise.all(names.map((name) => node.ends(name)));
-      return ends.every(([logStart, end]) => logStart === 8n && end === 8n);
+      return ends.every(([logStart, end]) => logStart === end && end === 2n * BigInt(runs));
     });
   });
 

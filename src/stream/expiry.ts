@@ -87,9 +87,9 @@ export class Expiry {
 
   #track({ id, lifetime, isDeleting, isRetentionPaused }: StoredStream): void {
     if (lifetime === undefined) return;
-    // A deletion that a client has begun needs no expiry.
-    const deadline =
-      isDeleting || isRetentionPaused ? Number.POSITIVE_INFINITY : (deadlineOf(lifetime) ?? onceTimeIsKnown);
+    // A deletion that a client has begun needs no expiry. A paused stream only needs a time for its last renewal.
+    const isKept = isDeleting || (isRetentionPaused && deadlineOf(lifetime) !== undefined);
+    const deadline = isKept ? Number.POSITIVE_INFINITY : (deadlineOf(lifetime) ?? onceTimeIsKnown);
     this.#deadlines.set(id, lifetime.hasExpired ? atOnce : deadline);
     this.#schedule();
   }
@@ -124,14 +124,15 @@ export class Expiry {
     const nowMicros = now?.earliestMicros ?? atOnce;
     const expired: ExpiredStream[] = [];
     for (let id = this.#deadlines.takeDue(nowMicros); id !== undefined; id = this.#deadlines.takeDue(nowMicros)) {
-      const { lifetime } = meta.catalogue.stream(id) ?? {};
+      const { lifetime, isRetentionPaused } = meta.catalogue.stream(id) ?? {};
       if (lifetime === undefined) continue;
       if (lifetime.hasExpired) {
         this.#queued.add(id);
         continue;
       }
       // A quota gives an idle lifetime a fixed end too, which no use defers.
-      const waitMicros = isOver(lifetime, nowMicros) ? 0 : this.#waitMicros(id, lifetime, this.#resumedAtMs);
+      const hasEnded = isOver(lifetime, nowMicros) && !isRetentionPaused;
+      const waitMicros = hasEnded ? 0 : this.#waitMicros(id, lifetime, this.#resumedAtMs);
       if (waitMicros === 0) expired.push({ id, renewedMicros: lifetime.renewedMicros });
       this.#deadlines.set(id, nowMicros + (waitMicros || retryMicros));
     }

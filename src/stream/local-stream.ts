@@ -295,7 +295,7 @@ export class LocalStream implements Stream, RetainedStream {
     }
     const archive = archivedPartOf(log);
     const { lifetime, branches, isRetentionPaused } = log.stored;
-    const keptUntilMicros = isRetentionPaused ? undefined : lifetime && keptUntilOf(lifetime);
+    const keptUntilMicros = lifetime && keptUntilOf(lifetime);
     return {
       name: this.name,
       id: this.id,

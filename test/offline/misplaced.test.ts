@@ -137,7 +137,8 @@ for (const [when, make] of Object.entries(stopped)) {
         const whole = await runCli(nowhere, ["verify", data, "--json"]);
         const after: typeof report = JSON.parse(whole.stdout.toString());
         assert.equal(whole.code, 0);
-        assert.equal(after.records, report.records);
+        // After a loss, the catalogue has two more records: the feature and the branch.
+        assert.equal(after.records, report.records + (/retention and expiry: paused/.test(plan) ? 2 : 0));
         assert.deepEqual(
           after.findings.filter(({ file }) => file.endsWith(".index")),
           [],

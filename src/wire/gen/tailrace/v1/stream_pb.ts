@@ -246,8 +246,8 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
   closed: boolean;
 
   /**
-   * The stream is kept at least until this time. With `idle_ttl_s`, uses move it. Absent if the stream never expires, if
-   * its retention is paused, or if the voters' clocks disagree.
+   * The stream is kept at least until this time. With `idle_ttl_s`, uses move it. Absent if the stream never expires, or
+   * if the voters' clocks disagree.
    *
    * @generated from field: google.protobuf.Timestamp kept_until = 16;
    */

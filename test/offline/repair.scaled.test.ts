@@ -108,7 +108,7 @@ function keptOf({ lost }: { lost?: { firstOffset: number } }): number {
 const ofSegments = corruptions.filter(({ name }) => !/journal|id file/.test(name));
 
 describe("a corrupt stream is kept up to the corruption", () => {
-  for (const { name, corrupt } of ofSegments) {
+  for (const { name, corrupt } of ofSegments.filter((_, at) => isLong || at % 2 === 0)) {
     test(name, { timeout }, async () => {
       const folder = await cleanly();
       const data = copied(folder.data);
@@ -568,7 +568,7 @@ describe("repair", () => {
       small: 5,
     },
   ];
-  for (const { name, corrupt, flags, large, small, steps: stepsMin = 20 } of kinds) {
+  for (const { name, corrupt, flags, large, small, steps: stepsMin = 20 } of isLong ? kinds : kinds.slice(1, 4)) {
     test(`${name}, killed at any of its steps, is run again`, { timeout: 400_000 }, async () => {
       const folder = await killed();
       const corrupted = copied(folder.data);

@@ -110,7 +110,7 @@ for (const [what, system, expected] of [
       case "$*" in
         test) echo 1 timed out and ran again; echo 1 passed, 0 failed ;;
         "run test:system") ${system} ;;
-        "run test:conformance -- bun") echo 300 passed, 0 failed ;;
+        "run test:conformance -- bun cluster") echo 300 passed, 0 failed ;;
       esac`,
     );
     write(".ci/run", read(".ci/run"));

@@ -44,7 +44,7 @@ export const webkit: Engine = {
   needs: needsPrograms("WebKitWebDriver", "xvfb-run", "xauth"),
   launch: driveWebKit,
 };
-export const engines: readonly Engine[] = [chromium, firefox, webkit];
+export const engines: readonly Engine[] = [firefox, chromium, webkit];
 
 async function driveChromium(): Promise<Browser> {
   const browser = await launchChromium();

@@ -9,6 +9,7 @@ import { after, describe, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { envelope, rawRequest } from "../protocols/support/raw-call.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { cliCommand, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -47,7 +48,7 @@ const canResolveBoth =
   spawnSync(unshare, [...namespaceArgs, "true"]).status === 0 &&
   Object.values(os.networkInterfaces()).some((found) => found?.some(({ address }) => address === "::1"));
 
-for (const { runtime, program } of runtimePrograms)
+for (const { runtime, program } of variantsOf(runtimePrograms))
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
     test("the startup message names the addresses of localhost, and RPCs ignore the host header", {
       timeout: 30_000,
@@ -84,7 +85,7 @@ for (const { runtime, program } of runtimePrograms)
 const needsNamespace = { ...unless(canResolveBoth, "there is no IPv6, or no mount namespace"), timeout: 60_000 };
 
 test("a host name stands for all its addresses, and the startup message names them", needsNamespace, async () => {
-  for (const { runtime, program } of runtimePrograms) {
+  for (const { runtime, program } of variantsOf(runtimePrograms)) {
     if (runtime === "deno" && !hasDeno) continue;
     const [data, port] = [path.join(folder, `${runtime}-both`), (await freePorts("127.0.0.1", 1))[0] ?? 0];
     const [command = "", ...args] = [...withHosts, ...program, "serve", "--data", data, "--listen", `both:${port}`];

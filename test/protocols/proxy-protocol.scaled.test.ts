@@ -12,6 +12,7 @@ import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { type CertificateFiles, TestAuthority } from "../support/certificates.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { hasHaproxy, startHaproxy } from "../support/haproxy.ts";
+import { variantsOf } from "../support/long.ts";
 import { type NodeProcess, type ServerProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
@@ -42,7 +43,7 @@ describe("the PROXY protocol", unless(canRun, "it needs Linux, HAProxy and curl"
     return Number((await promisify(execFile)("curl", [...common, "-w", "%{http_code}", ...flags, url])).stdout);
   }
 
-  for (const { runtime, program } of runtimePrograms)
+  for (const { runtime, program } of variantsOf(runtimePrograms))
     describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
       let node: NodeProcess;
       let proxy: ServerProcess;

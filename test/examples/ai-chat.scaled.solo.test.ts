@@ -9,6 +9,7 @@ import { handleChat, TailraceChatTransport } from "../../src/client/ai/index.ts"
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { type Browser, engines } from "../browser/support/engines.ts";
 import { read, root } from "../support/doc-pages.ts";
+import { variantsOf } from "../support/long.ts";
 import type { ServerProcess } from "../support/node-process.ts";
 import { needs, unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -68,7 +69,8 @@ test("the guide quotes the example", () => {
   );
 });
 
-const installed = engines.filter(({ needs }) => needs.skip === undefined);
+/** Firefox comes first, because other tests use the other two. */
+const installed = variantsOf(engines.filter(({ needs }) => needs.skip === undefined));
 
 describe(`in ${installed.map(({ name }) => name).join(", ")}`, unless(installed.length > 0, "no browser"), () => {
   /** A user who is named after the browser, and has three tabs. */

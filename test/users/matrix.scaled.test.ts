@@ -100,8 +100,12 @@ test("users are kept apart without a majority, through a follower, and through a
       await checkOwnerRejected(scene, notReady);
     }),
   );
-  cluster.node("b").start();
+  // On a slow machine, the load of all fronts causes elections that outlast the default wait.
+  const program = ["env", "TAILRACE_LEADER_MAX_WAIT_MS=30000", ...cliCommand];
+  await node.end("SIGKILL");
+  for (const each of cluster.nodes) each.start({ program });
   await cluster.ready();
+  for (const scene of scenes) scene.connect(node);
   assert.deepEqual(await states(), before);
 
   await avoidLeaders(cluster, scenes, 2);

@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimRandom } from "../../src/sim/random.ts";
 import { passTime, Timeline } from "../../src/sim/timeline.ts";
-import { follow, Side } from "./support/log-pair.ts";
 import { runsOf } from "../support/long.ts";
+import { follow, Side } from "./support/log-pair.ts";
 
 const counts = new Map<string, number>();
 

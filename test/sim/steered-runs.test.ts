@@ -1,9 +1,9 @@
 /** The runs in which mutants of replication must fail. Without a mutant they must pass. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { isLong } from "../support/long.ts";
 import { failureOf } from "./mutants/simulations.ts";
 import { allRuns } from "./steered-runs/runs.ts";
-import { isLong } from "../support/long.ts";
 
 const seeds = isLong ? 5 : 1;
 

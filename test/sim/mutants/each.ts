@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Semaphore } from "../../../src/base/semaphore.ts";
 import { isLong } from "../../support/long.ts";
-import { type Mutant, type Mutants, type Outcome, tryMutant } from "./runner.ts";
 import { seedOfRun } from "../../support/seeded.ts";
+import { type Mutant, type Mutants, type Outcome, tryMutant } from "./runner.ts";
 
 /** Number of mutants that run concurrently. */
 const atOnce = 2;

@@ -1,4 +1,4 @@
-/** Silent connections in the runtimes that `test/client/bad-links.test.ts` can't run in, and copies of a fork. */
+/** Silent connections in the runtimes that `test/client/bad-links.scaled.test.ts` can't run in, and copies of a fork. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";

@@ -161,6 +161,7 @@ test(
     const first = "10.0.0.1:8400 --peer-listen 10.0.0.1:8401";
     grow("a", first);
     await nodes.get("a")?.ready(urlOf("a"));
+    shell.sh(`tailrace streams resume-retention --server ${urlOf("a")}`);
     grow("b", "10.0.0.2");
     grow("c", "10.0.0.3");
     await untilHealthy();

@@ -8,6 +8,7 @@
 import "../support/aws-environment.ts";
 import { parseArgs } from "node:util";
 import { compileForNode, hasDeno, programsOf, type RuntimeProgram, removeCompiled } from "../support/runtimes.ts";
+import { seedOfRun } from "../support/seeded.ts";
 import { forbidsSkips } from "../support/skip.ts";
 import type { Download } from "../tools/download.ts";
 import { downloads } from "../tools/downloads.ts";
@@ -16,7 +17,6 @@ import { type RunOptions, runOnCluster, runOnStandaloneNode } from "./durable-st
 import { connectExceptions, durableStreamsExceptions, type Exception, h2specExceptions } from "./exceptions.ts";
 import { runH2spec } from "./h2spec.ts";
 import { judge, type Outcomes } from "./outcomes.ts";
-import { seedOfRun } from "../support/seeded.ts";
 
 interface Suite {
   readonly name: string;

@@ -8,14 +8,15 @@ import { TestAuthority } from "../support/certificates.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { listen } from "../support/faulty-link.ts";
+import { variantsOf } from "../support/long.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { compileForNode, hasDeno, programsOf, removeCompiled } from "../support/runtimes.ts";
 
 const source = "test/client/support/bad-links.ts";
 after(removeCompiled);
 
-test("calls outlast silent and slow links, and report wrong addresses, on each runtime", {
-  timeout: 180_000,
+test("calls outlast silent and slow links, and report wrong addresses", {
+  timeout: 400_000,
 }, async () => {
   compileForNode(source);
   const cluster = await startCluster({ nodes: 1 });
@@ -32,12 +33,12 @@ test("calls outlast silent and slow links, and report wrong addresses, on each r
     await cluster.add([{ id: "never-started" }]);
     const urls = [plain.url, secure.url, node.peerUrl, await listen(web), await listen(web2), ...cluster.urls.slice(1)];
     const programs = programsOf(source).filter(({ runtime }) => runtime !== "deno" || hasDeno);
-    const failures = programs.map(async ({ runtime, program }) => {
+    // One at a time: a process that waits seconds for a core can't tell a slow link from a silent one.
+    for (const { runtime, program } of variantsOf(programs)) {
       const child = new ServerProcess([...program, runtime, ...urls]);
       assert.equal(await child.ended, 0, child.output());
-      return (child.output().match(/^failed.*/gm) ?? []).map((line) => `${runtime}: ${line}`);
-    });
-    assert.deepEqual((await Promise.all(failures)).flat(), []);
+      assert.deepEqual({ runtime, failed: child.output().match(/^failed.*/gm) }, { runtime, failed: null });
+    }
   } finally {
     web.close();
     web2.close();

@@ -16,6 +16,14 @@ export class NotReachedError extends Error {
   }
 }
 
+/** The host accepted the connection, but the server did not begin HTTP/2 in time. It may be frozen. */
+export class SilentServerError extends Error {}
+
+/** Whether an error or one of its causes is a `SilentServerError`. */
+export function isSilentServer(error: unknown): boolean {
+  return error instanceof SilentServerError || (error instanceof Error && isSilentServer(error.cause));
+}
+
 /** The server did not process the request, because the server is closing the connection or has too many requests. */
 export class NotAcceptedError extends Error {
   override readonly name = "NotAcceptedError";

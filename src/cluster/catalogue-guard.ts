@@ -34,7 +34,7 @@ export interface CatalogueGuardOptions {
   /** The latest voters in a peer's `_meta`. Rejects if the peer doesn't answer, as does `hasCommitted`. */
   readonly votersAt: (peer: NodeId) => Promise<readonly ReplicaId[]>;
   readonly hasCommitted: (peer: NodeId, index: number) => Promise<boolean>;
-  /** Called at most once. The node must exit. */
+  /** Called at most once. The node must exit. @param accordingTo Empty if the voters are the same. */
   readonly outdated: (accordingTo: NodeId) => void;
 }
 
@@ -59,6 +59,7 @@ export class CatalogueGuard {
   readonly #options: CatalogueGuardOptions;
   readonly #peers = new Map<NodeId, Peer>();
   readonly #timer: Timer;
+  #isCleared = false;
   #state: "guarding" | "outdated" | "ended" = "guarding";
 
   constructor(options: CatalogueGuardOptions) {
@@ -80,7 +81,8 @@ export class CatalogueGuard {
     await sleep(clock, listenMs);
     while (this.#isGuarding()) {
       const callers = [...this.#peers].flatMap(([node, { hasCalled }]) => (hasCalled ? node : []));
-      if (hasProbedAll() && ![...peers(), ...callers].some(isAwaited)) return;
+      this.#isCleared = hasProbedAll() && ![...peers(), ...callers].some(isAwaited);
+      if (this.#isCleared) return;
       await sleep(clock, checkIntervalMs);
     }
     await new Promise(() => {});
@@ -123,15 +125,20 @@ export class CatalogueGuard {
     peer.askAtMs = Number.POSITIVE_INFINITY;
     const voters = await this.#compareVoters(node).catch(() => undefined);
     if (voters === "later") this.#foundOutdated(node);
+    if (voters === "ahead") this.#foundOutdated("");
     peer.hasAnswered ||= voters !== undefined;
     if (voters !== "same") peer.askAtMs = this.#options.clock.monotonicMs() + (peer.hasAnswered ? askAgainMs : retryMs);
   }
 
-  async #compareVoters(peer: NodeId): Promise<"same" | "later" | "other"> {
+  async #compareVoters(peer: NodeId): Promise<"same" | "ahead" | "later" | "other"> {
     const { node, range, votersAt, hasCommitted } = this.#options;
     const voters = await votersAt(peer);
     const others = votersBeside(node, voters);
-    if (others.length === 0) return "same";
+    if (others.length === 0) {
+      // Until it is cleared, this node has appended nothing. So an observer can have more only if the folder is old.
+      const isAhead = !this.#isCleared && (await hasCommitted(peer, range.endIndex));
+      return isAhead && !this.#isCleared ? "ahead" : "same";
+    }
     // A leader sends the batch that adds a second voter before it has synced it, and may lose it in a crash.
     const index = voters.length === 2 && others.length === 1 ? range.endIndex : range.startIndex;
     if (index === 0) return "later";

@@ -26,9 +26,10 @@ export function localCopies(
     const [log, state] = [folder.log(id), driver.group(id)?.state];
     const copy = log && (state ? loadedCopy(state, log) : storedCopy(driver, log, catalogue?.stream(id)));
     if (!log || !copy || (isPlaceholder(copy) && !withPlaceholders)) continue;
-    // A log that was cut back may name only voters that are long gone, or a standalone node, which has no name.
-    const mayHaveVoted = log.generation > 0 || log.corruption !== undefined;
-    if (!copy.voters.some((voter) => nodes.includes(nodeOf(voter))) && !(mayHaveVoted && nodes.includes(node)))
+    // A log that is new or was cut back may name only voters that are long gone, or a standalone node, which has no name.
+    const mayNameNobody =
+      log.generation > 0 || log.corruption !== undefined || copy.voters.every((voter) => nodeOf(voter) === "");
+    if (!copy.voters.some((voter) => nodes.includes(nodeOf(voter))) && !(mayNameNobody && nodes.includes(node)))
       continue;
     copies.push(log.corruption === undefined ? copy : { ...copy, isCorrupt: true });
   }

@@ -18,6 +18,7 @@ import {
   NotAcceptedError,
   NotReachedError,
   notConnected,
+  SilentServerError,
   TlsRequiredError,
 } from "../base/http2-errors.ts";
 import { errorCodeOf } from "../base/thrown.ts";
@@ -431,8 +432,9 @@ class ClientSocket implements ClientEvents {
     const beginMs = clock.monotonicMs();
     const giveUpAfter = (maxMs: number) =>
       clock.after(Math.max(beginMs + maxMs - clock.monotonicMs(), 0), () => {
-        this.#failure = new Error(`no answer within ${maxMs / 1000} s`);
         this.isLate = this.#connectedAtMs !== undefined;
+        const why = `no answer within ${maxMs / 1000} s`;
+        this.#failure = this.isLate ? new SilentServerError(why) : new Error(why);
         socket.destroy();
       });
     this.#timer = giveUpAfter(connectMaxMs);

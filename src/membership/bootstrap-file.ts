@@ -20,7 +20,10 @@ export interface CopyRecord {
   readonly diskId: string;
   /** Peer address of the other node, `HOST:PORT`. */
   readonly original: string;
-  /** Set if the folder dates from when its node was the only voter. `original` then names the node that knew better. */
+  /**
+   * Set if the folder is an old copy of the only voter's. `original` then names the node that knew of later voters, or is
+   * empty if a node had later batches with the same voter.
+   */
   readonly isOutdated?: true;
 }
 

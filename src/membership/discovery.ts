@@ -6,6 +6,7 @@
 
 import type { Logger } from "pino";
 import { setNewest } from "../base/bounded-map.ts";
+import { isSilentServer } from "../base/http2-errors.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
@@ -109,6 +110,8 @@ export class Discovery {
   #wrongPort: string | undefined;
   /** Addresses that accepted the connection, but did not answer the last probe in time. */
   readonly #late = new Set<string>();
+  /** Addresses at which only the host accepted the last probe's connection. */
+  readonly #silent = new Set<string>();
   /** Peers that could not call this node back at the last probe, by address. */
   readonly #unreachableFrom = new Map<string, ReachFailure>();
   /** The current addresses of the seeds, each with the node that answered its last probe. */
@@ -154,6 +157,11 @@ export class Discovery {
   /** Whether a slow peer may still report that another process has this node's id. */
   get awaitsResponse(): boolean {
     return this.#late.size > 0;
+  }
+
+  /** Whether a peer seems to be frozen. */
+  get hasSilentPeer(): boolean {
+    return this.#silent.size > 0;
   }
 
   /** Why a peer has recently rejected this node. Undefined if none has. */
@@ -266,6 +274,7 @@ export class Discovery {
     try {
       const { handshake, unreachable, rejection, original, isLost } = await this.#send(address);
       this.#late.delete(address);
+      this.#silent.delete(address);
       this.#wrongPort = undefined;
       if (this.#seeds.has(address)) this.#seeds.set(address, handshake);
       if (handshake.instance === own().instance) return false;
@@ -291,6 +300,8 @@ export class Discovery {
     } catch (error) {
       if (error instanceof LateResponseError) this.#late.add(address);
       else this.#late.delete(address);
+      if (isSilentServer(error)) this.#silent.add(address);
+      else this.#silent.delete(address);
       // A seed that is only slow still belongs to its cluster.
       if (this.#seeds.has(address) && !this.#late.has(address)) this.#seeds.set(address, undefined);
       if (error instanceof ApiPortError) {

@@ -253,6 +253,11 @@ export class Membership implements MemberList, MemberService {
     return isProbingDone || nowMs >= this.#slowPeersDeadlineMs;
   }
 
+  /** Whether a seed seems to be frozen, and has not had its time yet. */
+  get awaitsSilentPeer(): boolean {
+    return this.#discovery.hasSilentPeer && this.#options.clock.monotonicMs() < this.#slowPeersDeadlineMs;
+  }
+
   /** Ends the process, and marks its folder: a later start may reach no node that knows of the later voters. */
   async endAsOutdated(accordingTo: NodeId): Promise<void> {
     this.#stayOut(await this.#claims.recordOutdated(accordingTo));

@@ -7,9 +7,15 @@ export function outdatedError(
   { folder, nodeId }: { folder: string; nodeId: NodeId },
   accordingTo: NodeId,
 ): DataFolderError {
+  if (accordingTo === "") {
+    return new DataFolderError(
+      `The data folder ${folder} is an old copy, such as a disk snapshot: it belongs to the only voter, but lacks data that another node has`,
+      'Stop all nodes, keep their folders, and continue with the most complete one: see "A majority is lost" in docs/reference/cluster-recovery.md',
+    );
+  }
   return new DataFolderError(
     `The data folder ${folder} is an old copy, such as a disk snapshot: it has this node as the only voter, but node "${accordingTo}" knows of later voters`,
-    `Move the folder away, and keep it. Start the node with an empty folder, --node-id ${nodeId} and the other nodes as --seeds. ` +
+    `Move the folder away, and keep it: it has any records that this node has acknowledged by itself. Start the node with an empty folder, --node-id ${nodeId} and the other nodes as --seeds. ` +
       'It then copies their data, and "tailrace cluster status" says whether anything is left to do. ' +
       `Only if all other disks are lost, run "tailrace repair ${shellWord(folder)} --alone" to start a new cluster from this folder`,
   );

@@ -31,8 +31,8 @@ export async function copyRecordOf(disk: DiskReads, folder: string): Promise<Cop
 export function copyLines(folder: string, { original, isOutdated }: CopyRecord): string[] {
   if (isOutdated) {
     return [
-      `${folder} is an old copy, from before its cluster grew. Start the node with an empty folder.`,
-      `Only if all other disks are lost, run "tailrace repair ${shellWord(folder)} --alone"`,
+      `${folder} is an old copy, such as a disk snapshot. If the cluster has other voters, start the node with an empty folder.`,
+      `Only if no other folder is more complete, run "tailrace repair ${shellWord(folder)} --alone"`,
     ];
   }
   return [

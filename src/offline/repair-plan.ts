@@ -301,6 +301,10 @@ export function planLines(plan: RepairPlan): string[] {
     );
   }
   if (isNewDisk) lines.push("disk id: replaced, so that no node mistakes this folder for the old one");
+  if (checked.journal?.isCorrupt && plan.hasPeers)
+    lines.push(
+      'votes: lost. A stream with two replicas has no majority afterwards, and needs "tailrace cluster recover"',
+    );
   if (takesOver && !isAlone) lines.push("voters: a repair was interrupted. The new disk id replaces the old one");
   if (catalogue) {
     const { streams, index, old } = catalogue;
@@ -358,7 +362,8 @@ function pauseLines(plan: RepairPlan): string[] {
   });
   if ((catalogue?.streams ?? shortened).length === 0) return [];
   const resumption =
-    "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back";
+    "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back. " +
+    "A stream whose lifetime ends before that still expires";
   const which = catalogue ? "all streams" : "the streams that may lose records";
   return [...(hasPeers ? [resumption] : []), `retention and expiry: paused for ${which}. ${resumeHint}`];
 }

@@ -192,7 +192,9 @@ export class MetaLeader {
         nodes = byVoters.get(key) ?? nodesOf(stored, driver);
         if (key !== "") byVoters.set(key, nodes);
       }
-      const factor = this.#factors.factorOf(stored);
+      // The disk of such a stream may be lost. Only a placement lets the status and a recovery see the stream.
+      const isNowhere = nodes.length === 0 && this.#factors.hasFailed(stored.id);
+      const factor = this.#factors.factorOf(stored) ?? (isNowhere ? splitCreation(stored.creation).factor : undefined);
       // A restored stream names the disks of the old cluster, so only its own node knows where it is. Once its factor is
       // known, it is placed all the same: that node then moves it to its placement.
       if (stored.isDeleting || (nodes.length === 0 && factor === undefined)) continue;

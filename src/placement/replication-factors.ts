@@ -40,7 +40,7 @@ interface Polled {
 }
 
 export class ReplicationFactors {
-  /** Increases whenever a poll finds another factor. */
+  /** Increases whenever a poll finds another factor, or fails for the first time. */
   version = 0;
   readonly #options: ReplicationFactorsOptions;
   readonly #polled = new Map<number, Polled>();
@@ -58,6 +58,10 @@ export class ReplicationFactors {
   /** The stream's `replication_factor`, or undefined if it is not known yet. */
   factorOf(stream: StoredStream): number | undefined {
     return initialFactorOf(stream) ?? this.#polled.get(stream.id)?.settings?.replicationFactor;
+  }
+
+  hasFailed(id: number): boolean {
+    return this.#polled.get(id)?.firstFailedAtMs !== undefined;
   }
 
   /** Whether the factor of a stream with an id below `end` is unknown, but should be known soon. */
@@ -120,7 +124,10 @@ export class ReplicationFactors {
     this.#asking -= 1;
     // Ignore the response to an outdated request: another node may have led the catalogue in the meantime.
     if (this.#polled.get(stream.id) !== polled) return;
-    if (settings === undefined) polled.firstFailedAtMs ??= clock.monotonicMs();
+    if (settings === undefined && polled.firstFailedAtMs === undefined) {
+      polled.firstFailedAtMs = clock.monotonicMs();
+      this.version += 1;
+    }
     if (settings !== undefined && settings.version >= (polled.settings?.version ?? 0)) {
       if (settings.replicationFactor !== polled.settings?.replicationFactor) this.version += 1;
       polled.settings = settings;

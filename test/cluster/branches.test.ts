@@ -79,6 +79,9 @@ test("a repaired only copy waits for an observer, whose longer copy wins, also a
     assert.match(await repairFromOffset8(holder, id), /disk id: replaced/);
     holder.start();
     await until(() => /Start o, which may have the lost records/.test(holder.output));
+    await until(async () =>
+      /^cluster .*\nproblem: .*Start o, which/.test((await run(other.url, ["cluster", "status"])).stdout),
+    );
     observer.start();
     await assertResumesAt(other, 10);
   }),

@@ -24,6 +24,7 @@ test("a folder from before the cluster grew acknowledges nothing, and an empty o
     const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
     const seeds = [b.peerAddress, c.peerAddress];
     for (const stream of ["s", "quiet"]) await append(a, stream, "1");
+    await succeed(a, "streams", "create", "single", "--replication-factor", "1");
     const restoreStandalone = await takeSnapshot(a);
     await a.restart({ standalone: false, seeds: [] });
     const restoreClusterOfOne = await takeSnapshot(a);
@@ -39,9 +40,21 @@ test("a folder from before the cluster grew acknowledges nothing, and an empty o
     a.start({ seeds: [] });
     await assertRejected(a, "s");
 
+    // Frozen seeds hold the start for longer than their first probes take.
+    await restoreClusterOfOne();
+    for (const node of [b, c]) node.pause();
+    a.start({ seeds });
+    const thawAtMs = performance.now() + 10_000;
+    await until(async () => {
+      assert.equal(await acknowledges(a, "s"), false);
+      return performance.now() > thawAtMs;
+    });
+    for (const node of [b, c]) node.resume();
+    await assertRejected(a, "s");
+
     // The folder remembers.
     for (const node of [b, c]) node.pause();
-    a.start();
+    a.start({ seeds: [] });
     await assertRejected(a, "s");
     // A node that reaches no other can't know. It must still not harm them when they return.
     await restoreClusterOfOne();
@@ -52,7 +65,11 @@ test("a folder from before the cluster grew acknowledges nothing, and an empty o
     await assertRejected(a, "s");
 
     fs.rmSync(a.data, { recursive: true });
-    await a.restart({ seeds });
+    a.start({ seeds });
+    // This stream had no placement, and its only replica was on the lost disk.
+    await until(async () => /no leader.*single/.test(`${(await runCli(b.url, ["cluster", "status"])).stdout}`));
+    assert.match(await succeed(b, "cluster", "recover", "a", "--accept-loss"), /^single .*accepts appends/m);
+    await a.ready();
     await succeed(a, "cluster", "status");
     await b.end("SIGKILL");
     for (const stream of ["s", "quiet"]) await append(a, stream, "3");
@@ -75,20 +92,30 @@ test("the former sole voter of a stream follows its current voters", options, as
   });
 });
 
-test("a stopped catalogue is a problem in the status", options, async () => {
-  await withCluster({ nodes: ["a", { role: "observer" }] }, async (cluster) => {
-    const [a, observer] = [cluster.node("a"), cluster.node("b")];
-    const restore = await takeSnapshot(a);
-    await a.restart();
-    await append(a, "lost", "1");
-    await agreed(cluster.nodes, "lost");
-    await restore();
-    a.start();
+test(
+  "an only voter that is behind its observer doesn't start, or else a stopped catalogue is a problem in the status",
+  options,
+  async () => {
+    await withCluster({ nodes: ["a", { role: "observer" }] }, async (cluster) => {
+      const [a, observer] = [cluster.node("a"), cluster.node("b")];
+      const restore = await takeSnapshot(a);
+      await a.restart();
+      await append(a, "lost", "1");
+      await agreed(cluster.nodes, "lost");
+      await restore();
+      await assert.rejects(a.restart());
+      await until(() => /is an old copy.*most complete one/s.test(a.output));
 
-    await until(() => /catalogue is stopped on this node/.test(a.output + observer.output));
-    await until(async () => {
-      const { code, stdout } = await runCli(a.url, ["cluster", "status"]);
-      return code !== 0 && /its\s+catalogue\s+is\s+stopped/.test(`${stdout}`);
+      await observer.end("SIGTERM");
+      await restore();
+      await a.restart();
+      observer.start();
+
+      await until(() => /catalogue is stopped on this node/.test(a.output + observer.output));
+      await until(async () => {
+        const { code, stdout } = await runCli(a.url, ["cluster", "status"]);
+        return code !== 0 && /its\s+catalogue\s+is\s+stopped/.test(`${stdout}`);
+      });
     });
-  });
-});
+  },
+);

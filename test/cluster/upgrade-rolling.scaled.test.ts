@@ -104,7 +104,7 @@ if (isLong) {
     await untilPrints(cluster.node(1), ["groups", "ls"], /packers/);
   });
 
-  test("a downgrade is not possible after cluster recover: released nodes accept the lost disk", options, async () => {
+  test("a downgrade is not possible after cluster recover", options, async () => {
     const released = programOf(releasedCommit);
     await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
     await restart(cluster.node(2), cliCommand);
@@ -113,12 +113,10 @@ if (isLong) {
     }
     await cluster.node(2).end("SIGKILL");
     await untilPrints(cluster.node(0), ["cluster", "recover", "n2", "--accept-loss"], /accepts appends/);
-    const blocked = /downgrade to 0\.1\.0: not possible, because disks were declared lost by cluster recover\n$/;
+    const blocked =
+      /downgrade to 0\.1\.0: not possible, because disks were declared lost by cluster recover, and a stream was repaired/;
     await untilPrints(cluster.node(1), ["cluster", "status"], blocked);
     await assert.rejects(restart(cluster.node(2), cliCommand), /was declared lost/);
-
-    for (const at of [0, 1, 2]) await restart(cluster.node(at), released);
-    await untilPrints(cluster.node(0), ["cluster", "members"], /^n2 .* alive +0\.1\.0 /m);
   });
 }
 

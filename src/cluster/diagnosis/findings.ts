@@ -50,10 +50,11 @@ const majorityFirst = "The cluster needs a majority first";
  * @param nowMs Milliseconds since 1970.
  */
 export function findingsOf(overview: Overview, nowMs: number): readonly Finding[] {
+  const symptoms = [...quorum(overview, nowMs), ...leaderless(overview)];
+  const healths = overview.servers.flatMap((server) => health(overview, server, nowMs));
   const found = [
-    ...quorum(overview, nowMs),
-    ...leaderless(overview),
-    ...overview.servers.flatMap((server) => health(overview, server, nowMs)),
+    // A degraded node often explains a missing leader, and its cure loses less than a recovery.
+    ...(hasMajority(overview) ? [...healths, ...symptoms] : [...symptoms, ...healths]),
     ...overview.servers.flatMap((server) => dead(overview, server, nowMs)),
     ...unknownVoters(overview),
     ...overview.servers.flatMap((server) => lagging(overview, server)),

@@ -25,7 +25,7 @@ export function catalogueGuardOf(joined: Joined, driver: RaftDriver): CatalogueG
     range: soleRange,
     clock: systemClock,
     isSoleVoter: () => isSoleVoter(driver),
-    hasProbedAll: () => membership.hasProbedAll,
+    hasProbedAll: () => membership.hasProbedAll && !membership.awaitsSilentPeer,
     peers: () => membership.otherNodes(),
     async votersAt(peer) {
       const address = membership.peerAddressOf(peer);

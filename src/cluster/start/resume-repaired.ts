@@ -16,22 +16,27 @@ import type { Routing } from "./route.ts";
 /** Each round lists the copies of all nodes, so the pause grows with the number of streams. */
 const pausePerStreamMs = 0.25;
 
-export function resumeRepairedStreams({ options, node, streams }: Routing, cluster: Proposals): void {
+/** @returns A function that says why the streams have to wait, and what to do. */
+export function resumeRepairedStreams(
+  { options, node, streams }: Routing,
+  cluster: Proposals,
+): () => string | undefined {
   const { dataFolder, logger, fault, disposal } = options;
-  let reported: string | undefined;
-  const report = (why: string) => {
-    if (why !== reported && !options.isStopping()) logger.warn(`Repaired streams can't resume yet. ${why}`);
-    reported = why;
+  let obstacle: string | undefined;
+  const report = (why: string | undefined) => {
+    if (why && why !== obstacle && !options.isStopping()) logger.warn(`Repaired streams can't resume yet. ${why}`);
+    obstacle = why;
   };
   const round = async () => {
     const ids = await repairedIn(nodeDisk(), dataFolder);
-    if (ids.length === 0) return timer.cancel();
+    if (ids.length === 0) {
+      timer.cancel();
+      return report(undefined);
+    }
     const { waitingIds, missing } = await cluster.resumeRepaired({ node, ids }, itself);
     await keepRepaired(nodeDisk(), dataFolder, waitingIds);
-    if (missing.length > 0)
-      report(
-        `Start ${missing.join(", ")}, which may have the lost records. To do without, see "tailrace cluster recover"`,
-      );
+    const hint = `Start ${missing.join(", ")}, which may have the lost records. To do without, see "tailrace cluster recover"`;
+    report(missing.length > 0 ? hint : undefined);
   };
   // The first pause lets gossip find the observers.
   const pauseMs = () => startedMaxMs + pausePerStreamMs * streams.count;
@@ -39,4 +44,5 @@ export function resumeRepairedStreams({ options, node, streams }: Routing, clust
     round().catch((error: unknown) => (isBug(error) ? fault.raise(error) : report(errorMessageOf(error)))),
   );
   disposal.defer("streams", () => timer.cancel());
+  return () => obstacle && `its repaired streams can't resume yet. ${obstacle}`;
 }

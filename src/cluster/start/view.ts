@@ -48,11 +48,14 @@ export function serveCluster(routing: Routing, rewindConsumers: RewindConsumers)
   const { options, driver, others, routed, forward, reconciler, readiness } = routing;
   const abdication = new Abdication({ driver, canLead: (node) => others.canLead(node), clock: systemClock });
   options.disposal.defer("streams", () => abdication.stop());
+  const view = openView(routing, rewindConsumers);
+  const repairedProblem = resumeRepairedStreams(routing, view);
   return {
-    view: openView(routing, rewindConsumers),
+    view,
     ready: readiness.ready,
     notReadyFor: () => readiness.reason,
-    degradedFor: () => catalogueProblem(routing) ?? routing.streamGuard?.problem ?? seedsProblem(routing),
+    degradedFor: () =>
+      catalogueProblem(routing) ?? routing.streamGuard?.problem ?? repairedProblem() ?? seedsProblem(routing),
     startingFor: () => (readiness.isComparing ? "comparing its streams with those of the other nodes" : undefined),
     elsewhere: () => others.apiUrlNear(options.cluster.region),
     drainLeadership: () => abdication.begin(),
@@ -68,7 +71,7 @@ export function serveCluster(routing: Routing, rewindConsumers: RewindConsumers)
   };
 }
 
-function openView(routing: Routing, rewindConsumers: RewindConsumers): ClusterView {
+function openView(routing: Routing, rewindConsumers: RewindConsumers): LocalView {
   const { options, current, port, clusterId, membership, others, driver, watch } = routing;
   const { streams, routed, forward, reconciler, sweep } = routing;
   const { cluster, health, registry, disposal } = options;
@@ -119,6 +122,5 @@ function openView(routing: Routing, rewindConsumers: RewindConsumers): ClusterVi
     proposals: view,
     metrics: registerClusterMetrics(registry, source),
   });
-  resumeRepairedStreams(routing, view);
   return view;
 }

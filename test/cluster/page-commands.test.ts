@@ -63,6 +63,8 @@ test("docs/reference/runbook.md and docs/reference/tracing.md: a running cluster
   shell.sh(`tailrace streams create ${STREAM}`);
   for (const flag of ["age", "bytes"])
     run("reference/runbook.md", `tailrace streams set STREAM --retention-${flag}`, { STREAM });
+  run("reference/runbook.md", "tailrace streams describe", { STREAM });
+  for (const flag of [" --dry-run", ""]) run("reference/runbook.md", `tailrace streams resume-retention${flag}`);
   run("reference/runbook.md", "tailrace streams rm", { STREAM });
   run("reference/runbook.md", "tailrace streams defaults set", { PREFIX: "scratch/" });
 

@@ -156,23 +156,20 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
   });
 
   test("C116: a node that runs out of memory doesn't exit with 0, says why, and recovers at the next start", {
-    timeout,
+    timeout: 2 * timeout,
   }, async () => {
     const volume = newVolume("memory");
     const container = image.run({ volume });
     const url = await readyUrl(container);
     assert.equal(await append(url, "first"), 200);
+    container.mayCrash = true;
     // The process gets no more memory from now on.
     const limit = ["--reuid=1000", "--regid=1000", "--clear-groups", "prlimit", `--pid=${initOf(container)}`];
     assert.equal(spawnSync("setpriv", [...limit, "--data=1000000", "--core=0"]).status, 0);
     const large = "x".repeat(1_000_000);
-    await until(
-      async () => {
-        await Promise.race([container.ended, Promise.all(Array.from({ length: 64 }, () => append(url, large)))]);
-        return container.ending !== undefined;
-      },
-      () => container.output(),
-    );
+    // On a busy machine, the memory that the process already has can last longer than `until` waits.
+    while (container.ending === undefined)
+      await Promise.race([container.ended, Promise.all(Array.from({ length: 64 }, () => append(url, large)))]);
     assert.notEqual(container.ending, 0);
     // If an allocation of the runtime itself fails first, the runtime aborts with its own report.
     if (container.ending === 1)

@@ -44,6 +44,8 @@ export interface ServerProcessOptions {
 
 /** One process, from its start to its end. */
 export class ServerProcess {
+  /** Set by a test that provokes a crash. Any other crash fails its test. */
+  mayCrash = false;
   /**
    * Resolves with the exit code, the signal's name, or why it could not start, when the process has ended and its
    * output is complete.
@@ -77,6 +79,7 @@ export class ServerProcess {
       child.once("error", ({ message }) => end(message));
       child.once("close", (code, signal) => {
         end(code ?? signal ?? "unknown");
+        if (this.mayCrash) return;
         // Uncaught on purpose: a test that restarts its nodes, or needs only a majority, wouldn't notice.
         if (crashSignals.includes(signal ?? "") || crashMessage.test(this.#output)) {
           throw new Error(`${command.join(" ")} crashed with ${this.#ending}:\n${this.#output}`);

@@ -101,7 +101,7 @@ async function runJob(job, { reports, isLong, wrapper }) {
   };
 }
 
-/** What is wrong with a job's run, apart from its failed tests. */
+/** The faults of a job's run, apart from its failed tests. */
 function faultOf({ hasReport, status, empty, failures, skips }) {
   if (!hasReport) return `the process ended before its tests, with status ${status}`;
   if (status !== (failures === 0 ? 0 : 1)) return `the process ended with status ${status}`;

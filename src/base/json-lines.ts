@@ -1,5 +1,5 @@
 /**
- * What editors and programs leave between the values of a file with one JSON value per line.
+ * Skips the blank lines and byte order marks in a file with one JSON value per line.
  * @module
  */
 import { byteOrderMark, isJsonSpace } from "./json-field.ts";

@@ -32,6 +32,7 @@ const packages = {
 const services = {
   nginx: "nginx",
   haproxy: "haproxy",
+  initdb: "postgresql",
   "syslog-ng": "syslog-ng-mod-http",
   "systemd-analyze": "systemd",
 };

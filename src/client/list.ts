@@ -17,6 +17,8 @@ export interface ListOptions {
   readonly limit?: number | undefined;
   /** `nextPageToken` of the previous page, which had the same prefix and order. */
   readonly pageToken?: string | undefined;
+  /** Gives each stream a `preview` of up to this many bytes: at most 1,024. Default: 0, for none. */
+  readonly previewBytes?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -33,23 +35,27 @@ export interface ListedStream extends StreamDescription {
   readonly name: string;
   /** No replica responds. Only `name`, `streamId`, `created` and `settings` are known. */
   readonly unavailable: boolean;
+  /** The beginning of the last record's value. It may be absent although the stream has records: read the record then. */
+  readonly preview?: Uint8Array;
 }
 
 export async function listPage(client: NodeClient, prefix: string, options: ListOptions): Promise<StreamList> {
-  const { limit = 100, signal } = options;
+  const { limit = 100, previewBytes = 0, signal } = options;
   const pageToken = options.pageToken ?? "";
   if (typeof prefix !== "string" || typeof pageToken !== "string") {
     throw new TypeError("The prefix and pageToken of a list must be strings");
   }
   checkWhole(limit, "limit", { min: 1, max: 1_000 });
+  checkWhole(previewBytes, "previewBytes", { min: 0, max: 1_024 });
   const order = orderOf(options.order);
-  const request = { prefix, order, pageSize: limit, pageToken };
+  const request = { prefix, order, pageSize: limit, pageToken, previewBytes };
   const call = { timeoutMs: responseMaxMs, ...(signal && { signal }) };
   const page = inOrder(order, await whenAnswered(() => client.streams.listStreams(request, call), signal));
   const streams = page.streams.map((stream) => ({
     name: stream.name,
     ...descriptionOf(stream),
     unavailable: stream.state === StreamState.UNAVAILABLE,
+    ...(stream.preview && { preview: stream.preview }),
   }));
   return { streams, nextPageToken: page.nextPageToken || undefined, stale: page.stale === true };
 }

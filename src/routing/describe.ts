@@ -8,7 +8,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import { streamReplaced } from "../stream/stream-errors.ts";
-import type { StreamDescription } from "../stream/types.ts";
+import type { Stream, StreamDescription } from "../stream/types.ts";
 import { branchMessage } from "../wire/branch.ts";
 import { closedFields } from "../wire/close-reason.ts";
 import {
@@ -27,14 +27,23 @@ import { pathOf } from "./peers.ts";
 import { behindCatalogue, nodeLags } from "./rejections.ts";
 import type { ServedStream, StreamRequest } from "./served-stream.ts";
 
+/** Asks for a description with a preview. The node that describes the stream reads it, so no batch is forwarded. */
+export interface Preview {
+  readonly maxBytes: number;
+  read(stream: Stream, offset: number): Promise<Uint8Array | undefined>;
+}
+
 /** Describes a stream at a node that has a copy, preferably at this node. */
-export function describe(stream: ServedStream): Promise<StreamMessage> {
-  return stream.atHolder(describeRequest(stream, () => stream.seenOffset ?? 0));
+export function describe(stream: ServedStream, preview?: Preview): Promise<StreamMessage> {
+  return stream.atHolder(describeRequest(stream, () => stream.seenOffset ?? 0, preview));
 }
 
 /** Like `describe`, and says whether the describing node is stale. */
-export function describeWithStaleness(stream: ServedStream): Promise<{ described: StreamMessage; isStale: boolean }> {
-  const { verb, here, there } = describeRequest(stream, () => stream.seenOffset ?? 0);
+export function describeWithStaleness(
+  stream: ServedStream,
+  preview?: Preview,
+): Promise<{ described: StreamMessage; isStale: boolean }> {
+  const { verb, here, there } = describeRequest(stream, () => stream.seenOffset ?? 0, preview);
   const answer = (response: Uint8Array) => ({
     described: there.answer(response),
     isStale: fromBinary(GetStreamResponseSchema, response).stale === true,
@@ -51,7 +60,11 @@ export function describeAtLeader(stream: ServedStream): Promise<StreamMessage> {
 }
 
 /** @param minEnd Returns the end that a copy must have reached. It drops if the stream loses records. */
-function describeRequest({ name, id, isDeleting }: ServedStream, minEnd: () => number): StreamRequest<StreamMessage> {
+function describeRequest(
+  { name, id, isDeleting }: ServedStream,
+  minEnd: () => number,
+  preview?: Preview,
+): StreamRequest<StreamMessage> {
   const minEndBefore = minEnd();
   const checkedEnd = (found: StreamMessage) => {
     const atLeast = Math.min(minEndBefore, minEnd());
@@ -62,10 +75,18 @@ function describeRequest({ name, id, isDeleting }: ServedStream, minEnd: () => n
   };
   return {
     verb: "describe stream",
-    here: async (found) => checkedEnd(streamMessage(await found.describe())),
+    here: async (found) => {
+      const described = checkedEnd(streamMessage(await found.describe()));
+      if (preview === undefined || described.highWatermark <= described.logStart) return described;
+      return { ...described, preview: await preview.read(found, Number(described.highWatermark) - 1) };
+    },
     there: {
       path: pathOf(StreamService.method.getStream),
-      message: () => toBinary(GetStreamRequestSchema, create(GetStreamRequestSchema, { name })),
+      message: () =>
+        toBinary(
+          GetStreamRequestSchema,
+          create(GetStreamRequestSchema, { name, previewBytes: preview?.maxBytes ?? 0 }),
+        ),
       answer: (response) => checkedEnd(checkedId(fromBinary(GetStreamResponseSchema, response).stream, name, id)),
     },
   };

@@ -44,6 +44,7 @@ const { client } = connection;
 receipts.push(...(await fill(client, "cold")));
 const responsesFromDisk = await cachedResponses();
 await evict(client, "cold");
+const listedWhileEvicted = await client.streams.listStreams({ previewBytes: 10 });
 receipts.push(...(await fill(client, "cold", second)));
 await evict(client, "cold");
 receipts.push(...(await fill(client, "cold", base, end)));
@@ -77,7 +78,7 @@ test("listings, descriptions, lags and metrics don't call the bucket", options, 
   const { stream } = await streams.getStream({ name: "cold" });
   assert.deepEqual([stream?.logStart, stream?.archive?.localStart], [0n, BigInt(base)]);
   assert.deepEqual(stream?.firstAppendTime, receiptAt(0).appendTime);
-  await streams.listStreams({});
+  await streams.listStreams({ previewBytes: 10 });
   for await (const _ of streams.watch({})) break;
   await consumers.setGroup({ stream: "cold", group: "idle" });
   await consumers.setCursor({ stream: "cold", cursor: "idle", offset: 5n });
@@ -89,6 +90,14 @@ test("listings, descriptions, lags and metrics don't call the bucket", options, 
   const local = { stream: "cold", start: at(base), previousDigest: receiptAt(base - 1).digest };
   assert.equal((await client.log.read(local)).nextOffset, BigInt(end));
   assert.deepEqual(bucket.requests, []);
+});
+
+test("a list previews a last record only if it is on the disk", options, async () => {
+  const pages = [listedWhileEvicted, await client.streams.listStreams({ prefix: "cold", previewBytes: 10 })];
+  const previews = pages.flatMap(({ streams }) =>
+    streams.map(({ preview }) => preview && Buffer.from(preview).toString()),
+  );
+  assert.deepEqual(previews, [undefined, textOf(end - 1).slice(0, 10)]);
 });
 
 test("Read and Tail return the same records by every protocol, in both forms", options, async () => {

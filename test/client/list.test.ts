@@ -1,9 +1,11 @@
 /** Lists of streams: their orders and pages, and their cost for one of many users. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { create, toBinary } from "@bufbuild/protobuf";
 import { createConnectTransport } from "@connectrpc/connect-node";
 import { connect, type ListOptions, type PageClient, type StreamList } from "../../src/client/page.ts";
 import { SortedNames } from "../../src/stream/sorted-names.ts";
+import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { StreamOrder } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { ask, Credentials, issuer, type SecuredNode, startSecuredNode } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
@@ -16,6 +18,13 @@ import { withCluster } from "../support/with-cluster.ts";
 const options = { timeout: 120_000 };
 const [folder, sources, data] = [temporaryFolder(), temporaryFolder(), temporaryFolder()];
 const namesOf = ({ streams }: StreamList) => streams.map(({ name }) => name);
+const previewsOf = ({ streams }: StreamList) =>
+  streams.map(({ preview }) => preview && Buffer.from(preview).toString());
+const batchOf = (...values: string[]) =>
+  toBinary(
+    RecordsSchema,
+    create(RecordsSchema, { records: values.map((value) => ({ key: Buffer.from("key"), value: Buffer.from(value) })) }),
+  );
 
 async function pagesOf(client: PageClient, prefix: string, given: ListOptions): Promise<string[][]> {
   const page = await client.list(prefix, given);
@@ -110,6 +119,72 @@ describe("a node with many users", () => {
     assert.match((await get("?order=oldest")).body, /Use name or newest/);
   });
 
+  async function streamWith(name: string, ...values: string[]) {
+    const { stream } = await node.streams.create(name, { idleTtlS: 3_600 });
+    if (values.length > 0) await stream.append(batchOf(...values));
+    return stream;
+  }
+
+  test("previews the last record of each of a user's streams, unless it is trimmed", async () => {
+    await streamWith("users/pat/a", "first", "the last one");
+    await (await streamWith("users/pat/b", "short")).fence(Buffer.from("no record"));
+    await streamWith("users/pat/c", "first", "");
+    await streamWith("users/pat/d");
+    await (await streamWith("users/pat/e", "trimmed")).trim(1);
+    await streamWith("users/patty/a", "secret");
+    const pat = await clientOf("pat");
+    assert.deepEqual(previewsOf(await pat.list("users/", { previewBytes: 8 })), [
+      "the last",
+      "short",
+      "",
+      undefined,
+      undefined,
+    ]);
+    assert.deepEqual(previewsOf(await pat.list("users/pat/a")), [undefined]);
+    const get = { method: "GET", path: "/v1/streams?prefix=users/&preview_bytes=3" } as const;
+    assert.equal(JSON.parse((await ask(node.url, get, await known.token("pat"))).body).streams[0].preview, btoa("the"));
+    await assert.rejects(pat.list("", { previewBytes: 1_025 }), RangeError);
+    await assert.rejects(pat.services.streams.listStreams({ previewBytes: 1_025 }), /preview_bytes.*more than 1024/);
+  });
+
+  test("doesn't count a preview as a use of the stream", async () => {
+    const stream = await streamWith("users/ren/a", "1");
+    let uses = 0;
+    const use = () => {
+      uses++;
+      return () => {};
+    };
+    Object.assign(stream, { use, hold: use });
+    const ren = await clientOf("ren");
+    assert.deepEqual([previewsOf(await ren.list("users/", { previewBytes: 8 })), uses], [["1"], 0]);
+    await ren.services.log.read({ stream: stream.name });
+    assert.ok(uses > 0);
+  });
+
+  test("omits the preview of a record that is trimmed while it lists", async () => {
+    const stream = await streamWith("users/tim/a", "trimmed");
+    const read = stream.read.bind(stream);
+    stream.read = (request) => stream.trim(1).then(() => read(request));
+    assert.deepEqual(previewsOf(await (await clientOf("tim")).list("users/", { previewBytes: 8 })), [undefined]);
+  });
+
+  test("reads few batches at once for previews, and a limited amount for a page", options, async () => {
+    const large = await streamWith("large", ...Array(4).fill("x".repeat(1_000_000)));
+    let [reads, readsMax] = [0, 0];
+    for (const stream of await Promise.all(Array.from({ length: 24 }, (_, at) => streamWith(`users/max/${at}`, "x")))) {
+      stream.read = (request) => {
+        readsMax = Math.max(readsMax, ++reads);
+        return large.read(request).finally(() => reads--);
+      };
+    }
+    const max = await clientOf("max");
+    for (const page of await Promise.all([1, 2].map(() => max.list("users/", { previewBytes: 1 })))) {
+      assert.equal(page.streams.length, 24);
+      assert.deepEqual(new Set(previewsOf(page)), new Set(["x", undefined]));
+    }
+    assert.equal(readsMax, 4);
+  });
+
   test("visits no stream of another user for a list or a watch", async (t) => {
     const { streams } = node;
     const [names, onChange] = [streams.names.bind(streams), streams.onChange.bind(streams)];
@@ -156,30 +231,36 @@ describe("a node with many users", () => {
   });
 });
 
-test("each node lists a new stream at once, takes the others' tokens, and says if it has no leader", options, () =>
-  withCluster({ nodes: ["n0", "n1", "n2"] }, async (cluster) => {
-    const at = (node: number) => {
-      const { url } = cluster.node(node % 3);
-      return connect(url, { transport: createConnectTransport({ baseUrl: url, httpVersion: "1.1" }) });
-    };
-    const newest = { order: "newest", limit: 1 } as const;
-    await at(0).stream("chats/0").create();
-    for (let chat = 1; chat <= 6; chat++) {
-      await at(chat).stream(`chats/${chat}`, { replicationFactor: 1 }).create();
-      const page = await at(chat + 1).list("chats/", newest);
-      const next = await at(chat + 2).list("chats/", { ...newest, pageToken: page.nextPageToken });
-      assert.deepEqual([page, next].flatMap(namesOf), [`chats/${chat}`, `chats/${chat - 1}`]);
-    }
-    const before = await at(0).list("chats/", { order: "newest" });
-    for (const node of [1, 2]) await cluster.node(node).end("SIGKILL");
-    const alone = await at(0).list("chats/", { order: "newest" });
-    const creations = ({ streams }: StreamList) => streams.map(({ name, created }) => [name, created]);
-    assert.deepEqual([before.stale, alone.stale, creations(alone)], [false, true, creations(before)]);
-    assert.ok(alone.streams.some(({ unavailable }) => unavailable));
-  }),
+test(
+  "each node lists a new stream at once, takes the others' tokens, previews their streams, and says if it has no leader",
+  options,
+  () =>
+    withCluster({ nodes: ["n0", "n1", "n2"] }, async (cluster) => {
+      const at = (node: number) => {
+        const { url } = cluster.node(node % 3);
+        return connect(url, { transport: createConnectTransport({ baseUrl: url, httpVersion: "1.1" }) });
+      };
+      const newest = { order: "newest", limit: 1 } as const;
+      await at(0).stream("chats/0").create();
+      for (let chat = 1; chat <= 6; chat++) {
+        await at(chat).stream(`chats/${chat}`, { replicationFactor: 1 }).create();
+        const page = await at(chat + 1).list("chats/", newest);
+        const next = await at(chat + 2).list("chats/", { ...newest, pageToken: page.nextPageToken });
+        assert.deepEqual([page, next].flatMap(namesOf), [`chats/${chat}`, `chats/${chat - 1}`]);
+      }
+      await at(0).stream("chats/1").append(Buffer.from("12345"));
+      for (const node of [0, 1, 2])
+        assert.deepEqual(previewsOf(await at(node).list("chats/1", { previewBytes: 3 })), ["123"]);
+      const before = await at(0).list("chats/", { order: "newest" });
+      for (const node of [1, 2]) await cluster.node(node).end("SIGKILL");
+      const alone = await at(0).list("chats/", { order: "newest" });
+      const creations = ({ streams }: StreamList) => streams.map(({ name, created }) => [name, created]);
+      assert.deepEqual([before.stale, alone.stale, creations(alone)], [false, true, creations(before)]);
+      assert.ok(alone.streams.some(({ unavailable }) => unavailable));
+    }),
 );
 
-test("an older node lists by name, and never in the wrong order", {
+test("an older node lists by name, without previews, and never in the wrong order", {
   ...options,
   ...needsRelease(thirdReleasedCommit),
 }, async (t) => {
@@ -189,6 +270,8 @@ test("an older node lists by name, and never in the wrong order", {
   await using client = connect(old.url);
   for (const name of "ab") await client.stream(name).create();
   assert.deepEqual(await pagesOf(client, "", { limit: 1 }), [["a"], ["b"]]);
+  await client.stream("a").append(Buffer.from("1"));
+  assert.deepEqual(previewsOf(await client.list("a", { previewBytes: 8 })), [undefined]);
   await assert.rejects(client.list("", { order: "newest" }), /the node is too old/);
   assert.match((await runCli(old.url, ["streams", "ls", "--order", "newest"])).stderr, /the node is too old/);
   assert.equal((await fetch(`${old.url}/v1/streams?order=newest`)).status, 400);

@@ -64,11 +64,16 @@ test("a backup has all dormant streams, and elects no leader for the closed ones
   await restored.close();
 });
 
-test("a listing describes dormant streams", options, async () => {
-  const { streams } = await client.services.streams.listStreams({ prefix: "listed/" });
+test("a listing describes and previews dormant streams", options, async () => {
+  const { streams } = await client.services.streams.listStreams({ prefix: "listed/", previewBytes: 100 });
   assert.deepEqual(
-    streams.map(({ name, state, highWatermark }) => [name, state, highWatermark]),
-    namesBelow("listed/").map((name) => [name, StreamState.UNSPECIFIED, 1n]),
+    streams.map(({ name, state, highWatermark, preview }) => [
+      name,
+      state,
+      highWatermark,
+      new TextDecoder().decode(preview),
+    ]),
+    namesBelow("listed/").map((name) => [name, StreamState.UNSPECIFIED, 1n, name]),
   );
 });
 

@@ -3,6 +3,8 @@
  * @module
  */
 
+import { previewReadsMax } from "../service/operations/previews.ts";
+import { Semaphore } from "../../base/semaphore.ts";
 import type { ConnectError } from "@connectrpc/connect";
 import type { Hono } from "hono";
 import type { Logger } from "pino";
@@ -169,6 +171,7 @@ export function createApi(options: ApiOptions): Api {
     agreedMicros,
     metrics,
     appendTimes: new AppendTimes(clock),
+    previewReads: new Semaphore(previewReadsMax),
     debug: options.debug,
     drain,
     elsewhere: options.elsewhere ?? (() => ""),

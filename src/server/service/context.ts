@@ -1,3 +1,4 @@
+import type { Semaphore } from "../../base/semaphore.ts";
 import type { Cursors } from "../../consumer/cursors.ts";
 import type { ConsumerGroups } from "../../consumer/groups.ts";
 import type { Receivers } from "../../consumer/receivers.ts";
@@ -60,6 +61,7 @@ export interface ApiContext extends Consumers {
   readonly agreedMicros: () => number;
   readonly metrics: ApiMetrics;
   readonly appendTimes: AppendTimes;
+  readonly previewReads: Semaphore;
   readonly debug: DebugContext | undefined;
   readonly drain: Drain;
   /** URL of another node that clients can use when this one stops. Empty if none is known. */

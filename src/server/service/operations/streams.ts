@@ -9,7 +9,7 @@ import { checkedPrefix } from "../../../catalogue/prefix-defaults.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
-import { describe, describeWithStaleness, streamMessage } from "../../../routing/describe.ts";
+import { describe, describeWithStaleness, type Preview, streamMessage } from "../../../routing/describe.ts";
 import { createdButUndescribed } from "../../../routing/rejections.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import { fillSettings } from "../../../stream/settings.ts";
@@ -58,6 +58,7 @@ import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
 import { forkStream, withOrigin } from "./fork.ts";
 import { keepAlive } from "./keep-alive.ts";
+import { previewMaxBytes, requestedPreview } from "./previews.ts";
 import { getQuotaUsage, listQuotas, listQuotaUsage, setQuota } from "./quotas.ts";
 import { readLog } from "./read-log.ts";
 import { conditionsOf, requestedStreamId } from "./requests.ts";
@@ -180,6 +181,7 @@ export const streamService = operationsOf(StreamService, {
     }),
     run: getStream,
   },
+  // Previews show records, so this must stay the permission that Read needs. The same holds for GetStream.
   listStreams: {
     needs: { of: "response", operation: "view", field: "streams.name" },
     rest: {
@@ -195,6 +197,10 @@ export const streamService = operationsOf(StreamService, {
           description: `Maximum number of streams in the page: ${pageSizeDefault} by default, at most ${pageSizeMax}`,
         },
         page_token: { field: "pageToken", description: "nextPageToken of the previous page" },
+        preview_bytes: {
+          field: "previewBytes",
+          description: `Include up to this many bytes of each stream's last record, at most ${previewMaxBytes}`,
+        },
       },
       response: "page of streams",
     },
@@ -354,19 +360,21 @@ function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamReque
 }
 
 async function getStream(api: ApiContext, request: GetStreamRequest, call: Call): Promise<GetStreamResponse> {
-  const describing = (found: ServedStream) => call.race(describeWithStaleness(found));
+  const preview = requestedPreview(api, request.previewBytes, call);
+  const describing = (found: ServedStream) => call.race(describeWithStaleness(found, preview));
   const { described, isStale } = await withStream(api, { name: request.name }, call, describing);
   return create(GetStreamResponseSchema, { stream: withDetails(api, described, call), stale: isStale || undefined });
 }
 
 async function listStreams(api: ApiContext, request: ListStreamsRequest, call: Call): Promise<ListStreamsResponse> {
   const limit = pageSizeOf(request);
+  const preview = requestedPreview(api, request.previewBytes, call);
   const requester = pageRequester(api, call);
   await call.race(openStreams(api).listable(requester));
   const stale = !(await catchesUp(api, call)) || undefined;
   const policyChanges = api.permissions.changes;
   const { streams: listed, prefixes, nextPageToken } = await viewablePage(api, request, { limit, requester }, call);
-  const streams = (await describeAll(listed, call)).map((stream) => withDetails(api, stream, call));
+  const streams = (await describeAll(listed, call, preview)).map((stream) => withDetails(api, stream, call));
   // The pipeline filters the streams again after all waits, but it can't correct the counts.
   if (prefixes.length > 0 && api.permissions.changes !== policyChanges) {
     const why = "the access policy changed while they were counted";
@@ -410,11 +418,15 @@ export function pageSizeOf({ pageSize }: { readonly pageSize: number }): number 
  * Describes the streams of a page. They must have been looked up with a client from `pageRequester`. Omits streams that
  * were deleted meanwhile.
  */
-export async function describeAll(page: readonly ServedStream[], call: Call): Promise<StreamMessage[]> {
+export async function describeAll(
+  page: readonly ServedStream[],
+  call: Call,
+  preview?: Preview,
+): Promise<StreamMessage[]> {
   const streams: StreamMessage[] = [];
   for (let at = 0; at < page.length; at += describedAtOnce) {
     const some = page.slice(at, at + describedAtOnce);
-    const described = await Promise.all(some.map((stream) => describeInList(stream, call)));
+    const described = await Promise.all(some.map((stream) => describeInList(stream, call, preview)));
     streams.push(...described.filter((description) => description !== undefined));
   }
   return streams;
@@ -486,9 +498,9 @@ export function pageRequester({ clock, limits }: ApiContext, call: Call): Reques
  * Describes one stream of a page. Undefined if the stream was deleted meanwhile, or if access to it is denied. If no
  * node responds, returns what this node knows.
  */
-async function describeInList(stream: ServedStream, call: Call): Promise<StreamMessage | undefined> {
+async function describeInList(stream: ServedStream, call: Call, preview?: Preview): Promise<StreamMessage | undefined> {
   try {
-    return await call.race(describe(stream));
+    return await call.race(describe(stream, preview));
   } catch (error) {
     if (error instanceof TailraceError && (error.code === "not_found" || error.reason === "denied")) return undefined;
     const { name, id, settings, createdMicros } = stream;

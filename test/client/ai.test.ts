@@ -9,12 +9,14 @@ import { MockLanguageModelV4 } from "ai/test";
 import {
   type AnswerRequest,
   ChatError,
+  deleteChat,
   type HandleChatOptions,
   handleChat,
   TailraceChatTransport,
 } from "../../src/client/ai/index.ts";
-import { answerIdHeader, answerName, chatName } from "../../src/client/ai/turns.ts";
-import { connect, signToken, type Tailrace } from "../../src/client/index.ts";
+import { answerName, chatName } from "../../src/client/ai/names.ts";
+import { answerIdHeader } from "../../src/client/ai/old-format.ts";
+import { connect, json, signToken, type Tailrace } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type DevCluster, startDev } from "../support/dev-cluster.ts";
 import { until } from "../support/until.ts";
@@ -79,7 +81,11 @@ function application(options: Partial<HandleChatOptions> = {}) {
     return { model, ended };
   };
   const load = async () => new Chat(await transport.load(chat.id));
-  const reasons = async () => (await admin.list(`${prefix}answers/`)).streams.map(({ closeReason }) => closeReason);
+  const reasons = async () => {
+    await Promise.all(work);
+    const entries = admin.stream(chatName({ prefix, chatId: chat.id }), { codec: json() }).readable();
+    return (await Array.fromAsync(entries)).flatMap(({ closeReason }) => closeReason ?? []);
+  };
   return { prefix, backend, page, calls, errors, work, route, transport, chat, begin, ask, load, reasons };
 }
 
@@ -197,14 +203,14 @@ test("a chat that is gone or another user's is an error, but a new chat is not",
   assert.deepEqual(await resumed(new Chat(await bob.transport.load(alice.chat.id))), ["gone"]);
   const foreign = new TailraceChatTransport({ tailrace: bob.page, prefix: alice.prefix });
   assert.deepEqual(await resumed(new Chat(await foreign.load(alice.chat.id))), ["denied"]);
-  for (const { name } of (await admin.list(alice.prefix)).streams) await admin.stream(name).delete();
+  await deleteChat({ tailrace: alice.backend, prefix: alice.prefix, chatId: alice.chat.id });
   await ended;
   assert.deepEqual([stateOf(alice.chat), await resumed(await alice.load())], [["gone", "q", "a"], ["gone"]]);
   assert.match(String(alice.chat.error), /This answer/);
 });
 
 test("an answer that was trimmed is gone, but its chat is not", async () => {
-  const { ask, load, prefix } = application();
+  const { ask, load, prefix, work } = application();
   const { model, ended } = await ask("q", "a");
   const name = (await admin.list(`${prefix}answers/`)).streams[0]?.name ?? "";
   await admin.services.streams.trimStream({ name, logStart: 2n });
@@ -212,8 +218,8 @@ test("an answer that was trimmed is gone, but its chat is not", async () => {
   assert.deepEqual(await resumed(chat), ["gone", "q"]);
   assert.match(String(chat.error), /This answer/);
   model.close();
-  await ended;
-  assert.deepEqual(await resumed(await load()), ["gone", "q"]);
+  await Promise.all([ended, ...work]);
+  assert.deepEqual(await resumed(await load()), ["abandoned", "q"]);
 });
 
 test("a quota is reported during an answer, and before the model is called", async () => {
@@ -224,6 +230,7 @@ test("a quota is reported during an answer, and before the model is called", asy
   model.push(delta("x".repeat(500_000)));
   await ended;
   assert.deepEqual(stateOf(chat), ["quota", "q", "a"]);
+  await admin.services.streams.setQuota({ quota: { prefix, maxStreams: 1n } });
   await chat.sendMessage({ text: "r" });
   assert.deepEqual([stateOf(chat), calls], [["quota", "q", "a", "r"], []]);
 });
@@ -278,7 +285,7 @@ test("two tabs that continue the same message call the model once", async () => 
 });
 
 test("a continuation can be retried after a failed request has left its answer closed", async () => {
-  const { ask, begin, chat, backend, page, prefix, route } = application();
+  const { ask, begin, chat, backend, page, prefix, route } = application({ history: false });
   const { model, ended } = await ask("q", "a");
   model.close();
   await ended;
@@ -286,7 +293,7 @@ test("a continuation can be retried after a failed request has left its answer c
   const failingOnce: typeof fetch = async (_, init) => {
     if (requests++ > 0) return await route(init);
     const answerId = new Headers(init?.headers).get(answerIdHeader) ?? assert.fail();
-    const answer = backend.stream(answerName(prefix, { chatId: chat.id, answerId }));
+    const answer = backend.stream(answerName({ prefix, chatId: chat.id }, answerId));
     await answer.create();
     await answer.close();
     return new Response("", { status: 502 });
@@ -296,16 +303,18 @@ test("a continuation can be retried after a failed request has left its answer c
   const retried = tab.sendMessage();
   (await begin("b")).close();
   await retried;
-  assert.deepEqual(stateOf(tab), ["ready", "q", "ab"]);
+  assert.deepEqual(stateOf(tab), ["ready", "ab"]);
 });
 
 test("a tab holds only three responses open, and the other answers continue", async () => {
   const { begin, page, prefix, route } = application();
   let open = 0;
   const counting: typeof fetch = async (_, init) => {
-    await (await route(init)).body?.cancel();
+    const reader = (await route(init)).body.getReader();
+    const { value } = await reader.read();
+    await reader.cancel();
     open++;
-    return new Response(new ReadableStream({ cancel: () => void open-- }));
+    return new Response(new ReadableStream({ start: (body) => body.enqueue(value), cancel: () => void open-- }));
   };
   const transport = new TailraceChatTransport({ tailrace: page, prefix, fetch: counting });
   const chats = Array.from({ length: 6 }, () => new Chat({ transport }));
@@ -344,15 +353,21 @@ test("with a database, no messages are stored, and a replay replaces the saved a
 });
 
 test("a malformed request, or a stop of an unknown answer, creates nothing", async () => {
-  const { route, prefix } = application();
-  for (const body of ["", "null", '{"id":1}', '{"id":"a","messages":[null]}', `{"id":"${"a".repeat(300)}"}`]) {
+  const { route, prefix } = application({ chatMaxBytes: 1 << 20 });
+  for (const body of [
+    "",
+    "null",
+    '{"id":1}',
+    '{"id":"a","messages":[null]}',
+    `{"id":"${"a".repeat(300)}","messages":[]}`,
+  ]) {
     assert.equal((await route({ method: "POST", body })).status, 400, body);
   }
   assert.equal(
     (await route({ method: "POST", body: '{"id":"a"}', headers: { "content-type": "text/plain" } })).status,
     415,
   );
-  assert.equal((await route({ method: "POST", body: '{"id":"a"}'.padEnd(17 << 20) })).status, 413);
+  assert.equal((await route({ method: "POST", body: '{"id":"a"}'.padEnd(3 << 20) })).status, 413);
   assert.equal((await route({ method: "POST", body: '{"id":"../a","stopAnswer":"b"}' })).status, 200);
   assert.deepEqual((await admin.list(prefix)).streams, []);
 });
@@ -364,7 +379,7 @@ test("a chat works under a quota's short lifetime, and stores no trimmed message
     const { model, ended } = await ask(`q${turn}`, `a${turn}`);
     model.close();
     await ended;
-    if (turn === 2) await admin.stream(chatName(prefix, chat.id)).trim(1);
+    if (turn === 2) await admin.stream(chatName({ prefix, chatId: chat.id })).trim(1);
   }
   const reloaded = await load();
   assert.deepEqual(textsOf(reloaded), ["a1", "q2", "a2", "q3", "a3"]);
@@ -375,7 +390,7 @@ test("a chat works under a quota's short lifetime, and stores no trimmed message
 });
 
 test("listing chats renews their answers, but reads none of their records, which may be archived", async (t) => {
-  const { prefix, ask, transport, page, reasons } = application();
+  const { prefix, ask, transport, page } = application({ history: false });
   const { model, ended } = await ask("q", "a");
   model.close();
   await ended;
@@ -390,7 +405,21 @@ test("listing chats renews their answers, but reads none of their records, which
     await transport.list();
     return (await admin.list(`${prefix}unused`)).streams.length === 0;
   });
-  assert.deepEqual(await reasons(), ["done"]);
+  assert.ok(await admin.stream(name).describe());
   const read = reads.mock.calls.find((call) => call.arguments[0].stream === name);
   assert.deepEqual((await read?.result)?.batches, []);
+});
+
+test("without the permission to delete, answers move, and the backend is told once", async () => {
+  const scope = [{ allow: ["view", "append", "create"], patterns: ["users/*"] }] as const;
+  const token = () => signToken({ key: file("keys/service.key"), subject: "app", scope });
+  await using tailrace = connect(dev.urls, { token });
+  const { ask, chat, prefix, reasons, errors } = application({ tailrace });
+  for (const text of ["a", "b"]) {
+    const { model, ended } = await ask("q", text);
+    model.close();
+    await ended;
+  }
+  assert.deepEqual([await reasons(), errors.map(({ reason }) => reason)], [["done", "done"], ["DENIED"]]);
+  await assert.rejects(deleteChat({ tailrace, prefix, chatId: chat.id }), { reason: "denied" });
 });

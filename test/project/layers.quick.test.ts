@@ -240,7 +240,12 @@ const layers: readonly Layer[] = [
     packages: ["@bufbuild/protobuf", "@connectrpc/connect"],
     touchesWorld: true,
   },
-  { part: "client/ai", imports: ["client", "model", "base"], packages: ["ai", "@connectrpc/connect"] },
+  {
+    part: "client/ai",
+    imports: ["client", "wire", "model", "base"],
+    packages: ["ai", "@connectrpc/connect"],
+    touchesWorld: true,
+  },
   { part: "client/react.ts", imports: ["client"], packages: ["react"], touchesWorld: true },
   { part: "client/transport/http2-post.ts", imports: ["client", "base"], typesOf: ["http"], packages: ["node:*"] },
   { part: "client/transport/certificates.ts", imports: ["base"], packages: ["node:*"] },

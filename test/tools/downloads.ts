@@ -15,6 +15,21 @@ const npmFlags = "--prefix . --ignore-scripts --no-audit --no-fund";
 /** The client's types must also work with this version. */
 export const olderTypeScript = "5.9.3";
 
+/** Other versions of the AI SDK than the checkout's. Only a long test needs the newest. */
+export const aiSdks = {
+  pinned: new Download("ai-sdks", {
+    what: "the AI SDK in the versions 5, 6 and 7.1.21",
+    needs: ["npm"],
+    script: `npm install ${npmFlags} ai5@npm:ai@5.0.299 ai6@npm:ai@6.0.347 ai@7.1.21`,
+  }),
+  newest: new Download("ai-newest", {
+    what: "today's newest AI SDK (only with --long)",
+    needs: ["npm"],
+    files: { day: new Date().toISOString().slice(0, 10) },
+    script: `npm install ${npmFlags} ai@latest`,
+  }),
+};
+
 /** For the system tests and the conformance suites. */
 export const downloads = {
   programs: new Download("programs", {
@@ -49,6 +64,7 @@ export const downloads = {
     },
     script: `npm install ${npmFlags}`,
   }),
+  aiSdks: aiSdks.pinned,
   goExample: new Download("go-example", {
     what: "the Go modules of examples/go",
     needs: ["go"],

@@ -8,7 +8,7 @@ import { releasedCommits } from "../support/released.ts";
 import { toolPath } from "../support/tools.ts";
 import { installPackages, missingPackages } from "./debian.ts";
 import { cacheFolder, type Download } from "./download.ts";
-import { collector, dependenciesAt, downloads } from "./downloads.ts";
+import { aiSdks, collector, dependenciesAt, downloads } from "./downloads.ts";
 
 interface Step {
   readonly what: string;
@@ -25,7 +25,7 @@ if (unknown !== undefined) {
 }
 
 const system = systemSteps();
-const cached = [...Object.values(downloads), ...(flags.includes("--long") ? [collector] : [])]
+const cached = [...Object.values(downloads), ...(flags.includes("--long") ? [collector, aiSdks.newest] : [])]
   .flatMap(downloadSteps)
   .concat(releasedCommits.flatMap(releaseSteps));
 const steps = [...system, ...cached];

@@ -2,15 +2,25 @@ import { Code } from "@connectrpc/connect";
 import { isQuotaLimit } from "../../model/quota-limits.ts";
 import { isDeletion, RequestError } from "../common/errors.ts";
 
-export type ChatErrorReason = "failed" | "abandoned" | "gone" | "denied" | "quota" | "unavailable";
+export type ChatErrorReason =
+  | "failed"
+  | "abandoned"
+  | "gone"
+  | "denied"
+  | "quota"
+  | "unavailable"
+  | "stale"
+  | "tooLarge";
 
-const messages: Record<ChatErrorReason, string> = {
-  failed: "The answer has failed. Try again.",
-  abandoned: "The answer was abandoned: the server stopped writing it. Try again.",
-  gone: "This chat has expired, or belongs to another user.",
-  denied: "You don't have access to this chat.",
-  quota: "Your storage quota is used up. Try again when older chats have expired.",
-  unavailable: "The chat is unavailable. Try again later.",
+const reasons: Record<ChatErrorReason, readonly [status: number, message: string]> = {
+  failed: [500, "The answer has failed. Try again."],
+  abandoned: [500, "The answer was abandoned: the server stopped writing it. Try again."],
+  gone: [410, "This chat has expired, was deleted, or belongs to another user."],
+  denied: [403, "You don't have access to this chat."],
+  quota: [413, "Your storage quota is used up. Delete a chat, or wait until one has expired."],
+  unavailable: [503, "The chat is unavailable. Try again later."],
+  stale: [409, "This chat has changed elsewhere. Load its new messages, then send yours again."],
+  tooLarge: [413, "This message is too large. Send a smaller one, or start a new chat."],
 };
 
 /** An error of `useChat`. The message is meant for the user, and `cause` has the details. */
@@ -19,31 +29,53 @@ export class ChatError extends Error {
   readonly reason: ChatErrorReason;
 
   constructor(reason: ChatErrorReason, options: ErrorOptions & { readonly message?: string } = {}) {
-    super(options.message || messages[reason], options);
+    super(options.message || reasons[reason][1], options);
     this.reason = reason;
+  }
+
+  /** The HTTP status for a route that fails with this error. */
+  get status(): number {
+    return reasons[this.reason][0];
   }
 }
 
+/** A fault of the caller, which no retry cures. */
+export class InvalidRequest extends ChatError {
+  constructor(message: string) {
+    super("failed", { message });
+  }
+
+  override get status(): number {
+    return 400;
+  }
+}
+
+export function tooLarge(chatMaxBytes: number): ChatError {
+  const limit = `${Number((chatMaxBytes / 2 ** 20).toPrecision(3))} MiB`;
+  const message = `This message is too large: a chat holds ${limit}. Send a smaller one, or start a new chat.`;
+  return new ChatError("tooLarge", { message });
+}
+
 export function isChatErrorReason(value: unknown): value is ChatErrorReason {
-  return typeof value === "string" && Object.hasOwn(messages, value);
+  return typeof value === "string" && Object.hasOwn(reasons, value);
 }
 
 export function toChatError(cause: unknown): ChatError {
-  return cause instanceof ChatError ? cause : new ChatError(reasonOf(cause), { cause });
+  if (cause instanceof ChatError) return cause;
+  if (!(cause instanceof RequestError)) return new ChatError("failed", { cause });
+  const limit = cause.detail?.limit;
+  if (limit?.name !== "streams_max" && limit?.name !== "catalogue_max_bytes") {
+    return new ChatError(reasonOf(cause), { cause });
+  }
+  const message = `The service is full: its limit ${limit.name} is ${limit.value}. Delete a chat, or tell the operator.`;
+  return new ChatError("quota", { cause, message });
 }
 
-/** For a failed read of an answer, whose chat may still exist. */
-export function toAnswerError(cause: unknown): ChatError {
-  const isGone = cause instanceof RequestError && (isDeletion(cause) || cause.reason === "BELOW_LOG_START");
-  return isGone
-    ? new ChatError("gone", { cause, message: "This answer has expired, or was deleted." })
-    : toChatError(cause);
-}
-
-function reasonOf(error: unknown): ChatErrorReason {
-  if (!(error instanceof RequestError)) return "failed";
+function reasonOf(error: RequestError): ChatErrorReason {
+  const limit = error.detail?.limit?.name ?? "";
   if (isDeletion(error)) return "gone";
   if (error.code === Code.PermissionDenied || error.code === Code.Unauthenticated) return "denied";
-  if (isQuotaLimit(error.detail?.limit?.name)) return "quota";
+  if (isQuotaLimit(limit)) return "quota";
+  if (/^(record|batch|request)_max_bytes$/.test(limit)) return "tooLarge";
   return error.isPassing || error.isThrottled ? "unavailable" : "failed";
 }

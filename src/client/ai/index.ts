@@ -1,14 +1,21 @@
 /**
- * `tailrace/client/ai`: resumable chats for the AI SDK. `handleChat` writes each answer to a stream, and the transport
- * reads it from the cluster.
+ * `tailrace/client/ai`: resumable chats for the AI SDK. `handleChat` stores each turn and writes its answer to a stream,
+ * and the transport reads it from the cluster.
  * @module
  */
 export { ChatError, type ChatErrorReason } from "./chat-error.ts";
 export { type AnswerRequest, type HandleChatOptions, handleChat } from "./handler.ts";
+export type { ChatList, ChatListOptions, ListedChat } from "./list.ts";
 export {
-  type ChatList,
-  type ListedChat,
-  type LoadedChat,
-  TailraceChatTransport,
-  type TailraceChatTransportOptions,
-} from "./transport.ts";
+  deleteChat,
+  moveAnswer,
+  moveChats,
+  type OneChatOptions,
+  readChat,
+  renameChat,
+  type SharedChat,
+  shareChat,
+} from "./manage.ts";
+export type { ChatKey, ChatStore, NewChatRecord } from "./store.ts";
+export type { ChatOptions } from "./stored-chat.ts";
+export { type LoadedChat, TailraceChatTransport, type TailraceChatTransportOptions } from "./transport.ts";

@@ -1,0 +1,151 @@
+/**
+ * Writes a model's chunks to the stream of an answer.
+ * @module
+ */
+import type { UIMessageChunk } from "ai";
+import { keepAlive, keepAliveAfterMs } from "../append/keep-alive.ts";
+import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs } from "../common/adapters.ts";
+import { text } from "../common/codec.ts";
+import { isDeletion, toRequestError } from "../common/errors.ts";
+import { either, pause } from "../common/retry.ts";
+import type { PageStream } from "../stream.ts";
+import { ChatError, tooLarge } from "./chat-error.ts";
+import { isTransient } from "./chunks.ts";
+import { split } from "./pieces.ts";
+import { defaultChatMaxBytes, type StoredChat } from "./stored-chat.ts";
+import { bytesOf } from "./values.ts";
+
+export type Chunks = ReadableStream<UIMessageChunk>;
+
+export interface WriterOptions {
+  /** Default: 15 s, or 30 s in a Worker. */
+  readonly writerTimeoutMs?: number | undefined;
+  readonly batchIntervalMs?: number | undefined;
+}
+
+interface WriteOptions {
+  readonly messageId: string;
+  /** Whether the model's `start` chunk may give the message another id. */
+  readonly mayRename: boolean;
+  /** Old pages can't join pieces. */
+  readonly maySplit: boolean;
+}
+
+/** An aborted model has this long to end its stream, which runs its `onFinish`. Then the stream is canceled. */
+const abortGraceMs = 1_000;
+/** Expiry has a tolerance of 10%, and must not delete an abandoned answer before its chat. */
+const lifetimeFactor = 1.2;
+
+export class AnswerWriter {
+  readonly answerId: string;
+  /** Whether the answer has chunks that only its stream keeps. */
+  hasTransient = false;
+  isCreated = false;
+  readonly #chat: StoredChat;
+  readonly #options: WriterOptions;
+  readonly #stream: PageStream<string>;
+  readonly #waiting = new AbortController();
+
+  constructor(chat: StoredChat, answerId: string, options: WriterOptions) {
+    const { tailrace, idleTtlMs = defaultIdleTtlMs } = chat.options;
+    const { writerTimeoutMs = defaultWriterTimeoutMs } = options;
+    const settings = { codec: text, contentType: "application/json", idleTtlMs, writerTimeoutMs };
+    this.answerId = answerId;
+    this.#chat = chat;
+    this.#options = options;
+    this.#stream = tailrace.stream(chat.answerName(answerId), settings);
+  }
+
+  /** Creates the stream once. Keeps it open until `release`, because storing a photo may outlast the writer timeout. */
+  async create(): Promise<void> {
+    if (this.isCreated) return;
+    const { tailrace, idleTtlMs = defaultIdleTtlMs } = this.#chat.options;
+    await this.#stream.create({ idleTtlMs: Math.ceil(idleTtlMs * lifetimeFactor) }).catch((error: unknown) => {
+      const { reason, detail } = toRequestError(error);
+      if (reason !== "STREAM_EXISTS" && detail?.field !== "settings.idle_ttl_s") throw error;
+      return createWithinQuota(this.#stream, idleTtlMs);
+    });
+    this.isCreated = true;
+    const { signal } = this.#waiting;
+    const kept = { name: this.#stream.name, settings: undefined, fence: undefined, mayCreate: false };
+    void pause(keepAliveAfterMs, signal).then(() => keepAlive(tailrace.services, kept, signal));
+  }
+
+  release(): void {
+    this.#waiting.abort();
+  }
+
+  /** Resolves when the answer is done, stopped or deleted. */
+  async write(answer: (signal: AbortSignal) => Chunks | PromiseLike<Chunks>, options: WriteOptions): Promise<void> {
+    const maxBytes = Math.max(this.#chat.options.chatMaxBytes ?? 0, defaultChatMaxBytes);
+    const writable = this.#stream.writable({ batchIntervalMs: this.#options.batchIntervalMs });
+    const writer = writable.getWriter();
+    const failed = new AbortController();
+    const fail = (error: unknown) => failed.abort(error);
+    writer.closed.catch(fail);
+    const ended = either(writable.signal, failed.signal);
+    // The SDK takes any other reason than an AbortError for a failure of the model.
+    const model = new AbortController();
+    ended.addEventListener("abort", () => model.abort());
+    let bytes = 0;
+    try {
+      for await (const chunk of withMessageId(chunksUntil(ended, await answer(model.signal)), options)) {
+        const json = JSON.stringify(chunk);
+        bytes += bytesOf(json);
+        if (bytes > maxBytes) {
+          fail(tooLarge(maxBytes));
+          continue;
+        }
+        this.hasTransient ||= isTransient(chunk);
+        for (const part of options.maySplit ? split(chunk, json) : [chunk]) {
+          await writer.write(part === chunk ? json : JSON.stringify(part)).catch(fail);
+        }
+        if (chunk.type === "error") fail(new ChatError("failed", { message: chunk.errorText }));
+        if (chunk.type === "abort") fail(new ChatError("failed", { message: "The model was aborted" }));
+      }
+      ended.throwIfAborted();
+      await writer.close();
+    } catch (error) {
+      fail(error);
+      await writer.abort(error).catch(() => {});
+      const cause = toRequestError(ended.reason);
+      if (cause.reason !== "STREAM_CLOSED" && !isDeletion(cause)) throw ended.reason;
+    }
+  }
+}
+
+async function* chunksUntil(signal: AbortSignal, chunks: Chunks): AsyncGenerator<UIMessageChunk> {
+  if (typeof chunks?.getReader !== "function") {
+    throw new TypeError("answer() must return a stream of UI message chunks, as toUIMessageStream() does");
+  }
+  const reader = chunks.getReader();
+  const done = new AbortController();
+  const cancel = () => pause(abortGraceMs, done.signal).then(() => reader.cancel().catch(() => {}));
+  if (signal.aborted) void cancel();
+  signal.addEventListener("abort", cancel);
+  try {
+    for (let next = await reader.read(); !next.done; next = await reader.read()) {
+      if (!signal.aborted) yield next.value;
+      // A source that never waits would keep the timer from firing.
+      else await pause(0);
+    }
+  } finally {
+    signal.removeEventListener("abort", cancel);
+    done.abort();
+  }
+}
+
+/** Gives the message one id from its first chunk on. Otherwise each replay would add a message. */
+async function* withMessageId(
+  chunks: AsyncIterable<UIMessageChunk>,
+  { messageId: defaultId, mayRename }: WriteOptions,
+): AsyncGenerator<UIMessageChunk> {
+  let messageId: string | undefined;
+  for await (const chunk of chunks) {
+    if (messageId === undefined) {
+      messageId = (mayRename && chunk.type === "start" && chunk.messageId) || defaultId;
+      if (chunk.type !== "start") yield { type: "start", messageId };
+    }
+    yield chunk.type === "start" ? { ...chunk, messageId } : chunk;
+  }
+}

@@ -1,0 +1,133 @@
+/**
+ * Reads and appends a chat's entries, wherever its records are: in a stream, in a store, or behind the chat's route.
+ * @module
+ */
+import type { UIMessage } from "ai";
+import { ChatError } from "./chat-error.ts";
+import { type ChatState, emptyChat, fold } from "./chat-state.ts";
+import { type Entry, headerIn } from "./entries.ts";
+import { fieldsForOldReaders, type OldTurn } from "./old-format.ts";
+import { join, split } from "./pieces.ts";
+import { bytesOf } from "./values.ts";
+
+export interface ChatRecord {
+  readonly text: string;
+  /** `OFFSET@…`. The rest tells the record from that of an earlier chat with the same id. */
+  readonly position: string;
+}
+
+export interface NewRecord {
+  /** JSON of less than 1 MiB. A large message takes several records. */
+  readonly text: string;
+  /** The chat's title from this record on. */
+  readonly title: string;
+  /** The chat's messages after this record. Absent if the record is only a piece. Don't change them. */
+  readonly messages?: readonly UIMessage[] | undefined;
+  /** When the chat was created, if it moves from the cluster. */
+  readonly created?: Date | undefined;
+}
+
+/** Yields the records after a position. If the chat doesn't have that position, yields "restart" and then all records. */
+export type ReadRecords = (after: string | undefined) => AsyncIterable<ChatRecord | "restart">;
+
+export interface ChatRecords {
+  readonly read: ReadRecords;
+  /** Returns the record's position, or undefined if the chat doesn't end at `after`. */
+  append(after: string | undefined, record: NewRecord): Promise<string | undefined>;
+  /** Throws if this many bytes won't fit, so that the pieces of a rejected photo don't fill a quota. */
+  checkRoom?(bytes: number): Promise<void>;
+}
+
+/** A chat, as far as it was read. It never changes. */
+export interface ChatLog {
+  readonly state: ChatState;
+  readonly position: string | undefined;
+  readonly bytes: number;
+  readonly isTrimmed: boolean;
+  readonly pieces: ReadonlyMap<string, readonly string[]>;
+}
+
+export const emptyLog: ChatLog = {
+  state: emptyChat,
+  position: undefined,
+  bytes: 0,
+  isTrimmed: false,
+  pieces: new Map(),
+};
+
+/** Each of these tries has lost to a piece of another writer. The largest entry has 256 by default. */
+const recordTriesMax = 1_000;
+
+/** @param onBytes Gets the chat's size after each record. Reading waits for it. */
+export async function readLog(
+  known: ChatLog,
+  records: AsyncIterable<ChatRecord | "restart"> | readonly ChatRecord[],
+  onBytes?: (bytes: number) => Promise<void>,
+): Promise<ChatLog> {
+  let { state, position, bytes, isTrimmed } = known;
+  const pieces = new Map(known.pieces);
+  let entries: (Entry | OldTurn)[] = [];
+  for await (const record of records) {
+    if (record === "restart") {
+      ({ state, position, bytes, isTrimmed } = emptyLog);
+      pieces.clear();
+      entries = [];
+      continue;
+    }
+    if (!headerIn(record.text)) throw new TypeError(`Cannot read record ${record.position}: it is not from a chat`);
+    isTrimmed ||= position === undefined && offsetAfter(record.position) > 1;
+    position = record.position;
+    bytes += bytesOf(record.text);
+    await onBytes?.(bytes);
+    const entry = join<Entry | OldTurn>(pieces, JSON.parse(record.text));
+    if (entry) entries.push(entry);
+  }
+  return { state: await fold(state, entries), position, bytes, isTrimmed, pieces };
+}
+
+/** Returns false if the chat has changed since `log` was read. */
+export async function appendEntry(
+  records: ChatRecords,
+  log: ChatLog,
+  entry: Entry | OldTurn,
+  { messages, created }: Pick<NewRecord, "messages" | "created">,
+): Promise<boolean> {
+  const { chatId, answerId, title } = entry;
+  // Old pages can't join pieces.
+  const parts = entry.type === undefined && entry.added.length > 0 ? [entry] : split(entry);
+  const texts = parts.map((part) =>
+    JSON.stringify({ chatId, answerId, title, ...(part.type && fieldsForOldReaders), ...part }),
+  );
+  if (texts.length > 1) await records.checkRoom?.(texts.reduce((sum, text) => sum + bytesOf(text), 0));
+  let { position } = log;
+  for (const [at, text] of texts.entries()) {
+    const isLast = at === texts.length - 1;
+    position = await appendRecord(records, position, { text, title, created, messages: isLast ? messages : undefined });
+    if (position === undefined) return false;
+  }
+  return true;
+}
+
+/** Another writer's pieces are no conflict. Otherwise two uploads would restart each other for ever. */
+async function appendRecord(
+  records: ChatRecords,
+  known: string | undefined,
+  record: NewRecord,
+): Promise<string | undefined> {
+  let after = known;
+  for (let tries = 0; tries < recordTriesMax; tries++) {
+    const position = await records.append(after, record);
+    if (position !== undefined) return position;
+    const tried = after;
+    for await (const other of records.read(after)) {
+      if (other === "restart" || JSON.parse(other.text).type !== "piece") return undefined;
+      after = other.position;
+    }
+    if (after === tried) return undefined;
+  }
+  throw new ChatError("unavailable");
+}
+
+export function offsetAfter(position: string | undefined): number {
+  return position === undefined ? 0 : Number.parseInt(position, 10) + 1;
+}

@@ -1,0 +1,160 @@
+/**
+ * A chat as a page reads it: its log, and its answers, wherever they are at the moment.
+ * @module
+ */
+import type { UIMessageChunk } from "ai";
+import { shared } from "../../base/shared-run.ts";
+import { newStreamWaitMs } from "../common/adapters.ts";
+import { text } from "../common/codec.ts";
+import { isDeletion, toRequestError } from "../common/errors.ts";
+import { backoffMs, pause } from "../common/retry.ts";
+import type { PageClient } from "../page-client.ts";
+import { parsePosition } from "../read/stored-record.ts";
+import { AnswerReader } from "./answer-reader.ts";
+import { ChatError, toChatError } from "./chat-error.ts";
+import { type ChatRecord, emptyLog, offsetAfter, readLog } from "./chat-log.ts";
+import { type ChatState, unmovedTurn, withAnswer } from "./chat-state.ts";
+import { recordsInStream } from "./chat-stream.ts";
+import type { Answer } from "./entries.ts";
+import { answerName, type ChatPlace, chatName, liveName } from "./names.ts";
+import type { Caller, Route } from "./route.ts";
+
+export interface PageContext extends ChatPlace {
+  readonly tailrace: PageClient;
+  readonly route: Route;
+}
+
+/** A writer that is alive has moved its closed answer by then. */
+const moveAfterMs = 4_000;
+
+export class ChatReader {
+  /** The tab's last request, whose headers the route may need. */
+  caller: Caller;
+  readonly #context: PageContext;
+  #log = emptyLog;
+  #isLogFromStore = false;
+  /** The last answer that was read to its end. */
+  #ended: { readonly answerId: string; readonly answer: Answer } | undefined;
+  /** Calls share their reads. */
+  readonly #readLog: () => Promise<ChatState>;
+
+  constructor(context: PageContext) {
+    const { tailrace, route, chatId } = context;
+    this.#context = context;
+    this.caller = { chatId };
+    this.#readLog = shared(async () => {
+      const { hasStore } = route;
+      const known = hasStore === this.#isLogFromStore ? this.#log : emptyLog;
+      const { position } = known;
+      const records = hasStore
+        ? route.read(this.caller, position)
+        : recordsInStream(tailrace, chatName(context)).read(position);
+      this.#log = await readLog(known, records);
+      this.#isLogFromStore = hasStore;
+      return this.#log.state;
+    });
+  }
+
+  /** The current chat. Its last turn has its answer unless that is running or missing. @throws {ChatError} */
+  async read(): Promise<ChatState> {
+    try {
+      const state = await this.#readLog();
+      const answerId = unmovedTurn(state)?.answerId;
+      if (answerId === undefined) return state;
+      if (this.#ended?.answerId === answerId) return await withAnswer(state, this.#ended.answer);
+      const { tailrace } = this.#context;
+      const name = answerName(this.#context, answerId);
+      if ((await tailrace.stream(name).describe())?.closed === false) return state;
+      const reader = new AnswerReader(tailrace, name);
+      await reader.catchUp();
+      const { answer } = reader;
+      // The answer has probably just moved.
+      if (answer === undefined) return await this.#readLog();
+      this.#ended = { answerId, answer };
+      void this.#moveSoon(answerId);
+      return await withAnswer(state, answer);
+    } catch (error) {
+      throw toChatError(error);
+    }
+  }
+
+  /**
+   * Yields an answer from its start, and returns it whole. If it moves meanwhile, the rest comes from the log.
+   * @param options.isNew Whether the answer has just begun, so that nothing is worth compacting.
+   */
+  async *chunks(
+    answerId: string,
+    { signal, isNew }: { readonly signal: AbortSignal; readonly isNew: boolean },
+  ): AsyncGenerator<UIMessageChunk, Answer> {
+    const reader = new AnswerReader(this.#context.tailrace, answerName(this.#context, answerId));
+    if (!isNew) {
+      const transient = await reader.catchUp(signal);
+      yield* [...reader.compact.chunks, ...transient];
+    }
+    for (let tries = 0, waitedMs = 0; !reader.answer; tries++) {
+      yield* reader.read({ follow: true, signal });
+      if (reader.answer) break;
+      if (!reader.isGone) throw new ChatError("unavailable");
+      const turn = (await this.#readLog()).turns.findLast((each) => each.answerId === answerId);
+      if (turn?.answer) {
+        yield* reader.compact.restOf(turn.answer.chunks);
+        return turn.answer;
+      }
+      // A node that lags may not know a new stream. A linearizable read tells.
+      if (turn) yield* reader.read({ linearizable: true, signal });
+      if (reader.isGone || waitedMs > newStreamWaitMs) {
+        if (turn) void this.#moveSoon(answerId);
+        throw new ChatError("gone", { message: "This answer has expired, or was deleted." });
+      }
+      const delayMs = backoffMs(tries);
+      waitedMs += delayMs;
+      await pause(delayMs, signal);
+    }
+    const answer: Answer = reader.answer;
+    this.#ended = { answerId, answer };
+    if (answer.closeReason === "abandoned") void this.#moveSoon(answerId);
+    return answer;
+  }
+
+  /** Calls `onChange` whenever the chat may have changed, until the signal aborts or the client is closed. */
+  async watch(onChange: () => void, signal: AbortSignal): Promise<void> {
+    const { tailrace, route } = this.#context;
+    for (let failures = 0; !signal.aborted; await pause(backoffMs(failures++), signal)) {
+      const { hasStore } = route;
+      const stream = tailrace.stream((hasStore ? liveName : chatName)(this.#context), { codec: text });
+      const options = { from: "latest", follow: true, ifMissing: "wait", whenHidden: "pause" } as const;
+      let isClosed = false;
+      const onClose = () => {
+        isClosed = true;
+      };
+      try {
+        for await (const { value, position } of stream.read({ ...options, onCaughtUp: onChange, onClose, signal })) {
+          failures = 0;
+          if (!hasStore) await this.#take({ text: value, position });
+          if (hasStore || JSON.parse(value).type !== "piece") onChange();
+        }
+        if (!isClosed || !route.hasStore) return;
+      } catch (error) {
+        if (isDeletion(toRequestError(error))) onChange();
+      }
+      if (route.hasStore !== hasStore) failures = 0;
+    }
+  }
+
+  /** Keeps a record that continues the log, so that a photo is downloaded once. */
+  async #take(record: ChatRecord): Promise<void> {
+    const known = this.#log;
+    if (this.#isLogFromStore || offsetAfter(known.position) + 1 !== offsetAfter(record.position)) return;
+    if (parsePosition(known.position ?? record.position).streamId !== parsePosition(record.position).streamId) return;
+    const log = await readLog(known, [record]);
+    if (this.#log === known) this.#log = log;
+  }
+
+  /** A page can't write, so it asks the backend to move what a dead one has left. */
+  async #moveSoon(answerId: string): Promise<void> {
+    await pause(moveAfterMs, undefined, true);
+    const state = await this.#readLog().catch(() => undefined);
+    const isUnmoved = state && !state.old && unmovedTurn(state)?.answerId === answerId;
+    if (isUnmoved) await this.#context.route.stop(this.caller, answerId);
+  }
+}

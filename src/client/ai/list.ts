@@ -1,0 +1,57 @@
+/**
+ * Lists the chats that are in the cluster.
+ * @module
+ */
+import { concurrently } from "../../base/concurrently.ts";
+import { isDeletion, toRequestError } from "../common/errors.ts";
+import type { ListOptions } from "../list.ts";
+import type { PageClient } from "../page-client.ts";
+import type { StreamReadOptions } from "../read/stream-read.ts";
+import { headerIn } from "./entries.ts";
+import { answerName, chatsPrefix } from "./names.ts";
+
+export interface ListedChat {
+  readonly id: string;
+  /** The beginning of the first question, until the chat is renamed. */
+  readonly title: string;
+  readonly created: Date;
+}
+
+export interface ChatList {
+  readonly chats: ListedChat[];
+  readonly nextPageToken: string | undefined;
+}
+
+export interface ChatListOptions extends Pick<ListOptions, "limit" | "pageToken" | "signal"> {
+  /** With false, the list takes one request, and doesn't renew the chats' lifetimes. */
+  readonly renew?: boolean | undefined;
+}
+
+/** Enough for the header of a chat with a long id, and a title in any script. */
+const previewBytes = 640;
+const readsAtOnceMax = 20;
+
+export async function listChats(tailrace: PageClient, prefix: string, options: ChatListOptions): Promise<ChatList> {
+  const { limit, pageToken, signal, renew = true } = options;
+  const page = await tailrace.list(chatsPrefix(prefix), { order: "newest", limit, pageToken, signal, previewBytes });
+  const headerOf = (bytes: Uint8Array | undefined) => bytes && headerIn(new TextDecoder().decode(bytes));
+  const read = async (name: string, options: StreamReadOptions) => {
+    try {
+      for await (const { value } of tailrace.stream(name).read({ ...options, signal })) return value;
+    } catch (error) {
+      if (!isDeletion(toRequestError(error))) throw error;
+    }
+    return undefined;
+  };
+  const chats = await concurrently(page.streams, readsAtOnceMax, async ({ name, created, preview }) => {
+    const previewed = renew ? undefined : headerOf(preview);
+    const header = previewed ?? headerOf(await read(name, { from: { last: 1 }, linearizable: true }));
+    if (header === undefined) return [];
+    const { chatId, answerId, title } = header;
+    // That read has renewed the chat, which must not outlive an unmoved answer. A read at the end needs no archive.
+    if (!previewed) await read(answerName({ prefix, chatId }, answerId), { from: "latest" });
+    return [{ id: chatId, title, created }];
+  });
+  signal?.throwIfAborted();
+  return { chats: chats.flat(), nextPageToken: page.nextPageToken };
+}

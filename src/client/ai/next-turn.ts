@@ -1,0 +1,163 @@
+/**
+ * Decides what a request does to a chat. The log is the truth: a page contributes one question, or the results of open
+ * tool calls. Only a trusted page that is current may change more.
+ * @module
+ */
+import { generateId, type UIMessage } from "ai";
+import { hashOf } from "../common/adapters.ts";
+import { ChatError, InvalidRequest } from "./chat-error.ts";
+import type { ChatState, Turn } from "./chat-state.ts";
+import type { Change } from "./entries.ts";
+import { lacksHistory } from "./old-format.ts";
+import { type Body, type Intent, intentOf, messagesIn } from "./request.ts";
+import { approvalsIn, callsOf, resultsFor, withCallsClosed } from "./tool-calls.ts";
+import { isEqual } from "./values.ts";
+
+export interface TurnRequest extends Intent {
+  /** All messages of the body. */
+  readonly sent: readonly UIMessage[];
+  /** Absent in a continuation, and if the assistant speaks unasked. */
+  readonly question: UIMessage | undefined;
+  /** Whether the user has picked the message to edit or regenerate. */
+  readonly namesMessage: boolean;
+  /** Equal for a request and its retries. */
+  readonly hash: string;
+}
+
+export interface TurnContext {
+  /** Whether the application has neither `seed` nor `store`. */
+  readonly isTrusted: boolean;
+  readonly isTrimmed: boolean;
+  /** The first messages of a new chat. */
+  readonly seed: readonly UIMessage[];
+}
+
+/** Enough of a data URL to parse it. */
+const urlCheckedLength = 2_000;
+
+export async function turnRequestOf(body: Body, key: string | undefined): Promise<TurnRequest> {
+  const given = messagesIn(body);
+  const sent = given.map((message) => (message.id === undefined ? { ...message, id: generateId() } : message));
+  const derived = intentOf(sent, body);
+  const intent: Intent = body.chatIntent ?? (body.messages ? derived : { continues: derived.continues });
+  const { seen, after, continues, tab, count } = intent;
+  const last = sent.at(-1);
+  const question = continues === undefined && last?.role !== "assistant" ? last : undefined;
+  const continued = sent.find(({ id, role }) => id === continues && role === "assistant");
+  if (continues !== undefined && !continued) throw new InvalidRequest("The body lacks the message that it continues");
+  const results = callsOf(continued).map((call) => [call.state, call.approval?.approved, call.output, call.errorText]);
+  // Without `seen`, only the key tells a second regeneration from a retry.
+  const occasion = seen === undefined ? [continued?.parts.length, body.trigger === "regenerate-message" && key] : seen;
+  const hash = (await hashOf(JSON.stringify([occasion, continues, question && given.at(-1), results]))).slice(0, 32);
+  // A body with one message can't mean anything but that message.
+  const namesMessage = typeof body.messageId === "string" || !body.messages;
+  return { seen, after, continues, tab, count, sent, question, namesMessage, hash };
+}
+
+/** The turn that an earlier try of this request has added. */
+export function repeatedTurn({ turns }: ChatState, { seen, hash }: TurnRequest): Turn | undefined {
+  return (seen === undefined ? turns.slice(-1) : turns).findLast((turn) => turn.hash === hash);
+}
+
+/**
+ * @param state Includes the last answer, even if it has not moved.
+ * @throws {ChatError} with the reason `stale` or `gone`.
+ */
+export function changeOf(state: ChatState, request: TurnRequest, context: TurnContext): Change {
+  const { sent, question, continues, count } = request;
+  const { isTrusted } = context;
+  if (question && !isTrusted) checkQuestion(question);
+  const earlier = question ? sent.slice(0, -1) : sent;
+  const isNew = state.turns.length === 0 || lacksHistory(state);
+  const isWhole = count === undefined ? isNew || sent[0]?.id === state.messages[0]?.id : sent.length >= count;
+  if (isNew) {
+    if (request.seen && state.turns.length === 0 && !(isTrusted && isWhole)) throw new ChatError("gone");
+    // No log shows whether the approved calls of these messages have run.
+    const history = (isTrusted ? earlier : context.seed).map(withCallsClosed);
+    if (continues !== undefined && !history.some(({ id }) => id === continues)) throw new ChatError("gone");
+    return { history, replaces: history.find(({ id }) => id === question?.id)?.id, message: question, continues };
+  }
+
+  const isCurrent = request.seen === undefined ? checkMessages(state, request) : checkSeen(state, request);
+  const mayRewrite = isTrusted && isWhole && isCurrent;
+  const { messages } = state;
+  const last = messages.at(-1);
+  if (continues === undefined) {
+    const end = keptBy(messages, request);
+    const history = mayRewrite ? rewritten(messages.slice(0, end), earlier, context) : undefined;
+    return history ? { history, message: question } : { replaces: messages[end]?.id, message: question };
+  }
+  const theirs = sent.find(({ id }) => id === continues);
+  const isLast = last?.id === continues && last.role === "assistant" && theirs === sent.at(-1);
+  if (theirs === undefined || (!isLast && !mayRewrite)) throw new ChatError("stale");
+  if (!isLast) return { history: sent.map(withCallsClosed), continues };
+  const history = mayRewrite ? rewritten(messages.slice(0, -1), sent.slice(0, -1), context) : undefined;
+  const isDone = state.turns.at(-1)?.answer?.closeReason === "done";
+  const results = resultsFor(last, theirs, { isDone, isTrusted });
+  return { history: history && [...history, continues], continues, results };
+}
+
+/** A stored question that the SDK can't convert would fail all later ones. */
+function checkQuestion({ role, parts }: UIMessage): void {
+  if (role !== "user") throw new InvalidRequest('A question must have the role "user"');
+  for (const part of parts) {
+    if (part.type === "text" && typeof part.text !== "string") throw new InvalidRequest("A text part needs a text");
+    if (part.type !== "file") continue;
+    const hasUrl = typeof part.url === "string" && URL.canParse(part.url.slice(0, urlCheckedLength));
+    if (typeof part.mediaType !== "string" || !(hasUrl || part.providerReference)) {
+      throw new InvalidRequest("A file part needs a mediaType and an absolute url");
+    }
+  }
+}
+
+/** Returns whether the tab is current. If it has only lost the responses to its own turns, it may still add a question. */
+function checkSeen({ turns, messages }: ChatState, request: TurnRequest): boolean {
+  const { seen, tab, question } = request;
+  const unseen = turns.slice(turns.findLastIndex(({ answerId }) => answerId === seen) + 1);
+  if (unseen.length === 0) return true;
+  const onlyAdds = question !== undefined && keptBy(messages, request) === messages.length;
+  if (onlyAdds && tab !== undefined && unseen.every((turn) => turn.tab === tab)) return false;
+  throw new ChatError("stale");
+}
+
+/** For a tab that has not loaded the chat from its log: judges by its messages. Returns whether it is surely current. */
+function checkMessages({ messages }: ChatState, request: TurnRequest): boolean {
+  const { sent, question, continues } = request;
+  const askedAt = messages.findLastIndex(({ role }) => role === "user");
+  const last = messages.at(-1);
+  if (sent.some((message) => message !== question && isEqual(message, last) && continues === undefined)) {
+    if (askedAt === -1 || sent.some((message) => isEqual(message, messages[askedAt]))) return true;
+  }
+  const end = continues === undefined ? keptBy(messages, request) : messages.length;
+  const isEdit = question !== undefined && messages[end]?.id === question.id;
+  const dropsUnseen = isEdit ? end < askedAt && !request.namesMessage : end <= askedAt;
+  const questions = sent.filter((each) => each.role === "user" && messages.some(({ id }) => id === each.id));
+  const lacksQuestion = !isEdit && questions.length > 0 && questions.at(-1)?.id !== messages[askedAt]?.id;
+  const open = approvalsIn(last, "approval-requested");
+  const decided = continues === undefined ? [] : approvalsIn(sent.at(-1), "approval-responded");
+  if (dropsUnseen || lacksQuestion || decided.some((id) => !open.includes(id))) throw new ChatError("stale");
+  return false;
+}
+
+/** The number of messages that precede the question. */
+function keptBy(messages: readonly UIMessage[], { question, after }: TurnRequest): number {
+  const edited = messages.findIndex(({ id }) => id === question?.id);
+  if (edited !== -1 && messages[edited]?.role !== question?.role)
+    throw new InvalidRequest("The question's id is taken");
+  if (edited !== -1) return edited;
+  const afterAt = messages.findIndex(({ id }) => id === after);
+  if (afterAt === -1 && after !== null) return messages.length;
+  // The tab may lack an answer that it has stopped, or the backend's seed. Those remain.
+  const end = messages.findIndex(({ role }, at) => at > afterAt && (question ? role === "user" : role !== "system"));
+  return end === -1 ? messages.length : end;
+}
+
+/** The page's history, if it differs from the stored one. */
+function rewritten(kept: readonly UIMessage[], sent: readonly UIMessage[], context: TurnContext): Change["history"] {
+  // An open page may still have the trimmed messages. They are not stored again.
+  const first = context.isTrimmed ? sent.findIndex(({ id }) => id === kept[0]?.id) : 0;
+  const stored = new Map(kept.map((message) => [message.id, withCallsClosed(message)]));
+  const theirs = sent.slice(Math.max(first, 0)).map(withCallsClosed);
+  const history = theirs.map((message) => (isEqual(message, stored.get(message.id)) ? message.id : message));
+  return isEqual(history, [...stored.keys()]) ? undefined : history;
+}

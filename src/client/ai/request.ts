@@ -1,0 +1,97 @@
+/**
+ * The requests of a chat's route, and their responses. docs/reference/chat-protocol.md has the protocol.
+ * @module
+ */
+import type { UIMessage } from "ai";
+import type { ChatRecord } from "./chat-log.ts";
+import { isObject } from "./values.ts";
+
+/** What a tab wants, whichever messages the body has. */
+export interface Intent {
+  /** The `answerId` of the last turn that the tab has shown. Null in a new chat, and absent if the tab can't tell. */
+  readonly seen?: string | null | undefined;
+  /** The id of the message that a question follows. Null means the start, and absent the end. */
+  readonly after?: string | null | undefined;
+  readonly continues?: string | undefined;
+  /** Only this tab runs the answer's browser tools. */
+  readonly tab?: string | undefined;
+  /** The number of the tab's messages. */
+  readonly count?: number | undefined;
+}
+
+export interface Body extends Record<string, unknown> {
+  readonly id: string;
+  readonly message?: unknown;
+  readonly messages?: readonly UIMessage[] | null;
+  readonly trigger?: unknown;
+  readonly messageId?: unknown;
+  readonly chatIntent?: Intent;
+  /** The id of the answer to stop. */
+  readonly stopAnswer?: string;
+  readonly readChat?: { readonly after?: string | undefined };
+  readonly listChats?: { readonly limit: number; readonly pageToken?: string | undefined };
+}
+
+/** The first event of a turn's response. */
+export interface Accepted {
+  readonly answerId: string;
+  /** The tab that has asked first. */
+  readonly tab?: string | undefined;
+  /** Whether the backend has a store. */
+  readonly store?: boolean | undefined;
+}
+
+export interface RecordPage {
+  readonly records: (ChatRecord | "restart")[];
+  readonly more: boolean;
+}
+
+export const listedChatsMax = 1_000;
+const tabMaxLength = 64;
+
+export function intentOf(
+  messages: readonly UIMessage[],
+  { trigger, messageId }: Pick<Body, "trigger" | "messageId">,
+): Intent {
+  const last = messages.at(-1);
+  if (last?.role !== "assistant") return { after: messages.at(-2)?.id ?? null };
+  if (trigger === "regenerate-message") return { after: last.id };
+  return { continues: (messages.find(({ id, role }) => id === messageId && role === "assistant") ?? last).id };
+}
+
+/** The messages of a body that has no problem. */
+export function messagesIn({ message, messages }: Body): readonly UIMessage[] {
+  return messages ?? [message as UIMessage];
+}
+
+/** What is wrong with a body, if anything. */
+export function problemOf(body: unknown): string | undefined {
+  const { id, message, messages, chatIntent = {}, stopAnswer, readChat, listChats } = Object(body);
+  if (typeof id !== "string") return "The body must be JSON with the chat's id";
+  if (stopAnswer !== undefined) return isText(stopAnswer) ? undefined : "stopAnswer must be an answer's id";
+  if (readChat !== undefined) {
+    const { after = "0@" } = Object(readChat);
+    return isObject(readChat) && isText(after) && /^\d{1,9}@/.test(after) ? undefined : "readChat has a bad position";
+  }
+  if (listChats !== undefined) {
+    const { limit, pageToken } = Object(listChats);
+    const isValid = Number.isInteger(limit) && limit >= 1 && limit <= listedChatsMax && isText(pageToken);
+    return isValid
+      ? undefined
+      : `listChats needs a limit from 1 to ${listedChatsMax}, and its pageToken must be a text`;
+  }
+  const { seen, after, continues, tab = "", count = 0 } = Object(chatIntent);
+  const hasIds = [seen ?? "", after ?? "", continues, tab].every(isText) && tab.length <= tabMaxLength;
+  if (!isObject(chatIntent) || !hasIds || !Number.isInteger(count)) return "chatIntent is malformed";
+  const sent = messages ?? [message];
+  return Array.isArray(sent) && sent.every(isMessage) ? undefined : "The body needs message or messages, with parts";
+}
+
+function isText(value: unknown): boolean {
+  return value === undefined || typeof value === "string";
+}
+
+function isMessage(message: unknown): boolean {
+  const { id, parts } = Object(message);
+  return isText(id) && Array.isArray(parts) && parts.every((part) => typeof part?.type === "string");
+}

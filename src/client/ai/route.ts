@@ -1,0 +1,187 @@
+/**
+ * A page's calls to the chat's route. Each is sent as the SDK would send a question, so it has the application's
+ * address, headers and credentials.
+ * @module
+ */
+import { type ChatTransport, DefaultChatTransport, type HttpChatTransportInitOptions, type UIMessage } from "ai";
+import { backoffMs, either, pause } from "../common/retry.ts";
+import { ChatError, isChatErrorReason } from "./chat-error.ts";
+import type { ChatRecord } from "./chat-log.ts";
+import type { ChatList, ChatListOptions } from "./list.ts";
+import { answerIdHeader, historyRequired } from "./old-format.ts";
+import type { Accepted, Body, Intent, RecordPage } from "./request.ts";
+
+export type SendRequest = Parameters<ChatTransport<UIMessage>["sendMessages"]>[0];
+/** What the application's hook gets. */
+export type Caller = Pick<SendRequest, "chatId"> & Partial<SendRequest>;
+
+export interface Asked extends Accepted {
+  /** The backend's account of a failure, which a stream over its quota can't store. */
+  readonly failure: Promise<ChatError | undefined>;
+}
+
+/** About a minute, which covers a deployment of the backend. */
+const stopTriesMax = 20;
+const callMaxMs = 60_000;
+
+/** Over HTTP/1.1, a browser has six connections to the backend, and a stop needs one. */
+const heldResponsesMax = 3;
+const heldResponses = new Set<ReadableStreamDefaultReader>();
+
+/** For a call without messages. Hooks expect a last one. */
+const placeholder: UIMessage = { id: "", role: "user", parts: [{ type: "text", text: "" }] };
+
+export class Route {
+  /** Each accepted turn corrects it, because an open tab may outlast a deployment that adds the store. */
+  hasStore: boolean;
+  readonly #options: HttpChatTransportInitOptions<UIMessage>;
+
+  constructor(options: HttpChatTransportInitOptions<UIMessage>, hasStore: boolean) {
+    this.#options = options;
+    this.hasStore = hasStore;
+  }
+
+  /** Resolves when the backend has stored the turn. */
+  async ask(request: SendRequest, chatIntent: Intent, key: string): Promise<Asked> {
+    const post = (messages: Body["messages"]) =>
+      this.#post(request, (body) => ({ ...body, messages: body.messages ?? messages, chatIntent }), { key });
+    // An old backend would take a missing list for an empty chat. It rejects null.
+    const response = await post(request.messages.length === 0 ? [] : null).catch((error: unknown) =>
+      error instanceof Error && error.message === historyRequired ? post(request.messages) : Promise.reject(error),
+    );
+    const reader = (response.body ?? new Blob().stream()).getReader();
+    const lines = linesOf(reader);
+    const first = (await lines.next()).value ?? "";
+    // An old backend begins with a comment.
+    const accepted: Accepted | undefined = first.startsWith(":") ? { answerId: key } : eventIn(first)?.data;
+    if (typeof accepted?.answerId !== "string") {
+      reader.cancel().catch(() => {});
+      throw new ChatError("unavailable", { cause: new Error("The route's response is not from handleChat") });
+    }
+    this.hasStore = accepted.store ?? this.hasStore;
+    return { ...accepted, failure: failureIn(lines, reader) };
+  }
+
+  /** Stops an answer, and moves it into its chat. Never rejects. */
+  async stop(caller: Caller, stopAnswer: string): Promise<void> {
+    for (let tries = 1; ; tries++) {
+      try {
+        // A stop should outlast its page, but `keepalive` fails with a large body.
+        await (await this.#call(caller, { stopAnswer, messages: [] }, { keepalive: tries === 1 })).text();
+        return;
+      } catch (error) {
+        if (tries === stopTriesMax) return console.error(`Cannot stop the answer of chat "${caller.chatId}":`, error);
+        await pause(backoffMs(tries));
+      }
+    }
+  }
+
+  async *read(caller: Caller, position: string | undefined): AsyncGenerator<ChatRecord | "restart"> {
+    for (let after = position, more = true; more; ) {
+      const page = await this.#query<RecordPage>(caller, { readChat: { after } });
+      for (const record of page.records) {
+        after = record === "restart" ? undefined : record.position;
+        yield record;
+      }
+      more = page.more;
+    }
+  }
+
+  async list({ limit, pageToken, signal }: ChatListOptions & { readonly limit: number }): Promise<ChatList> {
+    const page = await this.#query<ChatList>({ chatId: "" }, { listChats: { limit, pageToken } }, signal);
+    const chats = page.chats.map(({ id, title, created }) => ({ id, title, created: new Date(created) }));
+    return { chats, nextPageToken: page.nextPageToken ?? undefined };
+  }
+
+  async #query<Result>(caller: Caller, fields: Partial<Body>, signal?: AbortSignal): Promise<Result> {
+    try {
+      return await (await this.#call(caller, { ...fields, messages: null }, signal && { signal })).json();
+    } catch (cause) {
+      signal?.throwIfAborted();
+      const { statusCode, message } = Object(cause);
+      if (statusCode === 400) throw new ChatError("failed", { cause, message });
+      const reason = statusCode === 401 || statusCode === 403 ? "denied" : "unavailable";
+      throw cause instanceof ChatError ? cause : new ChatError(reason, { cause });
+    }
+  }
+
+  /** The body keeps the application's own fields, from which its route may derive the prefix. */
+  #call(caller: Caller, fields: Partial<Body>, init: RequestInit = {}): Promise<Response> {
+    const messages = caller.messages?.length ? caller.messages : [placeholder];
+    const signal = either(init.signal ?? undefined, AbortSignal.timeout(callMaxMs));
+    const bodyOf = (body: Partial<Body>, extra?: object) => ({ ...extra, ...body, message: undefined, ...fields });
+    return this.#post({ ...caller, messages }, bodyOf, { ...init, signal });
+  }
+
+  async #post(
+    request: Caller & Pick<SendRequest, "messages">,
+    bodyOf: (body: Partial<Body>, extra: object | undefined) => object,
+    { key, ...init }: RequestInit & { readonly key?: string },
+  ): Promise<Response> {
+    const options = this.#options;
+    let response = Response.error();
+    const transport = new DefaultChatTransport({
+      ...options,
+      async prepareSendMessagesRequest(given) {
+        const { id, messages, trigger, messageId } = given;
+        const prepared = await options.prepareSendMessagesRequest?.(given);
+        const body = prepared?.body ?? { ...given.body, id, messages, trigger, messageId };
+        return { ...prepared, body: bodyOf({ id, ...body }, given.body) };
+      },
+      fetch: (async (url, prepared) => {
+        const headers = new Headers(prepared?.headers);
+        if (key) headers.set(answerIdHeader, key);
+        response = await (options.fetch ?? fetch)(url, { ...prepared, ...init, headers });
+        // The SDK's parser would hide the comment by which an old backend accepts a turn.
+        return response.ok ? new Response("") : await checked(response);
+      }) as typeof fetch,
+    });
+    await transport.sendMessages({
+      trigger: "submit-message",
+      messageId: undefined,
+      ...request,
+      abortSignal: undefined,
+    });
+    return response;
+  }
+}
+
+/** Throws the backend's `ChatError`. The SDK reports all other rejections. */
+async function checked(response: Response): Promise<Response> {
+  const body = await response
+    .clone()
+    .json()
+    .catch(() => undefined);
+  if (isChatErrorReason(body?.chatError)) throw new ChatError(body.chatError, { message: body.message });
+  // A proxy or a platform may have a lower limit than the backend.
+  if (response.status === 413) throw new ChatError("tooLarge");
+  return response;
+}
+
+async function* linesOf(reader: ReadableStreamDefaultReader<Uint8Array>): AsyncGenerator<string, undefined> {
+  const decoder = new TextDecoder();
+  let rest = "";
+  for (let next = await reader.read(); !next.done; next = await reader.read()) {
+    const lines = (rest + decoder.decode(next.value, { stream: true })).split("\n");
+    rest = lines.pop() ?? "";
+    yield* lines.filter((line) => line.trim() !== "");
+  }
+}
+
+function eventIn(line: string): { readonly data?: Accepted; readonly errorText?: string } | undefined {
+  return line.startsWith("data:") ? JSON.parse(line.slice("data:".length)) : undefined;
+}
+
+/** Holds the backend's response open until it ends. A broken response says nothing: the backend may still be writing. */
+async function failureIn(lines: AsyncIterable<string>, reader: ReadableStreamDefaultReader): Asked["failure"] {
+  heldResponses.add(reader);
+  for (const old of [...heldResponses].slice(0, -heldResponsesMax)) old.cancel().catch(() => {});
+  let reason: string | undefined;
+  try {
+    for await (const line of lines) reason ??= eventIn(line)?.errorText;
+  } catch {
+    // The answer's stream tells how it has ended.
+  }
+  heldResponses.delete(reader);
+  return isChatErrorReason(reason) ? new ChatError(reason) : undefined;
+}

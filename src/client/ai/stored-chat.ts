@@ -1,0 +1,239 @@
+/**
+ * A chat as a backend sees it: its log, and the streams of its answers.
+ * - An answer's stream is deleted only after its entry was acknowledged.
+ * - The entry has the stream's chunks, not the writer's, so that tabs and history agree after a stop.
+ * @module
+ */
+import { type GivenCloseReason } from "../../model/close-reason.ts";
+import { RecentValues } from "../../base/recent-values.ts";
+import { streamNameMaxBytes } from "../../model/stream-name.ts";
+import { fromCloseReason } from "../../wire/close-reason.ts";
+import { defaultIdleTtlMs } from "../common/adapters.ts";
+import { text } from "../common/codec.ts";
+import { isDeletion, toRequestError } from "../common/errors.ts";
+import { changeMaxMs, whenAnswered } from "../common/retry.ts";
+import type { PageClient } from "../page-client.ts";
+import { admitted, type Hold } from "./admission.ts";
+import { AnswerReader } from "./answer-reader.ts";
+import { ChatError, InvalidRequest, tooLarge } from "./chat-error.ts";
+import { appendEntry, type ChatLog, type ChatRecords, emptyLog, readLog } from "./chat-log.ts";
+import { type ChatState, unmovedTurn, withAnswer } from "./chat-state.ts";
+import { recordsInStream } from "./chat-stream.ts";
+import type { Answer, Entry } from "./entries.ts";
+import { answerName, answersPrefix, type ChatPlace, chatName, liveName } from "./names.ts";
+import { lacksHistory, type OldTurn, oldPageTab } from "./old-format.ts";
+import { type ChatStore, recordsInStore } from "./store.ts";
+
+export interface ChatOptions {
+  /** Needs `create`, `append`, `view` and `delete` on the prefix. */
+  readonly tailrace: PageClient;
+  /** The prefix of the signed-in user's streams, such as `users/alice/`. */
+  readonly prefix: string;
+  /** Keeps the history in your database. The cluster then holds only what is live. */
+  readonly store?: ChatStore | undefined;
+  /** Default: a day. */
+  readonly idleTtlMs?: number | undefined;
+  /** Default: 64 MiB. */
+  readonly chatMaxBytes?: number | undefined;
+  /** Gets the errors whose details the page isn't told. Default: `console.error`. */
+  readonly onError?: ((error: unknown) => void) | undefined;
+}
+
+export const defaultChatMaxBytes: number = 64 << 20;
+/** A try fails when another change of the same chat comes first. */
+const changeTriesMax = 10;
+const liveTtlMaxMs = 10 * 60_000;
+/** A tab that misses a wake-up catches up later. */
+const wakeMaxMs = 2_000;
+/** An old chat has a stream for each answer. Later requests delete the rest. */
+const leftoversMax = 20;
+
+/** With these, a request reads only the new records, and concurrent requests share a chat's photos. */
+const cachedMaxBytes = 16 << 20;
+const cachedMinBytes = 4 << 10;
+/** Limits how long the model gets trimmed messages. */
+const cachedMaxMs = 60_000;
+const cached = new RecentValues<{ readonly log: ChatLog; readonly untilMs: number }>(
+  cachedMaxBytes,
+  undefined,
+  ({ log }) => log.bytes + cachedMinBytes,
+);
+
+/** The clients whose lack of `delete` was reported. */
+const reported = new WeakSet<PageClient>();
+
+export class StoredChat {
+  readonly options: ChatOptions & ChatPlace;
+  readonly records: ChatRecords;
+  readonly onError: (error: unknown) => void;
+  readonly #key: string;
+
+  constructor(options: ChatOptions & ChatPlace) {
+    const { tailrace, prefix, chatId, store, idleTtlMs } = options;
+    if (typeof prefix !== "string") throw new TypeError('A chat needs a prefix, such as "users/alice/"');
+    if (typeof chatId !== "string") throw new InvalidRequest("The chat's id must be a text");
+    this.options = options;
+    this.answerName("");
+    this.onError = options.onError ?? console.error;
+    this.records = store
+      ? recordsInStore(store, { owner: prefix, id: chatId })
+      : recordsInStream(tailrace, chatName(options), idleTtlMs);
+    this.#key = `${chatName(options)}${store ? " in the store" : ""}`;
+  }
+
+  answerName(answerId: string): string {
+    const name = answerName(this.options, answerId);
+    if (name.length <= streamNameMaxBytes) return name;
+    throw new InvalidRequest(`The chat's id is too long for a stream name of ${streamNameMaxBytes} bytes`);
+  }
+
+  /** Runs work that reads `records` itself, when it is this request's turn. */
+  admitted<Result>(work: (hold: Hold) => Promise<Result>): Promise<Result> {
+    return admitted(this.#key, work);
+  }
+
+  /** Calls `work` with the current log, and again while it returns false. */
+  withLog<Result>(work: (log: ChatLog) => Promise<Result | false>): Promise<Result> {
+    return this.admitted(async (hold) => {
+      for (let tries = 0; tries < changeTriesMax; tries++) {
+        const log = await this.#read(hold);
+        if (this.options.store && log.state.turns.length === 0 && (await this.#moveToStore(log, hold))) continue;
+        const result = await work(log);
+        if (result !== false) return result;
+      }
+      throw new ChatError("unavailable", { cause: new Error(`"${this.#key}" has changed ${changeTriesMax} times`) });
+    });
+  }
+
+  /** Returns false if the chat has changed since `log` was read. @param next The state after the entry. */
+  append(log: ChatLog, entry: Entry | OldTurn, next: Pick<ChatState, "messages">): Promise<boolean> {
+    return appendEntry(this.records, log, entry, next);
+  }
+
+  /** The chat with its last answer. A running one counts as stopped here, and a missing one as abandoned. */
+  async withLastAnswer(state: ChatState): Promise<{ state: ChatState; isRunning: boolean }> {
+    const turn = unmovedTurn(state);
+    if (turn === undefined) return { state, isRunning: false };
+    const reader = new AnswerReader(this.options.tailrace, this.answerName(turn.answerId));
+    await reader.catchUp();
+    const { isGone, compact } = reader;
+    const answer: Answer = reader.answer ?? { chunks: compact.chunks, closeReason: isGone ? "abandoned" : "stopped" };
+    return { state: await withAnswer(state, answer), isRunning: !isGone && !reader.answer };
+  }
+
+  /** Stores the closed answer that `withLastAnswer` has added. Returns false if the chat has changed. */
+  async appendAnswer(log: ChatLog, next: ChatState): Promise<boolean> {
+    const { answerId = "", answer } = next.turns.at(-1) ?? {};
+    const header = { chatId: this.options.chatId, answerId, title: next.title };
+    return answer !== undefined && (await this.append(log, { ...answer, ...header, type: "answer" }, next));
+  }
+
+  async stop(answerId: string): Promise<void> {
+    await this.close(this.answerName(answerId), "stopped");
+  }
+
+  /**
+   * Moves the last answer into the chat if it is closed, and deletes the streams that are no longer needed.
+   * @returns false if the chat doesn't exist.
+   */
+  async moveAnswer(): Promise<boolean> {
+    const { tailrace } = this.options;
+    // The list comes first: a stream that was closed before the log was read can't be the answer of a later turn.
+    const { streams } = await tailrace.list(answersPrefix(this.options), { order: "newest", limit: leftoversMax });
+    const state = await this.withLog(async (log) => {
+      if (log.state.old || !unmovedTurn(log.state)) return log.state;
+      const { state, isRunning } = await this.withLastAnswer(log.state);
+      return isRunning ? log.state : (await this.appendAnswer(log, state)) && state;
+    });
+    const last = state.turns.at(-1);
+    if (last === undefined || lacksHistory(state)) return last !== undefined;
+    const lastName = this.answerName(last.answerId);
+    // An old page reads its answer only from the stream.
+    const isLastDone = last.answer !== undefined && last.tab !== oldPageTab;
+    const isDone = (name: string, closed: boolean) => (name === lastName ? isLastDone : closed);
+    await Promise.all(streams.map(({ name, closed }) => isDone(name, closed) && this.discard(name)));
+    return true;
+  }
+
+  /** Tells the tabs of a chat in a store to read it. Never rejects. */
+  async wake(): Promise<void> {
+    const { tailrace, store, idleTtlMs: chatTtlMs } = this.options;
+    if (store === undefined) return;
+    const idleTtlMs = Math.min(chatTtlMs || defaultIdleTtlMs, liveTtlMaxMs);
+    const live = tailrace.stream(liveName(this.options), { codec: text, idleTtlMs, writerTimeoutMs: 0 });
+    const append = () => live.append("0", { signal: AbortSignal.timeout(wakeMaxMs) });
+    // A cluster may forbid appends to create streams.
+    const create = (error: unknown) => (isDeletion(toRequestError(error)) ? live.create() : Promise.reject(error));
+    await append()
+      .catch((error) => create(error).then(append))
+      .catch(this.onError);
+  }
+
+  async delete(name: string): Promise<void> {
+    const { streams } = this.options.tailrace.services;
+    await whenAnswered(() => streams.deleteStream({ name }, { timeoutMs: changeMaxMs })).catch(unlessDeleted);
+  }
+
+  /** Deletes a stream that would otherwise expire. Never rejects. */
+  async discard(name: string): Promise<void> {
+    const { tailrace } = this.options;
+    await this.delete(name).catch((error: unknown) => {
+      const isDenied = toRequestError(error).reason === "DENIED";
+      if (!isDenied || !reported.has(tailrace)) this.onError(error);
+      if (isDenied) reported.add(tailrace);
+    });
+  }
+
+  /** Unlike the `close` of a handle, it never creates the stream. */
+  async close(name: string, reason: GivenCloseReason): Promise<void> {
+    const { streams } = this.options.tailrace.services;
+    const request = { name, closeReason: fromCloseReason(reason) };
+    await whenAnswered(() => streams.closeStream(request, { timeoutMs: changeMaxMs })).catch(unlessDeleted);
+  }
+
+  /** The read checks the cached position, and the caller's permission. */
+  async #read(hold: Hold): Promise<ChatLog> {
+    const nowMs = Date.now();
+    cached.sweep(({ untilMs }) => untilMs < nowMs);
+    let known = cached.get(this.#key);
+    if (known === undefined || known.untilMs < nowMs) known = { log: emptyLog, untilMs: nowMs + cachedMaxMs };
+    const log = await this.#readOn(this.records, known.log, hold);
+    cached.set(this.#key, { log, untilMs: known.untilMs });
+    return log;
+  }
+
+  #readOn(records: ChatRecords, known: ChatLog, hold: Hold): Promise<ChatLog> {
+    const maxBytes = Math.max(this.options.chatMaxBytes ?? 0, defaultChatMaxBytes);
+    // The last answer and lost pieces may exceed the limit. Anything more was appended by another writer.
+    const count = (bytes: number) => (bytes > 3 * maxBytes ? Promise.reject(tooLarge(maxBytes)) : hold(bytes));
+    return readLog(known, records.read(known.position), count);
+  }
+
+  /** Moves a chat that the store lacks out of the cluster. Returns whether the store may have changed. */
+  async #moveToStore(target: ChatLog, hold: Hold): Promise<boolean> {
+    const { tailrace, chatId } = this.options;
+    const name = chatName(this.options);
+    const source = recordsInStream(tailrace, name);
+    let log = await this.#readOn(source, emptyLog, hold);
+    if (log.state.turns.length === 0 || lacksHistory(log.state)) return false;
+    // From here on, a backend without the store can't add a turn that would be lost.
+    await this.close(name, "done");
+    log = await this.#readOn(source, log, hold);
+    const answerId = log.state.turns.at(-1)?.answerId;
+    if (answerId === undefined) return true;
+    await this.stop(answerId);
+    const { title, messages } = (await this.withLastAnswer(log.state)).state;
+    const created = (await tailrace.stream(name).describe())?.created;
+    const entry = { chatId, answerId, title, type: "seed", messages } as const;
+    if (!created || !(await appendEntry(this.records, target, entry, { messages, created }))) return true;
+    await this.discard(name);
+    for (const turn of log.state.turns.slice(-leftoversMax)) {
+      if (!turn.answer) await this.discard(this.answerName(turn.answerId));
+    }
+    return true;
+  }
+}
+
+function unlessDeleted(error: unknown): void {
+  if (!isDeletion(toRequestError(error))) throw error;
+}

@@ -1,0 +1,354 @@
+/**
+ * The transport of one `Chat`. It knows which turn that `Chat` has shown, and so lets the backend reject stale requests.
+ * @module
+ */
+import { type AbstractChat, type ChatTransport, generateId, type UIMessage, type UIMessageChunk } from "ai";
+import { Waker } from "../../base/waker.ts";
+import { readableOf } from "../common/adapters.ts";
+import { backoffMs, pause } from "../common/retry.ts";
+import { ChatError, toChatError } from "./chat-error.ts";
+import { ChatReader, type PageContext } from "./chat-reader.ts";
+import type { ChatState, Turn } from "./chat-state.ts";
+import type { Answer } from "./entries.ts";
+import { keyAfter, lacksHistory } from "./old-format.ts";
+import { chunksOf, withoutRunning } from "./replay.ts";
+import { type Intent, intentOf } from "./request.ts";
+import type { Asked, SendRequest } from "./route.ts";
+import { withUnsent } from "./tool-calls.ts";
+import { copyOf, isEqual } from "./values.ts";
+
+export type FollowedChat<Message extends UIMessage = UIMessage> = Pick<
+  AbstractChat<Message>,
+  "id" | "messages" | "status" | "error" | "resumeStream" | "clearError"
+>;
+
+type Chunks = ReadableStream<UIMessageChunk>;
+type ResumeRequest = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0];
+
+interface Reading {
+  /** Whether this tab runs the answer's browser tools. */
+  readonly isOwn: boolean;
+  /** The SDK starts a resumed answer empty, even if it continues this message. */
+  readonly continued?: UIMessage | undefined;
+  /** Set if the tab has just asked. */
+  readonly failure?: Asked["failure"];
+}
+
+/** How long a page waits for the backend to say why an answer has failed. */
+const causeWaitMaxMs = 2_000;
+/** A stopped request may hang on a dead connection. The next one waits for it this long. */
+const abortedWaitMaxMs = 10_000;
+/** The SDK has no public event for a change of status. */
+const busyPollMs = 50;
+/** A backend may die between storing an entry and waking the tabs. */
+const storePollMs = 30_000;
+
+/** Shared by all tabs, because a component may create a transport in each render. */
+let latestResume: { readonly chatId: string } | undefined;
+
+export class Tab implements ChatTransport<UIMessage> {
+  readonly resumeStreamIsReplay = true;
+  readonly #id = generateId();
+  readonly #context: PageContext;
+  readonly #reader: ChatReader;
+  #seen: Intent["seen"];
+  /** Set by `load`. If an answer was running then, this tab may be the reload of the tab that asked. */
+  #loaded: { readonly failure?: ChatError; readonly last?: Turn | undefined } | undefined;
+  /** The answer that was read last, and the calls of it that the SDK has run. */
+  #reading: { readonly answerId: string; readonly calls: Set<string>; isResumed: boolean } | undefined;
+  /** The last question, until the backend is known to have it. */
+  #draft: UIMessage | undefined;
+  #hasFailed = false;
+  /** Questions that must not make the next request too large as well. */
+  readonly #oversized = new Set<string>();
+  /** Settles when the backend has responded to the last request. */
+  #posted: Promise<unknown> = Promise.resolve();
+  #stopped: Promise<unknown> = Promise.resolve();
+  #followed: { readonly chat: FollowedChat; readonly wake: () => void } | undefined;
+  /** The last turn and its end, as the messages show them. */
+  #shown: string | undefined = versionOf(undefined);
+  /** What `follow` has just read for the resume that it starts. */
+  #handedOver: ChatState | ChatError | undefined;
+
+  constructor(context: PageContext) {
+    this.#context = context;
+    this.#reader = new ChatReader(context);
+  }
+
+  get isFollowed(): boolean {
+    return this.#followed !== undefined;
+  }
+
+  async load(): Promise<UIMessage[]> {
+    try {
+      const { messages, turns } = await this.#reader.read();
+      const last = turns.at(-1);
+      this.#loaded = { last };
+      this.#seen = last?.answerId ?? null;
+      this.#shown = last && versionOf(last);
+      return copyOf([...messages]);
+    } catch (error) {
+      this.#loaded = { failure: toChatError(error) };
+      this.#shown = undefined;
+      return [];
+    }
+  }
+
+  readonly sendMessages = async (given: SendRequest): Promise<Chunks> => {
+    const { abortSignal } = given;
+    abortSignal?.throwIfAborted();
+    const posting = this.#posted.then(() => this.#post(given));
+    const posted = posting.catch(() => undefined);
+    const givenUp: Promise<void> = new Promise((resolve) => {
+      abortSignal?.addEventListener("abort", () => {
+        resolve(pause(abortedWaitMaxMs, undefined, true));
+        // A stop that overtakes the request would find no answer.
+        this.#stopped = Promise.race([posted.then((asked) => this.#stop(asked?.answerId, ended)), givenUp]);
+      });
+    });
+    const ended: Promise<unknown> = Promise.race([posted, givenUp]);
+    this.#posted = ended;
+    this.#followed?.wake();
+    const { answerId, tab, failure } = await untilAborted(posting, abortSignal);
+    return this.#chunks(answerId, { isOwn: (tab ?? this.#id) === this.#id, failure });
+  };
+
+  /** Replays the last answer, even a finished one, unless the tab has it. Null for a new chat. */
+  readonly reconnectToStream = async (request: ResumeRequest): Promise<Chunks | null> => {
+    const { chatId, abortSignal } = request;
+    latestResume = { chatId };
+    if (request.headers || request.body || request.metadata) this.#reader.caller = request;
+    if (this.#loaded?.failure && !this.#followed) throw this.#loaded.failure;
+    // `follow` must not wait here: a question could start meanwhile, and the SDK would then run two requests.
+    const state = this.#handedOver ?? (await untilAborted(this.#readWhenPosted(), abortSignal));
+    if (state instanceof ChatError) throw state;
+    const turn = state.turns.at(-1);
+    if (turn === undefined && (this.#loaded || (this.#followed && this.#seen))) throw new ChatError("gone");
+    if (turn === undefined) return null;
+    if (this.#followed) this.#show(this.#followed.chat, state);
+    const { answerId, answer, continues } = turn;
+    if (answer && this.#shown === versionOf(turn) && !this.#isDue(turn)) {
+      if (answer.closeReason === "done" || answer.closeReason === "stopped") return null;
+      throw errorOf(answer) ?? new ChatError("failed");
+    }
+    // A replay shows one message. The questions of other tabs would be missing.
+    const unseen = state.turns.slice(state.turns.findLastIndex((each) => each.answerId === this.#seen) + 1);
+    if (this.#seen !== undefined && unseen.every((each) => each.continues || each.tab === this.#id))
+      this.#seen = answerId;
+    abortSignal?.addEventListener("abort", () => {
+      // The SDK also aborts a resumed stream just before it resumes again, which is no stop.
+      latestResume = undefined;
+      this.#stopped = Promise.resolve().then(() =>
+        latestResume?.chatId === chatId ? undefined : this.#stop(answerId),
+      );
+    });
+    const continued = state.asked.find(({ id }) => id === continues);
+    return this.#chunks(answerId, { isOwn: this.#isOwn(turn), continued });
+  };
+
+  /** Keeps the chat current until the signal aborts. */
+  async follow(chat: FollowedChat, signal: AbortSignal): Promise<void> {
+    const waker = new Waker();
+    const { wake } = waker;
+    const followed = { chat, wake };
+    this.#followed = followed;
+    const timer = setInterval(
+      () => this.#context.route.hasStore && !globalThis.document?.hidden && wake(),
+      storePollMs,
+    );
+    signal.addEventListener("abort", () => {
+      if (this.#followed === followed) this.#followed = undefined;
+      clearInterval(timer);
+      wake();
+    });
+    for (const type of ["focus", "online"]) globalThis.addEventListener?.(type, wake, { signal });
+    void this.#reader.watch(wake, signal);
+    const isBusy = () => chat.status === "submitted" || chat.status === "streaming";
+    for (let failures = 0; !signal.aborted; ) {
+      while (isBusy() && !signal.aborted) await pause(busyPollMs, signal);
+      const [posted, stopped] = [this.#posted, this.#stopped];
+      await stopped;
+      const state = await this.#readWhenPosted().catch(toChatError);
+      // The state may be older than what the tab has done meanwhile.
+      if (signal.aborted || isBusy() || posted !== this.#posted || stopped !== this.#stopped) continue;
+      const isFailure = state instanceof ChatError;
+      if (isFailure ? !chat.error && this.#loaded?.failure : this.#catchUp(chat, state)) {
+        this.#handedOver = state;
+        void chat.resumeStream().finally(wake);
+        this.#handedOver = undefined;
+      }
+      failures = isFailure ? failures + 1 : 0;
+      await (isFailure && state.reason === "unavailable" ? pause(backoffMs(failures), signal) : waker.sleep());
+    }
+  }
+
+  async #readWhenPosted(): Promise<ChatState> {
+    await this.#posted;
+    return await this.#reader.read();
+  }
+
+  async #post(given: SendRequest): Promise<Asked> {
+    const last = given.messages.at(-1);
+    const messages = given.messages.filter((message) => message === last || !this.#oversized.has(message.id));
+    const request = { ...given, messages };
+    const { after, continues } = intentOf(messages, request);
+    if (messages.length === 1 && request.trigger === "submit-message" && !request.messageId) this.#seen ??= null;
+    // A failed edit has shortened the tab's messages. Another question must not complete that.
+    const isAtEnd = this.#draft !== undefined && this.#draft.id !== last?.id;
+    const count = messages.length;
+    const intent = { seen: this.#seen, after: isAtEnd ? undefined : after, continues, tab: this.#id, count };
+    // The failed request may have left an abandoned answer, so a retry must not derive the same key.
+    const lastId = this.#hasFailed ? undefined : (this.#reading?.answerId ?? this.#seen ?? undefined);
+    this.#reader.caller = request;
+    this.#draft = last?.role === "user" ? last : undefined;
+    try {
+      // With an old backend, a request without the earlier messages would drop them from the chat.
+      if (this.#loaded?.failure) throw this.#loaded.failure;
+      const asked = await this.#context.route.ask(request, intent, keyAfter(continues && lastId));
+      if (last) this.#oversized.delete(last.id);
+      this.#seen = asked.answerId;
+      this.#draft = undefined;
+      this.#shown = undefined;
+      this.#hasFailed = false;
+      return asked;
+    } catch (error) {
+      const reason = error instanceof ChatError && error.reason;
+      if (this.#draft && (reason === "tooLarge" || reason === "quota")) this.#oversized.add(this.#draft.id);
+      if (reason === "stale") this.#shown = undefined;
+      this.#hasFailed = true;
+      throw error;
+    }
+  }
+
+  /** Without an id, the response was lost. The log tells whether the request has started an answer. */
+  async #stop(known: string | undefined, posted?: Promise<unknown>): Promise<void> {
+    const turn = known ? undefined : (await this.#reader.read().catch(() => undefined))?.turns.at(-1);
+    const answerId =
+      known ?? (turn && (turn.tab ?? this.#id) === this.#id && posted === this.#posted ? turn.answerId : undefined);
+    if (answerId === undefined) return;
+    if (posted === this.#posted) this.#beginReading(answerId);
+    await this.#context.route.stop(this.#reader.caller, answerId);
+  }
+
+  /** Updates an idle chat. Returns whether it must resume, to read an answer or to get an error. */
+  #catchUp(chat: FollowedChat, state: ChatState): boolean {
+    const turn = state.turns.at(-1);
+    if (turn && !turn.answer) return this.#reading?.answerId !== turn.answerId || !this.#reading.isResumed;
+    const isChanged = this.#show(chat, state);
+    if (turn === undefined) return isChanged && Boolean(this.#loaded || this.#seen);
+    return this.#isDue(turn) || (lacksHistory(state) && this.#reading?.answerId !== turn.answerId);
+  }
+
+  /** Replaces the chat's messages if the log has changed, but keeps what the tab has not sent. */
+  #show(chat: FollowedChat, state: ChatState): boolean {
+    const turn = state.turns.at(-1);
+    if (this.#shown === versionOf(turn) || lacksHistory(state)) return false;
+    const shown = new Map(chat.messages.map((message) => [message.id, message]));
+    const messages = state.messages.map((stored) => {
+      const own = shown.get(stored.id);
+      const message = turn?.answer ? withUnsent(stored, own) : stored;
+      // An unchanged message keeps its identity, which spares a framework its rendering.
+      return own && isEqual(own, message) ? own : copyOf(message);
+    });
+    let draft = this.#draft && shown.get(this.#draft.id);
+    const isDraft = (other: UIMessage | undefined) => other?.id === draft?.id && isEqual(other?.parts, draft?.parts);
+    if (messages.some(isDraft) || state.turns.some(({ message }) => isDraft(message))) draft = undefined;
+    // A rejected edit becomes a new question, so that sending it again drops nothing.
+    if (draft && messages.some(({ id }) => id === draft?.id)) draft = { ...draft, id: generateId() };
+    chat.messages = draft ? [...messages, draft] : messages;
+    const isStale = chat.error instanceof ChatError && chat.error.reason === "stale" && this.#hasFailed;
+    const isResolved = turn?.answerId !== this.#seen || turn?.answer?.closeReason === "done";
+    if (turn && !draft && !isStale && isResolved && (chat.error instanceof ChatError || this.#hasFailed))
+      chat.clearError();
+    if (this.#loaded?.failure) this.#loaded = {};
+    this.#hasFailed &&= draft !== undefined;
+    this.#draft = draft;
+    this.#seen = turn?.answerId ?? this.#seen;
+    this.#shown = versionOf(turn);
+    return true;
+  }
+
+  #isOwn({ answerId, tab }: Turn): boolean {
+    const loaded = this.#loaded?.last;
+    return tab === this.#id || (answerId === loaded?.answerId && !loaded.answer);
+  }
+
+  /** Whether the answer's browser tools are waiting for this tab. */
+  #isDue(turn: Turn): boolean {
+    return this.#isOwn(turn) && this.#reading?.answerId !== turn.answerId;
+  }
+
+  #beginReading(answerId: string) {
+    if (this.#reading?.answerId !== answerId) this.#reading = { answerId, calls: new Set(), isResumed: false };
+    return this.#reading;
+  }
+
+  #chunks(answerId: string, reading: Reading): Chunks {
+    this.#beginReading(answerId).isResumed ||= !reading.failure;
+    this.#shown = undefined;
+    return readableOf((signal) => this.#generate(answerId, reading, signal));
+  }
+
+  async *#generate(answerId: string, reading: Reading, signal: AbortSignal): AsyncGenerator<UIMessageChunk, void> {
+    const { isOwn, continued, failure } = reading;
+    const { calls } = this.#beginReading(answerId);
+    const wasFollowed = this.isFollowed;
+    const ranBefore = new Set(calls);
+    if (continued) yield* chunksOf(copyOf(continued));
+    const chunks = this.#reader.chunks(answerId, { signal, isNew: failure !== undefined && isOwn });
+    const read = () => chunks.next().catch((error: unknown) => Promise.reject(toChatError(error)));
+    let messageId: string | undefined;
+    let next = await read();
+    try {
+      for (; !next.done; next = await read()) {
+        const chunk = copyOf(next.value);
+        if (chunk.type === "start") messageId = this.#makeRoom(chunk.messageId);
+        if (chunk.type === "tool-input-available") {
+          calls.add(chunk.toolCallId);
+          yield* wasFollowed && (!isOwn || ranBefore.has(chunk.toolCallId)) ? withoutRunning(chunk) : [chunk];
+        } else if (chunk.type !== "error") yield chunk;
+      }
+    } finally {
+      await chunks.return({ chunks: [], closeReason: "stopped" });
+    }
+    const { closeReason } = next.value;
+    if (closeReason === "done") return;
+    const chat = this.#followed?.chat;
+    if (messageId && !chat) yield { type: "message-metadata", messageMetadata: { closeReason } };
+    // With this reason, the SDK doesn't continue the message automatically.
+    if (closeReason === "stopped") yield { type: "finish", finishReason: "interrupted" };
+    // A chunk would have to pass the application's schema, whose required fields an incomplete answer may lack.
+    const mark = (message: UIMessage) => ({ ...message, metadata: { ...Object(message.metadata), closeReason } });
+    if (chat) chat.messages = chat.messages.map((message) => (message.id === messageId ? mark(message) : message));
+    if (closeReason === "stopped") return;
+    const cause = errorOf(next.value) ?? (await Promise.race([failure, pause(causeWaitMaxMs, signal, true)]));
+    throw cause ?? new ChatError("failed");
+  }
+
+  /** The SDK would add another tab's answer behind this tab's draft. */
+  #makeRoom(id: string | undefined): string | undefined {
+    const chat = this.#followed?.chat;
+    const draft = chat?.messages.at(-1);
+    if (id && chat && draft && draft.id === this.#draft?.id && !chat.messages.some((each) => each.id === id)) {
+      chat.messages = [...chat.messages.slice(0, -1), { id, role: "assistant", parts: [] }, draft];
+    }
+    return id;
+  }
+}
+
+function versionOf(turn: Turn | undefined): string {
+  return `${turn?.answerId} ${turn?.answer?.closeReason}`;
+}
+
+function errorOf({ chunks, closeReason }: Answer): ChatError | undefined {
+  if (closeReason === "abandoned") return new ChatError(closeReason);
+  const chunk = chunks.findLast((each) => each.type === "error");
+  return chunk && new ChatError("failed", { message: chunk.errorText });
+}
+
+function untilAborted<Result>(work: Promise<Result>, signal: AbortSignal | undefined): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    work.then(resolve, reject);
+    signal?.addEventListener("abort", () => reject(signal.reason));
+  });
+}

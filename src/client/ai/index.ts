@@ -16,6 +16,13 @@ export {
   type SharedChat,
   shareChat,
 } from "./manage.ts";
+export {
+  type PostgresClient,
+  type PostgresPool,
+  type PostgresStore,
+  type PostgresStoreOptions,
+  postgresStore,
+} from "./postgres.ts";
 export type { ChatKey, ChatStore, NewChatRecord } from "./store.ts";
 export type { ChatOptions } from "./stored-chat.ts";
 export { type LoadedChat, TailraceChatTransport, type TailraceChatTransportOptions } from "./transport.ts";

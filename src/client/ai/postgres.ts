@@ -71,7 +71,7 @@ export function postgresStore<Client extends PostgresClient = PostgresClient>(
             owner text collate "C",
             chat text collate "C",
             position integer,
-            row_id uuid not null default gen_random_uuid(),
+            tag text not null,
             created timestamptz not null,
             title text not null,
             record text not null,
@@ -84,13 +84,14 @@ export function postgresStore<Client extends PostgresClient = PostgresClient>(
 
     append: (chat, offset, record) =>
       inTransaction(pool, keyOf(chat), async (client) => {
-        const { title, text, created } = record;
+        const { title, text, created, tag, previousTag = null } = record;
         const { rows } = await client.query(
-          `insert into ${table} (owner, chat, position, created, title, record)
-           select $1, $2, $3::bigint, coalesce($4, clock_timestamp()), $5, $6
+          `insert into ${table} (owner, chat, position, created, title, record, tag)
+           select $1, $2, $3::bigint, coalesce($4, clock_timestamp()), $5, $6, $7
            where $3 = (select coalesce(max(position) + 1, 0) from ${table} where owner = $1 and chat = $2)
+             and ($3 = 0 or $8 = (select tag from ${table} where owner = $1 and chat = $2 and position = $3 - 1))
            returning 1`,
-          [...keyOf(chat), offset, created?.toISOString() ?? null, escaped(title), text],
+          [...keyOf(chat), offset, created?.toISOString() ?? null, escaped(title), text, tag, previousTag],
         );
         if (rows.length === 0) return false;
         const messages = onAppend && record.messages;
@@ -178,12 +179,12 @@ async function inTransaction<Client extends PostgresClient, Result>(
 /** @throws {ChatError} `gone` if the chat is deleted between two pages, even if its id is in use again. */
 async function* readRecords(pool: Queryable, table: string, chat: ChatKey, from: number): AsyncGenerator<string> {
   const ofChat = `${table} where owner = $1 and chat = $2`;
-  let firstRowId: string | undefined;
+  let firstTag: string | undefined;
   for (let offset = from; ; ) {
     // `octet_length` doesn't load a large value.
     const result = await pool.query(
       `select record,
-         (select row_id::text from ${ofChat} and position = 0) as "firstRowId",
+         (select tag from ${ofChat} and position = 0) as "firstTag",
          (select max(position)::text from ${ofChat}) as "lastOffset"
        from (
          select position, record, sum(octet_length(record)) over (order by position) - octet_length(record) as start
@@ -191,10 +192,10 @@ async function* readRecords(pool: Queryable, table: string, chat: ChatKey, from:
        ) sized where start < ${pageMaxBytes} order by position`,
       [...keyOf(chat), offset],
     );
-    const rows = result.rows as Record<"record" | "firstRowId" | "lastOffset", string>[];
+    const rows = result.rows as Record<"record" | "firstTag" | "lastOffset", string>[];
     const [page] = rows;
-    firstRowId ??= page?.firstRowId;
-    if (page?.firstRowId !== firstRowId) throw new ChatError("gone");
+    firstTag ??= page?.firstTag;
+    if (page?.firstTag !== firstTag) throw new ChatError("gone");
     for (const { record } of rows) yield record;
     offset += rows.length;
     if (page === undefined || offset > Number(page.lastOffset)) return;

@@ -50,7 +50,7 @@ export async function verifiedBody(request: Request, options: SignatureOptions):
     throw new PushError(401, `webhook-timestamp is not within toleranceMs (${toleranceMs}) of now. Check the clocks`);
   }
   const head = new TextEncoder().encode(`${id}.${timestamp}.`);
-  const signed = await readBody(request, bodyMaxBytes, head);
+  const signed = await readBody(request, (bytes) => bytes <= bodyMaxBytes, head);
   if (signed === undefined) throw new PushError(413, `its body is over bodyMaxBytes (${bodyMaxBytes})`);
   for (const secret of secrets) {
     // `subtle.verify` would hash the body once for each signature, and the sender chooses how many there are.

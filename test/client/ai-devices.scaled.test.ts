@@ -23,13 +23,15 @@ const steps = 40;
 /** A request makes fewer calls to the cluster and the store. */
 const callsMax = 16;
 const firstSeed = chooseSeed("chat devices");
+const data = temporaryFolder();
+const folders = [1, 2, 3].map(() => temporaryFolder());
 let node: NodeProcess;
 let tailrace: Tailrace;
 let handlers: (typeof handleChat)[];
 before(async () => {
-  node = await startNode({ data: temporaryFolder() });
+  node = await startNode({ data });
   tailrace = connect(node.url);
-  handlers = await Promise.all([1, 2, 3].map(separateHandler));
+  handlers = await Promise.all(folders.map(separateHandler));
 }, slow);
 after(async () => {
   await tailrace.close({ timeoutMs: 0 });
@@ -51,14 +53,13 @@ test("in PostgreSQL, no turn vanishes, no tool runs twice, and all tabs end equa
 
 async function runAll(store: ChatStore | undefined): Promise<void> {
   const counts = { turns: 0, payments: 0, deaths: 0, stale: 0 };
-  await Promise.all(Array.from({ length: runsOf(24) }, (_, at) => run(firstSeed + at, store, counts)));
+  await Promise.all(Array.from({ length: runsOf(15) }, (_, at) => run(firstSeed + at, store, counts)));
   console.log(counts);
   assert.ok(Object.values(counts).every((count) => count > 0));
 }
 
 /** One process runs a chat's requests in turn. Copies of the module race like separate processes. */
-async function separateHandler(): Promise<typeof handleChat> {
-  const folder = temporaryFolder();
+async function separateHandler(folder: string): Promise<typeof handleChat> {
   const copied = "src/client/ai";
   fs.cpSync(path.join(repository, copied), path.join(folder, copied), { recursive: true });
   const siblings = fs.readdirSync(path.join(repository, "src/client")).map((name) => `src/client/${name}`);

@@ -23,12 +23,13 @@ import {
 import { manualSource } from "./support/manual-source.ts";
 
 const slow = { timeout: 120_000 };
+const data = temporaryFolder();
 let node: NodeProcess;
 let tailrace: Tailrace;
 let postgres: Postgres | undefined;
 let database: ChatStore;
 before(async () => {
-  node = await startNode({ data: temporaryFolder() });
+  node = await startNode({ data });
   tailrace = connect(node.url);
   if (needsPostgres.skip) return;
   postgres = await startPostgres();
@@ -403,6 +404,15 @@ test("a schema for metadata doesn't hide why an answer has failed", slow, async 
   assert.deepEqual([`${chat.error}`, chat.lastMessage?.metadata], ["ChatError: rate limit", { closeReason: "failed" }]);
 });
 
+test("a tab stops offering an approval as soon as its next question is stored", slow, async () => {
+  using app = chatApp(tailrace);
+  const chat = await app.open({ isNew: true, follow: true });
+  await chat.sendMessage({ text: "pay" });
+  void chat.sendMessage({ text: "slow" });
+  await untilShown(chat, ["pay", "[output-denied]", ...turns("slow")], { isRunning: true });
+  await chat.stop();
+});
+
 test("transient data reaches the tab that asked, and is not stored", slow, async () => {
   using app = chatApp(tailrace, { answer: () => streamOf([{ type: "data-note", data: "once", transient: true }]) });
   const notes: unknown[] = [];
@@ -439,4 +449,17 @@ test("with history: false, a body with one message keeps its answer, and an appr
   const reloaded = await app.open({ isNew: true, messages: chat.messages });
   await reloaded.resumeStream();
   assert.deepEqual([textsOf(reloaded), app.payments.length], [["pay", "[output-available]re result"], 1]);
+});
+
+test("the parallel uploads of one user share a limit, which spares other users and small requests", slow, async () => {
+  const [alice, bob] = [1, 2].map(() => chatApp(tailrace, { chatMaxBytes: 1 << 20 }));
+  const body = JSON.stringify({ id: "c", stopAnswer: "a" }).padEnd(1.5e6);
+  const source = manualSource<Uint8Array>();
+  source.push(new TextEncoder().encode(body));
+  const first = alice.route({ body: source.stream });
+  await until(async () => (await alice.route({ body })).status === 503);
+  const others = [await bob.route({ body }), await alice.route({ body: body.trim() })];
+  source.close();
+  const statuses = [...others, await first, await alice.route({ body })].map(({ status }) => status);
+  assert.deepEqual(statuses, [200, 200, 200, 200]);
 });

@@ -26,20 +26,21 @@ import {
 const slow = { timeout: 120_000 };
 const withRelease = { ...slow, ...needsRelease(fourthReleasedCommit) };
 const sources = ["client", "access", "wire", "model", "base"].map((part) => `src/${part}`);
+const data = temporaryFolder();
+const released = temporaryFolder();
 let node: NodeProcess;
 let tailrace: Tailrace;
 let old: Awaited<ReturnType<typeof clientIn>>;
 before(async () => {
-  node = await startNode({ data: temporaryFolder() });
+  node = await startNode({ data });
   tailrace = connect(node.url);
   if (withRelease.skip) return;
-  const folder = temporaryFolder();
   const input = execFileSync("git", ["archive", fourthReleasedCommit, ...sources], {
     cwd: repository,
     maxBuffer: 1 << 28,
   });
-  execFileSync("tar", ["-x", "-C", folder], { input });
-  old = await clientIn(folder);
+  execFileSync("tar", ["-x", "-C", released], { input });
+  old = await clientIn(released);
 }, slow);
 after(async () => {
   await Promise.all([tailrace, old?.tailrace].map((client) => client?.close({ timeoutMs: 0 })));

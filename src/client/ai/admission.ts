@@ -23,6 +23,9 @@ const requestsPerChatMax = 128;
 const waitMaxMs = 30_000;
 const placeLifetimeMs = 10_000;
 const pollIntervalMs = 10;
+/** Stops and plain questions pass beside any upload. */
+const uncountedBodyMaxBytes = 64 << 10;
+const uploadLifetimeMs = 5 * 60_000;
 
 /** In order of arrival. */
 const queues = new Map<string, Set<Place>>();
@@ -55,6 +58,36 @@ export async function admitted<Result>(chat: string, work: (hold: Hold) => Promi
   }
 }
 
+/** A request's body. All bodies of one user share a limit, so that parallel uploads don't multiply it. */
+export class Upload {
+  static readonly #large = new Set<Upload>();
+  readonly #user: string;
+  bytes = 0;
+  #expiresAtMs = 0;
+
+  constructor(user: string) {
+    this.#user = user;
+  }
+
+  /** Counts the body's size so far. Returns whether the user is still within the limit. */
+  grow(bytes: number, maxBytes: number): boolean {
+    this.bytes = bytes;
+    if (bytes <= uncountedBodyMaxBytes) return true;
+    this.#expiresAtMs = Date.now() + uploadLifetimeMs;
+    let total = 0;
+    for (const upload of Upload.#large.add(this)) {
+      if (upload.#expiresAtMs < Date.now()) upload.end();
+      else if (upload.#user === this.#user) total += upload.bytes;
+    }
+    if (total > maxBytes) this.end();
+    return total <= maxBytes;
+  }
+
+  end(): void {
+    Upload.#large.delete(this);
+  }
+}
+
 function firstOf(places: Iterable<Place> = []): Place | undefined {
   for (const place of places) {
     if (place.expiresAtMs > Date.now()) return place;
@@ -71,6 +104,6 @@ function leave(place: Place): void {
   if (queue?.delete(place) && queue.size === 0) queues.delete(place.chat);
 }
 
-function busy(why: string): ChatError {
+export function busy(why: string): ChatError {
   return new ChatError("unavailable", { cause: new Error(`${why}, which is the limit`) });
 }

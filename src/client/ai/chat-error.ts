@@ -19,7 +19,7 @@ const reasons: Record<ChatErrorReason, readonly [status: number, message: string
   denied: [403, "You don't have access to this chat."],
   quota: [413, "Your storage quota is used up. Delete a chat, or wait until one has expired."],
   unavailable: [503, "The chat is unavailable. Try again later."],
-  stale: [409, "This chat has changed elsewhere. Load its new messages, then send yours again."],
+  stale: [409, "This chat has changed elsewhere. Read its new messages, then send yours again."],
   tooLarge: [413, "This message is too large. Send a smaller one, or start a new chat."],
 };
 

@@ -4,7 +4,6 @@
  */
 import type { UIMessageChunk } from "ai";
 import { shared } from "../../base/shared-run.ts";
-import { newStreamWaitMs } from "../common/adapters.ts";
 import { text } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
 import { backoffMs, pause } from "../common/retry.ts";
@@ -26,6 +25,9 @@ export interface PageContext extends ChatPlace {
 
 /** A writer that is alive has moved its closed answer by then. */
 const moveAfterMs = 4_000;
+const followTriesMax = 10;
+/** A backend may die between storing an entry and waking the tabs. */
+const storePollMs = 30_000;
 
 export class ChatReader {
   /** The tab's last request, whose headers the route may need. */
@@ -91,24 +93,21 @@ export class ChatReader {
       const transient = await reader.catchUp(signal);
       yield* [...reader.compact.chunks, ...transient];
     }
-    for (let tries = 0, waitedMs = 0; !reader.answer; tries++) {
+    for (let tries = 0; !reader.answer; tries++) {
+      if (tries > 0) await pause(backoffMs(tries), signal);
       yield* reader.read({ follow: true, signal });
       if (reader.answer) break;
-      if (!reader.isGone) throw new ChatError("unavailable");
+      if (!reader.isGone || tries === followTriesMax) throw new ChatError("unavailable");
+      // A node that lags may not know a new stream.
+      yield* reader.read({ linearizable: true, signal });
+      if (!reader.isGone) continue;
       const turn = (await this.#readLog()).turns.findLast((each) => each.answerId === answerId);
       if (turn?.answer) {
         yield* reader.compact.restOf(turn.answer.chunks);
         return turn.answer;
       }
-      // A node that lags may not know a new stream. A linearizable read tells.
-      if (turn) yield* reader.read({ linearizable: true, signal });
-      if (reader.isGone || waitedMs > newStreamWaitMs) {
-        if (turn) void this.#moveSoon(answerId);
-        throw new ChatError("gone", { message: "This answer has expired, or was deleted." });
-      }
-      const delayMs = backoffMs(tries);
-      waitedMs += delayMs;
-      await pause(delayMs, signal);
+      if (turn) void this.#moveSoon(answerId);
+      throw new ChatError("gone", { message: "This answer has expired, or was deleted." });
     }
     const answer: Answer = reader.answer;
     this.#ended = { answerId, answer };
@@ -116,28 +115,26 @@ export class ChatReader {
     return answer;
   }
 
-  /** Calls `onChange` whenever the chat may have changed, until the signal aborts or the client is closed. */
+  /** Calls `onChange` whenever the chat may have changed, until the signal aborts. */
   async watch(onChange: () => void, signal: AbortSignal): Promise<void> {
     const { tailrace, route } = this.#context;
+    const timer = setInterval(() => route.hasStore && !globalThis.document?.hidden && onChange(), storePollMs);
+    signal.addEventListener("abort", () => clearInterval(timer));
+    for (const type of ["focus", "online"]) globalThis.addEventListener?.(type, onChange, { signal });
     for (let failures = 0; !signal.aborted; await pause(backoffMs(failures++), signal)) {
       const { hasStore } = route;
       const stream = tailrace.stream((hasStore ? liveName : chatName)(this.#context), { codec: text });
       const options = { from: "latest", follow: true, ifMissing: "wait", whenHidden: "pause" } as const;
-      let isClosed = false;
-      const onClose = () => {
-        isClosed = true;
-      };
       try {
-        for await (const { value, position } of stream.read({ ...options, onCaughtUp: onChange, onClose, signal })) {
+        for await (const { value, position } of stream.read({ ...options, onCaughtUp: onChange, signal })) {
           failures = 0;
           if (!hasStore) await this.#take({ text: value, position });
           if (hasStore || JSON.parse(value).type !== "piece") onChange();
         }
-        if (!isClosed || !route.hasStore) return;
+        return;
       } catch (error) {
         if (isDeletion(toRequestError(error))) onChange();
       }
-      if (route.hasStore !== hasStore) failures = 0;
     }
   }
 

@@ -7,8 +7,10 @@ import { hashOf, readableOf } from "../common/adapters.ts";
 import { readBody } from "../common/request-body.ts";
 import { either, pause } from "../common/retry.ts";
 import { type AddedTurn, addTurn } from "./add-turn.ts";
+import { busy, Upload } from "./admission.ts";
 import { AnswerWriter, type Chunks, type WriterOptions } from "./answer-writer.ts";
 import { type ChatErrorReason, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
+import { chatName } from "./names.ts";
 import { turnRequestOf } from "./next-turn.ts";
 import { answerIdHeader, errorForOldPage } from "./old-format.ts";
 import { type Accepted, type Body, problemOf, type RecordPage } from "./request.ts";
@@ -69,8 +71,9 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
   }
   const key = request.headers.get(answerIdHeader) || undefined;
   let isOldPage = false;
+  const upload = new Upload(prefix);
   try {
-    const body = await bodyOf(request, chatMaxBytes);
+    const body = await bodyOf(request, upload, chatMaxBytes);
     isOldPage = key !== undefined && body.chatIntent === undefined;
     const chat = new StoredChat({ ...options, chatId: body.id });
     if (body.stopAnswer !== undefined) return await stop(chat, body.stopAnswer, options);
@@ -83,12 +86,16 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
     if (error.reason !== "stale" && error.reason !== "gone") onError(cause);
     const { reason, message } = isOldPage ? errorForOldPage(error) : error;
     return Response.json({ chatError: reason, message }, { status: error.status });
+  } finally {
+    upload.end();
   }
 }
 
-async function bodyOf(request: Request, chatMaxBytes: number): Promise<Body> {
-  const bytes = await readBody(request, chatMaxBytes + bodyExtraBytes);
-  if (bytes === undefined) throw tooLarge(chatMaxBytes);
+async function bodyOf(request: Request, upload: Upload, chatMaxBytes: number): Promise<Body> {
+  const maxBytes = chatMaxBytes + bodyExtraBytes;
+  const bytes = await readBody(request, (size) => upload.grow(size, maxBytes));
+  if (upload.bytes > maxBytes) throw tooLarge(chatMaxBytes);
+  if (bytes === undefined) throw busy(`The requests of one user have ${maxBytes} bytes`);
   const body: unknown = await new Response(bytes).json().catch(() => undefined);
   const problem = problemOf(body);
   if (problem) throw new InvalidRequest(problem);
@@ -104,7 +111,7 @@ async function stop(chat: StoredChat, answerId: string, options: Pick<HandleChat
 }
 
 async function readStore(chat: StoredChat, { readChat, listChats }: Body): Promise<object> {
-  const { store, prefix } = chat.options;
+  const { tailrace, store, prefix } = chat.options;
   if (store === undefined) throw new InvalidRequest("The backend has no store. Remove the transport's option store");
   if (listChats) {
     return await store.list(prefix, { limit: listChats.limit, pageToken: listChats.pageToken }).catch((error) => {
@@ -126,8 +133,8 @@ async function readStore(chat: StoredChat, { readChat, listChats }: Body): Promi
   const page = await readPage();
   const isFromStart = readChat?.after === undefined || page.records[0] === "restart";
   const hasEntry = () => page.records.some((each) => each !== "restart" && JSON.parse(each.text).type !== "piece");
-  if (!isFromStart || hasEntry()) return page;
-  // The chat may still be in the cluster. Reading its log moves it.
+  if (!isFromStart || hasEntry() || !(await tailrace.stream(chatName(chat.options)).describe())) return page;
+  // The chat is still in the cluster. Reading its log moves it.
   await chat.withLog(async () => true);
   return await readPage();
 }

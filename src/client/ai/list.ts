@@ -30,6 +30,8 @@ export interface ChatListOptions extends Pick<ListOptions, "limit" | "pageToken"
 /** Enough for the header of a chat with a long id, and a title in any script. */
 const previewBytes = 640;
 const readsAtOnceMax = 20;
+/** A chat that is empty for longer was left by a dead backend. Reading it would keep it from expiring. */
+const emptyMaxMs = 60_000;
 
 export async function listChats(tailrace: PageClient, prefix: string, options: ChatListOptions): Promise<ChatList> {
   const { limit, pageToken, signal, renew = true } = options;
@@ -43,7 +45,9 @@ export async function listChats(tailrace: PageClient, prefix: string, options: C
     }
     return undefined;
   };
-  const chats = await concurrently(page.streams, readsAtOnceMax, async ({ name, created, preview }) => {
+  const chats = await concurrently(page.streams, readsAtOnceMax, async (stream) => {
+    const { name, created, preview } = stream;
+    if (stream.nextOffset === 0 && !stream.unavailable && Date.now() - created.getTime() > emptyMaxMs) return [];
     const previewed = renew ? undefined : headerOf(preview);
     const header = previewed ?? headerOf(await read(name, { from: { last: 1 }, linearizable: true }));
     if (header === undefined) return [];

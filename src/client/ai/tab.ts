@@ -2,7 +2,7 @@
  * The transport of one `Chat`. It knows which turn that `Chat` has shown, and so lets the backend reject stale requests.
  * @module
  */
-import { type AbstractChat, type ChatTransport, generateId, type UIMessage, type UIMessageChunk } from "ai";
+import { type ChatTransport, generateId, type UIMessage, type UIMessageChunk } from "ai";
 import { Waker } from "../../base/waker.ts";
 import { readableOf } from "../common/adapters.ts";
 import { backoffMs, pause } from "../common/retry.ts";
@@ -10,17 +10,12 @@ import { ChatError, toChatError } from "./chat-error.ts";
 import { ChatReader, type PageContext } from "./chat-reader.ts";
 import type { ChatState, Turn } from "./chat-state.ts";
 import type { Answer } from "./entries.ts";
+import { type FollowedChat, keepDraftLast, showCallsClosed, showCloseReason, showState } from "./followed-chat.ts";
 import { keyAfter, lacksHistory } from "./old-format.ts";
 import { chunksOf, withoutRunning } from "./replay.ts";
 import { type Intent, intentOf } from "./request.ts";
 import type { Asked, SendRequest } from "./route.ts";
-import { withUnsent } from "./tool-calls.ts";
-import { copyOf, isEqual } from "./values.ts";
-
-export type FollowedChat<Message extends UIMessage = UIMessage> = Pick<
-  AbstractChat<Message>,
-  "id" | "messages" | "status" | "error" | "resumeStream" | "clearError"
->;
+import { copyOf } from "./values.ts";
 
 type Chunks = ReadableStream<UIMessageChunk>;
 type ResumeRequest = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0];
@@ -40,8 +35,6 @@ const causeWaitMaxMs = 2_000;
 const abortedWaitMaxMs = 10_000;
 /** The SDK has no public event for a change of status. */
 const busyPollMs = 50;
-/** A backend may die between storing an entry and waking the tabs. */
-const storePollMs = 30_000;
 
 /** Shared by all tabs, because a component may create a transport in each render. */
 let latestResume: { readonly chatId: string } | undefined;
@@ -152,16 +145,10 @@ export class Tab implements ChatTransport<UIMessage> {
     const { wake } = waker;
     const followed = { chat, wake };
     this.#followed = followed;
-    const timer = setInterval(
-      () => this.#context.route.hasStore && !globalThis.document?.hidden && wake(),
-      storePollMs,
-    );
     signal.addEventListener("abort", () => {
       if (this.#followed === followed) this.#followed = undefined;
-      clearInterval(timer);
       wake();
     });
-    for (const type of ["focus", "online"]) globalThis.addEventListener?.(type, wake, { signal });
     void this.#reader.watch(wake, signal);
     const isBusy = () => chat.status === "submitted" || chat.status === "streaming";
     for (let failures = 0; !signal.aborted; ) {
@@ -206,6 +193,7 @@ export class Tab implements ChatTransport<UIMessage> {
       if (this.#loaded?.failure) throw this.#loaded.failure;
       const asked = await this.#context.route.ask(request, intent, keyAfter(continues && lastId));
       if (last) this.#oversized.delete(last.id);
+      if (this.#followed && !continues && !given.abortSignal?.aborted) showCallsClosed(this.#followed.chat);
       this.#seen = asked.answerId;
       this.#draft = undefined;
       this.#shown = undefined;
@@ -243,23 +231,11 @@ export class Tab implements ChatTransport<UIMessage> {
   #show(chat: FollowedChat, state: ChatState): boolean {
     const turn = state.turns.at(-1);
     if (this.#shown === versionOf(turn) || lacksHistory(state)) return false;
-    const shown = new Map(chat.messages.map((message) => [message.id, message]));
-    const messages = state.messages.map((stored) => {
-      const own = shown.get(stored.id);
-      const message = turn?.answer ? withUnsent(stored, own) : stored;
-      // An unchanged message keeps its identity, which spares a framework its rendering.
-      return own && isEqual(own, message) ? own : copyOf(message);
-    });
-    let draft = this.#draft && shown.get(this.#draft.id);
-    const isDraft = (other: UIMessage | undefined) => other?.id === draft?.id && isEqual(other?.parts, draft?.parts);
-    if (messages.some(isDraft) || state.turns.some(({ message }) => isDraft(message))) draft = undefined;
-    // A rejected edit becomes a new question, so that sending it again drops nothing.
-    if (draft && messages.some(({ id }) => id === draft?.id)) draft = { ...draft, id: generateId() };
-    chat.messages = draft ? [...messages, draft] : messages;
-    const isStale = chat.error instanceof ChatError && chat.error.reason === "stale" && this.#hasFailed;
-    const isResolved = turn?.answerId !== this.#seen || turn?.answer?.closeReason === "done";
-    if (turn && !draft && !isStale && isResolved && (chat.error instanceof ChatError || this.#hasFailed))
-      chat.clearError();
+    const draft = showState(chat, state, this.#draft);
+    // An error remains while it explains a draft, a rejection, or the end of the last answer.
+    const reason = chat.error instanceof ChatError && chat.error.reason;
+    const isOutdated = turn && (turn.answerId !== this.#seen || turn.answer?.closeReason === "done");
+    if (isOutdated && !draft && (this.#hasFailed ? reason !== "stale" : reason)) chat.clearError();
     if (this.#loaded?.failure) this.#loaded = {};
     this.#hasFailed &&= draft !== undefined;
     this.#draft = draft;
@@ -292,7 +268,7 @@ export class Tab implements ChatTransport<UIMessage> {
   async *#generate(answerId: string, reading: Reading, signal: AbortSignal): AsyncGenerator<UIMessageChunk, void> {
     const { isOwn, continued, failure } = reading;
     const { calls } = this.#beginReading(answerId);
-    const wasFollowed = this.isFollowed;
+    const chat = this.#followed?.chat;
     const ranBefore = new Set(calls);
     if (continued) yield* chunksOf(copyOf(continued));
     const chunks = this.#reader.chunks(answerId, { signal, isNew: failure !== undefined && isOwn });
@@ -302,10 +278,11 @@ export class Tab implements ChatTransport<UIMessage> {
     try {
       for (; !next.done; next = await read()) {
         const chunk = copyOf(next.value);
-        if (chunk.type === "start") messageId = this.#makeRoom(chunk.messageId);
+        if (chunk.type === "start") messageId = chunk.messageId;
+        if (chunk.type === "start" && chat) keepDraftLast(chat, this.#draft, messageId);
         if (chunk.type === "tool-input-available") {
           calls.add(chunk.toolCallId);
-          yield* wasFollowed && (!isOwn || ranBefore.has(chunk.toolCallId)) ? withoutRunning(chunk) : [chunk];
+          yield* chat && (!isOwn || ranBefore.has(chunk.toolCallId)) ? withoutRunning(chunk) : [chunk];
         } else if (chunk.type !== "error") yield chunk;
       }
     } finally {
@@ -313,26 +290,13 @@ export class Tab implements ChatTransport<UIMessage> {
     }
     const { closeReason } = next.value;
     if (closeReason === "done") return;
-    const chat = this.#followed?.chat;
     if (messageId && !chat) yield { type: "message-metadata", messageMetadata: { closeReason } };
     // With this reason, the SDK doesn't continue the message automatically.
     if (closeReason === "stopped") yield { type: "finish", finishReason: "interrupted" };
-    // A chunk would have to pass the application's schema, whose required fields an incomplete answer may lack.
-    const mark = (message: UIMessage) => ({ ...message, metadata: { ...Object(message.metadata), closeReason } });
-    if (chat) chat.messages = chat.messages.map((message) => (message.id === messageId ? mark(message) : message));
+    if (chat) showCloseReason(chat, messageId, closeReason);
     if (closeReason === "stopped") return;
     const cause = errorOf(next.value) ?? (await Promise.race([failure, pause(causeWaitMaxMs, signal, true)]));
     throw cause ?? new ChatError("failed");
-  }
-
-  /** The SDK would add another tab's answer behind this tab's draft. */
-  #makeRoom(id: string | undefined): string | undefined {
-    const chat = this.#followed?.chat;
-    const draft = chat?.messages.at(-1);
-    if (id && chat && draft && draft.id === this.#draft?.id && !chat.messages.some((each) => each.id === id)) {
-      chat.messages = [...chat.messages.slice(0, -1), { id, role: "assistant", parts: [] }, draft];
-    }
-    return id;
   }
 }
 

@@ -12,9 +12,10 @@ import {
 } from "ai";
 import { RecentValues } from "../../base/recent-values.ts";
 import type { PageClient } from "../page-client.ts";
+import type { FollowedChat } from "./followed-chat.ts";
 import { type ChatList, type ChatListOptions, listChats } from "./list.ts";
 import { Route } from "./route.ts";
-import { type FollowedChat, Tab } from "./tab.ts";
+import { Tab } from "./tab.ts";
 
 export interface TailraceChatTransportOptions<Message extends UIMessage = UIMessage>
   extends Omit<HttpChatTransportInitOptions<Message>, "prepareReconnectToStreamRequest"> {

@@ -1,7 +1,7 @@
-/** Returns `head`, followed by the request's body. Undefined if the body is larger than `maxBytes`. */
+/** Returns `head`, followed by the request's body. Undefined as soon as `fits` rejects the body's size. */
 export async function readBody(
   request: Request,
-  maxBytes: number,
+  fits: (bytes: number) => boolean,
   head = new Uint8Array(),
 ): Promise<Uint8Array<ArrayBuffer> | undefined> {
   const chunks = [head];
@@ -10,7 +10,7 @@ export async function readBody(
   for (let next = await reader?.read(); next?.done === false; next = await reader?.read()) {
     chunks.push(next.value);
     bodyBytes += next.value.length;
-    if (bodyBytes <= maxBytes) continue;
+    if (fits(bodyBytes)) continue;
     // Cancelling a cloned body resolves only when its twin is cancelled too.
     reader?.cancel().catch(() => {});
     return undefined;

@@ -340,11 +340,15 @@ test("chats move into a new store on their next use, or all at once", { ...slow,
   await tab.sendMessage({ text: "one", files: [photo(900_000)] });
   for (const id of ["read", "idle ü"]) await (await app.post({ id, message: said("user", id) })).text();
   await tailrace.stream(`${app.prefix}chats/foreign`, { codec: text }).append("hello");
-  const before = await app.transport().list();
+  const early = app.transport({ store: true });
+  const before = await early.list();
+  assert.deepEqual([before.chats.length, textsOf(await early.load("read"))], [3, turns("read")]);
+  const watcher = await app.open({ follow: true });
   app.options.store = database;
   await tab.sendMessage({ text: "two" });
   assert.deepEqual([textsOf(tab), await app.stored()], [turns("one", "two"), turns("one", "two")]);
-  assert.deepEqual(textsOf(await app.transport().load("read")), turns("read"));
+  assert.deepEqual(textsOf(await early.load("read")), turns("read"));
+  await untilShown(watcher, turns("one", "two"));
   await moveChats(app.options);
   assert.deepEqual([await app.transport().list(), await app.streams()], [before, ["chats/foreign", "live/c"]]);
 });
@@ -411,6 +415,22 @@ test("a tab stops offering an approval as soon as its next question is stored", 
   void chat.sendMessage({ text: "slow" });
   await untilShown(chat, ["pay", "[output-denied]", ...turns("slow")], { isRunning: true });
   await chat.stop();
+});
+
+test("a following tab keeps the error of a lost regeneration, and can repeat it", slow, async (t) => {
+  using app = chatApp(tailrace);
+  const fetch = t.mock.fn((_, init) => app.route(init));
+  const chat = await app.open({ page: { fetch } });
+  await chat.sendMessage({ text: "q" });
+  fetch.mock.mockImplementationOnce(() => Promise.reject(new Error("offline")));
+  await chat.regenerate();
+  await app.streams();
+  const reads = t.mock.method(tailrace.services.log, "read");
+  t.after(app.transport().follow(chat));
+  await until(() => globalThis.dispatchEvent(new Event("focus")) && reads.mock.callCount() > 5);
+  assert.deepEqual([textsOf(chat), chat.error?.message], [["q"], "offline"]);
+  await chat.sendMessage();
+  assert.deepEqual(await app.stored(), turns("q"));
 });
 
 test("transient data reaches the tab that asked, and is not stored", slow, async () => {

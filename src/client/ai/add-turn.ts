@@ -29,6 +29,8 @@ export interface AddedTurn extends Pick<Turn, "answerId" | "tab"> {
   readonly asked?: readonly UIMessage[];
 }
 
+const shortTurnBytes = 1_000;
+
 export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOptions): Promise<AddedTurn> {
   const { writer, isOldPage, hasHistory, seed } = options;
   const { chatId, store, chatMaxBytes = defaultChatMaxBytes } = chat.options;
@@ -37,7 +39,9 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
   const tab = isOldPage ? oldPageTab : request.tab;
 
   const checkSize = (log: ChatLog, entry: Entry | OldTurn) => {
-    if (log.bytes + bytesOf(JSON.stringify(entry)) > chatMaxBytes) throw tooLarge(chatMaxBytes);
+    const freeBytes = chatMaxBytes - log.bytes;
+    if (bytesOf(JSON.stringify(entry)) > freeBytes)
+      throw tooLarge(chatMaxBytes, { isFull: freeBytes < shortTurnBytes });
   };
   const append = async (log: ChatLog, entry: Entry | OldTurn, messages: readonly UIMessage[]) => {
     // The answer exists before a page can learn of it, so the writer timeout covers a crash at any later point.

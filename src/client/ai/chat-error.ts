@@ -50,9 +50,11 @@ export class InvalidRequest extends ChatError {
   }
 }
 
-export function tooLarge(chatMaxBytes: number): ChatError {
+export function tooLarge(chatMaxBytes: number, { isFull = false } = {}): ChatError {
   const limit = `${Number((chatMaxBytes / 2 ** 20).toPrecision(3))} MiB`;
-  const message = `This message is too large: a chat holds ${limit}. Send a smaller one, or start a new chat.`;
+  const message = isFull
+    ? `This chat is too large: it holds ${limit}. Start a new one.`
+    : `This message is too large: a chat holds ${limit}. Send a smaller one, or start a new chat.`;
   return new ChatError("tooLarge", { message });
 }
 

@@ -6,7 +6,7 @@ import type { UIMessageChunk } from "ai";
 import { shared } from "../../base/shared-run.ts";
 import { text } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
-import { backoffMs, pause } from "../common/retry.ts";
+import { backoffMs, either, pause } from "../common/retry.ts";
 import type { PageClient } from "../page-client.ts";
 import { parsePosition } from "../read/stored-record.ts";
 import { AnswerReader } from "./answer-reader.ts";
@@ -34,27 +34,18 @@ export class ChatReader {
   caller: Caller;
   readonly #context: PageContext;
   #log = emptyLog;
-  #isLogFromStore = false;
+  #isLogFromStore: boolean;
   /** The last answer that was read to its end. */
   #ended: { readonly answerId: string; readonly answer: Answer } | undefined;
   /** Calls share their reads. */
-  readonly #readLog: () => Promise<ChatState>;
+  readonly #readLog = shared(() => this.#findLog());
+  /** Set while the chat is watched. Aborts when the chat turns out to be in the other place. */
+  #watching: AbortController | undefined;
 
   constructor(context: PageContext) {
-    const { tailrace, route, chatId } = context;
     this.#context = context;
-    this.caller = { chatId };
-    this.#readLog = shared(async () => {
-      const { hasStore } = route;
-      const known = hasStore === this.#isLogFromStore ? this.#log : emptyLog;
-      const { position } = known;
-      const records = hasStore
-        ? route.read(this.caller, position)
-        : recordsInStream(tailrace, chatName(context)).read(position);
-      this.#log = await readLog(known, records);
-      this.#isLogFromStore = hasStore;
-      return this.#log.state;
-    });
+    this.#isLogFromStore = context.route.hasStore;
+    this.caller = { chatId: context.chatId };
   }
 
   /** The current chat. Its last turn has its answer unless that is running or missing. @throws {ChatError} */
@@ -122,20 +113,51 @@ export class ChatReader {
     signal.addEventListener("abort", () => clearInterval(timer));
     for (const type of ["focus", "online"]) globalThis.addEventListener?.(type, onChange, { signal });
     for (let failures = 0; !signal.aborted; await pause(backoffMs(failures++), signal)) {
-      const { hasStore } = route;
+      const hasStore = this.#isLogFromStore;
+      this.#watching = new AbortController();
+      const ended = either(this.#watching.signal, signal);
       const stream = tailrace.stream((hasStore ? liveName : chatName)(this.#context), { codec: text });
       const options = { from: "latest", follow: true, ifMissing: "wait", whenHidden: "pause" } as const;
       try {
-        for await (const { value, position } of stream.read({ ...options, onCaughtUp: onChange, signal })) {
+        for await (const { value, position } of stream.read({ ...options, onCaughtUp: onChange, signal: ended })) {
           failures = 0;
           if (!hasStore) await this.#take({ text: value, position });
           if (hasStore || JSON.parse(value).type !== "piece") onChange();
         }
-        return;
+        // A stream is closed just before its chat moves into a store.
+        if (!ended.aborted) await pause(moveAfterMs, ended, true).then(onChange);
+        if (!ended.aborted) await pause(storePollMs, ended, true);
       } catch (error) {
         if (isDeletion(toRequestError(error))) onChange();
       }
     }
+  }
+
+  /** Pages and backends are deployed apart, so the chat may not be where the page expects it. */
+  async #findLog(): Promise<ChatState> {
+    const { route } = this.#context;
+    const wasWatched = this.#watching !== undefined && this.#log.position !== undefined;
+    if (route.hasStore) await this.#readFrom("store");
+    else if ((await this.#readFrom("cluster")) || !(route.expectsStore || wasWatched)) return this.#log.state;
+    else await this.#readFrom("store").catch((error) => route.expectsStore && Promise.reject(error));
+    if (!route.hasStore) await this.#readFrom("cluster");
+    return this.#log.state;
+  }
+
+  /** Returns whether the chat is there. */
+  async #readFrom(place: "cluster" | "store"): Promise<boolean> {
+    const { tailrace, route } = this.#context;
+    const isStore = place === "store";
+    const known = isStore === this.#isLogFromStore ? this.#log : emptyLog;
+    const records = isStore
+      ? route.read(this.caller, known.position)
+      : recordsInStream(tailrace, chatName(this.#context)).read(known.position);
+    const log = await readLog(known, records);
+    if (isStore && !route.hasStore) return false;
+    if (isStore !== this.#isLogFromStore) this.#watching?.abort();
+    this.#log = log;
+    this.#isLogFromStore = isStore;
+    return log.position !== undefined;
   }
 
   /** Keeps a record that continues the log, so that a photo is downloaded once. */

@@ -112,7 +112,7 @@ async function stop(chat: StoredChat, answerId: string, options: Pick<HandleChat
 
 async function readStore(chat: StoredChat, { readChat, listChats }: Body): Promise<object> {
   const { tailrace, store, prefix } = chat.options;
-  if (store === undefined) throw new InvalidRequest("The backend has no store. Remove the transport's option store");
+  if (store === undefined) return { store: false };
   if (listChats) {
     return await store.list(prefix, { limit: listChats.limit, pageToken: listChats.pageToken }).catch((error) => {
       throw error instanceof RangeError ? new InvalidRequest(error.message) : throwStoreError(error);

@@ -107,7 +107,8 @@ function checkQuestion({ role, parts }: UIMessage): void {
   for (const part of parts) {
     if (part.type === "text" && typeof part.text !== "string") throw new InvalidRequest("A text part needs a text");
     if (part.type !== "file") continue;
-    const hasUrl = typeof part.url === "string" && URL.canParse(part.url.slice(0, urlCheckedLength));
+    const url = typeof part.url === "string" ? part.url.slice(0, urlCheckedLength) : "";
+    const hasUrl = URL.canParse(url) && !/^data:[^,]*$/.test(url);
     if (typeof part.mediaType !== "string" || !(hasUrl || part.providerReference)) {
       throw new InvalidRequest("A file part needs a mediaType and an absolute url");
     }

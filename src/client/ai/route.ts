@@ -32,12 +32,15 @@ const heldResponses = new Set<ReadableStreamDefaultReader>();
 const placeholder: UIMessage = { id: "", role: "user", parts: [{ type: "text", text: "" }] };
 
 export class Route {
-  /** Each accepted turn corrects it, because an open tab may outlast a deployment that adds the store. */
+  /** The page's option. */
+  readonly expectsStore: boolean;
+  /** What the backend has last said. */
   hasStore: boolean;
   readonly #options: HttpChatTransportInitOptions<UIMessage>;
 
   constructor(options: HttpChatTransportInitOptions<UIMessage>, hasStore: boolean) {
     this.#options = options;
+    this.expectsStore = hasStore;
     this.hasStore = hasStore;
   }
 
@@ -79,6 +82,7 @@ export class Route {
   async *read(caller: Caller, position: string | undefined): AsyncGenerator<ChatRecord | "restart"> {
     for (let after = position, more = true; more; ) {
       const page = await this.#query<RecordPage>(caller, { readChat: { after } });
+      if (page === undefined) return;
       for (const record of page.records) {
         after = record === "restart" ? undefined : record.position;
         yield record;
@@ -87,15 +91,23 @@ export class Route {
     }
   }
 
-  async list({ limit, pageToken, signal }: ChatListOptions & { readonly limit: number }): Promise<ChatList> {
+  async list({
+    limit,
+    pageToken,
+    signal,
+  }: ChatListOptions & { readonly limit: number }): Promise<ChatList | undefined> {
     const page = await this.#query<ChatList>({ chatId: "" }, { listChats: { limit, pageToken } }, signal);
+    if (page === undefined) return undefined;
     const chats = page.chats.map(({ id, title, created }) => ({ id, title, created: new Date(created) }));
     return { chats, nextPageToken: page.nextPageToken ?? undefined };
   }
 
-  async #query<Result>(caller: Caller, fields: Partial<Body>, signal?: AbortSignal): Promise<Result> {
+  /** Undefined if the backend has no store. */
+  async #query<Result>(caller: Caller, fields: Partial<Body>, signal?: AbortSignal): Promise<Result | undefined> {
     try {
-      return await (await this.#call(caller, { ...fields, messages: null }, signal && { signal })).json();
+      const result = await (await this.#call(caller, { ...fields, messages: null }, signal && { signal })).json();
+      this.hasStore = result.store !== false;
+      return this.hasStore ? result : undefined;
     } catch (cause) {
       signal?.throwIfAborted();
       const { statusCode, message } = Object(cause);

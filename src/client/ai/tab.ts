@@ -51,7 +51,8 @@ export class Tab implements ChatTransport<UIMessage> {
   #reading: { readonly answerId: string; readonly calls: Set<string>; isResumed: boolean } | undefined;
   /** The last question, until the backend is known to have it. */
   #draft: UIMessage | undefined;
-  #hasFailed = false;
+  /** Why the last request has failed, until the chat gets another turn. */
+  #failure: "stale" | "other" | undefined;
   /** Questions that must not make the next request too large as well. */
   readonly #oversized = new Set<string>();
   /** Settles when the backend has responded to the last request. */
@@ -185,7 +186,7 @@ export class Tab implements ChatTransport<UIMessage> {
     const count = messages.length;
     const intent = { seen: this.#seen, after: isAtEnd ? undefined : after, continues, tab: this.#id, count };
     // The failed request may have left an abandoned answer, so a retry must not derive the same key.
-    const lastId = this.#hasFailed ? undefined : (this.#reading?.answerId ?? this.#seen ?? undefined);
+    const lastId = this.#failure ? undefined : (this.#reading?.answerId ?? this.#seen ?? undefined);
     this.#reader.caller = request;
     this.#draft = last?.role === "user" ? last : undefined;
     try {
@@ -197,13 +198,13 @@ export class Tab implements ChatTransport<UIMessage> {
       this.#seen = asked.answerId;
       this.#draft = undefined;
       this.#shown = undefined;
-      this.#hasFailed = false;
+      this.#failure = undefined;
       return asked;
     } catch (error) {
       const reason = error instanceof ChatError && error.reason;
       if (this.#draft && (reason === "tooLarge" || reason === "quota")) this.#oversized.add(this.#draft.id);
       if (reason === "stale") this.#shown = undefined;
-      this.#hasFailed = true;
+      this.#failure = reason === "stale" ? reason : "other";
       throw error;
     }
   }
@@ -231,13 +232,15 @@ export class Tab implements ChatTransport<UIMessage> {
   #show(chat: FollowedChat, state: ChatState): boolean {
     const turn = state.turns.at(-1);
     if (this.#shown === versionOf(turn) || lacksHistory(state)) return false;
+    // The user may still repeat a failed request as it was.
+    if (this.#failure === "other" && turn?.answer && turn.answerId === this.#seen) return false;
     const draft = showState(chat, state, this.#draft);
     // An error remains while it explains a draft, a rejection, or the end of the last answer.
-    const reason = chat.error instanceof ChatError && chat.error.reason;
     const isOutdated = turn && (turn.answerId !== this.#seen || turn.answer?.closeReason === "done");
-    if (isOutdated && !draft && (this.#hasFailed ? reason !== "stale" : reason)) chat.clearError();
+    if (isOutdated && !draft && (this.#failure ? this.#failure === "other" : chat.error instanceof ChatError))
+      chat.clearError();
     if (this.#loaded?.failure) this.#loaded = {};
-    this.#hasFailed &&= draft !== undefined;
+    if (!draft || turn?.answerId !== this.#seen) this.#failure = undefined;
     this.#draft = draft;
     this.#seen = turn?.answerId ?? this.#seen;
     this.#shown = versionOf(turn);

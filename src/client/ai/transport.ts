@@ -23,7 +23,7 @@ export interface TailraceChatTransportOptions<Message extends UIMessage = UIMess
   readonly tailrace: PageClient;
   /** The prefix that the backend passes to `handleChat` for this user. */
   readonly prefix: string;
-  /** True if the backend has a `store`. The page then reads and lists chats through the chat's route. */
+  /** True if the backend has a `store`, or will get one. The page then asks the chat's route for history. */
   readonly store?: boolean | undefined;
 }
 
@@ -82,9 +82,10 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
   }
 
   /** The user's chats, newest first: 20 by default. @throws {RequestError}, or a `ChatError` with a store. */
-  list({ limit = 20, ...options }: ChatListOptions = {}): Promise<ChatList> {
+  async list({ limit = 20, ...options }: ChatListOptions = {}): Promise<ChatList> {
     const { tailrace, prefix, route } = this.#context;
-    return route.hasStore ? route.list({ ...options, limit }) : listChats(tailrace, prefix, { ...options, limit });
+    const stored = (route.hasStore || route.expectsStore) && (await route.list({ ...options, limit }));
+    return stored || (await listChats(tailrace, prefix, { ...options, limit }));
   }
 
   #tabOf(chatId: string): Tab {

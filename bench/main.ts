@@ -38,6 +38,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
   --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
+- chats accepts --chats N.
 - archive accepts --megabytes N.
 - snapshots accepts --loads open,table,disk,wake.
 - soak accepts --minutes N, --answers N and --runtime bun|node|deno.`;
@@ -90,6 +91,11 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["lifecycle", (folder) => benchLifecycle(folder, lifecycleOptions)],
   ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
   ["archive", (folder) => benchArchive(folder, { megabytes: Math.ceil(positive("megabytes", values.megabytes)) })],
+  // The other benchmarks need neither the AI SDK nor PostgreSQL.
+  [
+    "chats",
+    async (folder) => (await import("./chats.ts")).benchChats(folder, Math.ceil(positive("chats", values.chats))),
+  ],
   ["snapshots", (folder) => benchSnapshots(folder, loads)],
   ["soak", (folder) => benchSoak(folder, soakOptions)],
   ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
@@ -109,6 +115,7 @@ const named = words.flatMap((word) => (word === "peers" ? peers : [word]));
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
 const onRequest = [
   "archive",
+  "chats",
   "client",
   "cluster",
   "lifecycle",
@@ -146,6 +153,7 @@ function readArguments() {
         servers: { type: "string" },
         commit: { type: "string" },
         megabytes: { type: "string", default: "1000" },
+        chats: { type: "string", default: "20000" },
         users: { type: "string", default: "100000" },
         tokens: { type: "string", default: "1000000" },
         minutes: { type: "string", default: "10" },

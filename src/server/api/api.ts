@@ -3,13 +3,12 @@
  * @module
  */
 
-import { previewReadsMax } from "../service/operations/previews.ts";
-import { Semaphore } from "../../base/semaphore.ts";
 import type { ConnectError } from "@connectrpc/connect";
 import type { Hono } from "hono";
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../access/jwt.ts";
+import { Semaphore } from "../../base/semaphore.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import type { NewEnds } from "../../consumer/rewind.ts";
 import type { Clock } from "../../host/clock.ts";
@@ -43,6 +42,7 @@ import { History } from "../service/history.ts";
 import { ApiMetrics } from "../service/metrics/api-metrics.ts";
 import { AppendTimes } from "../service/metrics/append-times.ts";
 import { registerReadinessMetric } from "../service/metrics/process-metrics.ts";
+import { previewReadsMax } from "../service/operations/previews.ts";
 import { Pipeline } from "../service/pipeline.ts";
 import { readinessOf } from "../service/readiness.ts";
 import { ResponseMemory } from "../service/response-memory.ts";

@@ -143,6 +143,10 @@ describe("a node with many users", () => {
     assert.deepEqual(previewsOf(await pat.list("users/pat/a")), [undefined]);
     const get = { method: "GET", path: "/v1/streams?prefix=users/&preview_bytes=3" } as const;
     assert.equal(JSON.parse((await ask(node.url, get, await known.token("pat"))).body).streams[0].preview, btoa("the"));
+    await assert.rejects(
+      pat.services.streams.getStream({ name: "users/patty/a", previewBytes: 8 }),
+      /permission_denied/,
+    );
     await assert.rejects(pat.list("", { previewBytes: 1_025 }), RangeError);
     await assert.rejects(pat.services.streams.listStreams({ previewBytes: 1_025 }), /preview_bytes.*more than 1024/);
   });

@@ -42,7 +42,6 @@ import { History } from "../service/history.ts";
 import { ApiMetrics } from "../service/metrics/api-metrics.ts";
 import { AppendTimes } from "../service/metrics/append-times.ts";
 import { registerReadinessMetric } from "../service/metrics/process-metrics.ts";
-import { previewReadsMax } from "../service/operations/previews.ts";
 import { Pipeline } from "../service/pipeline.ts";
 import { readinessOf } from "../service/readiness.ts";
 import { ResponseMemory } from "../service/response-memory.ts";
@@ -50,6 +49,9 @@ import { rewindAtLeader } from "../service/rewind-consumers.ts";
 import { UnsentResponses } from "../service/unsent-responses.ts";
 import { createApp } from "./app.ts";
 import { type ApiSettings, defaultApiSettings } from "./settings.ts";
+
+/** How many batches a node reads for previews at once. */
+const previewReadsMax = 4;
 
 export interface ApiOptions {
   /** The current state of the node, read for each call: the port may open before the streams do. */

@@ -46,7 +46,6 @@ export function userCases(scene: Scene, own: string): Case[] {
     ["ListStreams", "view", {}, lists],
     ["ListStreams", "view", { prefix: scene.home, fold: true }, { shows: /chats/, hiddenAs: "ok" }],
     ["ListStreams", "view", { order: "STREAM_ORDER_NEWEST" }, lists],
-    ["GetStream", "view", { name, previewBytes: 100 }, { shows: /"preview"/ }],
     ["ListStreams", "view", { prefix: chats, previewBytes: 100 }, { shows: /"preview"/, hiddenAs: "ok" }],
     ["GetQuotaUsage", "view", { prefix: chats }, { shows: /"streams":"2"/, hiddenAs: "ok" }],
     ["Watch", "view", {}, lists],

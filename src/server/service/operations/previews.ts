@@ -11,8 +11,6 @@ import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 
 export const previewMaxBytes = 1 << 10;
-/** How many batches a node reads for previews at once. */
-export const previewReadsMax = 4;
 /** Limit on the local batches that one call reads. */
 const callReadMaxBytes = 64 << 20;
 /** A call asks no node for a preview after this time. */

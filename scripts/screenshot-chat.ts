@@ -1,5 +1,4 @@
 /** `npm run screenshot`: takes the README's picture of examples/ai-chat. */
-import { execSync } from "node:child_process";
 import { launchChromium } from "../test/browser/support/pages.ts";
 import { startExample } from "../test/examples/support/applications.ts";
 import { ChatPage } from "../test/examples/support/chat-page.ts";
@@ -8,7 +7,7 @@ const browser = await launchChromium();
 const example = startExample("ai-chat");
 const printed = (pattern: RegExp) => example.until("it started", () => pattern.exec(example.output())?.[1]);
 try {
-  const page = await browser.newPage({ viewport: { width: 1100, height: 700 }, deviceScaleFactor: 1.5 });
+  const page = await browser.newPage({ viewport: { width: 1100, height: 740 }, deviceScaleFactor: 1.5 });
   const chat = new ChatPage(page);
   await page.goto(await printed(/Open (\S+)/));
   await chat.signIn("alice");
@@ -23,11 +22,8 @@ try {
   await chat.untilGrown();
   await chat.press("Stop");
   await chat.untilEnded("Stopped");
-  await chat.ask("Count while I kill your backend");
-  await chat.untilGrown();
-  await chat.untilGrown();
-  execSync(await printed(/the backend: (.*)/));
-  await chat.untilEnded("Abandoned by the backend");
+  await chat.ask("Pay Bob $20");
+  await chat.untilEnded("Waiting for you");
   await page.screenshot({ path: "docs/reference/ai-chat.png" });
 } finally {
   await browser.close();

@@ -1,37 +1,46 @@
-import { convertToModelMessages, streamText, toUIMessageStream } from "ai";
 import { connect, encodeName, signToken } from "tailrace/client";
-import { handleChat } from "tailrace/client/ai";
-import { mockModel } from "./mock-model.ts";
+import { ChatError, type ChatStore, deleteChat, handleChat, renameChat } from "tailrace/client/ai";
+import { answer, model } from "./assistant.ts";
 import { userOf } from "./stub-sign-in.ts";
 
-const model = mockModel; // Swap this line for a real model.
 const scope = [{ allow: ["view"], patterns: ["users/{sub}/*"] }] as const;
+const idleTtlMs = 365 * 24 * 3_600_000;
 
+type Keys = { backend: string; service: string };
 type Platform = { waitUntil?: (work: Promise<unknown>) => void; batchIntervalMs?: number };
 
-/** Returns the handler of `POST /api/session` and `POST /api/chat`. */
-export function createBackend(nodes: string[], keys: { backend: string; service: string }) {
-  const tailrace = connect(nodes, { token: () => signToken({ key: keys.service, subject: "app" }) });
+export function openCluster(nodes: string[], keys: Keys) {
+  return { tailrace: connect(nodes, { token: () => signToken({ key: keys.service, subject: "app" }) }), idleTtlMs };
+}
+
+/** Returns the handler of `/api/session` and `/api/chat`. */
+export function createBackend(nodes: string[], keys: Keys, store?: ChatStore) {
+  const cluster = openCluster(nodes, keys);
 
   return async (request: Request, platform: Platform = {}): Promise<Response> => {
     const user = userOf(request);
     if (user === undefined) return new Response("Sign in first.", { status: 401 });
     const prefix = `users/${encodeName(user)}/`;
+    const chats = { ...cluster, prefix, store };
+    const { pathname, searchParams } = new URL(request.url);
 
-    if (new URL(request.url).pathname === "/api/session") {
+    if (pathname === "/api/session") {
       const token = await signToken({ key: keys.backend, subject: user, scope });
-      return Response.json({ user, nodes, prefix, token, model: model.modelId });
+      return Response.json({ user, nodes, prefix, token, store: store !== undefined, model: model.modelId });
     }
-    return await handleChat(request, {
-      tailrace,
-      prefix,
-      writerTimeoutMs: 5_000,
-      ...platform,
-      async answer({ messages, signal }) {
-        const prompt = await convertToModelMessages(messages);
-        const { stream } = streamText({ model, prompt, abortSignal: signal });
-        return toUIMessageStream({ stream });
-      },
-    });
+    if (request.method !== "PATCH" && request.method !== "DELETE") {
+      return await handleChat(request, { ...chats, answer, seed: false, writerTimeoutMs: 5_000, ...platform });
+    }
+    // Another site's form can send the user's cookies, but not with these two methods.
+    const chatId = searchParams.get("id");
+    if (!chatId) return new Response("Name the chat with ?id=.", { status: 400 });
+    try {
+      if (request.method === "DELETE") await deleteChat({ ...chats, chatId });
+      else await renameChat({ ...chats, chatId, title: await request.text() });
+      return new Response(null, { status: 204 });
+    } catch (error) {
+      if (error instanceof ChatError) return new Response(error.message, { status: error.status });
+      throw error;
+    }
   };
 }

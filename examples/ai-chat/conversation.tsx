@@ -1,53 +1,51 @@
 import { type Chat, useChat } from "@ai-sdk/react";
-import type { UIMessage } from "ai";
+import { lastAssistantMessageIsCompleteWithApprovalResponses as isDecided } from "ai";
 import { useEffect, useState } from "react";
+import { type Message, MessageView } from "./message.tsx";
 
-const endings = { done: "Done", stopped: "Stopped", failed: "Failed", abandoned: "Abandoned by the backend" };
-const labels = { ...endings, writing: "Writing…", interrupted: "Interrupted" };
-const suggestions = ["What if I reload?", "Count until I stop you", "Think for a long time", "Fail halfway"];
+const suggestions = [
+  "What if I reload?",
+  "Count until I stop you",
+  "Pay Bob $20",
+  "Think for a long time",
+  "Fail halfway",
+];
 
-export type Message = UIMessage<{ closeReason?: keyof typeof endings }>;
-
-export function Conversation({ chat, onAnswer }: { chat: Chat<Message>; onAnswer: () => void }) {
-  // Only a chat from the URL resumes. Resuming a new one could reset the status of its first question to "ready".
-  const [resume] = useState(location.hash !== "");
-  const { messages, sendMessage, stop, resumeStream, status, error } = useChat({ chat, resume });
+export function Conversation({ chat, onAnswer }: { chat: Chat<Message>; onAnswer: (id?: string) => void }) {
+  const { messages, sendMessage, addToolApprovalResponse, stop, status, error } = useChat({ chat });
+  const [photo, setPhoto] = useState<File>();
   const isBusy = status === "submitted" || status === "streaming";
-  useEffect(() => {
-    if (status === "streaming" || status === "ready") onAnswer();
-  }, [status, onAnswer]);
+  // A question or decision that was rejected, or lost on its way, stays in the last message.
+  const hasDraft = !isBusy && (messages.at(-1)?.role === "user" || isDecided({ messages }));
+  const answerId = messages.findLast(({ role }) => role === "assistant")?.id;
+  useEffect(() => onAnswer(answerId), [answerId, onAnswer]);
 
   function ask(text: string) {
     if (chat.status === "submitted" || chat.status === "streaming") return;
     history.replaceState(null, "", `#${chat.id}`);
-    void sendMessage({ text });
-  }
-
-  function stateOf(answer: Message): keyof typeof labels {
-    if (answer.metadata?.closeReason) return answer.metadata.closeReason;
-    if (isBusy && answer === messages.at(-1)) return "writing";
-    return answer.parts.some((part) => part.type === "text" && part.state === "streaming") ? "interrupted" : "done";
+    const attachments = new DataTransfer();
+    if (photo) attachments.items.add(photo);
+    void sendMessage({ text, files: attachments.files });
+    setPhoto(undefined);
   }
 
   return (
-    <main>
+    <>
       <div className="scroller">
         <div role="log">
           {messages.map((message) => (
-            <article key={message.id} className={message.role}>
-              <p>{message.parts.map((part) => (part.type === "text" ? part.text : "")).join("")}</p>
-              {message.role === "assistant" && (
-                <span className={`badge ${stateOf(message)}`}>{labels[stateOf(message)]}</span>
-              )}
-            </article>
+            <MessageView
+              key={message.id}
+              message={message}
+              isWriting={status === "streaming" ? message.id === answerId : isBusy && message === messages.at(-1)}
+              onEdit={isBusy ? undefined : (text) => sendMessage({ text, messageId: message.id })}
+              onDecide={!isBusy && message === messages.at(-1) ? addToolApprovalResponse : undefined}
+            />
           ))}
           {error && <p role="alert">{error.message}</p>}
-          {error && "reason" in error && error.reason === "unavailable" && (
-            <button
-              type="button"
-              onClick={() => (messages.at(-1)?.role === "user" ? sendMessage() : location.reload())}
-            >
-              Try again
+          {hasDraft && (
+            <button type="button" onClick={() => sendMessage()}>
+              Send again
             </button>
           )}
         </div>
@@ -68,15 +66,26 @@ export function Conversation({ chat, onAnswer }: { chat: Chat<Message>; onAnswer
         }}
       >
         <input name="question" aria-label="Question" placeholder="Ask something" autoComplete="off" required />
+        {photo ? (
+          <button type="button" className="photo" title="Remove the photo" onClick={() => setPhoto(undefined)}>
+            × {photo.name}
+          </button>
+        ) : (
+          <label className="photo">
+            Photo
+            <input type="file" accept="image/*" onChange={(event) => setPhoto(event.target.files?.[0])} />
+          </label>
+        )}
         {isBusy ? (
-          // stop() also ends this tab's reading. Resuming gets the last words, and how the answer ended.
-          <button key="stop" type="button" className="stop" onClick={() => stop().then(() => resumeStream())}>
+          <button key="stop" type="button" className="primary stop" onClick={() => stop()}>
             Stop
           </button>
         ) : (
-          <button type="submit">Send</button>
+          <button type="submit" className="primary">
+            Send
+          </button>
         )}
       </form>
-    </main>
+    </>
   );
 }

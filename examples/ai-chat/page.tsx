@@ -1,9 +1,13 @@
 import { Chat } from "@ai-sdk/react";
+import { lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticallyWhen } from "ai";
 import { StrictMode, useCallback, useEffect, useState } from "react";
 import { createRoot } from "react-dom/client";
-import { Conversation, type Message } from "./conversation.tsx";
+import { Conversation } from "./conversation.tsx";
+import type { Message } from "./message.tsx";
 import { openSession, type Session } from "./session.ts";
 import { namePattern, signInAs } from "./stub-sign-in.ts";
+
+const chatsPerPage = 50;
 
 const root = createRoot(document.body);
 openSession().then(
@@ -14,21 +18,23 @@ openSession().then(
 function App({ user, model, transport }: Session) {
   const [chat, setChat] = useState<Chat<Message>>();
   const [chats, setChats] = useState<readonly { id: string; title: string }[]>([]);
+  const [limit, setLimit] = useState(chatsPerPage);
   const listChats = useCallback(() => {
-    transport.list({ limit: 50 }).then((page) => setChats(page.chats), console.error);
-  }, [transport]);
+    transport.list({ limit, renew: false }).then((page) => setChats(page.chats), console.error);
+  }, [transport, limit]);
 
   useEffect(() => {
     async function openChat() {
-      listChats();
       const id = location.hash.slice(1);
-      const chat = new Chat<Message>(id ? await transport.load(id) : { transport });
-      if (id === location.hash.slice(1)) setChat(chat);
+      const options = id ? await transport.load(id) : { transport };
+      if (id === location.hash.slice(1)) setChat(new Chat<Message>({ ...options, sendAutomaticallyWhen }));
     }
     void openChat();
     addEventListener("hashchange", openChat);
     return () => removeEventListener("hashchange", openChat);
-  }, [transport, listChats]);
+  }, [transport]);
+  useEffect(() => chat && transport.follow(chat), [transport, chat]);
+  const listed = chats.find(({ id }) => id === chat?.id);
 
   return (
     <div className="app">
@@ -49,8 +55,41 @@ function App({ user, model, transport }: Session) {
             {title}
           </a>
         ))}
+        {chats.length === limit && (
+          <button type="button" onClick={() => setLimit(limit + chatsPerPage)}>
+            Older chats
+          </button>
+        )}
       </nav>
-      {chat && <Conversation key={chat.id} chat={chat} onAnswer={listChats} />}
+      <main>
+        {listed && <Toolbar {...listed} onRename={listChats} />}
+        {chat && <Conversation key={chat.id} chat={chat} onAnswer={listChats} />}
+      </main>
+    </div>
+  );
+}
+
+function Toolbar({ id, title, onRename }: { id: string; title: string; onRename: () => void }) {
+  async function send(request: RequestInit) {
+    const response = await fetch(`/api/chat?id=${encodeURIComponent(id)}`, request);
+    if (!response.ok) throw new Error(await response.text());
+  }
+  function rename() {
+    const body = prompt("Rename this chat", title)?.trim();
+    if (body) send({ method: "PATCH", body }).then(onRename, alert);
+  }
+  function remove() {
+    if (confirm(`Delete "${title}"?`)) send({ method: "DELETE" }).then(() => location.replace("#"), alert);
+  }
+  return (
+    <div className="toolbar">
+      <h2>{title}</h2>
+      <button type="button" onClick={rename}>
+        Rename
+      </button>
+      <button type="button" onClick={remove}>
+        Delete
+      </button>
     </div>
   );
 }
@@ -68,7 +107,9 @@ function SignIn() {
         title="Up to 32 of A-Z, a-z, 0-9 and _.@-"
         required
       />
-      <button type="submit">Sign in</button>
+      <button type="submit" className="primary">
+        Sign in
+      </button>
     </form>
   );
 }

@@ -1,21 +1,22 @@
-/** examples/ai-chat on its three nodes: the page in three browsers at once, and the backend on other hosts. */
+/** examples/ai-chat on its three nodes: the page in three browsers, and the backend on other hosts. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Chat } from "@ai-sdk/react";
-import { createUIMessageStream } from "ai";
-import { handleChat, TailraceChatTransport } from "../../src/client/ai/index.ts";
+import { createUIMessageStream, type UIMessage } from "ai";
+import { ChatError, handleChat, TailraceChatTransport } from "../../src/client/ai/index.ts";
 import { connect, type Tailrace } from "../../src/client/index.ts";
-import { type Browser, engines } from "../browser/support/engines.ts";
+import { type Browser, chromium, type Engine, engines, firefox, webkit } from "../browser/support/engines.ts";
 import { read, root } from "../support/doc-pages.ts";
-import { variantsOf } from "../support/long.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import type { ServerProcess } from "../support/node-process.ts";
+import { needsPostgres, startPostgres } from "../support/postgres.ts";
 import { needs, unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { downloads } from "../tools/downloads.ts";
 import { startExample } from "./support/applications.ts";
-import { startInNext, startInWorkerd } from "./support/chat-hosts.ts";
+import { startInNext, startInWorkerd, startOnPostgres } from "./support/chat-hosts.ts";
 import { ChatPage, isCount, type Shown } from "./support/chat-page.ts";
 
 const timeout = 240_000;
@@ -28,6 +29,20 @@ let folder: string;
 let admin: Tailrace;
 const fileOf = (name: string) => fs.readFileSync(path.join(folder, name), "utf8").trim();
 const kill = (name: string) => process.kill(Number(fileOf(`${name}.pid`)), "SIGKILL");
+const variables = () => ({
+  NODES: nodes.join(),
+  BACKEND_KEY: fileOf("keys/backend.key"),
+  SERVICE_KEY: fileOf("keys/service.key"),
+});
+const streamsBelow = async (prefix: string) => (await admin.list(prefix)).streams.map(({ name }) => name);
+const textOf = (chat: Chat<UIMessage>) => chat.lastMessage?.parts.find((part) => part.type === "text")?.text ?? "";
+
+const browsers = new Map<Engine, Browser>();
+async function openPage(engine: Engine, address = url): Promise<ChatPage> {
+  const browser = browsers.get(engine) ?? (await engine.launch());
+  browsers.set(engine, browser);
+  return new ChatPage(await browser.open(address));
+}
 
 before(
   async () => {
@@ -42,17 +57,19 @@ before(
 );
 after(
   async () => {
+    await Promise.all([...browsers.values()].map((browser) => browser.close()));
     await admin?.close();
     await example.end("SIGTERM");
   },
   { timeout },
 );
 
-test("about ten lines name tailrace or something imported from it", () => {
+test("about a dozen lines name tailrace or something imported from it, and three more add Postgres", () => {
   const code = sources.join("").replace(/\/\*\*.*?\*\//gs, "");
   const imported = [...code.matchAll(/import \{ (.*) \} from "tailrace/g)].flatMap(([, list = ""]) => list.split(", "));
-  const lines = code.match(new RegExp(`^.*\\b(tailrace|${imported.join("|")})\\b.*$`, "gm")) ?? [];
-  assert.ok(lines.length > 0 && lines.length <= 10, lines.join("\n"));
+  const names = imported.map((name) => name.replace("type ", ""));
+  const lines = code.match(new RegExp(`^.*\\b(tailrace|${names.join("|")})\\b.*$`, "gm")) ?? [];
+  assert.ok(lines.length > 0 && lines.length <= 14 + 3, lines.join("\n"));
 });
 
 test("the guide quotes the example", () => {
@@ -73,15 +90,14 @@ test("the guide quotes the example", () => {
 const installed = variantsOf(engines.filter(({ needs }) => needs.skip === undefined));
 
 describe(`in ${installed.map(({ name }) => name).join(", ")}`, unless(installed.length > 0, "no browser"), () => {
-  /** A user who is named after the browser, and has three tabs. */
-  interface User extends Record<"first" | "second" | "thinking", ChatPage> {
+  /** A user who is named after the browser, and has two tabs. */
+  interface User extends Record<"first" | "second", ChatPage> {
     readonly name: string;
   }
-  const browsers: Browser[] = [];
   let users: User[];
-  after(() => Promise.all(browsers.map((browser) => browser.close())), { timeout });
+  let thinking: Promise<Chat<UIMessage>>;
 
-  // The example's chats last a day. This one expires while the tests run.
+  // The example's chats last a year. This one expires while the tests run.
   before(
     async () => {
       const messages = [{ id: "1", role: "user", parts: [{ type: "text", text: "Hello" }] }];
@@ -109,22 +125,21 @@ describe(`in ${installed.map(({ name }) => name).join(", ")}`, unless(installed.
   }
 
   test("a user signs in, and has a list of chats", { timeout }, async () => {
+    // The model's silence passes during the next tests.
+    thinking = askAs("ivan", "Think");
     users = await Promise.all(
-      installed.map(async ({ name, launch }) => {
-        const browser = await launch();
-        browsers.push(browser);
-        const open = async () => new ChatPage(await browser.open(url));
-        const thinking = await open();
-        await thinking.signIn(name);
-        return { name, thinking, second: await open(), first: await open() };
+      installed.map(async (engine) => {
+        const { name } = engine;
+        const open = () => openPage(engine);
+        await askAs(name);
+        const first = await open();
+        await first.signIn(name);
+        return { name, first, second: await open() };
       }),
     );
-    await forAll(async ({ name, first, thinking }) => {
-      // The model's silence passes during the next tests.
-      await thinking.ask("Think");
-      await thinking.until(({ chats }) => chats.length === 1);
+    await forAll(async ({ name, first }) => {
       await first.ask(`Count for ${name}`);
-      await first.until(({ chats }) => chats.join() === `Count for ${name},Think`);
+      await first.until(({ chats }) => chats.join() === `Count for ${name},Recall`);
     });
   });
 
@@ -167,11 +182,7 @@ describe(`in ${installed.map(({ name }) => name).join(", ")}`, unless(installed.
   test("a model that is silent for three timeouts completes its answer", { timeout }, async () => {
     const numberAt = (pattern: RegExp) => Number(pattern.exec(sources.join(""))?.[1]?.replace("_", ""));
     assert.ok(numberAt(/thinkingMs = (\w+)/) > 3 * numberAt(/writerTimeoutMs: (\w+)/));
-    await forAll(async ({ thinking }) => {
-      const { answers, errors } = await thinking.untilEnded("Done");
-      assert.deepEqual([answers, errors], [["Let me think. A slow model is not dead."], []]);
-      await thinking.tab.close();
-    });
+    assert.equal(textOf(await thinking), "Let me think. A slow model is not dead.");
   });
 
   test("an answer is abandoned when the backend is killed", { timeout }, async () => {
@@ -194,12 +205,12 @@ describe(`in ${installed.map(({ name }) => name).join(", ")}`, unless(installed.
     });
   });
 
-  test("another user gets neither the chat nor its answer", { timeout }, () =>
-    forAll(async (user) => {
-      const { name, first } = user;
+  test("another user gets the chat neither from the page nor from a node", { timeout }, () =>
+    forAll(async ({ name, first }) => {
+      const [chat = ""] = await streamsBelow(`users/${name}/chats/`);
       const directRead = `fetch("/api/session", { method: "POST" }).then(async (session) => {
         const headers = { authorization: "Bearer " + (await session.json()).token };
-        const path = "/v1/streams/${encodeURIComponent(await newestAnswer(user))}/records";
+        const path = "/v1/streams/${encodeURIComponent(chat)}/records";
         return (await fetch("${nodes[0]}" + path, { headers })).status;
       })`;
       assert.equal(await first.tab.evaluate(directRead), 200);
@@ -242,44 +253,194 @@ describe(`in ${installed.map(({ name }) => name).join(", ")}`, unless(installed.
     });
   });
 
-  test("a link to a deleted answer, or to an expired one, says so", { timeout }, async () => {
+  test("a link to an expired chat says so", { timeout }, async () => {
     await until(async () => (await admin.list("users/carol/")).streams.length === 0);
-    await forAll(async (user) => {
-      const { first } = user;
+    await forAll(async ({ first }) => {
       const saysExpired = ({ errors, buttons }: Shown) => /expired/.test(errors.join()) && buttons.includes("Send");
-      await admin.stream(await newestAnswer(user)).delete();
-      await first.tab.reload();
-      assert.deepEqual((await first.until(saysExpired)).states, ["Stopped", "Failed", "Abandoned by the backend"]);
       await first.press("Sign out");
       await first.signIn("carol");
       await first.tab.goto(`${url}?link#old`);
       assert.deepEqual((await first.until(saysExpired)).questions, []);
+      await first.tab.close();
     });
   });
+});
+
+/** Signs in, and opens one chat in two tabs. The laptop has asked "Count to 1". */
+async function openDevices(engine: Engine, { user, address = url }: { user: string; address?: string }) {
+  const laptop = await openPage(engine, address);
+  if ((await laptop.until(({ buttons }) => buttons.length > 0)).buttons.includes("Sign out"))
+    await laptop.press("Sign out");
+  await laptop.signIn(user);
+  await laptop.watchNetwork();
+  // A chat that opens now makes all of its requests through the watched network.
+  await laptop.newChat();
+  await laptop.ask("Count to 1");
+  await untilAnswered([laptop], ["1"]);
+  const phone = await openPage(engine, (await laptop.url()).href);
+  await untilAnswered([phone], ["1"]);
+  return { laptop, phone, [Symbol.asyncDispose]: () => laptop.tab.close().then(() => phone.tab.close()) };
+}
+
+async function untilAnswered(pages: readonly ChatPage[], expected: readonly string[]): Promise<void> {
+  for (const page of pages) {
+    const { answers } = await page.until(
+      ({ states, buttons }) => states[expected.length - 1] === "Done" && buttons.includes("Send"),
+    );
+    assert.deepEqual(answers, expected);
+  }
+}
+
+for (const engine of engines) {
+  test(`in ${engine.name}, an open tab keeps up, a stale one keeps its draft, and a repeated approval pays once`, {
+    timeout,
+    ...engine.needs,
+  }, async () => {
+    await using devices = await openDevices(engine, { user: `dave-${engine.name}` });
+    const { laptop, phone } = devices;
+    await phone.ask("Count to 2");
+    await untilAnswered([laptop, phone], ["1", "1 2"]);
+
+    await laptop.network("pauseCluster");
+    await phone.ask("Count to 3");
+    const answers = ["1", "1 2", "1 2 3"];
+    await untilAnswered([phone], answers);
+    await laptop.ask("Recall");
+    assert.deepEqual(await laptop.untilResponded(2), [200, 409]);
+    await laptop.network("resumeCluster");
+    await untilAnswered([laptop], answers);
+    await laptop.press("Send again");
+    answers.push("You said: Count to 1, Count to 2, Count to 3");
+    await untilAnswered([laptop, phone], answers);
+
+    await phone.ask(`Pay ${engine.name} $20`);
+    await laptop.untilEnded("Waiting for you");
+    await laptop.network("pauseCluster");
+    await laptop.network("loseResponse");
+    await laptop.press("Approve");
+    await laptop.until(({ errors }) => errors.includes("The response was lost"));
+    await laptop.press("Send again");
+    assert.deepEqual(await laptop.untilResponded(5), [200, 409, 200, 200, 200]);
+    await laptop.network("resumeCluster");
+    answers.push("The money is on its way.");
+    await untilAnswered([laptop, phone], answers);
+
+    await phone.tab.reload();
+    const shown = await phone.until(({ states, chats }) => states.at(-1) === "Done" && chats.length > 0);
+    assert.deepEqual([shown.questions.length, shown.answers, shown.payments, shown.errors], [5, answers, ["Paid"], []]);
+    assert.deepEqual(await laptop.untilEnded("Done"), shown);
+    assert.equal(example.output().split(`paid $20 to ${engine.name}.`).length - 1, 1);
+    assert.deepEqual(
+      (await laptop.requests()).filter(({ body }) => body?.messages),
+      [],
+    );
+  });
+}
+
+async function assertRenamesAndDeletes({ laptop, phone }: Record<"laptop" | "phone", ChatPage>): Promise<void> {
+  await phone.press("Rename", "Café & more");
+  await phone.until(({ chats }) => chats[0] === "Café & more");
+  await phone.press("Delete");
+  await phone.until(
+    ({ chats, questions, errors }) => !chats.includes("Café & more") && questions.length + errors.length === 0,
+  );
+  await laptop.until(({ questions, errors }) => questions.length === 0 && errors.length === 1);
+}
+
+for (const engine of variantsOf([chromium, firefox, webkit])) {
+  test(`in ${engine.name}, a chat keeps a photo, is listed with one request, and is edited, renamed and deleted`, {
+    timeout,
+    ...engine.needs,
+  }, async () => {
+    const user = `erin-${engine.name}`;
+    const other = await askAs(user);
+    await using devices = await openDevices(engine, { user });
+    const { laptop, phone } = devices;
+    const photoBytes = isLong ? 10_000_000 : 800_000;
+    await phone.attach(photoBytes);
+    await phone.ask("Look");
+    await untilAnswered([laptop, phone], ["1", "What a nice photo."]);
+    assert.deepEqual(await laptop.photos(), [photoBytes]);
+
+    const { length } = await laptop.requests();
+    await laptop.ask("Count to 2");
+    await untilAnswered([laptop, phone], ["1", "What a nice photo.", "1 2"]);
+    const requests = (await laptop.requests()).slice(length);
+    assert.equal(requests.filter(({ url }) => url.endsWith("/ListStreams")).length, 1);
+    assert.deepEqual(
+      requests.filter(({ text }) => text.includes(other.id)),
+      [],
+    );
+
+    await laptop.press("Edit", "Count to 3");
+    for (const page of [laptop, phone]) await page.until(({ questions }) => questions.join() === "Count to 3");
+    await untilAnswered([laptop, phone], ["1 2 3"]);
+    await assertRenamesAndDeletes(devices);
+    assert.deepEqual(await streamsBelow(`users/${user}/`), [`users/${user}/chats/${other.id}`]);
+  });
+}
+
+/** Starts a chat without a browser. */
+async function askAs(user: string, text = "Recall"): Promise<Chat<UIMessage>> {
+  const options = { prefix: `users/${user}/`, api: `${url}api/chat`, headers: { cookie: `stub-user=${user}` } };
+  const chat = new Chat({ transport: new TailraceChatTransport({ tailrace: admin, ...options }) });
+  await chat.sendMessage({ text });
+  assert.ifError(chat.error);
+  return chat;
+}
+
+test("neither another site nor another user can rename or delete a chat", { timeout }, async () => {
+  const { id } = await askAs("frank");
+  const send = (method: string, user: string) =>
+    fetch(`${url}api/chat?id=${id}`, {
+      method,
+      headers: { cookie: `stub-user=${user}` },
+      ...(/^P/.test(method) && { body: "Other" }),
+    });
+  // A form sends GET or POST, and a script must ask with OPTIONS first.
+  const responses = await Promise.all([
+    ...["GET", "POST", "OPTIONS"].map((method) => send(method, "frank")),
+    ...["PATCH", "DELETE"].map((method) => send(method, "grace")),
+  ]);
+  assert.deepEqual(
+    responses.map(({ status }) => status),
+    [405, 415, 405, 410, 204],
+  );
+  const { chats } = await new TailraceChatTransport({ tailrace: admin, prefix: "users/frank/" }).list();
+  assert.deepEqual(
+    chats.map(({ title }) => title),
+    ["Recall"],
+  );
 });
 
 for (const [name, start, options] of [
   ["workerd", startInWorkerd, {}],
   ["Next.js", startInNext, needs(downloads.next)],
 ] as const) {
-  test(`in ${name}, an answer outlasts its request, a stop aborts the model, and the next answer completes`, {
+  test(`in ${name}, an answer outlasts its request, a stop aborts the model, and one of several concurrent questions is answered`, {
     timeout,
     ...options,
   }, async (t) => {
-    const keys = { BACKEND_KEY: fileOf("keys/backend.key"), SERVICE_KEY: fileOf("keys/service.key") };
-    const host = await start({ NODES: nodes.join(), ...keys });
+    const host = await start(variables());
     t.after(() => host.end("SIGKILL"));
     const api = `${host.url}/api/chat`;
     assert.equal((await fetch(api, { method: "POST" })).status, 401, host.output());
     const headers = { cookie: `stub-user=${name}` };
     const { token, prefix } = await (await fetch(`${host.url}/api/session`, { method: "POST", headers })).json();
     await using tailrace = connect(nodes, { token });
+    if (name === "workerd") {
+      const message = { id: "1", role: "user", parts: [{ type: "text", text: "Recall" }] };
+      const init = { method: "POST", headers: { ...headers, "content-type": "application/json" } };
+      await (await fetch(api, { ...init, body: JSON.stringify({ id: "counted", message }) })).text();
+      await host.untilPrinted("/DeleteStream");
+      // The free plan allows 50, and a long answer needs half of them.
+      assert.ok(host.output().split("subrequest ").length - 1 <= 25, host.output());
+    }
     const unload = new AbortController();
     const leaving: typeof fetch = (url, init) => fetch(url, { ...init, signal: unload.signal });
     const first = new Chat({
       transport: new TailraceChatTransport({ tailrace, prefix, api, headers, fetch: leaving }),
     });
-    const textOf = (chat: typeof first) => chat.lastMessage?.parts.find((part) => part.type === "text")?.text ?? "";
     const state = () => `${first.error} ${textOf(first)}\n${host.output()}`;
 
     const asked = first.sendMessage({ text: "Count" });
@@ -297,5 +458,45 @@ for (const [name, start, options] of [
 
     await second.sendMessage({ text: "Count to 3" });
     assert.deepEqual([textOf(second), second.status], ["1 2 3", "ready"]);
+
+    const load = async () =>
+      new Chat(await new TailraceChatTransport({ tailrace, prefix, api, headers }).load(first.id));
+    const tabs = await Promise.all([load(), load(), load(), load()]);
+    await Promise.all(tabs.map((tab) => tab.sendMessage({ text: "Recall" })));
+    assert.deepEqual(
+      tabs.map((tab) => (tab.error instanceof ChatError ? tab.error.reason : textOf(tab))).sort(),
+      ["You said: Count, Count to 3", "stale", "stale", "stale"],
+      host.output(),
+    );
+    for (const method of ["PATCH", "DELETE"]) {
+      assert.equal((await fetch(`${api}?id=${first.id}`, { method, headers, body: "Title" })).status, 204);
+    }
   });
 }
+
+// This comes last, because it moves the chats of all users.
+test("with DATABASE_URL, earlier and new chats are in Postgres, and none is in the cluster", {
+  timeout,
+  ...chromium.needs,
+  ...needsPostgres,
+}, async (t) => {
+  await askAs("heidi");
+  const postgres = await startPostgres();
+  t.after(() => postgres.stop());
+  const host = await startOnPostgres(variables(), postgres.url);
+  t.after(() => host.end("SIGKILL"));
+  const isMoved = async () => (await streamsBelow("users/heidi/")).every((name) => name.includes("/live/"));
+  await until(isMoved, () => host.output());
+
+  await using devices = await openDevices(chromium, { user: "heidi", address: host.url });
+  const { laptop, phone } = devices;
+  await phone.ask("Pay Bob $5");
+  await laptop.untilEnded("Waiting for you");
+  await laptop.press("Deny");
+  await untilAnswered([laptop, phone], ["1", "I have not paid."]);
+  await until(isMoved, () => host.output());
+  await phone.tab.reload();
+  const { chats, payments } = await phone.until(({ chats }) => chats.length > 0);
+  assert.deepEqual([chats, payments], [["Count to 1", "Recall"], ["Denied"]]);
+  await assertRenamesAndDeletes(devices);
+});

@@ -175,6 +175,8 @@ function testEnvironment(command: readonly string[]): NodeJS.ProcessEnv {
   // Tests create more streams in a second than a client should.
   return {
     ...process.env,
+    // The chat example would write to the developer's database.
+    DATABASE_URL: undefined,
     UV_THREADPOOL_SIZE: "16",
     TAILRACE_STREAM_CREATIONS_MAX_PER_S: "none",
     ...(admitsAll && { TAILRACE_OVERLOAD_DELAY_MS: "none" }),

@@ -43,6 +43,8 @@ export class PageShell {
     const script = `#!/bin/sh\nexec ${cliCommand.map(shellWord).join(" ")} "$@"\n`;
     fs.writeFileSync(path.join(bin, "tailrace"), script, { mode: 0o755 });
     this.env = { ...process.env, UV_THREADPOOL_SIZE: "16", PATH: `${bin}${path.delimiter}${process.env["PATH"]}` };
+    // The chat example would write to the developer's database.
+    delete this.env["DATABASE_URL"];
     after(() => Promise.all(this.#started.map((started) => started.end("SIGKILL"))));
   }
 

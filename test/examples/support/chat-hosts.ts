@@ -1,5 +1,5 @@
 /**
- * Runs the backend of examples/ai-chat in workerd and in Next.js, with the code that the guide gives for each.
+ * Runs the backend of examples/ai-chat in workerd and in Next.js, with the code that the guide gives for each, and on Postgres.
  * @module
  */
 import assert from "node:assert/strict";
@@ -15,9 +15,23 @@ import { downloads } from "../../tools/downloads.ts";
 type Host = ServerProcess & { readonly url: string };
 type Variables = Readonly<Record<"NODES" | "BACKEND_KEY" | "SERVICE_KEY", string>>;
 
+export async function startOnPostgres(variables: Variables, databaseUrl: string): Promise<Host> {
+  const command = [process.execPath, "--no-env-file", `--cwd=${path.join(root, "examples")}`, "ai-chat/server.ts"];
+  const server = new ServerProcess(command, { env: { ...variables, PORT: "0", DATABASE_URL: databaseUrl } });
+  const url = await server.until("it listened", () => /Open (\S+)\/\n/.exec(server.output())?.[1]);
+  return Object.assign(server, { url });
+}
+
+const printSubrequests = `globalThis.fetch = ((send) => (url, init) => {
+  console.log("subrequest", String(url));
+  return send(url, init);
+})(fetch);`;
+
+/** The Worker prints a line for each subrequest. */
 export function startInWorkerd(env: Variables): Promise<Host> {
   const folder = createProject("worker.js");
-  return startWorker({ folder, script: bundleWorker(pathToFileURL(path.join(folder, "worker.js"))), env });
+  const script = printSubrequests + bundleWorker(pathToFileURL(path.join(folder, "worker.js")));
+  return startWorker({ folder, script, env });
 }
 
 export async function startInNext(variables: Variables): Promise<Host> {
@@ -39,7 +53,7 @@ export async function startInNext(variables: Variables): Promise<Host> {
 function createProject(entry: string): string {
   const folder = createWebApp();
   linkPackages(folder, ["ai"]);
-  for (const name of ["backend.ts", "mock-model.ts", "stub-sign-in.ts"]) {
+  for (const name of ["assistant.ts", "backend.ts", "mock-model.ts", "stub-sign-in.ts"]) {
     fs.copyFileSync(path.join(root, "examples/ai-chat", name), path.join(folder, name));
   }
   const code = read("docs/guide/web-app.md").split(`// ${entry}\n`)[1]?.split("```")[0];

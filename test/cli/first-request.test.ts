@@ -5,14 +5,16 @@ import { after, before, test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
 import { listen } from "../support/faulty-link.ts";
 import { until } from "../support/until.ts";
 
 const options = { timeout: 90_000 };
 let cluster: Cluster;
 let url = "";
+const folder = temporaryFolder();
 before(async () => {
-  cluster = await startCluster({ nodes: 1 });
+  cluster = await startCluster({ nodes: 1, args: ["--archive", folder] });
   url = cluster.node(0).url;
 }, options);
 after(() => cluster.close());
@@ -97,6 +99,27 @@ for (const [at, command] of [
     assert.deepEqual([code ?? 0, first.hasFailed()], [0, true], run.stderr());
   });
 }
+
+// The first GetServers is the probe.
+for (const [command, rpc, skipped] of [
+  ["cluster status", "GetServers", 1],
+  ["cluster members", "GetServers", 1],
+  ["debug log-level", "GetServers", 1],
+  ["debug bundle --output -", "ListStreams", 0],
+  ["archive status", "GetArchiveStatus", 0],
+  ["archive check", "ListStrandedObjects", 0],
+] as const) {
+  test(`${command} continues at the next address after its probe`, options, async () => {
+    using first = await failingAddress(rpc, "dies", skipped);
+    const { code, stderr } = await runCli(first.servers, command.split(" "));
+    assert.deepEqual([code, first.hasFailed(), stderr.includes("Missing:")], [0, true, false], stderr);
+  });
+}
+
+test("an adoption of the archive is not repeated", options, async () => {
+  using first = await failingAddress("AdoptArchive");
+  assert.match((await runCli(first.servers, ["archive", "adopt"])).stderr, /may have taken effect/);
+});
 
 test("a deletion whose response is lost succeeds", options, async () => {
   await fetch(`${url}/v1/streams/removed`, { method: "PUT" });

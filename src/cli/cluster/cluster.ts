@@ -11,6 +11,7 @@ import { toPosition } from "../../wire/position.ts";
 import { reachableFirst, withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { Failover } from "../common/failover.ts";
 import { isOlderNode, sentences } from "../common/failure.ts";
 import { notice } from "../common/notice.ts";
 import { jsonLine, printResult, printResults, standardOutput } from "../common/output.ts";
@@ -27,15 +28,17 @@ export async function clusterStatus(options: ClientOptions & { watch?: boolean; 
   const server = await reachableFirst(options.server);
   const text = (seen: Overview) => (json ? jsonLine(statusJson(seen, Date.now())) : statusText(seen, Date.now()));
   if (watch) return await watchCluster(server, text);
-  const seen = await withCluster([server[0]], ({ cluster }) => steadyOverview(() => cluster.getServers({ namesMax })));
+  const seen = await new Failover(server).withClient(({ cluster }) =>
+    steadyOverview(() => cluster.getServers({ namesMax })),
+  );
   await standardOutput().write(text(seen));
   const hasFailed = findingsOf(seen, Date.now()).some(({ severity }) => strict || severity === "problem");
   return hasFailed ? exitCodes.failed : exitCodes.ok;
 }
 
 export async function clusterMembers(options: ClientOptions): Promise<void> {
-  const [server] = await reachableFirst(options.server);
-  const response = await withCluster([server], ({ cluster }) => cluster.getServers({ namesMax }));
+  const nodes = new Failover(await reachableFirst(options.server));
+  const response = await nodes.withClient(({ cluster }) => cluster.getServers({ namesMax }));
   const { servers } = assemble([response], []);
   await printResults(options, servers.map(serverJson), membersText(servers, Date.now()));
 }

@@ -58,15 +58,18 @@ export async function readCertificates({ ca, cert, key }: Partial<TlsPaths>): Pr
  */
 export function connectTo(server: string, options: ConnectOptions = {}): Connection {
   const transports = new NodeTransports(options);
-  const transport = transports.to(server);
   return {
-    client: {
-      ...createClient(transport),
-      debug: createServiceClient(DebugService, transport),
-      archive: createServiceClient(ArchiveService, transport),
-    },
+    client: servicesOver(transports.to(server)),
     hasNewCredential: () => transports.hasNewCredential(),
     close: () => transports.close(),
+  };
+}
+
+export function servicesOver(transport: Transport): CommandClient {
+  return {
+    ...createClient(transport),
+    debug: createServiceClient(DebugService, transport),
+    archive: createServiceClient(ArchiveService, transport),
   };
 }
 
@@ -201,7 +204,7 @@ export async function withClient<T>(
 
 /** Uses the connection, then closes it. @throws {RequestError} The request failed. */
 export async function closingAfter<Services, T>(
-  { client, close }: Connection<Services>,
+  { client, close }: Pick<Connection<Services>, "client" | "close">,
   call: (client: Services) => Promise<T>,
 ): Promise<T> {
   try {

@@ -14,8 +14,9 @@ import { SubscriptionSchema } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { type Stream, StreamSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { overview } from "../cluster/ask-nodes.ts";
 import { statusJson, statusText } from "../cluster/printer.ts";
-import { type CommandClient, pagesOf, withClient } from "../common/connection.ts";
+import { type CommandClient, pagesOf } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
+import type { Failover } from "../common/failover.ts";
 import { columns } from "../common/table.ts";
 import { callMaxMs, callNode, type Discovery, outcomeOf, type Target, whyOf } from "./nodes.ts";
 import { cpuProfileOf, heapOf, heapText } from "./profiles.ts";
@@ -48,7 +49,7 @@ const listedMax = 100_000;
 const pageSize = 1000;
 const limit = { timeoutMs: callMaxMs };
 
-export async function collectParts({ targets, answer }: Discovery, options: PartsOptions): Promise<Parts> {
+export async function collectParts({ targets, answer, entry }: Discovery, options: PartsOptions): Promise<Parts> {
   const parts: Parts = { files: [], missing: [] };
   // Collect the nodes' logs and metrics first, before the bundle's other calls show up in them.
   const answered = await Promise.all(targets.map((target) => addNode(parts, target)));
@@ -57,7 +58,7 @@ export async function collectParts({ targets, answer }: Discovery, options: Part
     parts.missing.push({ what: "the cluster, its streams and the other nodes", why: whyOf(answer) });
   } else {
     await addCluster(parts, answer);
-    await addLists(parts, options.server[0], Number(answer.cluster?.streams ?? 0n));
+    await addLists(parts, entry, Number(answer.cluster?.streams ?? 0n));
   }
   const { cpuProfile: durationMs } = options;
   if (durationMs !== undefined) {
@@ -126,7 +127,7 @@ async function addCluster(parts: Parts, answer: StatusResponse): Promise<void> {
 
 type Page = (client: CommandClient, pageToken: string) => Promise<{ lines: string[]; nextPageToken: string }>;
 
-async function addLists(parts: Parts, server: string, streamCount: number): Promise<void> {
+async function addLists(parts: Parts, entry: Failover, streamCount: number): Promise<void> {
   const streams: Page = async (client, pageToken) => {
     const page = await client.streams.listStreams({ pageSize, pageToken }, limit);
     return { ...page, lines: page.streams.map((stream) => lineOf(StreamSchema, withoutSecrets(stream))) };
@@ -145,7 +146,7 @@ async function addLists(parts: Parts, server: string, streamCount: number): Prom
   };
   const [listed] = await Promise.all(
     Object.entries({ streams, cursors, groups, subscriptions }).map(([name, page]) =>
-      addList(parts, server, name, page),
+      addList(parts, entry, name, page),
     ),
   );
   if (listed !== undefined && listed < streamCount) {
@@ -165,7 +166,7 @@ function lineOf<Schema extends DescMessage>(schema: Schema, message: MessageShap
 }
 
 /** Keeps the pages received before a failure. Resolves with the number of items if the list is complete. */
-async function addList(parts: Parts, server: string, name: string, page: Page): Promise<number | undefined> {
+async function addList(parts: Parts, entry: Failover, name: string, page: Page): Promise<number | undefined> {
   const lines: string[] = [];
   const listAll = async (client: CommandClient) => {
     for await (const next of pagesOf((pageToken) => page(client, pageToken))) {
@@ -174,7 +175,7 @@ async function addList(parts: Parts, server: string, name: string, page: Page): 
     }
     return true;
   };
-  const outcome = await outcomeOf(withClient(server, listAll));
+  const outcome = await outcomeOf(entry.withClient(listAll));
   const path = `${name}.ndjson`;
   if (outcome.ok || lines.length > 0) {
     parts.files.push({ path, about: `metadata of ${name}: ${formatCount(lines.length)}`, text: lines.join("") });

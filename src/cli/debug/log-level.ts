@@ -4,7 +4,6 @@
  */
 import { RequestError } from "../../client/index.ts";
 import type { LogLevel } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { reachableFirst } from "../common/cluster-connection.ts";
 import type { CommandClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { exitCodes } from "../common/exit.ts";
@@ -22,8 +21,7 @@ interface LogLevelOptions extends ClientOptions {
 
 /** Runs the command; resolves with the exit code: `failed` unless every node answered. */
 export async function logLevel(level: string | undefined, options: LogLevelOptions): Promise<number> {
-  const server = await reachableFirst(options.server);
-  const found = await discover(server[0]);
+  const found = await discover(options.server);
   const targets = options.node === undefined ? found.targets : [targetNamed(found, options.node)];
   const ask = async ({ debug }: CommandClient, nodeId: string) => {
     const limit = { timeoutMs: callMaxMs };

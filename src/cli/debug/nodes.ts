@@ -3,15 +3,19 @@
  * it advertises.
  * @module
  */
+
 import { Code } from "@connectrpc/connect";
 import { RequestError } from "../../client/index.ts";
 import { namesMax, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
 import { redacted } from "../../model/redact.ts";
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { reachableFirst } from "../common/cluster-connection.ts";
 import { type CommandClient, type ConnectOptions, withClient } from "../common/connection.ts";
 import { CommandError } from "../common/exit.ts";
+import { Failover } from "../common/failover.ts";
 import { isUnknownServer, whatFailed } from "../common/failure.ts";
 import { onOneLine } from "../common/one-line.ts";
+import type { Addresses } from "../common/options.ts";
 
 /** A node to call. */
 export interface Target {
@@ -28,24 +32,25 @@ export interface Discovery {
   readonly targets: readonly Target[];
   /** The response of the node at `--server`, or its error. After an error, that node is the only target. */
   readonly answer: StatusResponse | RequestError;
+  /** For further calls that any node can serve. */
+  readonly entry: Failover;
 }
 
 /** Timeout of a call, long enough for a busy node. */
 export const callMaxMs = 15_000;
 
-/** @throws {RequestError} There is no node at `server`, or it can't authenticate the caller. */
-export async function discover(server: string): Promise<Discovery> {
+/** @throws {RequestError} There is no node at these addresses, or it can't authenticate the caller. */
+export async function discover(addresses: Addresses): Promise<Discovery> {
+  const entry = new Failover(await reachableFirst(addresses));
   try {
-    const answer = await withClient(server, ({ cluster }) =>
-      cluster.getServers({ namesMax }, { timeoutMs: callMaxMs }),
-    );
-    return { targets: targetsOf(answer.servers, server), answer };
+    const answer = await entry.withClient(({ cluster }) => cluster.getServers({ namesMax }, { timeoutMs: callMaxMs }));
+    return { targets: targetsOf(answer.servers, entry.address), answer, entry };
   } catch (error) {
     // If a node rejected the call, continue with that node alone. A node that is still starting can be inspected
     // anyway, and a caller may have the `administer` permission but lack `observe`.
     const isNode = error instanceof RequestError && error.detail !== undefined;
     if (!isNode || error.code === Code.Unauthenticated) throw error;
-    return { targets: [{ id: "", urls: [server] }], answer: error };
+    return { targets: [{ id: "", urls: [entry.address] }], answer: error, entry };
   }
 }
 

@@ -41,8 +41,8 @@ export async function printHeap(options: HeapOptions): Promise<void> {
   await printResults(options, facts, heapText(types).trimEnd());
 }
 
-async function targetOf({ server: [server], node }: HeapOptions): Promise<Target> {
-  return node === undefined ? { id: "", urls: [server] } : targetNamed(await discover(server), node);
+async function targetOf({ server, node }: HeapOptions): Promise<Target> {
+  return node === undefined ? { id: "", urls: [server[0]] } : targetNamed(await discover(server), node);
 }
 
 export async function cpuProfileOf(target: Target, durationMs: number): Promise<string> {

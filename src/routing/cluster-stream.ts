@@ -33,6 +33,7 @@ import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { appendAtLeader, readAppendResponse } from "./append-messages.ts";
 import { staleAfterMs } from "./contacts.ts";
+import { describe, settingsIn } from "./describe.ts";
 import {
   groupOf,
   isCutOff,
@@ -81,6 +82,12 @@ const wakeMaxWaitMs = 2_000;
 /** Until a stream is this old, reads wait for its local copy before they try other nodes. */
 const newCopyMaxWaitMs = 2_000;
 
+/** The latest request for each stream's settings. */
+const fetchedSettings = new WeakMap<
+  LocalStream,
+  { readonly atMs: number; readonly settings: Promise<VersionedSettings> }
+>();
+
 export class ClusterStream implements ServedStream {
   readonly #context: RouteContext;
   readonly #local: LocalStream;
@@ -107,6 +114,15 @@ export class ClusterStream implements ServedStream {
 
   get settings(): VersionedSettings {
     return this.#local.settings;
+  }
+
+  fetchSettings(maxAgeMs = 0): Promise<VersionedSettings> {
+    const atMs = this.#context.clock.monotonicMs();
+    const last = fetchedSettings.get(this.#local);
+    if (last && atMs - last.atMs < maxAgeMs) return last.settings;
+    const settings = describe(this).then(settingsIn);
+    fetchedSettings.set(this.#local, { atMs, settings });
+    return settings;
   }
 
   get isRemote(): boolean {
@@ -455,7 +471,8 @@ export class ClusterStream implements ServedStream {
         case "local as last resort":
           return await this.#asLastResort(label, here, last.error);
         case "none":
-          throw leaderless ?? last.error;
+          // If all copies are corrupt, that is why there is no leader.
+          throw isCorruption(last.error) ? last.error : (leaderless ?? last.error);
       }
     }
     return last.answer;

@@ -40,6 +40,8 @@ export interface ServedStream
   readonly isRemote?: boolean;
   /** The deletion is recorded, but not complete: only reads are served. Absent on a standalone node. */
   readonly isDeleting?: boolean;
+  /** Asks a node with a copy for the settings, unless it has just done so. Absent on a standalone node. */
+  fetchSettings?(maxAgeMs?: number): Promise<Stream["settings"]>;
   /** Whether this node would not learn of new records now. Absent on a standalone node. */
   isStale?(): boolean;
   /** Serves a request at the stream's leader. @throws {TailraceError} */

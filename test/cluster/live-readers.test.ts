@@ -43,6 +43,7 @@ for (const { name, holders, callsMax } of cases) {
     };
     const calls: unknown[] = [];
     let stop = () => {};
+    const beganMs = performance.now();
     try {
       await deliver(warmUpRecords);
       stop = watchCalls(Forward.prototype, "call", ([, path]) => calls.push(path));
@@ -54,6 +55,12 @@ for (const { name, holders, callsMax } of cases) {
       await fs.rm(cluster.path, { recursive: true });
     }
     for (const { marks, form } of readers) assert.deepEqual(marks, sent, form);
-    assert.ok(calls.length <= callsMax, `${calls.length} calls for ${records} records: ${[...new Set(calls)]}`);
+    // The cache time of Durable Streams needs the stream's settings, once a second.
+    const described = calls.filter((call) => call.endsWith("/GetStream")).length;
+    assert.ok(described <= 1 + (performance.now() - beganMs) / 1000, `${described} descriptions`);
+    assert.ok(
+      calls.length - described <= callsMax,
+      `${calls.length} calls for ${records} records: ${[...new Set(calls)]}`,
+    );
   });
 }

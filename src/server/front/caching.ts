@@ -6,6 +6,7 @@
 import { anonymousCaller } from "../../access/caller.ts";
 import type { ResponseHeaders } from "../../http/exchange.ts";
 import type { CloseReason } from "../../model/close-reason.ts";
+import { TailraceError } from "../../model/errors.ts";
 import type { ApiContext } from "../service/context.ts";
 import type { ReadOutput } from "../service/operations/read.ts";
 
@@ -26,6 +27,8 @@ const openMaxAgeS = 31_536_000;
 const policyMaxAgeS = 3_600;
 /** How long caches may serve the records of a deleted stream whose name was used again. The protocol suggests it. */
 const byNameMaxAgeS = 60;
+/** A node without a copy asks for the retention at most this often, so that live records need no second call. */
+const settingsMaxAgeMs = 1_000;
 /** Bytes of a digest in an entity tag. */
 const tagDigestBytes = 12;
 
@@ -44,7 +47,10 @@ export function cacheControl(
   if (!response.isImmutable || (streamId === undefined && !response.closeReason)) return noStore;
   if (!isPublic(api, stream)) return noStore;
   if (streamId === undefined) return `public, ${noCache}`;
-  const maxAgeS = Math.min(api.callers.isOpen ? openMaxAgeS : policyMaxAgeS, keptForS(response, api.agreedMicros()));
+  const maxAgeS = Math.min(
+    api.callers.isOpen ? openMaxAgeS : policyMaxAgeS,
+    keptForS(response.keeping, api.agreedMicros()),
+  );
   return `public, max-age=${maxAgeS}, immutable`;
 }
 
@@ -52,21 +58,33 @@ export function cacheControl(
  * The `cache-control` header of a read whose URL can't have a stream id, as in Durable Streams.
  * @param options.isReusable Whether caches may serve the response without revalidating it.
  */
-export function cacheBriefly(
+export async function cacheBriefly(
   api: ApiContext,
   response: ReadOutput,
   { stream, isReusable }: { readonly stream: string; readonly isReusable: boolean },
-): string {
+): Promise<string> {
   if (!isPublic(api, stream)) return noStore;
-  if (!isReusable) return `public, ${noCache}`;
-  return `public, max-age=${Math.min(byNameMaxAgeS, keptForS(response, api.agreedMicros()))}`;
+  const keeping = isReusable ? await currentKeeping(response) : undefined;
+  if (keeping === undefined) return `public, ${noCache}`;
+  return `public, max-age=${Math.min(byNameMaxAgeS, keptForS(keeping, api.agreedMicros()))}`;
+}
+
+/** Undefined if no node with a copy can tell. */
+async function currentKeeping({ found, keeping }: ReadOutput): Promise<ReadOutput["keeping"] | undefined> {
+  if (!found?.isRemote || !found.fetchSettings) return keeping;
+  try {
+    return { ...keeping, retentionAgeS: (await found.fetchSettings(settingsMaxAgeMs)).retentionAgeS };
+  } catch (error) {
+    if (error instanceof TailraceError) return undefined;
+    throw error;
+  }
 }
 
 export function isPublic({ callers, permissions }: ApiContext, stream: string): boolean {
   return callers.isOpen || permissions.allows({ caller: anonymousCaller }, "view", stream);
 }
 
-function keptForS({ keeping: { retentionAgeS, expiresAt, idleTtlS } }: ReadOutput, nowMicros: number): number {
+function keptForS({ retentionAgeS, expiresAt, idleTtlS }: ReadOutput["keeping"], nowMicros: number): number {
   const untilExpiryS = expiresAt === 0 ? openMaxAgeS : Math.max((expiresAt - nowMicros) / 1e6, 0);
   // Reads that a cache serves renew nothing, so it must come back well within the idle lifetime.
   return Math.floor(Math.min(retentionAgeS || openMaxAgeS, untilExpiryS, idleTtlS / 2 || openMaxAgeS));

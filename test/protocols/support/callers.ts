@@ -19,6 +19,7 @@ import { ClusterService } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts"
 import { ConsumerService } from "../../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { type ErrorDetail, ErrorDetailSchema } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { LogService } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { PushService } from "../../../src/wire/gen/tailrace/v1/push_pb.ts";
 import { StreamService } from "../../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { Http2Session } from "../../support/http2-session.ts";
 import { grpcJsCaller } from "./grpc-js-caller.ts";
@@ -33,6 +34,8 @@ export interface Outcome {
 export interface CallOptions {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
+  /** Only the callers of the Connect library send them. */
+  readonly headers?: Record<string, string>;
 }
 
 export interface Caller {
@@ -45,7 +48,7 @@ export interface Caller {
 }
 
 const methods = new Map(
-  [LogService, StreamService, ConsumerService, ClusterService, AccessService].flatMap((service) =>
+  [LogService, StreamService, ConsumerService, ClusterService, AccessService, PushService].flatMap((service) =>
     service.methods.map((method) => [`${service.name}/${method.name}`, method]),
   ),
 );
@@ -102,7 +105,7 @@ function connectCaller(name: string, transport: Transport, canStreamRequests: bo
     name,
     canStreamRequests,
     close,
-    async call(rpc, requests, { signal, timeoutMs } = {}) {
+    async call(rpc, requests, { signal, timeoutMs, headers } = {}) {
       const method = methodOf(rpc);
       const answers: JsonObject[] = [];
       const add = (message: Parameters<typeof toJson>[1]) => answers.push(asObject(toJson(method.output, message)));
@@ -114,9 +117,9 @@ function connectCaller(name: string, transport: Transport, canStreamRequests: bo
       const { methodKind } = method;
       try {
         if (methodKind === "unary") {
-          add((await transport.unary({ ...method, methodKind }, signal, timeoutMs, undefined, input)).message);
+          add((await transport.unary({ ...method, methodKind }, signal, timeoutMs, headers, input)).message);
         } else {
-          const stream = await transport.stream({ ...method, methodKind }, signal, timeoutMs, undefined, each(inputs));
+          const stream = await transport.stream({ ...method, methodKind }, signal, timeoutMs, headers, each(inputs));
           for await (const message of stream.message) add(message);
         }
         return { answers };

@@ -76,7 +76,7 @@ export async function catchUp(
     ...positionHeaders(last.nextOffset, last.closeReason),
     ...(isUpToDate && { "stream-up-to-date": "true" }),
     // A cached end of the stream would hide a client's own writes.
-    "cache-control": cacheBriefly(api, first, { stream, isReusable: !isUpToDate }),
+    "cache-control": await cacheBriefly(api, first, { stream, isReusable: !isUpToDate }),
     etag: entityTag(startOffset, last, { isUpToDate, isWeak: mayCompress }),
     vary: varyByEncoding(exchange.extraHeaders),
   };

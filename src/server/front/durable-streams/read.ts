@@ -83,7 +83,7 @@ export async function longPoll(
   if (start.at !== "latest") {
     // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
     const isReusable = !answer.isStale && (continues !== undefined || !isUpToDate);
-    headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
+    headers["cache-control"] = await cacheBriefly(api, answer, { stream, isReusable });
     headers["etag"] = entityTag(startOffsetOf(answer), endOf(answer), { isUpToDate, isWeak: mayCompress });
     if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);
   }

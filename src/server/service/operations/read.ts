@@ -2,7 +2,6 @@ import { Waker } from "../../../base/waker.ts";
 import type { CloseReason } from "../../../model/close-reason.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
-import { describe, settingsIn } from "../../../routing/describe.ts";
 import type { ServedReadResult } from "../../../routing/peers.ts";
 import { nodeLags } from "../../../routing/rejections.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
@@ -208,7 +207,7 @@ async function readOnce(
   const { response } = found;
   // Caches keep such a response for as long as the retention allows, which may have changed.
   const isCacheable = isImmutable && query.streamId !== undefined && query.sending === "encoded" && !query.found;
-  const settings = isCacheable && stream.isRemote ? settingsIn(await describe(stream)) : stream.settings;
+  const settings = (isCacheable && stream.isRemote && (await stream.fetchSettings?.())) || stream.settings;
   const position = { streamId: id, nextOffset, digest, unchecked, logStart, highWatermark };
   return {
     batches,

@@ -6,11 +6,18 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { report, root, run } from "./run.mjs";
-import { hasTag, isHeavy, jobsOf, mayRunAgain, measuresMemory } from "./tiers.mjs";
+import { hasTag, isDeterministic, isHeavy, jobsOf, mayRunAgain, measuresMemory } from "./tiers.mjs";
 
 /** A file that takes longer is killed and counts as failed. */
 const fileTimeoutMs = 15 * 60_000;
 const longFileTimeoutMs = 90 * 60_000;
+/** Bun's compilers take a fifth of a short test's CPU time, mostly for code that rarely runs again. */
+const lateCompilers = {
+  BUN_JSC_thresholdForJITAfterWarmUp: "3000",
+  BUN_JSC_thresholdForOptimizeAfterWarmUp: "30000",
+  BUN_JSC_thresholdForOptimizeAfterLongWarmUp: "30000",
+  BUN_JSC_thresholdForOptimizeSoon: "30000",
+};
 /** How the report says that a test or hook has exceeded the default time limit, or its own. */
 const timeoutPattern = /<failure type="(Timeout)?Error" message="test timed out( after \d+ms)?"/g;
 
@@ -70,8 +77,10 @@ async function runJob(job, { reports, isLong, wrapper }) {
   const flags = ["--path-ignore-patterns=", "--reporter=junit", `--reporter-outfile=${junit}`];
   const [command, ...args] = [...wrapper, "bun", "test", ...job.map((each) => `./${each}`), ...flags];
   const timeoutMs = isLong ? longFileTimeoutMs : fileTimeoutMs;
+  // Simulations repeat their code, so they gain from the compilers.
+  const compilers = isDeterministic(file) ? {} : lateCompilers;
   // Bun's periodic garbage collections take a quarter of the CPU time of a node that has little to do.
-  const env = isLong || job.some(measuresMemory) ? {} : { BUN_GC_TIMER_DISABLE: "1" };
+  const env = isLong || job.some(measuresMemory) ? {} : { BUN_GC_TIMER_DISABLE: "1", ...compilers };
   const { status, output, seconds } = await run(command, args, { timeoutMs, env });
   const xml = await readFile(junit, "utf8").catch(() => "");
   const [, head = ""] = /<testsuites ([^>]*)>/.exec(xml) ?? [];

@@ -22,7 +22,7 @@ export function mayRunAgain(file) {
 }
 
 /** Unit tests and simulations. */
-function isDeterministic(file) {
+export function isDeterministic(file) {
   return /^(src|test\/sim)\//.test(file);
 }
 

@@ -2,6 +2,7 @@
  * The steps of "A stolen key" in docs/reference/security.md end what a thief has set up, also under the previous
  * release.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -18,7 +19,8 @@ import {
 import { runCli } from "../support/cli.ts";
 import { keySetText } from "../support/key-server.ts";
 import { startNode } from "../support/node-process.ts";
-import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
@@ -29,9 +31,7 @@ const options = {
 
 test("routes stop with their setter's key, and those without a known key are marked", options, async () => {
   const folder = temporaryFolder();
-  const [data, sources] = [path.join(folder, "data"), path.join(folder, "released")];
-  fs.mkdirSync(sources);
-  unpackReleased(sources, secondReleasedCommit);
+  const data = path.join(folder, "data");
   const known = await Credentials.create(folder);
   const { server, authority } = known;
   const allow = ["configure", "read", "append"] as const;
@@ -41,7 +41,7 @@ test("routes stop with their setter's key, and those without a known key are mar
     ...["--jwt-keys", known.keySet, "--jwt-issuers", issuer, "--jwt-audiences", audience],
   ];
   const start = { data, args, ca: authority.pem };
-  let node = await startNode({ ...start, program: [process.execPath, path.join(sources, "src/cli/main.ts")] });
+  let node = await startNode({ ...start, program: releasedProgram(secondReleasedCommit) });
   const rpc = async (name: string, message: object, credential: Credential) => {
     const request = { method: "POST", path: `/tailrace.v1.${name}`, type: "application/json" };
     const { status, body } = await ask(node.url, { ...request, body: JSON.stringify(message) }, credential);

@@ -1,4 +1,5 @@
 /** `fold` against processes: a restored node, an older node, and a cluster. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -10,7 +11,8 @@ import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
 import { startNode } from "../support/node-process.ts";
-import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 120_000;
@@ -132,11 +134,9 @@ test("a fold fails if corruption hides whether its records were lost", { timeout
 );
 
 test("a fold replays at a node without snapshots", { timeout, ...needsRelease(thirdReleasedCommit) }, async () => {
-  const sources = temporaryFolder();
-  unpackReleased(sources, thirdReleasedCommit);
   const node = await startNode({
     data: temporaryFolder(),
-    program: [process.execPath, path.join(sources, "src/cli/main.ts")],
+    program: releasedProgram(thirdReleasedCommit),
   });
   try {
     await using tailrace = connect(node.url);

@@ -1,4 +1,5 @@
 /** Lists of streams: their orders and pages, and their cost for one of many users. */
+
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
@@ -11,12 +12,12 @@ import { ask, Credentials, issuer, type SecuredNode, startSecuredNode } from "..
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
-import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
-import { runtimeCommand } from "../support/runtime.ts";
+import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { withCluster } from "../support/with-cluster.ts";
 
 const options = { timeout: 120_000 };
-const [folder, sources, data] = [temporaryFolder(), temporaryFolder(), temporaryFolder()];
+const [folder, data] = [temporaryFolder(), temporaryFolder()];
 const namesOf = ({ streams }: StreamList) => streams.map(({ name }) => name);
 const previewsOf = ({ streams }: StreamList) =>
   streams.map(({ preview }) => preview && Buffer.from(preview).toString());
@@ -268,8 +269,7 @@ test("an older node lists by name, without previews, and never in the wrong orde
   ...options,
   ...needsRelease(thirdReleasedCommit),
 }, async (t) => {
-  unpackReleased(sources, thirdReleasedCommit);
-  const old = await startNode({ data, program: runtimeCommand("./src/cli/main", `file://${sources}/`) });
+  const old = await startNode({ data, program: releasedProgram(thirdReleasedCommit) });
   t.after(() => old.end("SIGKILL"));
   await using client = connect(old.url);
   for (const name of "ab") await client.stream(name).create();

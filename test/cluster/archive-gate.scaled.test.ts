@@ -1,4 +1,5 @@
 /** The gate `archive` and the archive's commands, on three nodes and in a rolling upgrade from release 1e7a800. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -20,7 +21,8 @@ import type { NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 import { lead } from "./support/servers.ts";
 
@@ -56,14 +58,23 @@ async function valuesAt(url: string): Promise<string[]> {
   return await valuesOf(client, "orders");
 }
 
-test("the gate opens once all nodes share one archive, and the commands cover them all", { timeout }, async (t) => {
+test("the gate opens once all nodes are upgraded and share one archive, and the commands cover them all", {
+  timeout,
+  ...released,
+}, async (t) => {
   const [shared, own] = [newFolder(), newFolder()];
-  const nodes = ids.map((id) => ({ id, args: id === "c" ? [] : archiveArgs(shared) }));
+  const nodes = ids.map((id) =>
+    id === "c" ? { id, program: releasedProgram(secondReleasedCommit) } : { id, args: archiveArgs(shared) },
+  );
   const cluster = await startCluster({ nodes });
   t.after(() => cluster.close());
   const [a = "", b = "", c = ""] = cluster.urls;
   await fillSegments(a, "orders");
 
+  for (const stream of ["_meta", "orders"]) await lead({ id: "c", url: c }, stream);
+  await assertAllRejected(b, /these nodes can't: c \(version /);
+
+  await restart(cluster, "c", { program: cliCommand });
   await assertAllRejected(a, /there is no --archive on node c|node "c" has no archive/);
   assert.deepEqual(filesIn(shared), []);
 
@@ -138,9 +149,8 @@ longTest(
     ...released,
   },
   async (t) => {
-    const [sources, archive] = [newFolder(), newFolder()];
-    unpackReleased(sources, secondReleasedCommit);
-    const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")], args: [] };
+    const archive = newFolder();
+    const old = { program: releasedProgram(secondReleasedCommit), args: [] };
     const upgraded = { program: cliCommand, args: archiveArgs(archive) };
     const cluster = await startCluster({ nodes: ids, ...old });
     t.after(() => cluster.close());

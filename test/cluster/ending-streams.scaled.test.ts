@@ -1,25 +1,23 @@
 /** Streams that close and expire in a cluster, through any node, and during an upgrade from release 1e7a800. */
+
 import assert from "node:assert/strict";
-import * as fs from "node:fs";
-import * as path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { clusterOperations, streamOperations } from "../../src/access/operations.ts";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
 import type { Cluster } from "../support/cluster.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
 import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { isGone, rest } from "./support/rest-calls.ts";
 import { SteadyWriter } from "./support/steady-writer.ts";
 
 const timeout = 400_000;
-const root = temporaryFolder();
 const threeNodes = { nodes: ["n0", "n1", "n2"], args: ["--retention-interval", "1s"] };
 
 test("every node reports a close and renews a stream, with or without a replica", { timeout }, () =>
@@ -129,9 +127,7 @@ longTest(
   "under load, the features wait for the last upgrade, and a downgrade works until their first use",
   withRelease,
   () => {
-    const sources = fs.mkdtempSync(path.join(root, "released-"));
-    unpackReleased(sources, secondReleasedCommit);
-    const released = [process.execPath, path.join(sources, "src/cli/main.ts")];
+    const released = releasedProgram(secondReleasedCommit);
     return withCluster({ ...threeNodes, program: released }, async (cluster) => {
       const client = connect(cluster.urls);
       const stream = client.stream("load", { codec: text });

@@ -1,13 +1,12 @@
 /** Positions with digests in a cluster: at nodes without a replica, and beside a node of the released version. */
+
 import assert from "node:assert/strict";
-import * as fs from "node:fs";
-import * as path from "node:path";
 import { test } from "node:test";
 import { atOffset, connect, readParts, toRequestError } from "../../src/client/index.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
 import { appendLines, EventReader, restCall, withoutDigests } from "../support/events.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 
@@ -37,10 +36,7 @@ async function readAt(url: string, previousDigest: Uint8Array) {
 }
 
 test("every node checks positions, and event ids get digests once all nodes accept them", options, async () => {
-  const root = temporaryFolder();
-  const released = fs.mkdtempSync(path.join(root, "released-"));
-  unpackReleased(released, secondReleasedCommit);
-  const old = [process.execPath, path.join(released, "src", "cli", "main.ts")];
+  const old = releasedProgram(secondReleasedCommit);
   await withCluster({ nodes: ["a", "b", { program: old }] }, async (cluster) => {
     const { nodes } = cluster;
     const { url } = cluster.node("a");

@@ -1,4 +1,5 @@
 /** Which clusters are finalized from their start, and so need only a majority for the first use of a feature. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
@@ -11,15 +12,15 @@ import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { needsIsolation } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 180_000;
 const withRelease = { timeout, ...needsRelease(thirdReleasedCommit) };
-const [folder, sources] = [temporaryFolder(), temporaryFolder()];
-if (hasReleased(thirdReleasedCommit)) unpackReleased(sources, thirdReleasedCommit);
-const released = [process.execPath, path.join(sources, "src/cli/main.ts")];
+const folder = temporaryFolder();
+const released = releasedProgram(thirdReleasedCommit);
 
 test("three new nodes lose their leader, and each first use succeeds at once", { timeout }, async () => {
   const known = await Credentials.create(path.join(folder, "certs"));

@@ -1,4 +1,5 @@
 /** The features that release 1e7a800 would get wrong, during and after a rolling upgrade from it. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -11,6 +12,7 @@ import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 
 const folder = temporaryFolder();
@@ -37,10 +39,10 @@ test("the release rejects a catalogue that has used a gated feature", options, a
 });
 
 test(
-  "view, backlogs, due times and new dead-letter routes wait for the last upgrade, and old routes keep working",
+  "closes, lifetimes, view, backlogs, due times and new dead-letter routes wait for the last upgrade, and old routes keep working",
   options,
   async () => {
-    const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
+    const program = releasedProgram(secondReleasedCommit);
     const known = await Credentials.create(path.join(folder, "certs"));
     const admin = await known.certificate("root", { roles: ["admin"] });
     const cluster = await startCluster({ nodes: ["n0", "n1", "n2"], tls: known.authority, program });
@@ -78,6 +80,7 @@ test(
       const value = btoa(new Date(Date.now() + delayMs).toISOString());
       return { stream: "later", records: [{ headers: [{ name: "tailrace-due", value }] }] };
     };
+    const lasting = { name: "lasting", settings: { idleTtlS: 3_600 } };
     const secret = "5".repeat(48);
     try {
       for (const name of ["a", "dead"]) await rpc(0, "StreamService/CreateStream", { name });
@@ -92,6 +95,8 @@ test(
         await rpc(0, "AccessService/SetPolicy", { policy: view.policy.replace("view", "contribute") }),
         await rpc(0, "AccessService/CreateToken", { allow: ["contribute"], streams: ["a"] }),
         await route(0, "new"),
+        await rpc(0, "StreamService/CloseStream", { name: "dead" }),
+        await rpc(0, "StreamService/CreateStream", lasting),
         await rpc(0, "LogService/Append", delayed(0)),
       ];
       for (const { message } of rejections) assert.match(message, /these nodes can't: n1 \(version .*n2 \(version/);
@@ -139,6 +144,8 @@ test(
         "token_signers",
         "view",
       ]);
+      assert.equal((await rpc(0, "StreamService/CreateStream", lasting)).status, 200);
+      assert.equal((await rpc(1, "StreamService/CloseStream", { name: "lasting" })).status, 200);
     } finally {
       await cluster.close();
     }

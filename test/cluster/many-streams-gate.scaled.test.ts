@@ -1,4 +1,5 @@
 /** The gate `many_streams`, with real processes and release 1e7a800. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -11,7 +12,8 @@ import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { longTest } from "../support/long.ts";
 import { createStreams, useManyStreams } from "../support/many-streams.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
-import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 import { appendValue, callRpc, metricAt, untilMetric, valuesAt, voters } from "./support/dormancy.ts";
@@ -27,15 +29,8 @@ async function rpc(url: string, name: string, message: object) {
   return { status: response.status, ...JSON.parse(await response.text()) };
 }
 
-/** The command that runs the release. */
-function releasedProgram(): string[] {
-  const sources = fs.mkdtempSync(path.join(folder, "released-"));
-  unpackReleased(sources, secondReleasedCommit);
-  return [process.execPath, path.join(sources, "src/cli/main.ts")];
-}
-
 test("the release starts with 10,000 streams, but never after stream 10,001", { timeout, ...released }, async () => {
-  const [program, data] = [releasedProgram(), path.join(folder, "standalone")];
+  const [program, data] = [releasedProgram(secondReleasedCommit), path.join(folder, "standalone")];
   const opened = await openFolder(data, undefined, undefined, { journalFileBytes: 64 << 20 });
   const streams = await streamsOf(opened);
   await createStreams(streams, fewStreamsMax);
@@ -55,11 +50,23 @@ test("the release starts with 10,000 streams, but never after stream 10,001", { 
   await assert.rejects(startNode({ data, program }), /Cannot read the catalogue of streams in _meta/);
 });
 
-test("behind the gate, a stream gets the replicas of a new factor, whichever node leads it", { timeout }, async () => {
+test("streams become dormant only after the upgrade and the gate, and then get the replicas of a new factor", {
+  timeout,
+  ...released,
+}, async () => {
   const ids = ["a", "b", "c"];
-  const cluster = await startCluster({ nodes: ids, folder });
+  const cluster = await startCluster({ nodes: ["a", "b", { program: releasedProgram(secondReleasedCommit) }], folder });
   try {
+    const last = cluster.node("c");
+    await appendValue(last, "idle", "old");
+    await last.restart({ program: cliCommand });
+    assert.equal(await metricAt(last, "tailrace_groups_dormant"), 0);
     await useManyStreams(cluster.urls);
+    await cluster.restart();
+    await untilMetric(last, "tailrace_groups_dormant", 1);
+    await appendValue(last, "idle", "new", { expectedOffset: "1" });
+    await callRpc(last, "StreamService/DeleteStream", { name: "idle" });
+
     const url = cluster.node("a").url;
     const votersOf = async (name: string) => (await rpc(url, "GetStream", { name })).stream?.replicas?.voters ?? [];
     // Each node gets one of these streams, so two of the marks are forwarded.
@@ -80,7 +87,7 @@ longTest(
     ...released,
   },
   async (t) => {
-    const program = releasedProgram();
+    const program = releasedProgram(secondReleasedCommit);
     const root = fs.mkdtempSync(path.join(folder, "upgrade-"));
     const cluster = await startCluster({ nodes: voters, folder: root, program });
     t.after(() => cluster.close());

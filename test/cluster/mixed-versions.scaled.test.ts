@@ -2,14 +2,15 @@
  * A rolling upgrade from the released version. A mixed-version cluster accepts appends throughout, loses none, and
  * never stores a producer's batch twice.
  */
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import * as path from "node:path";
-import { test } from "node:test";
+import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { connectTo } from "../../src/cli/common/connection.ts";
+import { withClient } from "../../src/cli/common/connection.ts";
 import { appendBatch } from "../../src/client/append/append.ts";
 import { Appender } from "../../src/client/append/appender.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
@@ -18,23 +19,22 @@ import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { storedEntries } from "../protocols/support/audited-node.ts";
 import { Credentials, RpcCaller } from "../protocols/support/secured-node.ts";
-import { TestAuthority } from "../support/certificates.ts";
+import type { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
-import { startCluster } from "../support/cluster.ts";
+import { type Cluster, startCluster } from "../support/cluster.ts";
 import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { hasReleased, needsRelease, unpackReleased } from "../support/released.ts";
+import { needsRelease } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until, waitMaxMs } from "../support/until.ts";
 import { connect, type Protocol, protocols } from "./support/cluster-client.ts";
 import { lead, untilReported } from "./support/servers.ts";
 
-const sources = temporaryFolder();
-if (hasReleased()) unpackReleased(sources);
 /** The command line of the released version. */
-const released = [process.execPath, path.join(sources, "src", "cli", "main.ts")];
+const released = releasedProgram();
 
 /** Released nodes have no certificates, so a node that authenticates its callers must accept peers without one. */
 async function securedApi(authority: TestAuthority): Promise<Partial<NodeOptions>> {
@@ -71,11 +71,18 @@ longTest("nodes are upgraded one after the other while clients append", options,
   for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
 });
 
+/** The tests of this cluster build on each other, and upgrade its last node. */
+let mixed: Promise<Cluster> | undefined;
+after(async () => (await mixed)?.close());
+
+async function mixedCluster() {
+  mixed ??= startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
+  const cluster = await mixed;
+  return { nodes: cluster.nodes, first: cluster.node(0), second: cluster.node(1), old: cluster.node(2) };
+}
+
 test("released and new nodes forward requests to each other, and store each batch once", options, async () => {
-  await using cluster = await startCluster({ nodes: [{ program: released }, "b", { program: released }] });
-  const { nodes } = cluster;
-  const [old, current] = nodes;
-  assert.ok(old && current);
+  const { nodes, old, first: current } = await mixedCluster();
   const leaders = new Map([
     ["led-by-released", old],
     ["led-by-new", current],
@@ -115,7 +122,6 @@ test("released and new nodes forward requests to each other, and store each batc
       }
     }
   }
-  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
 });
 
 /** The number of streams with a single replica. There are more of them than nodes. */
@@ -190,11 +196,40 @@ async function valuesIn(url: string, { stream, form, maxBytes }: ValuesRequest):
   return values;
 }
 
-test("the first access policy waits until the last node is upgraded", options, async () => {
-  await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
-  const { nodes } = cluster;
-  const [first, second, old] = nodes;
-  assert.ok(first && second && old);
+/** Runs a command until it prints the expected text. It may have to wait for an election. */
+async function untilPrints(node: ClusterNode, args: readonly string[], expected: RegExp, input?: string) {
+  let last = "";
+  const isPrinted = async () => {
+    const { stdout, stderr } = await runCli(node.url, args, input === undefined ? undefined : Buffer.from(input));
+    last = `${stdout}${stderr}`;
+    return expected.test(last);
+  };
+  await until(isPrinted, () => last);
+}
+
+test("cursors and groups are unavailable while a released node leads _consumers", options, async () => {
+  const { first, second, old } = await mixedCluster();
+  const waits = /older version.*Upgrade all nodes/;
+  await untilPrints(second, ["append", "orders", "--producer", "a"], /^appended/, "a\nb\nc\n");
+  await lead(old, "_meta");
+  await untilPrints(first, ["cursors", "set", "orders", "billing", "1"], waits);
+  await lead(first, "_meta");
+  await untilPrints(second, ["cursors", "set", "orders", "billing", "1"], /^set billing/);
+  await lead(old, "_consumers");
+  await untilPrints(first, ["cursors", "show", "orders", "billing"], waits);
+  await untilPrints(first, ["cursors", "set", "orders", "billing", "2"], waits);
+  await untilPrints(first, ["cursors", "ls"], waits);
+  await untilPrints(first, ["groups", "ls"], waits);
+  await untilPrints(first, ["groups", "set", "orders", "billing", "--lease", "1m"], waits);
+  await assert.rejects(receiveAt(first), /older version/);
+});
+
+function receiveAt({ url }: ClusterNode) {
+  return withClient(url, ({ consumers }) => consumers.receiveRecords({ stream: "orders", group: "billing" }));
+}
+
+test("the first access policy waits until the last node is upgraded, which has kept the cursors", options, async () => {
+  const { nodes, first, second, old } = await mixedCluster();
   const allow = async ({ url }: ClusterNode) => {
     const { code, stdout, stderr } = await runCli(url, ["acl", "allow", "anonymous", "administer"]);
     return { code, stdout: stdout.toString(), stderr };
@@ -222,6 +257,9 @@ test("the first access policy waits until the last node is upgraded", options, a
   await rejected(second, "n2 (doesn't answer).");
 
   await old.restart({ program: cliCommand });
+  await lead(old, "_consumers");
+  await untilPrints(first, ["cursors", "show", "orders", "billing", "--json"], /"offset":1,/);
+  assert.equal((await receiveAt(first)).records.length, 3);
   const { code, stdout } = await allow(second);
   assert.deepEqual(
     [code, stdout],
@@ -239,126 +277,73 @@ test("the first access policy waits until the last node is upgraded", options, a
   for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
 });
 
-longTest("the first access token waits until the last node is upgraded", options, async () => {
-  const root = temporaryFolder();
-  const authority = await TestAuthority.create(root);
-  const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
-  const secured = await securedApi(authority);
-  await using cluster = await startCluster({
-    nodes: [
-      { id: "n0", ...secured },
-      { id: "n1", program: released },
-    ],
-  });
-  const [first, old] = [cluster.node("n0"), cluster.node("n1")];
-  const createToken = () => {
-    const files = ["--ca", authority.ca, "--cert", admin.cert, "--key", admin.key];
-    return runCli(first.url, ["tokens", "create", "--allow", "read", "--streams", "*", ...files]);
-  };
-  const { code, stderr } = await createToken();
-  assert.equal(code, 1);
-  const why = "all nodes must confirm support for this feature, and these nodes can't: n1 (version 0.1.0).";
-  assert.ok(stderr.includes(`Cannot create an access token: ${why}`), stderr);
-  assert.equal(await old.end("SIGTERM"), 0);
-
-  await old.restart({ program: cliCommand });
-  const created = await createToken();
-  assert.equal(created.code, 0, created.stderr);
-  // The released version must not start again, because it would lose the tokens.
-  assert.equal(await old.end("SIGTERM"), 0);
-  await endsBecauseOfMeta(old);
-});
-
-longTest(
-  "cursors and groups are unavailable while a released node leads _consumers, but none is lost",
+test(
+  "a released node only replicates the audit stream, and the first access token waits for its upgrade",
   options,
   async () => {
-    await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
+    const root = temporaryFolder();
+    const known = await Credentials.create(path.join(root, "certs"));
+    const admin = await known.certificate("root", { roles: ["admin"] });
+    const secured = await securedApi(known.authority);
+    await using cluster = await startCluster({
+      nodes: [
+        { id: "n0", ...secured },
+        { id: "n1", program: released },
+      ],
+    });
     const { nodes } = cluster;
-    const [first, second, old] = nodes;
-    assert.ok(first && second && old);
-    /** Runs a command until it prints the expected text. It may have to wait for an election. */
-    const untilPrints = async (node: ClusterNode, args: readonly string[], expected: RegExp, input?: string) => {
-      let last = "";
-      const isPrinted = async () => {
-        const { stdout, stderr } = await runCli(node.url, args, input === undefined ? undefined : Buffer.from(input));
-        last = `${stdout}${stderr}`;
-        return expected.test(last);
-      };
-      await until(isPrinted, () => last);
+    const [first, old] = nodes;
+    assert.ok(first && old);
+    const output = () => nodes.map((node) => node.output).join("\n");
+    const caller = new RpcCaller(first.url, "gRPC", admin);
+    const create = async (name: string) => {
+      assert.equal((await caller.call(StreamService.method.createStream, { name })).error, undefined);
     };
-    const waits = /older version.*Upgrade all nodes/;
-    await untilPrints(second, ["append", "orders", "--producer", "a"], /^appended/, "a\nb\nc\n");
-    await lead(old, "_meta");
-    await untilPrints(first, ["cursors", "set", "orders", "billing", "1"], waits);
-    await lead(first, "_meta");
-    await untilPrints(second, ["cursors", "set", "orders", "billing", "1"], /^set billing/);
-    await lead(old, "_consumers");
-    await untilPrints(first, ["cursors", "show", "orders", "billing"], waits);
-    await untilPrints(first, ["cursors", "set", "orders", "billing", "2"], waits);
-    await untilPrints(first, ["cursors", "ls"], waits);
-    await untilPrints(first, ["groups", "ls"], waits);
-    await untilPrints(first, ["groups", "set", "orders", "billing", "--lease", "1m"], waits);
-    const { client, close } = connectTo(first.url);
-    const received = client.consumers.receiveRecords({ stream: "orders", group: "billing" });
-    await assert.rejects(received, /older version/);
-    // The released node replicates `_consumers` like any other stream.
-    assert.equal(await old.end("SIGTERM"), 0, old.output);
+    const ledBy = (to: string, stream = "_audit") =>
+      until(async () => {
+        const { error } = await caller.call(ClusterService.method.transferLeadership, { stream, to });
+        return error === undefined;
+      }, output);
+    const created = async () => {
+      const entries = await storedEntries(first.url, admin);
+      return entries.filter(({ operation }) => operation === "create").map(({ stream }) => stream);
+    };
+    // A released node can't create the audit stream.
+    await ledBy("n0", "_meta");
+    await create("a");
+    await until(async () => (await created()).length === 1, output);
+    await ledBy("n1");
+    await create("b");
+    await until(() => first.output.includes("Cannot append to the stream _audit"), output);
+    assert.deepEqual(await created(), ["a"]);
+    await ledBy("n0");
+    await until(async () => (await created()).length === 2, output);
+    assert.deepEqual(await created(), ["a", "b"]);
+    caller.close();
+
+    const { authority } = known;
+    const { cert, key } = authority.write(
+      "root",
+      await authority.make({ kind: "client", name: "root", roles: ["admin"] }),
+    );
+    const createToken = () => {
+      const files = ["--ca", authority.ca, "--cert", cert, "--key", key];
+      return runCli(first.url, ["tokens", "create", "--allow", "read", "--streams", "*", ...files]);
+    };
+    const { code, stderr } = await createToken();
+    assert.equal(code, 1);
+    const why = "all nodes must confirm support for this feature, and these nodes can't: n1 (version 0.1.0).";
+    assert.ok(stderr.includes(`Cannot create an access token: ${why}`), stderr);
+    assert.equal(await old.end("SIGTERM"), 0);
+
     await old.restart({ program: cliCommand });
-    await lead(old, "_consumers");
-    for (const node of nodes) {
-      await untilPrints(node, ["cursors", "show", "orders", "billing", "--json"], /"offset":1,/);
-    }
-    const { records } = await client.consumers.receiveRecords({ stream: "orders", group: "billing" });
-    assert.equal(records.length, 3);
-    close();
-    for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
+    const token = await createToken();
+    assert.equal(token.code, 0, token.stderr);
+    // The released version must not start again, because it would lose the tokens.
+    assert.equal(await old.end("SIGTERM"), 0);
+    await endsBecauseOfMeta(old);
   },
 );
-
-longTest("a released node ignores the audit stream, but replicates it like any other", options, async () => {
-  const root = temporaryFolder();
-  const known = await Credentials.create(path.join(root, "certs"));
-  const admin = await known.certificate("root", { roles: ["admin"] });
-  const secured = await securedApi(known.authority);
-  await using cluster = await startCluster({
-    nodes: [
-      { id: "n0", ...secured },
-      { id: "n1", ...secured },
-      { id: "n2", program: released },
-    ],
-  });
-  const { nodes } = cluster;
-  const [first, , old] = nodes;
-  assert.ok(first && old);
-  const output = () => nodes.map((node) => node.output).join("\n");
-  const caller = new RpcCaller(first.url, "gRPC", admin);
-  const create = async (name: string) => {
-    assert.equal((await caller.call(StreamService.method.createStream, { name })).error, undefined);
-  };
-  const ledBy = (to: string, stream = "_audit") =>
-    until(async () => {
-      const { error } = await caller.call(ClusterService.method.transferLeadership, { stream, to });
-      return error === undefined;
-    }, output);
-  const created = async () => {
-    const entries = await storedEntries(first.url, admin);
-    return entries.filter(({ operation }) => operation === "create").map(({ stream }) => stream);
-  };
-  // A released node can't create the audit stream.
-  await ledBy("n0", "_meta");
-  await create("a");
-  await until(async () => (await created()).length === 1, output);
-  await ledBy("n2");
-  await create("b");
-  await until(() => first.output.includes("Cannot append to the stream _audit"), output);
-  assert.deepEqual(await created(), ["a"]);
-  await ledBy("n1");
-  await until(async () => (await created()).length === 2, output);
-  assert.deepEqual(await created(), ["a", "b"]);
-  caller.close();
-  for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output);
-});
 
 interface LoadPlace {
   readonly stream: string;

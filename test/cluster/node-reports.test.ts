@@ -1,4 +1,5 @@
 /** GetNodeReports, with a node of the previous release if this clone has it. The tests run in order: the last ones end nodes. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -10,7 +11,8 @@ import type { NodeReport } from "../../src/wire/gen/tailrace/v1/debug_pb.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
-import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { hasReleased, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 120_000;
@@ -35,10 +37,7 @@ after(() => cluster?.close());
 
 function olderProgram(): { program?: string[] } {
   if (!hasReleased(secondReleasedCommit)) return {};
-  const sources = path.join(folder, "released");
-  fs.mkdirSync(sources);
-  unpackReleased(sources, secondReleasedCommit);
-  return { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
+  return { program: releasedProgram(secondReleasedCommit) };
 }
 
 async function reportsAt(url: string): Promise<NodeReport[]> {

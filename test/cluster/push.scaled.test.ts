@@ -1,8 +1,8 @@
 /** Push in clusters of processes: faults of the sending node, streams on other nodes, push keys and restores. */
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";
-import * as path from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
@@ -14,7 +14,8 @@ import { type Cluster, startCluster } from "../support/cluster.ts";
 import { isLong } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { type Pushed, type PushReceiver, startPushReceiver } from "../support/push-receiver.ts";
-import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until, waitMaxMs } from "../support/until.ts";
 
 const scene = backupScene();
@@ -161,12 +162,9 @@ test("a node of an earlier release, without a key or with another key fails SetS
   ...options,
   ...needsRelease(secondReleasedCommit),
 }, async (t) => {
-  const sources = scene.newPath();
-  fs.mkdirSync(sources);
-  unpackReleased(sources, secondReleasedCommit);
   const cluster = await startCluster({
     nodes: ["a", { role: "observer" }],
-    program: [process.execPath, path.join(sources, "src/cli/main.ts")],
+    program: releasedProgram(secondReleasedCommit),
   });
   t.after(() => cluster.close());
   await cluster.node("a").restart({ program: cliCommand, args });

@@ -1,6 +1,6 @@
 /** JWTs with a scope between nodes, and beside the last release without scopes. */
+
 import assert from "node:assert/strict";
-import * as path from "node:path";
 import { before, test } from "node:test";
 import { clockToleranceMicros } from "../../src/base/clock-tolerance.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -19,7 +19,8 @@ import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { signToken } from "../support/key-server.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 180_000;
@@ -54,13 +55,11 @@ async function untilServed({ url }: ClusterNode, method: string, request: object
   return last.body;
 }
 
-test("no node accepts a scope until all are upgraded, and the first one rules out a downgrade", {
+test("no node accepts a scope or a rule for each user until all are upgraded, and the first one rules out a downgrade", {
   ...needsRelease(thirdReleasedCommit),
   timeout,
 }, async () => {
-  const sources = temporaryFolder();
-  unpackReleased(sources, thirdReleasedCommit);
-  const program = [process.execPath, path.join(sources, "src", "cli", "main.ts")];
+  const program = releasedProgram(thirdReleasedCommit);
   await using cluster = await startCluster({ nodes: [{ program }, "b"], tls: known.authority, args });
   const [older, newer] = [cluster.node("a"), cluster.node("b")];
   await untilServed(newer, "AccessService/SetPolicy", { policy });
@@ -71,10 +70,21 @@ test("no node accepts a scope until all are upgraded, and the first one rules ou
   assert.equal((await askRpc(older.url, "LogService/Append", append, token)).status, 401);
   const { body } = await askRpc(newer.url, "LogService/Append", append, token);
   assert.match(body, /Cannot accept a token with a scope.*these nodes can't: a /);
+  const perUser = { policy: policy.replace('["*"]', '["users/{sub}/*"]'), expectedVersion: 1 };
+  const ana = await known.token("ana");
+  for (const node of [older, newer]) {
+    const rejection = await askRpc(node.url, "AccessService/SetPolicy", perUser, admin);
+    assert.match(rejection.body, node === older ? /invalid_argument/ : /these nodes can't: a /);
+    assert.equal((await askRpc(node.url, "StreamService/DeleteStream", { name: "a" }, ana)).status, 403);
+  }
 
   await older.restart({ program: cliCommand });
   for (const node of [newer, older]) await untilServed(node, "LogService/Append", append, token);
   assert.match(await untilServed(newer, "ClusterService/GetServers", {}), /"scopes"/);
+  await untilServed(older, "AccessService/SetPolicy", perUser);
+  for (const name of ["users/ana/a", "users/bob/a"]) await untilServed(older, "StreamService/CreateStream", { name });
+  await untilServed(older, "LogService/Read", { stream: "users/ana/a" }, ana);
+  assert.equal((await askRpc(older.url, "LogService/Read", { stream: "users/bob/a" }, ana)).status, 403);
 });
 
 test("with a node down, the others forward the largest scope, and renew each tab's read for each other", {

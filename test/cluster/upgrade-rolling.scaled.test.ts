@@ -2,39 +2,31 @@
  * A cluster goes from a released version to this one and back, one node at a time, as docs/reference/upgrades.md
  * describes. Only `test:long` starts from the releases before the latest.
  */
+
 import assert from "node:assert/strict";
-import * as fs from "node:fs";
-import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { appendBatch } from "../../src/client/append/append.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
-import {
-  fourthReleasedCommit,
-  needsRelease,
-  releasedCommit,
-  thirdReleasedCommit,
-  unpackReleased,
-} from "../support/released.ts";
+import { fourthReleasedCommit, needsRelease, releasedCommit, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 import { SteadyWriter } from "./support/steady-writer.ts";
 
 const options = { ...needsRelease(), timeout: 480_000 };
 const nodes = ["n0", "n1", "n2"];
-const sources = temporaryFolder();
 
 for (const commit of isLong ? [thirdReleasedCommit, fourthReleasedCommit] : [fourthReleasedCommit]) {
   test(`a cluster of ${commit} is upgraded under load, and a node can go back until it is finalized`, {
     ...needsRelease(commit),
     timeout: options.timeout,
   }, async () => {
-    const released = programOf(commit);
+    const released = releasedProgram(commit);
     await using cluster = await startCluster({ nodes, program: released });
     const [first, last] = [cluster.node(0), cluster.node(2)];
     const writers = cluster.urls.map((url, at) => writerAt(url, `from/n${at}`));
@@ -66,7 +58,7 @@ for (const commit of isLong ? [thirdReleasedCommit, fourthReleasedCommit] : [fou
 
 if (isLong) {
   test("a cluster is upgraded, downgraded and upgraded again, and no append fails", options, async () => {
-    const released = programOf(releasedCommit);
+    const released = releasedProgram(releasedCommit);
     await using cluster = await startCluster({ nodes, program: released });
     const writers = cluster.urls.map((url, at) => writerAt(url, `from/n${at}`));
     const progress = () => Promise.all(writers.map((writer) => writer.appendMore()));
@@ -105,7 +97,7 @@ if (isLong) {
   });
 
   test("a downgrade is not possible after cluster recover", options, async () => {
-    const released = programOf(releasedCommit);
+    const released = releasedProgram(releasedCommit);
     await using cluster = await startCluster({ nodes: ["n0", "n1", { id: "n2", program: released }] });
     await restart(cluster.node(2), cliCommand);
     for (const name of ["a", "b", "c"]) {
@@ -118,12 +110,6 @@ if (isLong) {
     await untilPrints(cluster.node(1), ["cluster", "status"], blocked);
     await assert.rejects(restart(cluster.node(2), cliCommand), /was declared lost/);
   });
-}
-
-function programOf(commit: string): string[] {
-  const folder = fs.mkdtempSync(path.join(sources, commit));
-  unpackReleased(folder, commit);
-  return [process.execPath, path.join(folder, "src", "cli", "main.ts")];
 }
 
 let createdCount = 0;

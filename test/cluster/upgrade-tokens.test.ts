@@ -1,4 +1,5 @@
 /** Access tokens beside the release that doesn't record which key vouches for their creators. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
@@ -8,16 +9,16 @@ import { startCluster } from "../support/cluster.ts";
 import { type ClusterNode, mutualTls } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 
 test("earlier tokens survive the upgrade, and the recipe for a stolen ca.key ends all tokens", {
   ...needsRelease(secondReleasedCommit),
   timeout: 300_000,
 }, async () => {
-  const [folder, sources] = [temporaryFolder(), temporaryFolder()];
-  unpackReleased(sources, secondReleasedCommit);
-  const released = [process.execPath, path.join(sources, "src", "cli", "main.ts")];
+  const folder = temporaryFolder();
+  const released = releasedProgram(secondReleasedCommit);
   let authority = await TestAuthority.create(path.join(folder, "stolen"));
   const run = async ({ url }: ClusterNode, ...args: readonly string[]) => {
     const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));

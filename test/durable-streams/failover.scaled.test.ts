@@ -1,13 +1,13 @@
 /** The stream's leader is killed repeatedly under the protocol's own producer and readers, behind a load balancer. */
+
 import assert from "node:assert/strict";
-import * as path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { DurableStream, DurableStreamError, FetchError, IdempotentProducer, stream } from "@durable-streams/client";
 import { caughtUp } from "../cluster/support/judge.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
-import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { startRoundRobinProxy } from "../support/round-robin-proxy.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -16,7 +16,6 @@ import { json, request } from "./requests.ts";
 /** A kill may fall between two batches. Then the test kills again. */
 const killsMax = 20;
 const kills = isLong ? killsMax : 1;
-const sources = temporaryFolder();
 const name = "orders";
 /** The producer sends five batches at a time. The test keeps a few more queued, so that each kill interrupts some. */
 const batchesQueued = 8;
@@ -156,8 +155,7 @@ test("the first typed stream of a cluster that lacks an older node gets a status
   timeout: 200_000,
   ...needsRelease(thirdReleasedCommit),
 }, async () => {
-  unpackReleased(sources, thirdReleasedCommit);
-  const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
+  const program = releasedProgram(thirdReleasedCommit);
   await withCluster({ nodes: ["a", "b", { program }] }, async (cluster) => {
     const [called, missing] = [cluster.node("a"), cluster.node("c")];
     await missing.end("SIGKILL");

@@ -1,4 +1,5 @@
 /** Closes and the errors of dead letters, from three nodes to `pushHandler`. The last test restarts the nodes. */
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as http from "node:http";
@@ -12,11 +13,12 @@ import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
-import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 
 const folder = temporaryFolder();
-const released = temporaryFolder();
+const mixedFolder = temporaryFolder();
 const options = { timeout: 180_000 };
 const nodes = ["a", "b", "c"];
 const secret = `whsec_${"a".repeat(32)}`;
@@ -102,9 +104,8 @@ test("beside an older node, a subscription can send records, but not closes, and
   ...options,
   ...needsRelease(thirdReleasedCommit),
 }, async (t) => {
-  unpackReleased(released, thirdReleasedCommit);
-  const program = [process.execPath, `${released}/src/cli/main.ts`];
-  const mixed = await startCluster({ nodes: ["a", { role: "observer" }], program, args: pushArgs(released) });
+  const program = releasedProgram(thirdReleasedCommit);
+  const mixed = await startCluster({ nodes: ["a", { role: "observer" }], program, args: pushArgs(mixedFolder) });
   t.after(() => mixed.close());
   await expectUpgradeHints(mixed.node("a").url);
   await mixed.node("a").restart({ program: cliCommand });

@@ -1,4 +1,5 @@
 /** No consumer skips the records that reuse the lost offsets of a shortened stream. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -12,7 +13,8 @@ import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
-import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 import { assertNoneSkipped, consume, stream } from "./support/consumed.ts";
 
@@ -185,9 +187,7 @@ test(
   "cluster recover is rejected while a node can't move consumers back",
   needsRelease(thirdReleasedCommit),
   async () => {
-    const sources = temporaryFolder();
-    unpackReleased(sources, thirdReleasedCommit);
-    const older = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
+    const older = { program: releasedProgram(thirdReleasedCommit) };
     await using cluster = await startCluster({ nodes: ["a", older, "c"] });
     const { url } = cluster.node("a");
     await using client = connect(url);

@@ -2,6 +2,7 @@
  * Every operation, on every front that serves it, is tried by the owner of a prefix, by another user, and with narrower
  * scopes. Only the owner succeeds. The others change nothing, and learn nothing.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -19,7 +20,8 @@ import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
-import { needsRelease, thirdReleasedCommit, unpackReleased } from "../support/released.ts";
+import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 import { clusterCases, userCases } from "./support/cases.ts";
 import { fronts, routesOf } from "./support/fronts.ts";
@@ -27,7 +29,7 @@ import { checkMatrix, checkOwnerRejected, checkStrangers, type MatrixOptions, po
 import { operator, policyOf, Scene } from "./support/scene.ts";
 
 const timeout = 300_000;
-const [folder, sources] = [temporaryFolder(), temporaryFolder()];
+const folder = temporaryFolder();
 const known = await Credentials.create(path.join(folder, "certs"));
 const admin = await known.certificate("root", { roles: ["admin"] });
 const receiver = await startPushReceiver();
@@ -126,8 +128,7 @@ longTest(
     ...needsRelease(thirdReleasedCommit),
   },
   async () => {
-    unpackReleased(sources, thirdReleasedCommit);
-    const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
+    const program = releasedProgram(thirdReleasedCommit);
     const ids = ["a", "b"];
     const runs = ids.flatMap((leader) => ids.map((called) => ({ leader, called, scenes: newScenes() })));
     const homes = opened.flatMap(({ sub, home, neighbour, neighbourHome }) => [

@@ -75,12 +75,13 @@ async function checkNotOutdated(path: string, { nodeId, diskId }: DataFolder): P
   if (copy?.isOutdated && copy.diskId === hex(diskId)) throw outdatedError({ folder: path, nodeId }, copy.original);
 }
 
-function catalogueCluster({ current }: Replicating): CatalogueCluster {
+function catalogueCluster({ current, logs }: Replicating): CatalogueCluster {
   return {
     propose: (change) =>
       current.serving?.proposals.propose(change, itself) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     renewAtLeader: (ids) => current.routing?.routed.renew(ids) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     caughtUp: () => current.routing?.routed.caughtUp() ?? Promise.reject(new NotLeaderError(metaGroup, null)),
+    wake: (id) => current.routing?.routed.wake(id, logs.replica(id)) ?? Promise.reject(new NotLeaderError(id, null)),
     mayTrimCatalogue: () => current.isOnAllNodes("short_lived_streams"),
   };
 }

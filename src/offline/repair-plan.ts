@@ -362,8 +362,7 @@ function pauseLines(plan: RepairPlan): string[] {
   });
   if ((catalogue?.streams ?? shortened).length === 0) return [];
   const resumption =
-    "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back. " +
-    "A stream whose lifetime ends before that still expires";
+    "only copies: the cluster resumes each once this node and all observers run. An observer's longer copy is used, and consumers move back";
   const which = catalogue ? "all streams" : "the streams that may lose records";
   return [...(hasPeers ? [resumption] : []), `retention and expiry: paused for ${which}. ${resumeHint}`];
 }

@@ -16,6 +16,7 @@ import { deadlineOf, isOver, type Lifetime } from "../model/lifetime.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import type { AgreedClock, AgreedTime } from "./agreed-clock.ts";
 import type { MetaLog } from "./meta-log.ts";
+import type { OnlyCopies } from "./only-copies.ts";
 import type { StreamRenewals } from "./renewals.ts";
 
 export interface ExpiryOptions {
@@ -23,6 +24,8 @@ export interface ExpiryOptions {
   readonly clock: Clock;
   readonly time: Pick<AgreedClock, "now">;
   readonly renewals: Pick<StreamRenewals, "use" | "isWaiting">;
+  /** Undefined on a standalone node. */
+  readonly onlyCopies?: OnlyCopies | undefined;
   /** Deletes a stream that has expired. */
   readonly remove: (id: number) => Promise<unknown>;
   readonly failed: (error: unknown) => void;
@@ -52,6 +55,9 @@ export class Expiry {
   readonly #deadlines = new Deadlines();
   /** Expired streams that wait because `deletionsMax` deletions are running, oldest first. */
   readonly #queued = new Set<number>();
+  /** Only copies that are being asked for a leader, and those that have had one since the last check. */
+  readonly #confirming = new Set<number>();
+  readonly #confirmed = new Set<number>();
   #running = 0;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
   /** The clock of the grace. It stands still during a stall. */
@@ -98,6 +104,7 @@ export class Expiry {
     if (this.#timer !== undefined || this.#isStopped || this.#deadlines.size === 0) return;
     this.#timer = every(this.#options.clock, checkEveryMs, () => {
       this.#check();
+      this.#confirmed.clear();
       if (this.#deadlines.size > 0) return;
       this.#timer?.cancel();
       this.#timer = undefined;
@@ -133,11 +140,29 @@ export class Expiry {
       // A quota gives an idle lifetime a fixed end too, which no use defers.
       const hasEnded = isOver(lifetime, nowMicros) && !isRetentionPaused;
       const waitMicros = hasEnded ? 0 : this.#waitMicros(id, lifetime, this.#resumedAtMs);
-      if (waitMicros === 0) expired.push({ id, renewedMicros: lifetime.renewedMicros });
+      if (waitMicros === 0 && this.#mayExpire(id)) expired.push({ id, renewedMicros: lifetime.renewedMicros });
       this.#deadlines.set(id, nowMicros + (waitMicros || retryMicros));
     }
     if (expired.length > 0) void this.#record(expired);
     this.#removeQueued();
+  }
+
+  #mayExpire(id: number): boolean {
+    const { onlyCopies, meta, failed } = this.#options;
+    if (!onlyCopies?.has(id) || this.#confirmed.has(id)) return true;
+    if (this.#confirming.has(id)) return false;
+    this.#confirming.add(id);
+    const confirmed = () => {
+      const stream = meta.catalogue.stream(id);
+      if (stream === undefined || stream.isDeleting) return;
+      this.#confirmed.add(id);
+      this.#track(stream);
+    };
+    void onlyCopies
+      .confirmInTurn(id)
+      .then(confirmed, failed)
+      .finally(() => this.#confirming.delete(id));
+    return false;
   }
 
   /** How long a stream whose deadline has passed must still be kept. */

@@ -31,6 +31,7 @@ import { LocalForks } from "./local-forks.ts";
 import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream, type StreamArchive } from "./local-stream.ts";
 import { type FirstStart, MetaLog, metaGroup } from "./meta-log.ts";
+import { OnlyCopies } from "./only-copies.ts";
 import { RecentBatches } from "./producers.ts";
 import { Quotas } from "./quotas/quotas.ts";
 import { type Renew, StreamRenewals } from "./renewals.ts";
@@ -98,6 +99,8 @@ export interface CatalogueCluster {
   readonly propose: (change: MetaChange) => Promise<unknown>;
   /** See `Streams.caughtUp`. */
   readonly caughtUp: () => Promise<void>;
+  /** Resolves once a stream has a leader. */
+  readonly wake: (id: number) => Promise<void>;
   /** Whether all nodes can follow a `_meta` that is trimmed. */
   readonly mayTrimCatalogue: () => boolean;
 }
@@ -131,6 +134,7 @@ export class LocalStreams implements Streams<LocalStream> {
   readonly #creations: Creations;
   readonly #retention: RetentionSchedule;
   readonly #expiry: Expiry;
+  readonly #onlyCopies: OnlyCopies | undefined;
   readonly #renewals: StreamRenewals;
   readonly #writers: WriterTimeouts;
   readonly #deletions = new Map<number, Promise<void>>();
@@ -187,7 +191,8 @@ export class LocalStreams implements Streams<LocalStream> {
     const nowMicros = () => time.now()?.earliestMicros;
     this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams, broken: options.broken });
     const remove = async (id: number) => await this.#deleteOnce(this.byId(id));
-    this.#expiry = new Expiry({ meta, clock, time, renewals, remove, failed });
+    this.#onlyCopies = cluster && new OnlyCopies(meta, cluster.wake);
+    this.#expiry = new Expiry({ meta, clock, time, renewals, remove, failed, onlyCopies: this.#onlyCopies });
     this.forks = new LocalForks({
       meta,
       quotas: this.quotas,
@@ -332,7 +337,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "stream", "appended to");
     const mayCreate = this.#options.createOnAppend && streamId === undefined;
-    if (mayCreate && isEnding(this.#byName.get(name))) await this.#deleteOnce(this.#byName.get(name));
+    if (mayCreate && isEnding(this.#byName.get(name))) await this.#freeName(name);
     if (mayCreate) checkNoDraft(this.#byName.get(name));
     if (!mayCreate || this.#byName.has(name)) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
@@ -357,7 +362,7 @@ export class LocalStreams implements Streams<LocalStream> {
     if (wishes.unlessForks && this.hasForks(name)) throw nameHasForks(name);
     const asked = this.#settingsOf(name, given);
     const settings = this.quotas.boundsOf(name).settings(asked, given);
-    if (isEnding(this.#byName.get(name))) await this.#deleteOnce(this.#byName.get(name));
+    if (isEnding(this.#byName.get(name))) await this.#freeName(name);
     const existing = this.#byName.get(name);
     checkNoDraft(existing);
     const pending = this.#creations.get(name);
@@ -392,8 +397,7 @@ export class LocalStreams implements Streams<LocalStream> {
   async #reserve(draft: NewDraft, requester: Requester | undefined): Promise<LocalStream> {
     const { name, settings } = draft;
     this.#checkServed();
-    const old = this.#byName.get(name);
-    if (isEnding(old)) await this.#deleteOnce(old);
+    if (isEnding(this.#byName.get(name))) await this.#freeName(name);
     const stream =
       this.#byName.get(name) ??
       (await (this.#creations.get(name) ?? this.#creations.start(name, settings, requester, { draft })).stream);
@@ -511,6 +515,17 @@ export class LocalStreams implements Streams<LocalStream> {
   #settingsOf(name: string, given: Partial<StreamSettings>): StreamSettings {
     const { defaults, limits } = this.#options;
     return fillSettings(withDefaults(this.defaults, name, given), defaults, limits);
+  }
+
+  /** Deletes the stream that is ending, unless a recovery pauses its expiry first. */
+  async #freeName(name: string): Promise<void> {
+    const stream = this.#byName.get(name);
+    if (stream && this.#onlyCopies?.has(stream.id)) {
+      await this.#onlyCopies.confirm(stream.id);
+      await this.#context.confirmCatalogue();
+      if (stream.deleted || !isEnding(stream)) return;
+    }
+    await this.#deleteOnce(stream);
   }
 
   /** Joins a deletion that is running. @param stream Undefined if it is deleted already. */

@@ -6,16 +6,17 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { flip, segmentsOf } from "../offline/folders.ts";
-import { run, runOk, valuesOf } from "../support/backups.ts";
+import { filesIn, run, runOk, valuesOf } from "../support/backups.ts";
 import type { Cluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
-import { fourthReleasedCommit, needsRelease, unpackReleased } from "../support/released.ts";
+import { fourthReleasedCommit, needsRelease } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { eagerRetention, retentionRounds } from "../support/retention.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { callRpc } from "./support/dormancy.ts";
 import { agreed } from "./support/judge.ts";
+import { lead } from "./support/servers.ts";
 import { fillStream } from "./support/stored-batches.ts";
 
 const timeout = 240_000;
@@ -66,6 +67,40 @@ test("a repaired only copy resumes by itself, beside a node that is down", { tim
   }),
 );
 
+test("a repaired only copy outlasts a lifetime that ended while its node was down", { timeout }, () =>
+  withCluster({ nodes: 3 }, async (cluster) => {
+    const [holder, other] = [cluster.node("a"), cluster.node("b")];
+    await lead(other, "_meta");
+    const lifetimeS = 12;
+    const expiresAt = new Date(Date.now() + lifetimeS * 1000).toISOString();
+    const lifetimes = { fixed: { expiresAt }, idle: { idleTtlS: lifetimeS }, intact: { expiresAt } };
+    // A stream is placed at the node of its first append.
+    const append = (stream: string, value: string, settings = {}) =>
+      callRpc(holder, "LogService/Append", { stream, records: [{ value: btoa(value) }], settings });
+    for (const [stream, lifetime] of Object.entries(lifetimes)) {
+      await append(stream, "kept", { replicationFactor: 1, ...lifetime });
+      await append(stream, `end of ${stream}`.padEnd(600_000));
+    }
+    await holder.end("SIGTERM");
+    await callRpc(other, "StreamService/CreateStream", { name: "witness", settings: { idleTtlS: lifetimeS } });
+    for (const file of filesIn(path.join(holder.data, "groups"))) {
+      const at = fs.readFileSync(file, "latin1").search(/end of (fixed|idle)/);
+      if (at >= 0) flip(holder.data, path.relative(holder.data, file), at);
+    }
+    assert.match(await runOk("", ["repair", holder.data, "--accept-loss"]), /fixed.*idle.*expiry: paused/s);
+    await using client = connect(other.url);
+    await until(async () => (await client.stream("witness").describe()) === undefined);
+    // A creation deletes the expired holder of its name first.
+    await assert.rejects(client.services.streams.createStream({ name: "fixed" }, { timeoutMs: 1_000 }));
+
+    holder.start();
+    await until(() => !fs.existsSync(path.join(holder.data, "repaired")));
+    for (const stream of ["fixed", "idle"]) assert.deepEqual(await valuesOf(client, stream), ["0:kept"]);
+    await client.services.streams.resumeRetention({ streams: ["fixed"] });
+    await until(async () => (await callRpc(other, "ClusterService/GetServers", {})).cluster.streams === "1");
+  }),
+);
+
 test("a repaired only copy waits for an observer, whose longer copy wins, also after a lost journal", { timeout }, () =>
   withCluster({ nodes: ["a", "b", "c", { id: "o", role: "observer" }] }, async (cluster) => {
     const { id, holder, other } = await onlyCopy(cluster);
@@ -91,9 +126,7 @@ test("a recovery pauses retention, and needs all nodes upgraded except the lost 
   timeout,
   ...needsRelease(fourthReleasedCommit),
 }, () => {
-  const sources = temporaryFolder();
-  unpackReleased(sources, fourthReleasedCommit);
-  const older = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
+  const older = { program: releasedProgram(fourthReleasedCommit) };
   return withCluster({ nodes: ["a", "b", older] }, async (cluster) => {
     const [a, c] = [cluster.node("a"), cluster.node("c")];
     const create = (at: number) =>

@@ -356,19 +356,22 @@ for (const engine of variantsOf([chromium, firefox, webkit])) {
     const other = await askAs(user);
     await using devices = await openDevices(engine, { user });
     const { laptop, phone } = devices;
+    await laptop.until(({ chats }) => chats.length === 2);
+    const { length } = await laptop.requests();
     const photoBytes = isLong ? 10_000_000 : 800_000;
     await phone.attach(photoBytes);
     await phone.ask("Look");
     await untilAnswered([laptop, phone], ["1", "What a nice photo."]);
     assert.deepEqual(await laptop.photos(), [photoBytes]);
 
-    const { length } = await laptop.requests();
     await laptop.ask("Count to 2");
     await untilAnswered([laptop, phone], ["1", "What a nice photo.", "1 2"]);
-    const requests = (await laptop.requests()).slice(length);
-    assert.equal(requests.filter(({ url }) => url.endsWith("/ListStreams")).length, 1);
+    const requests = async () => (await laptop.requests()).slice(length);
+    const lists = async () => (await requests()).filter(({ url }) => url.endsWith("/ListStreams")).length;
+    await until(async () => (await lists()) >= 2);
+    assert.equal(await lists(), 2, "one for each question");
     assert.deepEqual(
-      requests.filter(({ text }) => text.includes(other.id)),
+      (await requests()).filter(({ text }) => text.includes(other.id)),
       [],
     );
 

@@ -74,8 +74,11 @@ export class ChatPage<Window extends Pick<Tab, "evaluate"> = Tab> {
   }
 
   async newChat(): Promise<void> {
+    await until(() => this.tab.evaluate('Boolean(window.oldForm = document.querySelector("main form"))'));
+    // For Firefox, going from no fragment to an empty one is no change.
+    await this.tab.evaluate('history.replaceState(null, "", location.hash || "#unused")');
     await this.tab.evaluate('document.querySelector("nav .new").click()');
-    await this.until(({ questions }) => questions.length === 0);
+    await until(() => this.tab.evaluate("!oldForm.isConnected"));
   }
 
   /** Presses a button. The text goes into the page's text field, or into the dialog that the button opens. */

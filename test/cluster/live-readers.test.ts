@@ -56,7 +56,7 @@ for (const { name, holders, callsMax } of cases) {
     }
     for (const { marks, form } of readers) assert.deepEqual(marks, sent, form);
     // The cache time of Durable Streams needs the stream's settings, once a second.
-    const described = calls.filter((call) => call.endsWith("/GetStream")).length;
+    const described = calls.filter((call) => String(call).endsWith("/GetStream")).length;
     assert.ok(described <= 1 + (performance.now() - beganMs) / 1000, `${described} descriptions`);
     assert.ok(
       calls.length - described <= callsMax,

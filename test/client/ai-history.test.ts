@@ -218,14 +218,19 @@ for (const place of ["the cluster", "PostgreSQL"]) {
       let steps = 0;
       const call = () => ({ type: "tool-input-available", toolCallId: `${steps++}`, toolName: "browse", input: {} });
       using app = application({ answer: () => streamOf([{ type: "start-step" }, call()]) });
-      const chat = await app.open();
+      let sentBytes = 0;
+      const fetch = (_, init) => {
+        sentBytes += init.body.length;
+        return app.route(init);
+      };
+      const chat = await app.open({ isNew: true, follow: true, page: { fetch } });
       await chat.sendMessage({ text: "go" });
       for (let step = 0; step < 200; step++) {
         await chat.addToolOutput({ tool: "browse", toolCallId: `${step}`, output: "x".repeat(20_000) });
         await chat.sendMessage();
       }
       assert.deepEqual(await app.stored(), ["go", `${"[output-available]".repeat(200)}[input-available]`]);
-      assert.ok((await storedBytes(app)) < 200 * 22_000);
+      assert.ok(Math.max(await storedBytes(app), sentBytes) < 200 * 22_000);
     });
 
     test("an answer of 500 tokens stores at most twice its text plus 1 kB", options, async () => {
@@ -351,6 +356,41 @@ test("chats move into a new store on their next use, or all at once", { ...slow,
   await untilShown(watcher, turns("one", "two"));
   await moveChats(app.options);
   assert.deepEqual([await app.transport().list(), await app.streams()], [before, ["chats/foreign", "live/c"]]);
+});
+
+test("a store's history loads while the cluster is down", { ...slow, ...needsPostgres }, async (t) => {
+  using app = chatApp(tailrace, { store: database });
+  await app.post({ message: said("user", "slow") });
+  t.after(() => deleteChat(app.place));
+  const unary = () => Promise.reject(new Error("down"));
+  await using cutOff = connect(node.url, { transport: { unary } });
+  assert.deepEqual(textsOf(await app.open({ page: { tailrace: cutOff } })), ["slow"]);
+});
+
+test("a following tab reports a failed load, and outlasts a backend without the store", {
+  ...slow,
+  ...needsPostgres,
+}, async () => {
+  using app = chatApp(tailrace, { store: database });
+  const phone = await app.open();
+  await phone.sendMessage({ text: "one" });
+  const backends = [() => Promise.reject(new Error("offline"))];
+  const reasons: string[] = [];
+  const onError = ({ reason }) => reasons.push(reason);
+  const chat = await app.open({
+    follow: true,
+    onError,
+    page: { fetch: (_, init) => (backends.pop() ?? app.route)(init) },
+  });
+  await untilShown(chat, turns("one"));
+  assert.deepEqual([reasons, chat.error], [["unavailable"], undefined]);
+  const withoutStore = (init) => app.route(init, { store: undefined });
+  backends.push(withoutStore, withoutStore, withoutStore);
+  await phone.sendMessage({ text: "two" });
+  await until(() => {
+    assert.equal(textsOf(chat)[0], "one");
+    return textsOf(chat).includes("re two");
+  });
 });
 
 test("at a quota's limit the old chats go on, and deleting one makes room", slow, async () => {

@@ -26,6 +26,7 @@ export interface PageContext extends ChatPlace {
 /** A writer that is alive has moved its closed answer by then. */
 const moveAfterMs = 4_000;
 const followTriesMax = 10;
+const describeMaxMs = 3_000;
 /** A backend may die between storing an entry and waking the tabs. */
 const storePollMs = 30_000;
 
@@ -57,7 +58,7 @@ export class ChatReader {
       if (this.#ended?.answerId === answerId) return await withAnswer(state, this.#ended.answer);
       const { tailrace } = this.#context;
       const name = answerName(this.#context, answerId);
-      if ((await tailrace.stream(name).describe())?.closed === false) return state;
+      if (await mayBeRunning(tailrace, name)) return state;
       const reader = new AnswerReader(tailrace, name);
       await reader.catchUp();
       const { answer } = reader;
@@ -109,7 +110,10 @@ export class ChatReader {
   /** Calls `onChange` whenever the chat may have changed, until the signal aborts. */
   async watch(onChange: () => void, signal: AbortSignal): Promise<void> {
     const { tailrace, route } = this.#context;
-    const timer = setInterval(() => route.hasStore && !globalThis.document?.hidden && onChange(), storePollMs);
+    const timer = setInterval(
+      () => (route.hasStore || route.expectsStore) && !globalThis.document?.hidden && onChange(),
+      storePollMs,
+    );
     signal.addEventListener("abort", () => clearInterval(timer));
     for (const type of ["focus", "online"]) globalThis.addEventListener?.(type, onChange, { signal });
     for (let failures = 0; !signal.aborted; await pause(backoffMs(failures++), signal)) {
@@ -137,7 +141,7 @@ export class ChatReader {
   async #findLog(): Promise<ChatState> {
     const { route } = this.#context;
     const wasWatched = this.#watching !== undefined && this.#log.position !== undefined;
-    if (route.hasStore) await this.#readFrom("store");
+    if (route.hasStore || (this.#isLogFromStore && this.#log.position)) await this.#readFrom("store");
     else if ((await this.#readFrom("cluster")) || !(route.expectsStore || wasWatched)) return this.#log.state;
     else await this.#readFrom("store").catch((error) => route.expectsStore && Promise.reject(error));
     if (!route.hasStore) await this.#readFrom("cluster");
@@ -153,6 +157,8 @@ export class ChatReader {
       ? route.read(this.caller, known.position)
       : recordsInStream(tailrace, chatName(this.#context)).read(known.position);
     const log = await readLog(known, records);
+    // During a deployment, some backends may still lack the store that has the chat.
+    if (isStore && !route.hasStore && known.position) throw new ChatError("unavailable");
     if (isStore && !route.hasStore) return false;
     if (isStore !== this.#isLogFromStore) this.#watching?.abort();
     this.#log = log;
@@ -176,4 +182,12 @@ export class ChatReader {
     const isUnmoved = state && !state.old && unmovedTurn(state)?.answerId === answerId;
     if (isUnmoved) await this.#context.route.stop(this.caller, answerId);
   }
+}
+
+/** The history must not wait for an answer that is unavailable. Resuming waits for it, or reports why it can't. */
+function mayBeRunning({ services }: PageClient, name: string): Promise<boolean> {
+  return services.streams.getStream({ name }, { timeoutMs: describeMaxMs }).then(
+    ({ stream }) => !stream?.closed,
+    (error: unknown) => !isDeletion(toRequestError(error)),
+  );
 }

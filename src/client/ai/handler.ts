@@ -12,7 +12,7 @@ import { AnswerWriter, type Chunks, type WriterOptions } from "./answer-writer.t
 import { type ChatErrorReason, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
 import { chatName } from "./names.ts";
 import { turnRequestOf } from "./next-turn.ts";
-import { answerIdHeader, errorForOldPage } from "./old-format.ts";
+import { answerIdHeader, errorForOldPage, historyRequired } from "./old-format.ts";
 import { type Accepted, type Body, problemOf, type RecordPage } from "./request.ts";
 import { throwStoreError } from "./store.ts";
 import { type ChatOptions, defaultChatMaxBytes, StoredChat } from "./stored-chat.ts";
@@ -146,6 +146,7 @@ async function ask<Message extends UIMessage>(
 ): Promise<Response> {
   const { id: chatId } = body;
   const hasHistory = options.history !== false;
+  if (!hasHistory && body.chatIntent?.isLastStep && !body.messages) throw new InvalidRequest(historyRequired);
   // Equal requests share a named answer, so only an unnamed one may be deleted.
   const isNamed = isOldPage || !hasHistory;
   const answerId = isNamed ? (key ?? (await hashOf(JSON.stringify(body)))) : generateId();

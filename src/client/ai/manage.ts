@@ -2,10 +2,11 @@
  * What an application's own routes and jobs do with chats. Each function throws a `ChatError`, and is safe to repeat.
  * @module
  */
-import { type PageClient } from "../page-client.ts";
+
 import { generateId, type UIMessage } from "ai";
 import { concurrently } from "../../base/concurrently.ts";
 import type { ListedStream } from "../list.ts";
+import type { PageClient } from "../page-client.ts";
 import { ChatError, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
 import { type ChatLog, emptyLog } from "./chat-log.ts";
 import { headerIn, titleMaxLength, titleOf } from "./entries.ts";
@@ -105,8 +106,8 @@ export async function moveChats(options: ChatOptions): Promise<void> {
   if (typeof options.prefix !== "string") throw new TypeError('moveChats needs a prefix, such as "users/"');
   const move = async ({ name, closed }: ListedStream) => {
     const ofChat = store && placeOf(name, "chat");
-    const place = ofChat || (closed && placeOf(name, "answer"));
-    if (!place || !place.prefix.startsWith(options.prefix)) return;
+    const place = ofChat || (closed ? placeOf(name, "answer") : undefined);
+    if (!place?.prefix.startsWith(options.prefix)) return;
     // A read would renew a stream that doesn't move, so that it would never expire.
     const start = await lastRecordStart(tailrace, chatName(place));
     const stays = start !== undefined && (headerIn(start)?.chatId !== place.chatId || staysOld(start, { store }));

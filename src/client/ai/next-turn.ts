@@ -3,14 +3,14 @@
  * tool calls. Only a trusted page that is current may change more.
  * @module
  */
-import { generateId, isToolUIPart, type UIMessage } from "ai";
+import { generateId, type UIMessage } from "ai";
 import { hashOf } from "../common/adapters.ts";
 import { ChatError, InvalidRequest } from "./chat-error.ts";
 import type { ChatState, Turn } from "./chat-state.ts";
 import type { Change } from "./entries.ts";
 import { lacksHistory } from "./old-format.ts";
-import { type Body, type Intent, intentOf, messagesIn } from "./request.ts";
-import { approvalsIn, resultsFor, withCallsClosed } from "./tool-calls.ts";
+import { type Body, type Intent, intentOf, lastStepOf, messagesIn } from "./request.ts";
+import { approvalsIn, callsOf, resultsFor, withCallsClosed } from "./tool-calls.ts";
 import { isEqual } from "./values.ts";
 
 export interface TurnRequest extends Intent {
@@ -45,13 +45,10 @@ export async function turnRequestOf(body: Body, key: string | undefined): Promis
   const question = continues === undefined && last?.role !== "assistant" ? last : undefined;
   const continued = sent.find(({ id, role }) => id === continues && role === "assistant");
   if (continues !== undefined && !continued) throw new InvalidRequest("The body lacks the message that it continues");
-  const parts = continued?.parts ?? [];
-  const lastStep = parts.slice(parts.findLastIndex(({ type }) => type === "step-start") + 1);
-  const results = lastStep
-    .filter(isToolUIPart)
-    .map((call) => [call.state, call.approval?.approved, call.output, call.errorText]);
+  const calls = callsOf(continued && lastStepOf(continued));
+  const results = calls.map((call) => [call.state, call.approval?.approved, call.output, call.errorText]);
   // Without `seen`, only the key tells a second regeneration from a retry.
-  const occasion = seen === undefined ? [parts.length, body.trigger === "regenerate-message" && key] : seen;
+  const occasion = seen === undefined ? [continued?.parts.length, body.trigger === "regenerate-message" && key] : seen;
   const hash = (await hashOf(JSON.stringify([occasion, continues, question && given.at(-1), results]))).slice(0, 32);
   // A body with one message can't mean anything but that message.
   const namesMessage = typeof body.messageId === "string" || !body.messages;

@@ -33,7 +33,7 @@ export const answerIdHeader = "idempotency-key";
 /** The `tab` of an old page's turn in a converted chat. */
 export const oldPageTab = "old";
 
-/** An old backend's response to a body without history. It has written nothing. */
+/** The response of a backend that needs the page's history. It has written nothing. */
 export const historyRequired = "The body must be JSON with the chat's id and messages";
 
 const notice: UIMessage = { id: "reload", role: "assistant", parts: [{ type: "text", text: "Reload the page." }] };

@@ -17,6 +17,8 @@ export interface Intent {
   readonly tab?: string | undefined;
   /** The number of the tab's messages. */
   readonly count?: number | undefined;
+  /** Whether `message` has only the last step, so that the requests of an agent don't grow with its steps. */
+  readonly isLastStep?: boolean | undefined;
 }
 
 export interface Body extends Record<string, unknown> {
@@ -57,6 +59,11 @@ export function intentOf(
   if (last?.role !== "assistant") return { after: messages.at(-2)?.id ?? null };
   if (trigger === "regenerate-message") return { after: last.id };
   return { continues: (messages.find(({ id, role }) => id === messageId && role === "assistant") ?? last).id };
+}
+
+export function lastStepOf(message: UIMessage): UIMessage {
+  const { parts } = message;
+  return { ...message, parts: parts.slice(parts.findLastIndex(({ type }) => type === "step-start") + 1) };
 }
 
 /** The messages of a body that has no problem. */

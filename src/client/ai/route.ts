@@ -9,7 +9,7 @@ import { ChatError, isChatErrorReason } from "./chat-error.ts";
 import type { ChatRecord } from "./chat-log.ts";
 import type { ChatList, ChatListOptions } from "./list.ts";
 import { answerIdHeader, historyRequired } from "./old-format.ts";
-import type { Accepted, Body, Intent, RecordPage } from "./request.ts";
+import { type Accepted, type Body, type Intent, lastStepOf, type RecordPage } from "./request.ts";
 
 export type SendRequest = Parameters<ChatTransport<UIMessage>["sendMessages"]>[0];
 /** What the application's hook gets. */
@@ -46,8 +46,15 @@ export class Route {
 
   /** Resolves when the backend has stored the turn. */
   async ask(request: SendRequest, chatIntent: Intent, key: string): Promise<Asked> {
-    const post = (messages: Body["messages"]) =>
-      this.#post(request, (body) => ({ ...body, messages: body.messages ?? messages, chatIntent }), { key });
+    const last = request.messages.at(-1);
+    const post = (fallback: Body["messages"]) => {
+      const bodyOf = (body: Partial<Body>) => {
+        const messages = body.messages ?? fallback;
+        const isCut = chatIntent.isLastStep && !messages && last && body.message === last;
+        return { ...body, ...(isCut && { message: lastStepOf(last) }), messages, chatIntent };
+      };
+      return this.#post(request, bodyOf, { key });
+    };
     // An old backend would take a missing list for an empty chat. It rejects null.
     const response = await post(request.messages.length === 0 ? [] : null).catch((error: unknown) =>
       error instanceof Error && error.message === historyRequired ? post(request.messages) : Promise.reject(error),

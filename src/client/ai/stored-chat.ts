@@ -4,8 +4,9 @@
  * - The entry has the stream's chunks, not the writer's, so that tabs and history agree after a stop.
  * @module
  */
-import { type GivenCloseReason } from "../../model/close-reason.ts";
+
 import { RecentValues } from "../../base/recent-values.ts";
+import type { GivenCloseReason } from "../../model/close-reason.ts";
 import { streamNameMaxBytes } from "../../model/stream-name.ts";
 import { fromCloseReason } from "../../wire/close-reason.ts";
 import { defaultIdleTtlMs } from "../common/adapters.ts";

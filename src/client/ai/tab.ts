@@ -152,6 +152,12 @@ export class Tab implements ChatTransport<UIMessage> {
     });
     void this.#reader.watch(wake, signal);
     const isBusy = () => chat.status === "submitted" || chat.status === "streaming";
+    const resume = (state: ChatState | ChatError) => {
+      this.#handedOver = state;
+      void chat.resumeStream().finally(wake);
+      this.#handedOver = undefined;
+    };
+    if (this.#loaded?.failure && !isBusy()) resume(this.#loaded.failure);
     for (let failures = 0; !signal.aborted; ) {
       while (isBusy() && !signal.aborted) await pause(busyPollMs, signal);
       const [posted, stopped] = [this.#posted, this.#stopped];
@@ -160,11 +166,7 @@ export class Tab implements ChatTransport<UIMessage> {
       // The state may be older than what the tab has done meanwhile.
       if (signal.aborted || isBusy() || posted !== this.#posted || stopped !== this.#stopped) continue;
       const isFailure = state instanceof ChatError;
-      if (isFailure ? !chat.error && this.#loaded?.failure : this.#catchUp(chat, state)) {
-        this.#handedOver = state;
-        void chat.resumeStream().finally(wake);
-        this.#handedOver = undefined;
-      }
+      if (!isFailure && this.#catchUp(chat, state)) resume(state);
       failures = isFailure ? failures + 1 : 0;
       await (isFailure && state.reason === "unavailable" ? pause(backoffMs(failures), signal) : waker.sleep());
     }
@@ -184,7 +186,16 @@ export class Tab implements ChatTransport<UIMessage> {
     // A failed edit has shortened the tab's messages. Another question must not complete that.
     const isAtEnd = this.#draft !== undefined && this.#draft.id !== last?.id;
     const count = messages.length;
-    const intent = { seen: this.#seen, after: isAtEnd ? undefined : after, continues, tab: this.#id, count };
+    // Programs from before `follow` may read the whole message in their route.
+    const isLastStep = (this.isFollowed && continues !== undefined && count > 1) || undefined;
+    const intent = {
+      seen: this.#seen,
+      after: isAtEnd ? undefined : after,
+      continues,
+      tab: this.#id,
+      count,
+      isLastStep,
+    };
     // The failed request may have left an abandoned answer, so a retry must not derive the same key.
     const lastId = this.#failure ? undefined : (this.#reading?.answerId ?? this.#seen ?? undefined);
     this.#reader.caller = request;

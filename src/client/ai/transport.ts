@@ -37,7 +37,7 @@ export interface LoadedChat<Message extends UIMessage = UIMessage> {
 type Chunks = ReadableStream<UIMessageChunk>;
 
 const chatsRememberedMax = 100;
-let sdkChecked: Promise<void> | undefined;
+let isSdkChecked = false;
 
 /** Use it as `useChat({ chat })`. A `useChat` that creates its own `Chat` stops it when it unmounts. */
 export class TailraceChatTransport<Message extends UIMessage = UIMessage> implements ChatTransport<Message> {
@@ -50,7 +50,8 @@ export class TailraceChatTransport<Message extends UIMessage = UIMessage> implem
     const { tailrace, prefix, store = false } = options;
     if (typeof prefix !== "string") throw new TypeError('The transport needs a prefix, such as "users/alice/"');
     this.#context = { tailrace, prefix, route: new Route(options as unknown as TailraceChatTransportOptions, store) };
-    sdkChecked ??= warnOfOldSdk().catch(() => {});
+    if (!isSdkChecked) warnOfOldSdk().catch(() => {});
+    isSdkChecked = true;
   }
 
   sendMessages(request: Parameters<ChatTransport<Message>["sendMessages"]>[0]): Promise<Chunks> {

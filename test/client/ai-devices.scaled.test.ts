@@ -174,6 +174,8 @@ async function run(seed: number, store: ChatStore | undefined, counts: Record<st
     const name = step === deletesAt ? "delete" : pick((isIdle(tab) ? choices : "stop stop reload").split(" "));
     history.push(`${step}: tab ${tabs.indexOf(tab)} ${name}, showing ${textsOf(tab)}`);
     await actions[name](tab, step);
+    // Each click has its own task. The SDK becomes busy only after some microtasks.
+    await new Promise((resolve) => setImmediate(resolve));
     // Otherwise the next step races with this one.
     if (user.between(0, 2) === 0) continue;
     await checkStored();

@@ -19,6 +19,8 @@ interface Place {
 
 /** The oldest request that holds bytes may exceed it, so that one always gets ahead. */
 const heldMaxBytes = 32 << 20;
+/** These never wait for the budget, so one user's photos don't delay the plain chats of others. */
+const smallChatMaxBytes = 256 << 10;
 const requestsPerChatMax = 128;
 const waitMaxMs = 30_000;
 const placeLifetimeMs = 10_000;
@@ -51,7 +53,7 @@ export async function admitted<Result>(chat: string, work: (hold: Hold) => Promi
       heldBytes += bytes - place.bytes;
       place.bytes = bytes;
       holders.add(place);
-      await waitUntil(() => firstOf(holders) === place || heldBytes <= heldMaxBytes);
+      await waitUntil(() => firstOf(holders) === place || heldBytes <= heldMaxBytes || bytes <= smallChatMaxBytes);
     });
   } finally {
     leave(place);

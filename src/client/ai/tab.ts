@@ -247,7 +247,8 @@ export class Tab implements ChatTransport<UIMessage> {
     if (this.#failure === "other" && turn?.answer && turn.answerId === this.#seen) return false;
     const draft = showState(chat, state, this.#draft);
     // An error remains while it explains a draft, a rejection, or the end of the last answer.
-    const isOutdated = turn && (turn.answerId !== this.#seen || turn.answer?.closeReason === "done");
+    const wasUnavailable = chat.error instanceof ChatError && chat.error.reason === "unavailable";
+    const isOutdated = turn && (wasUnavailable || turn.answerId !== this.#seen || turn.answer?.closeReason === "done");
     if (isOutdated && !draft && (this.#failure ? this.#failure === "other" : chat.error instanceof ChatError))
       chat.clearError();
     if (this.#loaded?.failure) this.#loaded = {};

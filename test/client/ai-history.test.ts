@@ -1,6 +1,7 @@
 /** A chat's history with the real SDK, in the cluster and in PostgreSQL. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { Chat } from "@ai-sdk/react";
 import { isToolUIPart, jsonSchema, lastAssistantMessageIsCompleteWithToolCalls, type UIMessageChunk } from "ai";
 import { type ChatStore, deleteChat, moveChats, readChat, renameChat, shareChat } from "../../src/client/ai/index.ts";
 import { postgresStore } from "../../src/client/ai/postgres.ts";
@@ -471,6 +472,18 @@ test("a following tab keeps the error of a lost regeneration, and can repeat it"
   assert.deepEqual([textsOf(chat), chat.error?.message], [["q"], "offline"]);
   await chat.sendMessage();
   assert.deepEqual(await app.stored(), turns("q"));
+});
+
+test("a second Chat on the same transport drops no turn, and catches up when it is followed", slow, async (t) => {
+  using app = chatApp(tailrace);
+  const transport = app.transport();
+  for (const text of ["one", "two"]) await new Chat({ id: "c", transport }).sendMessage({ text });
+  for (const chat of [1, 2].map(() => new Chat({ id: "c", transport }))) {
+    const end = transport.follow(chat);
+    t.after(end);
+    await untilShown(chat, turns("one", "two"));
+    end();
+  }
 });
 
 test("transient data reaches the tab that asked, and is not stored", slow, async () => {

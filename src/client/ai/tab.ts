@@ -146,6 +146,9 @@ export class Tab implements ChatTransport<UIMessage> {
     const { wake } = waker;
     const followed = { chat, wake };
     this.#followed = followed;
+    // An earlier `Chat` may have used this tab, so this one may not show what the tab has read.
+    if (this.#seen && !this.#loaded) this.#shown = undefined;
+    if (this.#reading && !this.#loaded) this.#reading.isResumed = false;
     signal.addEventListener("abort", () => {
       if (this.#followed === followed) this.#followed = undefined;
       wake();
@@ -181,21 +184,9 @@ export class Tab implements ChatTransport<UIMessage> {
     const last = given.messages.at(-1);
     const messages = given.messages.filter((message) => message === last || !this.#oversized.has(message.id));
     const request = { ...given, messages };
-    const { after, continues } = intentOf(messages, request);
     if (messages.length === 1 && request.trigger === "submit-message" && !request.messageId) this.#seen ??= null;
-    // A failed edit has shortened the tab's messages. Another question must not complete that.
-    const isAtEnd = this.#draft !== undefined && this.#draft.id !== last?.id;
-    const count = messages.length;
-    // Programs from before `follow` may read the whole message in their route.
-    const isLastStep = (this.isFollowed && continues !== undefined && count > 1) || undefined;
-    const intent = {
-      seen: this.#seen,
-      after: isAtEnd ? undefined : after,
-      continues,
-      tab: this.#id,
-      count,
-      isLastStep,
-    };
+    const intent = this.#intentOf(request);
+    const { continues } = intent;
     // The failed request may have left an abandoned answer, so a retry must not derive the same key.
     const lastId = this.#failure ? undefined : (this.#reading?.answerId ?? this.#seen ?? undefined);
     this.#reader.caller = request;
@@ -213,11 +204,31 @@ export class Tab implements ChatTransport<UIMessage> {
       return asked;
     } catch (error) {
       const reason = error instanceof ChatError && error.reason;
-      if (this.#draft && (reason === "tooLarge" || reason === "quota")) this.#oversized.add(this.#draft.id);
+      const isOversized = (reason === "tooLarge" || reason === "quota") && request.trigger === "submit-message";
+      if (this.#draft && isOversized) this.#oversized.add(this.#draft.id);
       if (reason === "stale") this.#shown = undefined;
       this.#failure = reason === "stale" ? reason : "other";
       throw error;
     }
+  }
+
+  #intentOf(request: SendRequest): Intent {
+    const { messages } = request;
+    const { after, continues } = intentOf(messages, request);
+    const last = messages.at(-1);
+    // A failed edit has shortened the tab's messages. Another question must not complete that.
+    const followsFailure = this.#draft !== undefined && this.#draft.id !== last?.id;
+    // These may be the outdated messages of a second `Chat` with the same id and transport.
+    const mayBeOutdated = this.#seen !== undefined && !this.#loaded && !this.#followed;
+    return {
+      seen: this.#seen,
+      after: last?.role === "user" && (followsFailure || mayBeOutdated) ? undefined : after,
+      continues,
+      tab: this.#id,
+      count: messages.length,
+      // Programs from before `follow` may read the whole message in their route.
+      isLastStep: (this.isFollowed && continues !== undefined && messages.length > 1) || undefined,
+    };
   }
 
   /** Without an id, the response was lost. The log tells whether the request has started an answer. */

@@ -97,7 +97,7 @@ async function run(seed: number, store: ChatStore | undefined, counts: Record<st
   const history = [`seed ${seed}`];
   /** The texts of the questions that the backend has accepted, and of the answers that a tab has shown. */
   const acknowledged = new Set<string>();
-  /** What a user has seen when editing or regenerating an earlier message, or when deleting the chat. */
+  /** The texts that a user saw when editing or regenerating an earlier message, or when deleting the chat. */
   const dropped = new Set<string>();
   let hasFaults = true;
   let asking = 0;

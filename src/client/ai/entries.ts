@@ -22,7 +22,7 @@ export type Entry = Header &
     | { readonly type: "title" }
   );
 
-/** What a turn does to the messages, in this order. */
+/** A turn's changes to the messages, in this order. */
 export interface Change {
   /** Replaces all messages. An id stands for the stored message. */
   readonly history?: readonly (UIMessage | string)[] | undefined;

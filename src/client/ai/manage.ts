@@ -1,5 +1,5 @@
 /**
- * What an application's own routes and jobs do with chats. Each function throws a `ChatError`, and is safe to repeat.
+ * Functions for an application's own routes and jobs. Each one throws a `ChatError`, and is safe to repeat.
  * @module
  */
 

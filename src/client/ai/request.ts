@@ -6,7 +6,7 @@ import type { UIMessage } from "ai";
 import type { ChatRecord } from "./chat-log.ts";
 import { isObject } from "./values.ts";
 
-/** What a tab wants, whichever messages the body has. */
+/** The change that a tab requests, independent of the body's messages. */
 export interface Intent {
   /** The `answerId` of the last turn that the tab has shown. Null in a new chat, and absent if the tab can't tell. */
   readonly seen?: string | null | undefined;
@@ -71,7 +71,7 @@ export function messagesIn({ message, messages }: Body): readonly UIMessage[] {
   return messages ?? [message as UIMessage];
 }
 
-/** What is wrong with a body, if anything. */
+/** The error message for a malformed body. */
 export function problemOf(body: unknown): string | undefined {
   const { id, message, messages, chatIntent = {}, stopAnswer, readChat, listChats } = Object(body);
   if (typeof id !== "string") return "The body must be JSON with the chat's id";

@@ -12,7 +12,7 @@ import { answerIdHeader, historyRequired } from "./old-format.ts";
 import { type Accepted, type Body, type Intent, lastStepOf, type RecordPage } from "./request.ts";
 
 export type SendRequest = Parameters<ChatTransport<UIMessage>["sendMessages"]>[0];
-/** What the application's hook gets. */
+/** The request that the application's hook gets. */
 export type Caller = Pick<SendRequest, "chatId"> & Partial<SendRequest>;
 
 export interface Asked extends Accepted {
@@ -34,7 +34,7 @@ const placeholder: UIMessage = { id: "", role: "user", parts: [{ type: "text", t
 export class Route {
   /** The page's option. */
   readonly expectsStore: boolean;
-  /** What the backend has last said. */
+  /** From the backend's last response. */
   hasStore: boolean;
   readonly #options: HttpChatTransportInitOptions<UIMessage>;
 

@@ -13,9 +13,9 @@ import { waitAtMost } from "../../base/sleep.ts";
 import type { NewEnds } from "../../consumer/rewind.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
-import { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { type Address, Port, type PortOptions } from "../../http/port.ts";
+import { Turns } from "../../http/turns.ts";
 import type { Limits } from "../../model/limits.ts";
 import type { MemoryBudgets } from "../../model/memory-budgets.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
@@ -143,6 +143,7 @@ export function createApi(options: ApiOptions): Api {
   const { limits, clock, registry, logger, budgets, agreedMicros, permissions, openCalls, callers } = options;
   const settings: ApiSettings = { ...defaultApiSettings, ...options.settings };
   const drain = new Drain();
+  const turns = new Turns(clock);
   const metrics = new ApiMetrics(registry, {
     calls: () => drain.openCalls,
     connections: () => port.connections,
@@ -180,14 +181,14 @@ export function createApi(options: ApiOptions): Api {
     permissions,
     openCalls,
     ...options.consumers,
-    feeds: new Feeds(clock),
+    feeds: new Feeds({ clock, turns }),
     history: new History(clock),
     allocated: options.allocated,
     audit,
     callers,
     clients,
     responseMemory: new ResponseMemory(limits.answersMaxBytes, clock),
-    turns: new EventLoopTurns(clock),
+    turns,
   };
   registerReadinessMetric(registry, () => readinessOf(api).ready);
   const origins = new PageOrigins(settings.corsOrigins);

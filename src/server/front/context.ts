@@ -6,8 +6,8 @@ import { PlainBody, wholeBody } from "../../protocol/message-body.ts";
 import type { Call } from "../service/call/call.ts";
 import type { CallReports } from "../service/call-reports.ts";
 import type { ApiContext } from "../service/context.ts";
-import { takeTurn } from "../service/operations/encoding-memory.ts";
 import type { Pipeline } from "../service/pipeline.ts";
+import { smallRequestMaxBytes } from "../service/pipeline.ts";
 import type { UnsentResponses } from "../service/unsent-responses.ts";
 import type { Cors } from "./cors.ts";
 import type { Gzip } from "./gzip.ts";
@@ -29,31 +29,21 @@ export interface FrontContext extends ApiContext {
 /** A call that arrived by HTTP. */
 export type HttpCall = Call<Exchange>;
 
-/** A larger body may have so many records that it must not be decoded ahead of other clients' calls. */
-const decodedAtOnceMaxBytes = 64 << 10;
-
-/**
- * The decompressed body. `request_max_bytes` limits its size before and after decompression.
- * @param isOpaque The body is stored without being parsed.
- */
-export async function bodyOf(
-  web: WebRequest,
-  api: FrontContext,
-  call: HttpCall,
-  isOpaque = false,
-): Promise<Uint8Array> {
+/** The decompressed body. `request_max_bytes` limits its size before and after decompression. */
+export async function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Uint8Array> {
   const { requestMaxBytes: maxBytes } = api.limits;
   const encodings = encodingsIn(web.header("content-encoding"));
   const body = new PlainBody(maxBytes, web.header("content-length"));
   let bytes = await wholeBody(api, call, body);
   if (encodings.length > 0) bytes = await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) });
-  const turn = isOpaque ? undefined : decodingTurn(api, call, bytes);
+  const turn = decodingTurn(call, bytes);
   if (turn !== undefined) await turn;
   // The body may have been slow.
   call.authorize();
   return bytes;
 }
 
-export function decodingTurn(api: FrontContext, call: Call, { length }: Uint8Array): Promise<void> | undefined {
-  return length > decodedAtOnceMaxBytes ? takeTurn(api, call, length) : undefined;
+/** A request waits only once before it is decoded, so the requests of a client keep their order. */
+export function decodingTurn(call: Call, { length }: Uint8Array): Promise<void> | undefined {
+  return call.hadTurn && length <= smallRequestMaxBytes ? undefined : call.turn(length);
 }

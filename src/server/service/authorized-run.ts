@@ -113,6 +113,7 @@ async function followEach(api: ApiContext, needs: NeedsOf<"request">, request: u
     const field = `${list}[${at}].${key}`;
     const name = item[key] as string;
     checkStreamName(name, field);
+    if (at > 0) await call.turn();
     await api.openCalls.follow(call, needs.operation, name).catch((error) => Promise.reject(atField(error, field)));
   }
 }

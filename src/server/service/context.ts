@@ -4,7 +4,7 @@ import type { ConsumerGroups } from "../../consumer/groups.ts";
 import type { Receivers } from "../../consumer/receivers.ts";
 import type { RequestShares } from "../../consumer/request-shares.ts";
 import type { Clock } from "../../host/clock.ts";
-import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
+import type { Turns } from "../../http/turns.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { Limits } from "../../model/limits.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
@@ -76,7 +76,7 @@ export interface ApiContext extends Consumers {
   readonly responseMemory: ResponseMemory;
   /** Called with the size of large buffers that will soon be garbage. */
   readonly allocated: ((bytes: number) => void) | undefined;
-  readonly turns: EventLoopTurns;
+  readonly turns: Turns;
 }
 
 /** How long a client should wait before it retries, while the node is starting or stopping. */

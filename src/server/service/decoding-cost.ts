@@ -7,7 +7,7 @@ import type { BatchSlice } from "../../stream/types.ts";
 const recordBytes = 256;
 
 /**
- * The cost of decoding these batches, for `EventLoopTurns`, which limits the work per turn of the event loop. Each
+ * The cost of decoding these batches, as an estimate for `Turns`. Each
  * record, however small, adds a fixed cost.
  */
 export function decodingCost(slices: readonly BatchSlice[]): number {

@@ -8,8 +8,8 @@
  */
 
 import { withdraw } from "../../base/buffer-pool.ts";
-import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { Turns, TurnTaker } from "../../http/turns.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import type { ServedStream } from "../../routing/served-stream.ts";
 import type { BatchSlice } from "../../stream/types.ts";
@@ -19,18 +19,25 @@ import { decodingCost } from "./decoding-cost.ts";
 const readMaxBytes = 256 << 10;
 /** Batches that cost more to decode are not shared, because their encoding is too large to be kept in one piece. */
 const sharedMaxCost = 2 << 20;
-/** Limit on the readers that are served in one turn of the event loop. Each takes about 15 µs. */
-const readersPerTurnMax = 1_024;
+/**
+ * A client's further readers of a stream get a feed of their own, which can wait for that client's turns without
+ * delaying other clients. This many readers fit into one turn.
+ */
+const clientReadersMax = 64;
 /** Limit on the encodings of one shared read. Readers of other forms encode for themselves. */
 const formsMax = 16;
 
 /** A tail's position in one stream, or a long poll. */
 export interface FeedReader {
+  readonly call: TurnTaker;
   readonly stream: ServedStream;
   /** The offset whose record the reader is waiting for. Undefined if it can't take an offer now. */
   readonly waitsAt: number | undefined;
-  /** Called when the stream has changed, with its new batches if the feed has them. Never throws. */
-  changed(offer: SharedRead | undefined): void;
+  /**
+   * Called when the stream has changed, with its new batches if the feed has them. Never throws.
+   * @param hasTurn If false, the reader must ask for a turn before it sends anything.
+   */
+  changed(offer: SharedRead | undefined, hasTurn: boolean): void;
 }
 
 /** Whole batches of records that any number of readers send. Nobody may change or recycle them. */
@@ -50,24 +57,36 @@ export interface SharedRead {
   readonly encodings: Map<string, unknown> | undefined;
 }
 
-export class Feeds {
-  readonly #clock: Clock;
-  readonly #byStreamId = new Map<number, Feed>();
+interface FeedContext {
+  readonly clock: Clock;
+  readonly turns: Turns;
+}
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
+export class Feeds {
+  readonly #context: FeedContext;
+  /** By stream id, which is followed by the client in a client's own feed. */
+  readonly #all = new Map<string, Feed>();
+
+  constructor(context: FeedContext) {
+    this.#context = context;
   }
 
   /** Tells `reader` of each change of its stream, until it leaves the returned feed. */
   join(reader: FeedReader): Feed {
-    const { stream } = reader;
-    let feed = this.#byStreamId.get(stream.id);
+    const { stream, call } = reader;
+    let feed = this.#feedOf(`${stream.id}`, stream);
+    if (feed.readersOf(call.clientName) >= clientReadersMax)
+      feed = this.#feedOf(`${stream.id} ${call.clientName}`, stream);
+    feed.add(reader);
+    return feed;
+  }
+
+  #feedOf(key: string, stream: ServedStream): Feed {
+    const known = this.#all.get(key);
     // After a recovery, another stream may have the id of a deleted one.
-    if (feed === undefined || feed.stream.deleted) {
-      feed = new Feed(stream, this.#clock, this.#byStreamId);
-      this.#byStreamId.set(stream.id, feed);
-    }
-    feed.readers.add(reader);
+    if (known !== undefined && !known.stream.deleted) return known;
+    const feed: Feed = new Feed(stream, this.#context, () => this.#all.get(key) === feed && this.#all.delete(key));
+    this.#all.set(key, feed);
     return feed;
   }
 }
@@ -105,17 +124,19 @@ export class Feed {
   readonly stream: ServedStream;
   readonly readers = new Set<FeedReader>();
   readonly #stop: () => void;
-  readonly #all: Map<number, Feed>;
-  readonly #clock: Clock;
+  /** The number of readers, by client. */
+  readonly #clients = new Map<string, number>();
+  readonly #context: FeedContext;
+  readonly #onEnd: () => void;
   #isRunning = false;
   #hasChanged = false;
   /** The batches that came with the last change. */
   #committed: readonly StoredBatch[] | undefined;
 
-  constructor(stream: ServedStream, clock: Clock, all: Map<number, Feed>) {
+  constructor(stream: ServedStream, context: FeedContext, onEnd: () => void) {
     this.stream = stream;
-    this.#all = all;
-    this.#clock = clock;
+    this.#context = context;
+    this.#onEnd = onEnd;
     this.#stop = stream.watch((committed) => {
       this.#committed = committed;
       this.#hasChanged = true;
@@ -123,14 +144,32 @@ export class Feed {
     });
   }
 
+  readersOf(client: string): number {
+    return this.#clients.get(client) ?? 0;
+  }
+
+  add(reader: FeedReader): void {
+    this.readers.add(reader);
+    this.#count(reader, 1);
+  }
+
   /** The feed ends with its last reader. Does nothing if `reader` has left already. */
   leave(reader: FeedReader): void {
-    if (!this.readers.delete(reader) || this.readers.size > 0) return;
+    if (!this.readers.delete(reader)) return;
+    this.#count(reader, -1);
+    if (this.readers.size > 0) return;
     this.#stop();
-    if (this.#all.get(this.stream.id) === this) this.#all.delete(this.stream.id);
+    this.#onEnd();
+  }
+
+  #count({ call: { clientName } }: FeedReader, change: number): void {
+    const count = this.readersOf(clientName) + change;
+    if (count === 0) this.#clients.delete(clientName);
+    else this.#clients.set(clientName, count);
   }
 
   async #run(): Promise<void> {
+    const { turns } = this.#context;
     this.#isRunning = true;
     // The log is in the middle of a commit.
     await undefined;
@@ -139,10 +178,11 @@ export class Feed {
       const reading = this.#read();
       const offer = reading instanceof Promise ? await reading : reading;
       if (offer !== undefined && offer.nextOffset < this.stream.highWatermark) this.#hasChanged = true;
-      let served = 0;
       for (const reader of this.readers) {
-        reader.changed(offer);
-        if (++served % readersPerTurnMax === 0) await sleep(this.#clock, 0);
+        const isPassedOver = this.#clients.size > 1 && turns.isBehind(reader.call.clientName);
+        const turn = isPassedOver ? undefined : turns.take(reader.call);
+        if (turn !== undefined) await turn;
+        reader.changed(offer, !isPassedOver);
       }
     }
     this.#isRunning = false;
@@ -189,7 +229,7 @@ export class Feed {
     for (const { batch } of slices) bytes += batch.payload.length;
     const digest = new Uint8Array(last.batch.digest);
     const encodings = this.readers.size > 1 ? new Map() : undefined;
-    return { slices, startOffset, nextOffset, bytes, cost, digest, atMs: this.#clock.monotonicMs(), encodings };
+    return { slices, startOffset, nextOffset, bytes, cost, digest, atMs: this.#context.clock.monotonicMs(), encodings };
   }
 }
 

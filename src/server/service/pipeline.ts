@@ -1,6 +1,6 @@
 /**
- * The life cycle of every call, whichever front it arrives at: admit, authorize, route, run, report. A front only
- * decodes the request, and encodes the result or the error.
+ * The life cycle of every call, whichever front it arrives at: admit, wait for its turn, authorize, route, run, report.
+ * A front only decodes the request, and encodes the result or the error.
  * @module
  */
 
@@ -16,7 +16,7 @@ import { type Arrival, isPlainlyAnonymous } from "./auth/callers.ts";
 import { runAuthorized } from "./authorized-run.ts";
 import { Call } from "./call/call.ts";
 import type { Channel } from "./call/channel.ts";
-import { type Endpoint, isAboutStreams, permissionOf } from "./call/endpoint.ts";
+import { type Endpoint, isAboutStreams, isProbe, permissionOf } from "./call/endpoint.ts";
 import type { CallReports } from "./call-reports.ts";
 import { type ApiContext, stopping } from "./context.ts";
 import type { Protocol } from "./metrics/api-metrics.ts";
@@ -43,6 +43,15 @@ export interface PipelineOptions {
   readonly reports: CallReports;
 }
 
+/**
+ * A request with a larger body is read before it waits for its turn. Unread, it would count in no budget, and would fill
+ * the flow-control window of a connection that other clients may share.
+ */
+export const smallRequestMaxBytes = 512;
+/** Limit on the memory of the rejected requests that wait for their turn. Further ones are answered at once. */
+const rejectionsMaxBytes = 16 << 20;
+const rejectionBytes = 8 << 10;
+
 export class Pipeline {
   readonly #api: ApiContext;
   readonly #mapError: ErrorMapper;
@@ -50,6 +59,7 @@ export class Pipeline {
   /** Call ids begin with the start time, so that they are unique across restarts. */
   readonly #idPrefix: string;
   #count = 0;
+  #rejectionsBytes = 0;
   /** Defined while data requests wait for the node to start. */
   #startWait: StartWait | undefined;
 
@@ -66,8 +76,8 @@ export class Pipeline {
   }
 
   /**
-   * Admits a request, lets its front serve it, and reports the outcome. Synchronous unless a token must be verified, or
-   * the node is starting.
+   * Admits a request, lets its front serve it, and reports the outcome. Synchronous unless a token must be verified,
+   * the node is starting, or the client must wait for its turn.
    */
   serve<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>): void {
     // A forwarding node retries, and may find a better target meanwhile.
@@ -88,15 +98,25 @@ export class Pipeline {
       if (drain.admits(channel) || endpoint.isQuiet) this.#serveAdmitted(endpoint, channel, front);
       else rejected(stopping());
     };
-    const rejected = (error: unknown) => {
-      const { call, failure } = this.reject(endpoint, channel, front.protocol, error);
-      front.fail(call, failure);
-      front.ended?.();
-    };
+    const rejected = (error: unknown) => void this.#serveRejected(endpoint, channel, front, error);
     const { of } = endpoint.needs;
     const isByAddress = of === "address" || (of === "identity" && isPlainlyAnonymous(channel));
     if (isByAddress) clients.admitAnonymous(channel, admitted, rejected);
     else clients.admit(channel, admitted, of === "nothing" ? admitted : rejected);
+  }
+
+  /** Rejections take turns too. Otherwise a client that ignores its limits would get the most time. */
+  async #serveRejected<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>, error: unknown) {
+    const bytes = rejectionBytes + channel.headBytes;
+    if (isSmall(channel) && this.#rejectionsBytes + bytes <= rejectionsMaxBytes) {
+      const turn = this.#api.turns.take(new Call("", endpoint.name, channel, this.#api.callers.identified(channel)));
+      this.#rejectionsBytes += bytes;
+      if (turn !== undefined) await turn;
+      this.#rejectionsBytes -= bytes;
+    }
+    const { call, failure } = this.reject(endpoint, channel, front.protocol, error);
+    front.fail(call, failure);
+    front.ended?.();
   }
 
   /** Reports a request that is not admitted, and returns the error to send. */
@@ -170,7 +190,10 @@ export class Pipeline {
       call.body?.close();
       front.ended?.();
     };
-    front.serve(call).then(end, (error: unknown) => {
+    call.hadTurn = isSmall(channel);
+    const turn = call.hadTurn ? call.turn(0, isProbe(endpoint) ? "probes" : "calls") : undefined;
+    if (turn !== undefined && endpoint.isQuiet) channel.whenClosed((isComplete) => isComplete || call.end("canceled"));
+    (turn?.then(() => front.serve(call)) ?? front.serve(call)).then(end, (error: unknown) => {
       const failure = this.#mapError(error, call.context);
       front.fail(call, failure);
       end(failure);
@@ -178,7 +201,14 @@ export class Pipeline {
   }
 
   #newCall<C extends Channel>(endpoint: Endpoint, channel: C, caller: Caller | undefined): Call<C> {
-    const call = new Call(this.nextCallId(channel), endpoint.name, channel, caller, this.#api.openCalls);
+    const call = new Call(
+      this.nextCallId(channel),
+      endpoint.name,
+      channel,
+      caller,
+      this.#api.openCalls,
+      this.#api.turns,
+    );
     if (endpoint.isAppend) call.fate = "nothing_written";
     return call;
   }
@@ -200,4 +230,8 @@ export class Pipeline {
     this.#reports.ended(call, { protocol, code, failure, durationMs: durationMs ?? 0 });
     if (endpoint.isChange || failure !== undefined) this.#api.audit.ended(endpoint, call, code, failure);
   }
+}
+
+function isSmall(channel: Arrival): boolean {
+  return channel.isReceived && channel.unreadBytes <= smallRequestMaxBytes;
 }

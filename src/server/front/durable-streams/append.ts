@@ -25,7 +25,7 @@ export async function appendBody(
 ): Promise<WebResponse> {
   const options = appendOptionsIn(web);
   api.pipeline.authorizeEarly(logService.append, call, stream);
-  const body = await bodyOf(web, api, call, !call.channel.contentType.includes("json"));
+  const body = await bodyOf(web, api, call);
   const isBareClose = body.length === 0 && options.close !== undefined;
   const mediaType = isBareClose ? undefined : declaredType(web);
   const payload = mediaType === undefined ? body : payloadOf(body, mediaType, api.limits);

@@ -67,7 +67,7 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
     return receiptResponse(toJsonString(AppendResponseSchema, receipt, allFields), counts);
   }
   api.pipeline.authorizeEarly(logService.append, call, stream);
-  const body = await bodyOf(web, api, call, split === undefined);
+  const body = await bodyOf(web, api, call);
   // An empty body is an empty record, unless it closes the stream.
   const isRecord = split === undefined && !(options.close && body.length === 0);
   const isMarked = isRecord && body[0] === byteOrderMark[0] && takesJson(api, stream, settings);

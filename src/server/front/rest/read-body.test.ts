@@ -1,8 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ManualClock } from "../../../../test/support/manual-clock.ts";
 import { payloadOf } from "../../../../test/support/streams.ts";
-import { EventLoopTurns } from "../../../http/event-loop-turns.ts";
 import { BatchKind } from "../../../model/batch.ts";
 import { builtInSettings } from "../../../model/stream-settings.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
@@ -61,7 +59,7 @@ async function turnsDuring(work: Promise<unknown>): Promise<number> {
 
 test("other calls are served between the batches of a large response", async () => {
   const respond = (format: "json" | "text") => {
-    const options = { turns: new EventLoopTurns(new ManualClock()), headers: {} };
+    const options = { turns: { take: () => undefined }, headers: {} };
     return recordsResponse(answerOf(), { format, values: undefined }, options);
   };
   assert.ok((await turnsDuring(respond("json"))) >= batches, "as JSON");

@@ -7,7 +7,6 @@
 
 import { type JsonValue, toJson } from "@bufbuild/protobuf";
 import { byteLengthOf, joinBytes } from "../../../base/bytes.ts";
-import type { EventLoopTurns } from "../../../http/event-loop-turns.ts";
 import { eachRecord, recordValue, sliceRecords } from "../../../model/records.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
@@ -42,7 +41,7 @@ export interface Representation {
 }
 
 interface BodyOptions {
-  readonly turns: Pick<EventLoopTurns, "take">;
+  readonly turns: { take(bytes: number): Promise<void> | undefined };
   readonly headers: HeaderFields;
   /** See `Gzip.whole`. Undefined if the response must not be compressed. */
   readonly gzip?: ((parts: Uint8Array[]) => Promise<Uint8Array | undefined>) | undefined;

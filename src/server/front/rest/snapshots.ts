@@ -54,7 +54,7 @@ export async function putSnapshot(web: WebRequest, api: FrontContext, call: Http
     name,
     ...positionIn(query),
     contentType: mediaTypeOf(type) === formType ? "" : type,
-    value: await bodyOf(web, api, call, true).catch((error: unknown) => Promise.reject(withSaveHint(error))),
+    value: await bodyOf(web, api, call).catch((error: unknown) => Promise.reject(withSaveHint(error))),
   });
   // A failed command earlier in a pipeline must not erase the only copy of a state.
   if (request.value.length === 0 && !allowsEmpty)

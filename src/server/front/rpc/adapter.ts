@@ -45,8 +45,8 @@ export interface CallHandler {
   readonly handler: UniversalHandler;
   /** Throws if an uncompressed message must not be decoded. */
   readonly check: (message: Uint8Array) => void;
-  /** Resolves when the message of a unary Connect call may be decoded. */
-  readonly turn?: (message: Uint8Array) => Promise<void> | undefined;
+  /** Resolves when a message may be decoded. */
+  readonly turn?: ((message: Uint8Array) => Promise<void> | undefined) | undefined;
 }
 
 type Chunks = AsyncIterable<Uint8Array>;
@@ -88,7 +88,7 @@ export async function serveByConnect(
     // A proxy stops sending the request once the response begins, so the request is received first.
     if (isHalfDuplex) request = wholeRequest(api, call, request);
     // The connect-es handler gets only whole messages. It would keep each chunk, and allocate a declared length at once.
-    if (kind.isEnveloped) request = wholeEnvelopes(request, api.limits.requestMaxBytes, check);
+    if (kind.isEnveloped) request = wholeEnvelopes(request, api.limits.requestMaxBytes, { check, turn });
     else if (exchange.method !== "GET") {
       // A unary Connect call may have any HTTP content encoding. The connect-es handler gets the decoded body.
       request = wholeRequest(api, call, request, header.get(encodingHeader), header.get("content-length"));
@@ -189,12 +189,13 @@ async function* checked(messages: Chunks, check: CallHandler["check"], turn: Cal
 }
 
 /** Yields each message with its prefix. One that is too large or truncated is left to the handler to reject. */
-async function* wholeEnvelopes(body: Chunks, maxBytes: number, check: CallHandler["check"]): Chunks {
+async function* wholeEnvelopes(body: Chunks, maxBytes: number, { check, turn }: Omit<CallHandler, "handler">): Chunks {
   const chunks: Uint8Array[] = [];
   let missingBytes = prefixBytes;
   let hasPrefix = false;
-  const take = () => {
+  const take = async () => {
     const envelope = joined(chunks.splice(0));
+    await turn?.(envelope);
     if (((envelope[0] ?? 0) & compressedFlag) === 0) check(envelope.subarray(prefixBytes));
     return envelope;
   };

@@ -24,7 +24,7 @@ import { appendMethod, appendStreamMethod, undecodedRecords } from "../../../wir
 import type { Call } from "../../service/call/call.ts";
 import { decodingCost } from "../../service/decoding-cost.ts";
 import type { RpcOperation } from "../../service/operation.ts";
-import { takeTurn } from "../../service/operations/encoding-memory.ts";
+import { encodingTurn } from "../../service/operations/encoding-memory.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { AppendCommand } from "../../service/operations/requests.ts";
 import { appendCommand, jsonMaxRecords, readQuery, tailQuery } from "../../service/operations/requests.ts";
@@ -79,7 +79,12 @@ export function connectHandlers(api: FrontContext, operation: RpcOperation, read
         throw api.mapError(error, call.context);
       }
     };
-    const turn = (message: Uint8Array) => decodingTurn(api, call, message)?.then(() => call.authorize());
+    const turn = (message: Uint8Array) => {
+      if (methodKind !== "bidi_streaming") return decodingTurn(call, message);
+      // The body stops counting a streamed message as soon as it is complete.
+      memory.reserve(message.length);
+      return Promise.resolve(call.turn(message.length)).finally(() => memory.release(message.length));
+    };
     if (!hasCompressedMessages(call)) return { handler: shared[encoding], check, turn };
     // connect-es doesn't tell a decompressor its call, whose memory the output must count in.
     const counted = compressionsWithin(memory, check);
@@ -194,7 +199,7 @@ async function readOnce(
   const isLimited = encoding === "json" && query.form === "records";
   const maxRecords = isLimited ? Math.min(query.maxRecords ?? jsonMaxRecords, jsonMaxRecords) : query.maxRecords;
   const result = await api.pipeline.run(logService.read, { ...query, maxRecords }, call);
-  if (encoding === "json") await takeTurn(api, call, decodingCost(result.batches));
+  if (encoding === "json") await encodingTurn(call, decodingCost(result.batches));
   if (context.requestMethod === "GET") {
     context.responseHeader.set(
       "cache-control",

@@ -27,7 +27,7 @@ import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../s
 import { appendResponseBytes, readResponseParts, tailResponseParts } from "../../service/operations/responses.ts";
 import { streamService } from "../../service/operations/streams.ts";
 import type { TailFrame } from "../../service/operations/tail.ts";
-import { decodingTurn, type FrontContext, type HttpCall } from "../context.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
 import { sharedChunks, writeChunks } from "../frame-writing.ts";
 
 /** Serves a call on serialized messages. */
@@ -97,7 +97,6 @@ function onMessages(api: FrontContext, operation: RpcOperation): HotHandler {
   return {
     kind: "unary",
     async serve(request, call) {
-      await decodingTurn(api, call, request)?.then(() => call.authorize());
       const response = await api.pipeline.run(operation, parse(input, request, call.body) as never, call);
       assert(isMessage(response, output), "the operation returns its response message");
       return toBinary(output, response);

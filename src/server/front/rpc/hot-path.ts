@@ -21,7 +21,7 @@ import { EnvelopedBody, PlainBody, wholeBody } from "../../../protocol/message-b
 import { RequestBody } from "../../../protocol/request-body.ts";
 import { parseTimeout, timeoutFormats } from "../../../protocol/timeouts.ts";
 import type { Outcome } from "../../service/pipeline.ts";
-import type { FrontContext, HttpCall } from "../context.ts";
+import { decodingTurn, type FrontContext, type HttpCall } from "../context.ts";
 import { mayGzip } from "../gzip.ts";
 import { gzippedResponse } from "./gzipped-response.ts";
 import type { HotHandler } from "./hot-handlers.ts";
@@ -64,6 +64,8 @@ export async function serveHot(
         protocol === "grpc" ? new EnvelopedBody(maxBytes) : new PlainBody(maxBytes, exchange.header("content-length"));
       // The caller is checked again, because the body may have been slow.
       const request = await wholeBody(api, call, body);
+      const turn = decodingTurn(call, request);
+      if (turn !== undefined) await turn;
       call.authorize();
       const message = await handler.serve(request, call);
       const parts = partsOf(message);
@@ -74,6 +76,7 @@ export async function serveHot(
     }
     case "server_streaming": {
       const request = await wholeBody(api, call, new EnvelopedBody(maxBytes));
+      await decodingTurn(call, request);
       startMessages(exchange, protocol);
       await handler.serve(request, call);
       if (exchange.isClosed) return "canceled";

@@ -4,6 +4,7 @@ import { clientOf } from "../../../access/subject.ts";
 import { timerMaxMs } from "../../../base/timer-limit.ts";
 import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
+import type { Lane, Turns } from "../../../http/turns.ts";
 import { CallEndedError } from "../../../model/errors.ts";
 import type { Span, TracedRequest } from "../../../model/trace.ts";
 import type { HeldBody } from "../../../protocol/body-memory.ts";
@@ -59,7 +60,10 @@ export class Call<C extends Channel = Channel> implements Requester {
   isFollowed = false;
   /** Called while the call is followed, when the policy has changed or the credential was renewed. */
   onNewRights: (() => void) | undefined;
+  /** Whether the call waited for its first turn with its whole request. Otherwise it takes one before it decodes. */
+  hadTurn = false;
   readonly #guard: Guard | undefined;
+  readonly #turns: Turns | undefined;
   #routing: Routing;
   readonly channel: C;
   /** The caller that began the call, if `renew` has replaced it. */
@@ -72,7 +76,8 @@ export class Call<C extends Channel = Channel> implements Requester {
   #deadline: Timer | undefined;
   #leftMs: (() => number) | undefined;
 
-  constructor(id: string, rpc: string, channel: C, caller?: Caller, guard?: Guard) {
+  constructor(id: string, rpc: string, channel: C, caller?: Caller, guard?: Guard, turns?: Turns) {
+    this.#turns = turns;
     this.#guard = guard;
     this.id = id;
     this.rpc = rpc;
@@ -150,7 +155,7 @@ export class Call<C extends Channel = Channel> implements Requester {
     return this.caller && clientOf(this.caller.subject);
   }
 
-  /** The client whose shares of memory the call uses. It is the same on each node that the call is forwarded to. */
+  /** The client whose shares of memory and time the call uses. It is the same on each node that the call is forwarded to. */
   get clientName(): string {
     this.#clientName ??= this.channel.client?.name ?? this.subject ?? this.address;
     return this.#clientName;
@@ -220,6 +225,17 @@ export class Call<C extends Channel = Channel> implements Requester {
   }
 
   /**
+   * Asks for the client's turn, before a step that processes `bytes`. Returns undefined if the step may run now. After a
+   * wait, the call is authorized again, and fails if it has ended.
+   */
+  turn(bytes?: number, lane?: Lane): Promise<void> | undefined {
+    return this.#turns?.take(this, bytes, lane)?.then(() => {
+      if (this.#ended !== undefined) throw this.#ended;
+      if (!this.isFollowed) this.authorize();
+    });
+  }
+
+  /**
    * Like `race`, but skips its overhead if the call has no deadline, and returns `work` itself. A disconnect then
    * doesn't end the wait, so use this only for work that continues after the client has disconnected.
    */
@@ -230,26 +246,31 @@ export class Call<C extends Channel = Channel> implements Requester {
   /**
    * Resolves with the outcome of `work`, unless the call ends first. A call that only reads is then authorized again.
    * Other calls are not, because `work` may have made their change.
+   * @param takesTurn Whether the call continues in its client's turn. Appends don't, because that could reorder them.
    */
-  race<T>(work: Promise<T>): Promise<T> {
+  race<T>(work: Promise<T>, takesTurn = this.fate === undefined): Promise<T> {
     return new Promise((resolve, reject) => {
       const stop = this.onEnd(reject);
-      work.then(
-        (value) => {
-          stop();
-          try {
-            if (this.#onlyReads) this.authorize();
-            resolve(value);
-          } catch (error) {
-            reject(error);
-          }
-        },
-        (error: unknown) => {
-          stop();
+      const succeed = (value: T) => {
+        stop();
+        try {
+          if (this.#onlyReads) this.authorize();
+          resolve(value);
+        } catch (error) {
           reject(error);
-        },
-      );
+        }
+      };
+      const fail = (error: unknown) => {
+        stop();
+        reject(error);
+      };
+      if (takesTurn) work.then(this.#inTurn(succeed), this.#inTurn(fail));
+      else work.then(succeed, fail);
     });
+  }
+
+  #inTurn<T>(step: (outcome: T) => void): (outcome: T) => unknown {
+    return (outcome) => this.#turns?.take(this)?.then(() => step(outcome)) ?? step(outcome);
   }
 
   get #onlyReads(): boolean {

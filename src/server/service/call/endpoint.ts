@@ -37,6 +37,11 @@ export function isAboutStreams({ needs }: Endpoint): boolean {
   return needs.of === "request" || needs.of === "response" || needs.of === "subscription";
 }
 
+/** True for health checks, and the other endpoints that need no credential. */
+export function isProbe({ needs }: Endpoint): boolean {
+  return needs.of === "nothing" || needs.of === "address";
+}
+
 /** The permission's name in the audit log, which has one name for all reads and one for all appends. Empty for none. */
 export function permissionOf(needs: Endpoint["needs"]): string {
   if (!("operation" in needs)) return "";

@@ -198,6 +198,8 @@ class Intake {
     const { length, buffer } = command.payload;
     const heldBytes = buffer.byteLength > sharedBufferMaxBytes ? buffer.byteLength : length;
     body?.reserve(heldBytes);
+    const turn = this.#call.turn(length);
+    if (turn !== undefined) await turn;
     const gate = passGate(this.#api, command, this.#call);
     if (gate !== undefined) await gate;
     const stream = await this.#streamOf(command);

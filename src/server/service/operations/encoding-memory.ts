@@ -16,12 +16,10 @@ export function countEncoded(api: ApiContext, batchBytes: number): void {
   if (batchBytes >= countedMinBytes) api.allocated?.(memoryPerByte * batchBytes);
 }
 
-/** Waits until the call may encode or decode `bytes`: see `EventLoopTurns`. Rejects if the call has ended meanwhile. */
-export function takeTurn(api: ApiContext, call: Call, bytes: number): Promise<void> | undefined {
-  const turn = api.turns.take(bytes, call.clientName);
-  if (turn === undefined) return undefined;
-  call.body?.keepUntil(turn);
-  return api.responseMemory.pin(call, turn).then(() => {
-    if (call.ended !== undefined) throw call.ended;
-  });
+/** Larger steps have a lane of their own, so that a client's live readers don't wait behind its bulk reads. */
+const smallMaxBytes = 16 << 10;
+
+/** Asks for the turn to encode `bytes` of a response: see `Call.turn`. */
+export function encodingTurn(call: Call, bytes: number): Promise<void> | undefined {
+  return call.turn(bytes, bytes > smallMaxBytes ? "bulk" : "calls");
 }

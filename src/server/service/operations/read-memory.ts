@@ -95,7 +95,8 @@ async function patiently<T>(
   let reading: Promise<T> | undefined = start();
   if (await call.race(responseMemory.pin(call, settlesWithin(clock, reading, maxMs)))) return await reading;
   responseMemory.correct(call, 0);
-  await call.race(reading);
+  // Without a reservation, the batches must not wait for a turn.
+  await call.race(reading, false);
   const reserved = reserveAgain?.();
   // The batches can't wait without a reservation. Their piece is in the cache now.
   if (reserved !== undefined) reading = undefined;

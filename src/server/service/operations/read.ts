@@ -11,7 +11,7 @@ import { type ApiContext, openStreams } from "../context.ts";
 import { isWithin, type SharedRead } from "../feeds.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
-import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
+import { countEncoded, encodingTurn, memoryPerByte } from "./encoding-memory.ts";
 import { readBoundBytes, readWithinMemory } from "./read-memory.ts";
 import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
@@ -116,7 +116,7 @@ async function resolveAndRead(api: ApiContext, query: ReadQuery, endMs: number, 
     "tailrace.next_offset": answer.nextOffset,
     "tailrace.bytes": bytes,
   });
-  const turn = takeTurn(api, call, bytes);
+  const turn = encodingTurn(call, bytes);
   if (turn !== undefined) await turn;
   return answer;
 }
@@ -278,7 +278,7 @@ export async function waitUntil(
     offer = offered;
     waker.wake();
   };
-  const reader = { stream, waitsAt, changed };
+  const reader = { call, stream, waitsAt, changed };
   const feed = api.feeds.join(reader);
   const stops = [stream.hold(), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
   if (endsIfStale) stops.push(whenStale(api.clock, stream, end));
@@ -288,6 +288,7 @@ export async function waitUntil(
       // A stopping node responds at once without records, so that the client asks another node.
       if (api.drain.isDraining) break;
       await waker.sleep();
+      await call.turn();
     }
     return offer;
   } finally {

@@ -29,7 +29,7 @@ import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { noDigest, previousDigestOf, proveHistory } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
-import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
+import { countEncoded, encodingTurn, memoryPerByte } from "./encoding-memory.ts";
 import { readWithinMemory } from "./read-memory.ts";
 import { requestedStreamId } from "./requests.ts";
 
@@ -101,7 +101,7 @@ export async function getSnapshot(
   const bytes = response.value.length;
   countEncoded(api, bytes);
   api.metrics.read(call, 0, bytes);
-  await takeTurn(api, call, bytes);
+  await encodingTurn(call, bytes);
   call.authorize();
   return response;
 }

@@ -7,7 +7,6 @@
  * @module
  */
 
-import { sleep } from "../../../base/sleep.ts";
 import { invalidField, type TailraceError } from "../../../model/errors.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
 import type { NamedStream, Requester } from "../../../stream/types.ts";
@@ -25,8 +24,6 @@ interface ViewablePage {
 
 /** How many names are fetched from the catalogue at once. */
 const namesAtOnce = 128;
-/** The scan yields to other calls once it has run this long. A policy decision can take 0.1 ms. */
-const scanTurnMs = 4;
 /** Sorts after every character of a name, so a page that begins after `a/~` skips all names below `a/`. */
 const afterAllNames = "~";
 
@@ -67,7 +64,8 @@ async function pageByName(
   let nextPageToken = "";
   const patterns = viewablePatterns(api, call, prefix);
   const parts = partsOf(patterns, { after, limit: namesAtOnce }, (part) => openStreams(api).list(part, requester));
-  for await (const part of inTurns(api, parts, call)) {
+  for (const part of parts) {
+    await call.turn();
     for (const stream of part) {
       const { name } = stream;
       if (!name.toLowerCase().includes(wanted) || !api.permissions.allows(call, "view", name)) continue;
@@ -102,7 +100,8 @@ async function newestPage(
   let startId = 0;
   const patterns = viewablePatterns(api, call, prefixOf(request));
   const parts = partsOf(patterns, { after: "", limit: namesAtOnce }, (part) => openStreams(api).names(part));
-  for await (const part of inTurns(api, parts, call)) {
+  for (const part of parts) {
+    await call.turn();
     found.push(...part.filter(({ id, name }) => id >= startId && id < endId && name.toLowerCase().includes(wanted)));
     if (found.length <= 2 * limit) continue;
     found = newestOf(found);
@@ -127,14 +126,4 @@ function endIdOf(request: ListStreamsRequest): number {
 function foreignToken(): TailraceError {
   const hint = "Use next_page_token of the previous page, or omit it to get the first page";
   return invalidField("page_token", "it is not from a list with this prefix and order", hint);
-}
-
-async function* inTurns<T>({ clock }: ApiContext, parts: Iterable<T>, call: Call): AsyncGenerator<T> {
-  let turnEndMs = clock.monotonicMs() + scanTurnMs;
-  for (const part of parts) {
-    yield part;
-    if (clock.monotonicMs() < turnEndMs) continue;
-    await call.race(sleep(clock, 0));
-    turnEndMs = clock.monotonicMs() + scanTurnMs;
-  }
 }

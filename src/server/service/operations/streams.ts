@@ -425,6 +425,7 @@ export async function describeAll(
 ): Promise<StreamMessage[]> {
   const streams: StreamMessage[] = [];
   for (let at = 0; at < page.length; at += describedAtOnce) {
+    await call.turn();
     const some = page.slice(at, at + describedAtOnce);
     const described = await Promise.all(some.map((stream) => describeInList(stream, call, preview)));
     streams.push(...described.filter((description) => description !== undefined));

@@ -27,7 +27,7 @@ import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.
 import { type CheckedPosition, isOpenEnd, noDigest } from "../history.ts";
 import { withStream } from "../stream-by-name.ts";
 import { asUse } from "./as-use.ts";
-import { countEncoded, memoryPerByte, takeTurn } from "./encoding-memory.ts";
+import { countEncoded, encodingTurn, memoryPerByte } from "./encoding-memory.ts";
 import { isTrimmed } from "./read.ts";
 import { readBoundBytes } from "./read-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
@@ -217,6 +217,7 @@ class Tail {
     const mayBeginEarly = query.streams.length > 1 && openStreams(api).isStale !== undefined;
     const opening: OpeningStream[] = [];
     for (const [number, request] of query.streams.entries()) {
+      await call.turn();
       if (mayBeginEarly && mayOpenLate(request)) {
         const stream = new OpeningStream(this, number, request);
         opening.push(stream);
@@ -225,7 +226,10 @@ class Tail {
       } else this.#open.push(await openStream(this, number, request));
     }
     if (opening.length > 0) await this.#awaitOpening(opening);
-    for (const stream of this.#open) await this.send(stream.heartbeat());
+    for (const stream of this.#open) {
+      await call.turn();
+      await this.send(stream.heartbeat());
+    }
   }
 
   async #awaitOpening(opening: readonly OpeningStream[]): Promise<void> {
@@ -256,7 +260,11 @@ class Tail {
         this.#isDue = false;
         if (call.ended !== undefined) throw call.ended;
         if (api.drain.isDraining) await this.#sendLastFrames();
-        for (const stream of this.#open) await stream.turn();
+        for (const stream of this.#open) {
+          const turn = call.turn();
+          if (turn !== undefined) await turn;
+          await stream.turn();
+        }
         if (this.#open.some((stream) => stream.successor !== stream))
           this.#open = this.#open.flatMap((stream) => stream.successor ?? []);
       } while (this.#isDue && this.#open.length > 0);
@@ -361,6 +369,10 @@ class FollowedStream implements FeedReader {
     this.#release = stream.hold();
   }
 
+  get call(): Call {
+    return this.#tail.call;
+  }
+
   /** Feeds don't read control batches, so they have nothing for the form `stored`. */
   get waitsAt(): number | undefined {
     const { isIdle, memory, query } = this.#tail;
@@ -368,11 +380,11 @@ class FollowedStream implements FeedReader {
     return isWaiting && query.form !== "stored" ? this.#nextOffset : undefined;
   }
 
-  changed(offer: SharedRead | undefined): void {
+  changed(offer: SharedRead | undefined, hasTurn: boolean): void {
     const tail = this.#tail;
     const { stream } = this;
     const isUsable = offer !== undefined && this.#canUse(offer);
-    if (!isUsable || offer.cost > atOnceMaxCost || this.#needsCheck(offer.slices) || stream.deleted) {
+    if (!isUsable || !hasTurn || offer.cost > atOnceMaxCost || this.#needsCheck(offer.slices) || stream.deleted) {
       if (isUsable) this.#offer = offer;
       tail.wake();
       return;
@@ -524,7 +536,7 @@ class FollowedStream implements FeedReader {
     if (onSent === undefined && offer === undefined) countEncoded(api, bytes);
     for (const { batch, take } of slices) api.metrics.read(call, take, batch.payload.length);
     for (const part of offer ? [slices] : framesOf(slices, query.form, responseMaxBytes(query.maxBytes))) {
-      const turn = takeTurn(api, call, payloadBytes(part));
+      const turn = encodingTurn(call, payloadBytes(part));
       if (turn !== undefined) await turn;
       if (call.ended !== undefined) throw call.ended;
       const sent = tail.send(this.#frame(this.#advance(part, offer)));

@@ -66,7 +66,8 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
         yield create(WatchResponseSchema, { changes, caughtUp, stale: openStreams(api).isStale?.() || undefined });
         heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
       }
-      await sleepAtMost(clock, waker, watched.hasMore ? 0 : heartbeatAtMs - clock.monotonicMs());
+      if (!watched.hasMore) await sleepAtMost(clock, waker, heartbeatAtMs - clock.monotonicMs());
+      await call.turn();
     }
     throw call.ended;
   } finally {

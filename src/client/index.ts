@@ -33,6 +33,7 @@ export {
 } from "./common/errors.ts";
 export type { TokenRequest, TokenSource } from "./common/token.ts";
 export { connect, type ForkOptions, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
+export { type DeletedPrefix, type DeletePrefixOptions, deletePrefix } from "./delete-prefix.ts";
 export type { Fold, FoldOptions } from "./fold/fold.ts";
 export { type LatestByKeyOptions, latestByKey } from "./fold/latest-by-key.ts";
 export type { Folded } from "./fold/progress.ts";

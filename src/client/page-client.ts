@@ -79,7 +79,7 @@ export class PageClient {
   readonly #tails: SharedTails | undefined;
   #connection: Connection = { state: "connecting" };
   /** @internal */
-  protected readonly closed: SharedAbort = new SharedAbort();
+  readonly closed: SharedAbort = new SharedAbort();
   /** @internal */
   protected readonly committing: PendingWork = new PendingWork();
   readonly #closing = new SharedAbort();
@@ -164,7 +164,7 @@ export class PageClient {
   }
 
   /** The services, with the prefix's token for all calls. @internal */
-  protected servicesOf(prefix: string): NodeClient {
+  servicesOf(prefix: string): NodeClient {
     return this.#tokens ? this.#servicesFor({ prefix }) : this.services;
   }
 

@@ -38,6 +38,10 @@ export class ClusterForks implements Forks<ServedStream> {
     return this.#options.local.holderOf(name);
   }
 
+  descendantsOf(name: string, limit: number): string[] {
+    return this.#options.local.descendantsOf(name, limit);
+  }
+
   async find(name: string, id: number, requester: Requester = itself): Promise<ServedStream> {
     const { local, served, caughtUp } = this.#options;
     if (local.holderOf(name) !== id) await caughtUp(requester, name);

@@ -39,6 +39,17 @@ export class LocalForks implements Forks<LocalStream> {
     return stream === undefined || stream.log.hasExpired || stream.log.isDeleting ? undefined : stream.id;
   }
 
+  descendantsOf(name: string, limit: number): string[] {
+    const { catalogue } = this.#options.meta;
+    const names: string[] = [];
+    for (const id of catalogue.descendantsOf(name)) {
+      if (names.length === limit) break;
+      const fork = catalogue.stream(id);
+      if (fork !== undefined && !fork.isDeleting) names.push(fork.creation.name);
+    }
+    return names;
+  }
+
   async find(name: string, id: number): Promise<LocalStream> {
     const stream = this.#options.named(name);
     if (stream?.id === id && !stream.log.hasExpired) return stream;

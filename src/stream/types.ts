@@ -429,6 +429,8 @@ export interface Forks<S = Stream> {
   originOf(id: number): Fork | undefined;
   /** Id of the stream or draft that has a name, as far as this node knows. Undefined if that one is being deleted. */
   holderOf(name: string): number | undefined;
+  /** Up to `limit` names of the forks that descend from a name, as far as this node knows. */
+  descendantsOf(name: string, limit: number): string[];
   /** Like `Streams.find`, but also finds a draft. */
   find(name: string, id: number, requester?: Requester): Promise<S>;
   /** Creates a draft, unless the name is taken. Resolves with the id of the stream or draft that has the name. */

@@ -56,7 +56,7 @@ const helps = [
   { command: ["streams", "create"], says: ["--segment-max-bytes", "--segment-max-age"] },
   { command: ["streams", "describe"], says: ["--json"] },
   { command: ["streams", "fence"], says: ["--clear", "64 bytes"] },
-  { command: ["streams", "rm"], says: ["<stream...>"] },
+  { command: ["streams", "rm"], says: ["[stream...]", "--prefix"] },
   { command: ["cluster"], says: ["status", "members", "transfer", "add", "remove"] },
   { command: ["cluster", "status"], says: ["--watch", "--json"] },
   { command: ["cluster", "members"], says: ["--json"] },

@@ -1,4 +1,4 @@
-import { type Command, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { givenCloseReasons } from "../../model/close-reason.ts";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
@@ -180,12 +180,25 @@ export function addStreams(program: Command): void {
 
   clientCommand(streams, "rm", {
     summary: "delete streams with all their records",
-    description: "Deletes streams with all their records, without asking for confirmation.",
-    examples: ["tailrace streams rm orders logs/old"],
+    description: `
+      Deletes streams with all their records, cursors and groups. Named streams are deleted without a question.
+
+      With --prefix, it shows the streams and asks first. It succeeds only when none is left, and can be repeated.`,
+    examples: ["tailrace streams rm orders logs/old", "tailrace streams rm --prefix users/alice/"],
   })
-    .argument("<stream...>", "names of the streams")
+    .argument("[stream...]", "names of the streams")
+    .option("--prefix <prefix>", "delete all streams whose names begin with this; it must end with / or *", onlyPrefix)
+    .option("-y, --yes", "with --prefix: don't ask")
+    .option("--dry-run", "with --prefix: only list the streams")
     .option("--json", "print one JSON object for each deleted stream")
-    .action(async (names, options) => (await load()).deleteStreams(names, options));
+    .action(async (names, options) => {
+      const { prefix, dryRun } = options;
+      if ((prefix === undefined) === (names.length === 0))
+        throw new CommandError("give either names of streams or --prefix. Add --help for usage.", exitCodes.usage);
+      if (prefix !== undefined) return await (await import("./delete-prefix.ts")).deleteStreamsUnder(prefix, options);
+      if (dryRun) throw new CommandError("--dry-run needs --prefix.", exitCodes.usage);
+      await (await load()).deleteStreams(names, options);
+    });
 
   clientCommand(streams, "resume-retention", {
     summary: "let retention and expiry continue after a repair, a restore or a recovery",
@@ -203,6 +216,12 @@ export function addStreams(program: Command): void {
     .action(async (patterns, options) => (await load()).resumeRetention(patterns, options));
 
   addDefaults(streams);
+}
+
+/** Otherwise the last prefix would win, and the command would succeed without deleting the others. */
+function onlyPrefix(prefix: string, earlier: string | undefined): string {
+  if (earlier !== undefined) throw new InvalidArgumentError("Give only one prefix.");
+  return prefix;
 }
 
 function addDefaults(streams: Command): void {

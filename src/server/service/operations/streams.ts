@@ -69,6 +69,8 @@ import { watch } from "./watch.ts";
 
 const pageSizeMax = 1000;
 const pageSizeDefault = 100;
+/** Limit on the forks that the response to a deletion names. */
+const namedForksMax = 100;
 /** How many streams of a page are described concurrently. Each stream on another node takes a round trip. */
 const describedAtOnce = 16;
 /** Time limit for describing each remaining stream, once a page has used up its time budget (see `pageRequester`). */
@@ -435,8 +437,13 @@ export async function describeAll(
 
 async function deleteStream(api: ApiContext, request: DeleteStreamRequest, call: Call): Promise<DeleteStreamResponse> {
   const streamId = requestedStreamId(request);
-  const deletedId = await call.race(openStreams(api).delete(request.name, streamId, call));
-  return create(DeleteStreamResponseSchema, { streamId: fromPosition(deletedId) });
+  const streams = openStreams(api);
+  const deletedId = await call.race(streams.delete(request.name, streamId, call));
+  const mayView = (name: string) => api.permissions.allows(call, "view", name);
+  const forks = streams.forks
+    .descendantsOf(request.name, namedForksMax)
+    .filter((fork) => mayView(request.name) && mayView(fork));
+  return create(DeleteStreamResponseSchema, { streamId: fromPosition(deletedId), forks });
 }
 
 /** An append without records, except that it never creates the stream. */

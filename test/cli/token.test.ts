@@ -13,6 +13,7 @@ import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { LogService, TailResponseSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { BatchSchema, RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
+import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { keySetText, type SigningKey, signingKey, signToken } from "../support/key-server.ts";
@@ -157,9 +158,12 @@ describe("read --follow, cluster status --watch and a long append outlive", () =
       const expired = new Promise<void>((resolve) => {
         expire = resolve;
       });
+      let keptAliveWith = "";
+      const credentialOf = ({ requestHeader, values }: HandlerContext) =>
+        requestHeader.get("authorization")?.replace("Bearer ", "") ?? values.get(certificateName);
       /** Returns at once for the new credential. For the old one, waits until it expires, then fails the call. */
-      const serve = async (call: string, { requestHeader, values }: HandlerContext) => {
-        const shown = requestHeader.get("authorization")?.replace("Bearer ", "") ?? values.get(certificateName);
+      const serve = async (call: string, context: HandlerContext) => {
+        const shown = credentialOf(context);
         served.push(`${call} with ${shown}`);
         if (shown === "new") return;
         await expired;
@@ -188,6 +192,12 @@ describe("read --follow, cluster status --watch and a long append outlive", () =
               for await (const _ of requests) yield { appended: position };
             },
           });
+          router.service(StreamService, {
+            keepAlive(_, context) {
+              keptAliveWith = credentialOf(context);
+              return { streamId: 1n, writerTimeoutS: 1 };
+            },
+          });
           router.service(ClusterService, {
             async *watchServers(_, context) {
               yield {};
@@ -212,8 +222,15 @@ describe("read --follow, cluster status --watch and a long append outlive", () =
       const watcher = run("cluster", "status", "--watch");
       await until(() => served.length === 3);
       await renew();
+      // The append must notice the new credential even if a call in the background has presented it first.
+      await until(() => keptAliveWith === "new");
       expire();
-      await until(() => served.length === 6);
+      const errors = () => reader.stderr() + writer.stderr() + watcher.stderr();
+      await until(
+        () => served.length >= 6 || errors() !== "",
+        () => served.join(),
+      );
+      assert.equal(errors(), "");
       await writer.write(Buffer.from("a\n"));
       writer.closeInput();
       for (const { ended } of [reader, writer]) {

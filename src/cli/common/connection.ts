@@ -10,7 +10,7 @@ import { readAuthorities, readKeys, type TlsKeys } from "../../host/tls-files.ts
 import { type ClientTls, Http2Client } from "../../http/http2-client.ts";
 import type { SecuredConnection } from "../../http/secured-connection.ts";
 import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
-import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { DebugService } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { checkMayHaveToken } from "./bearer-token.ts";
 import { givenCredentials } from "./credentials.ts";
@@ -83,7 +83,7 @@ export class NodeTransports {
   readonly #pingIntervalMs: number;
   /** By origin. */
   readonly #clients = new Map<string, Http2Client>();
-  /** The credentials of the command's latest call. */
+  /** The credentials of the command's latest append or read. */
   #presented = { token: this.#token?.current(), certificateVersion: this.#tls.loadedCertificateVersion };
 
   constructor({ silenceMaxMs = 10_000 }: ConnectOptions = {}) {
@@ -113,8 +113,9 @@ export class NodeTransports {
     await this.#tls.load();
     const token = this.#token?.current();
     if (token !== undefined) request.headers.set("authorization", `Bearer ${token}`);
-    // Discovery runs in the background. If it counted, an open call would not learn that its credential is outdated.
-    if (!url.endsWith(`/${ClusterService.method.getServers.name}`)) {
+    // Discovery and keep-alives run in the background. If they counted, an open call would not learn that its
+    // credential is outdated.
+    if (url.includes(`/${LogService.typeName}/`)) {
       this.#presented = { token, certificateVersion: this.#tls.loadedCertificateVersion };
     }
     const response = await postOver(http2, url, request);

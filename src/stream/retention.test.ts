@@ -57,6 +57,23 @@ describe("firstKept()", () => {
   }
 });
 
+describe("a stream without retention", () => {
+  test("loses a small segment of trimmed records after an hour, and then rests", async () => {
+    const folder = new MemoryFolder();
+    const stream = await openStream(folder, {});
+    folder.rollAfterBatches = 100;
+    await append(stream, 2);
+    const laterMicros = folder.nowMicros + 3_601 * second;
+    await stream.trim(1);
+    assert.equal(await check(stream, laterMicros), false);
+    await stream.trim(2);
+    await check(stream, folder.nowMicros);
+    assert.deepEqual([folder.log(stream.id)?.base.offset, await check(stream, folder.nowMicros)], [0, false]);
+    await check(stream, laterMicros);
+    assert.deepEqual([folder.log(stream.id)?.base.offset, await check(stream, 2 * laterMicros)], [2, false]);
+  });
+});
+
 describe("retention of a stream whose log is being created", () => {
   test("waits for the first batch and drops nothing", async () => {
     const folder = await openFolder(temporaryFolder());

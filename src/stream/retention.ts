@@ -3,6 +3,7 @@
  * - By size: a segment is removed if the remaining segments still hold at least `retention_bytes`.
  * - By age: a segment is removed when its newest record is older than `retention_age_s`. The active segment is removed
  *   only if all its records have expired.
+ * - With any settings: a segment is removed once it is an hour old, if all records of the stream are trimmed.
  *
  * If a check finds nothing to remove, it notes when the next check is due, so most streams cost nothing most of the
  * time.
@@ -46,6 +47,8 @@ export type Kept =
 const catalogueSegments = 2;
 /** Maximum number of segments that one check covers. The next check continues from there. */
 const checkMaxSegments = 1000;
+/** A trim of all records leaves a small segment. A queue that is often empty gets a new one only this often. */
+const trimmedSegmentMicros = 3_600e6;
 const searchBytes = 64 << 10;
 const never = Number.POSITIVE_INFINITY;
 
@@ -68,6 +71,8 @@ export class StreamRetention {
    * append times are ahead of the clock, because such times don't tell how old the records are.
    */
   #firstSeen: ReadonlyMap<number, FirstSeen> | undefined;
+  /** A segment of trimmed records is too young to be removed before this time. */
+  #trimmedUntilMicros = 0;
 
   constructor(log: RetainedLog) {
     this.#log = log;
@@ -86,6 +91,7 @@ export class StreamRetention {
     const { replica, isDeleted, isDeleting, isCatalogue, machine, context } = this.#log;
     if (replica === undefined || isDeleted || isDeleting || replica.isCorrupt) return false;
     if (isCatalogue) return replica.segmentSizes().length > catalogueSegments && context.mayTrimCatalogue();
+    if (this.#mayDropTrimmed(replica, nowMicros)) return true;
     const { retentionBytes, retentionAgeS } = machine.facts.settings;
     if (retentionBytes === 0 && (retentionAgeS === 0 || nowMicros === undefined)) return false;
     if (this.#log.isRetentionPaused) return false;
@@ -99,6 +105,11 @@ export class StreamRetention {
   /** Decides which part of the log to keep at `nowMicros`. */
   async kept(replica: Replica, nowMicros: number | undefined): Promise<Kept> {
     if (this.#log.isCatalogue) return await keepFrom(replica, replica.segmentSizes().at(-catalogueSegments));
+    if (nowMicros !== undefined && this.#mayDropTrimmed(replica, nowMicros)) {
+      const [end, baseMicros] = [this.#log.logStart, await baseMicrosOf(replica)];
+      if (Math.abs(nowMicros - baseMicros) >= trimmedSegmentMicros) return { what: "nothing", end, hasSnapshot: false };
+      this.#trimmedUntilMicros = baseMicros + trimmedSegmentMicros;
+    }
     const { retentionBytes, retentionAgeS } = this.#log.machine.facts.settings;
     const { commit } = replica;
     const newest = newestOf(replica);
@@ -125,6 +136,13 @@ export class StreamRetention {
     if (base > 0 && first !== undefined) return await keepFrom(replica, first);
     this.#skip = skip;
     return { what: "all" };
+  }
+
+  /** Whether the files have records, all of them are trimmed, and they may be old enough. */
+  #mayDropTrimmed({ base, commit }: Replica, nowMicros: number | undefined): boolean {
+    const { logStart } = this.#log;
+    if (base.offset >= logStart || logStart < commit.offset) return false;
+    return nowMicros !== undefined && nowMicros >= this.#trimmedUntilMicros && !this.#log.isRetentionPaused;
   }
 
   /** Called after all records were removed. If only an empty segment is left, no check is due until the next append. */
@@ -224,6 +242,13 @@ async function keepFrom(replica: Replica, first: SegmentSize | undefined): Promi
   if (first === undefined) return { what: "all" };
   const offset = await offsetOf(replica, first);
   return offset === undefined ? { what: "all" } : { what: "some", index: first.firstIndex, offset };
+}
+
+/** Append time of the oldest batch in the files; 0 if a trim has just removed it. */
+export async function baseMicrosOf(replica: Replica): Promise<number> {
+  const { index } = replica.base;
+  const [checkpoint] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
+  return checkpoint?.appendTimeMicros ?? 0;
 }
 
 export function bytesOf(segments: readonly SegmentSize[]): number {

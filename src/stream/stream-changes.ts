@@ -28,6 +28,7 @@ import type { TrimOptions } from "./types.ts";
 /**
  * A trim of all records also removes the active segment if it has at least this size. A smaller segment is kept,
  * because starting a new one costs as much as ten trims, unless it counts against a quota or the trim drops a snapshot.
+ * Retention removes it later.
  */
 const emptiedSegmentMinBytes = 1 << 20;
 /** A snapshot begins a new segment if the active one has this size, so that a later trim can remove that one. */
@@ -83,7 +84,7 @@ export class StreamChanges {
     return this.#onReplica((replica) => this.#append(replica, controlKinds.archived, list));
   }
 
-  /** Begins a new segment, so that the active one can be archived. */
+  /** Begins a new segment, so that the active one can be archived or removed. */
   seal(): Promise<void> {
     return this.#onReplica((replica) => {
       const unchanged = { logStart: this.#log.machine.facts.logStart, baseIndex: replica.base.index };

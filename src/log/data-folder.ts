@@ -26,6 +26,7 @@ import { JournaledLog } from "./group-log.ts";
 import { Journal, type JournalHost } from "./journal/journal.ts";
 import { type CorruptFrame, findCorruptFrame } from "./journal/journal-check.ts";
 import { removeJournalIndex, type StoppedJournal, writeJournalIndex } from "./journal/journal-index.ts";
+import { JournalPurge } from "./journal-purge.ts";
 import { JournalReclamation } from "./journal-reclamation.ts";
 import { removeGroup, removeLeftovers, removeLog } from "./recovery/leftovers.ts";
 import { recoverLogs } from "./recovery/recovery.ts";
@@ -127,6 +128,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   readonly #freeSpace: FreeSpaceWatch;
   #neededAtCheck = { bytes: 0, appendedBytes: 0 };
   readonly #reclamation: JournalReclamation;
+  readonly #purge: JournalPurge;
   readonly flushedPositions = new FlushedPositions((group) => this.#logs.get(group)?.state);
   #snapshotBytes = 0;
   /** Size of the state that last didn't fit into the snapshot. */
@@ -211,6 +213,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       discarded: (group, range) => options.onDiscarded?.(group, range),
     };
     this.#reclamation = new JournalReclamation(this.#context, this.#logs);
+    this.#purge = new JournalPurge(this.#context, this.#reclamation, { isNew: ring.kind === "created" });
     this.report = {
       kind: ring.kind,
       groups: 0,
@@ -367,6 +370,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
     return this.journalCorruption;
   }
 
+  purgeJournal(): Promise<boolean> {
+    return this.#purge.run();
+  }
+
   async close(): Promise<void> {
     this.#closing ??= this.#close();
     await this.#closing;
@@ -503,7 +510,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   async #close(): Promise<void> {
     const logs = [...this.#logs.values()];
     try {
-      await this.#reclamation.stop();
+      await Promise.all([this.#purge.stop(), this.#reclamation.stop()]);
       for (const log of logs) await log.idle();
       for (const log of logs) await log.segments.close();
       // rule corruption-is-no-clean-stop: after a clean stop, the next startup would not scan the segments, and would

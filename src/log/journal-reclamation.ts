@@ -13,7 +13,7 @@
 import { asError } from "../base/thrown.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import type { JournaledLog } from "./group-log.ts";
-import { isPinning, Relocation } from "./relocation.ts";
+import { fitsOneFrame, isPinning, Relocation } from "./relocation.ts";
 import type { LogContext } from "./write/context.ts";
 
 /** The reclamation of one file. */
@@ -30,11 +30,16 @@ interface FileReclamation {
   optionalBytes: number;
   running: number;
   isRelocating: boolean;
+  /** False if flushes don't wait for appends to fill the journal. */
+  isPaced: boolean;
   /** Space left in the journal when the reclamation began. */
   readonly freeBytes: number;
   /** The part of that space by which flushes are paced. The rest is for relocations, and for appends during them. */
   readonly pacedBytes: number;
 }
+
+/** Which logs are relocated, as far as they fit. The others are flushed. */
+export type Relocated = "small" | "all" | "none";
 
 const flushesAtOnce = 2;
 /** All flushes must have begun by the time this fraction of the journal's remaining space is used. */
@@ -100,6 +105,22 @@ export class JournalReclamation {
     }
   }
 
+  /**
+   * Tries to reclaim the oldest file although it isn't needed yet. Appends continue meanwhile.
+   */
+  async reclaimEarly(relocated: Relocated): Promise<void> {
+    const slot = this.#context.journal.oldestSlot;
+    if (slot === undefined || this.#stopped) return;
+    this.#current ??= this.#begin(slot, relocated);
+    const reclamation = this.#current;
+    reclamation.isPaced = false;
+    reclamation.optionalBytes = 0;
+    this.#continue(reclamation);
+    // After a failed flush, another one may still be running.
+    const isMine = () => (this.#current ?? reclamation) === reclamation;
+    while (isMine() && this.#running.size > 0) await Promise.all(this.#running);
+  }
+
   /** Relocates the unflushed batches of corrupt logs, which can't be flushed. May use the journal's reserved space. */
   async #relocateCorrupt(slot: number): Promise<void> {
     const corrupt = this.#pinning(slot).filter(({ state }) => state.corruption !== undefined);
@@ -123,9 +144,9 @@ export class JournalReclamation {
     this.#running.add(settled);
   }
 
-  #begin(slot: number): FileReclamation {
+  #begin(slot: number, relocated: Relocated = "small"): FileReclamation {
     const { journal, settings } = this.#context;
-    const { toFlush, toRelocate, corrupt, smallBytesElsewhere } = this.#divide(slot);
+    const { toFlush, toRelocate, corrupt, smallBytesElsewhere } = this.#divide(slot, relocated);
     // rule flush-largest-logs-first: each flush costs a sync, and the largest logs free the most space per sync
     toFlush.sort((a, b) => a.state.unflushed.bytes - b.state.unflushed.bytes);
     const smallBytes = unflushedBytesOf(toRelocate);
@@ -141,6 +162,7 @@ export class JournalReclamation {
       running: 0,
       optionalBytes,
       isRelocating: false,
+      isPaced: true,
       freeBytes,
       pacedBytes: Math.max(freeBytes - 2 * smallBytes - smallBytesElsewhere, 1),
     };
@@ -151,7 +173,7 @@ export class JournalReclamation {
   }
 
   /** Decides which of the logs with unflushed batches in a file are flushed, and which are relocated. */
-  #divide(slot: number) {
+  #divide(slot: number, relocated: Relocated) {
     const { journal, settings } = this.#context;
     const toFlush: JournaledLog[] = [];
     const small: JournaledLog[] = [];
@@ -159,10 +181,10 @@ export class JournalReclamation {
     let smallBytesElsewhere = 0;
     for (const log of this.#logs.values()) {
       const { unflushed, corruption } = log.state;
-      const isSmall = unflushed.bytes < settings.relocateMaxBytes;
+      const isSmall = relocated === "all" ? fitsOneFrame(log, settings) : unflushed.bytes < settings.relocateMaxBytes;
       if (!isPinning(log, slot, journal)) smallBytesElsewhere += isSmall ? unflushed.bytes : 0;
       else if (corruption !== undefined) corrupt.push(log);
-      else (isSmall ? small : toFlush).push(log);
+      else (isSmall && relocated !== "none" ? small : toFlush).push(log);
     }
     const share = (settings.journalFiles * settings.journalFileBytes) / 4 - smallBytesElsewhere;
     let leftBytes = Math.max(Math.min(share, this.#relocatableBytes), settings.journalFileBytes / 8);
@@ -193,7 +215,7 @@ export class JournalReclamation {
   #continue(reclamation: FileReclamation): void {
     const { journal } = this.#context;
     const usedFraction = (reclamation.freeBytes - journal.freeBytes) / reclamation.pacedBytes;
-    const dueBytes = reclamation.allBytes * Math.min(usedFraction / doneBy, 1);
+    const dueBytes = reclamation.allBytes * (reclamation.isPaced ? Math.min(usedFraction / doneBy, 1) : 1);
     while (reclamation.running < flushesAtOnce && reclamation.allBytes - reclamation.leftBytes <= dueBytes) {
       const log = reclamation.toFlush.pop() ?? takeOptional(reclamation);
       if (!log) break;

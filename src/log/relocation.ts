@@ -10,12 +10,13 @@
 
 import type { NoSpaceError } from "../model/disk-errors.ts";
 import { readBatch } from "./format/batch-reader.ts";
-import { RecordKind, recordHeader } from "./format/format.ts";
-import type { FrameBuilder } from "./format/frame-writer.ts";
+import { frameHeader, RecordKind, recordHeader, segmentPositionBody } from "./format/format.ts";
+import { type FrameBuilder, recordBytes } from "./format/frame-writer.ts";
 import type { JournaledLog } from "./group-log.ts";
 import type { Contributor, Journal } from "./journal/journal.ts";
 import { readRing } from "./journal/ring-reader.ts";
 import { corruptJournaledBatch } from "./state/corruption-errors.ts";
+import type { LogSettings } from "./state/settings.ts";
 import type { LogContext } from "./write/context.ts";
 
 /** Unflushed batches of one log that are being copied, and their new positions. */
@@ -134,6 +135,8 @@ export class Relocation implements Contributor {
     const { unflushed } = log.state;
     const read = this.#read.get(log);
     if (!read || log.isFlushing || !isPinning(log, this.#slot, this.#context.journal)) return undefined;
+    // The log may have grown since it was chosen.
+    if (log.corruption === undefined && !fitsOneFrame(log, this.#context.settings)) return undefined;
     const batches: Uint8Array[] = [];
     for (let index = unflushed.startIndex; index < unflushed.endIndex; index++) {
       const entry = unflushed.entry(index);
@@ -170,6 +173,12 @@ export class Relocation implements Contributor {
     copy.isComplete = true;
     return true;
   }
+}
+
+/** Whether one frame can hold all unflushed batches of a log, and its flushed position. */
+export function fitsOneFrame({ state: { unflushed } }: JournaledLog, { frameMaxBytes }: LogSettings): boolean {
+  const overheadBytes = frameHeader.bytes + recordBytes(segmentPositionBody.bytes) + unflushed.count * recordBytes(1);
+  return unflushed.bytes + overheadBytes <= frameMaxBytes;
 }
 
 /**

@@ -78,6 +78,7 @@ export const mustHappen: readonly string[] = [
   "changed: install",
   "changed: rebuild",
   "group removed",
+  "journal purged",
   "read by headers",
   "read by index",
   "read by offset",

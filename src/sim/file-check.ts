@@ -4,7 +4,9 @@
  * @module
  */
 
-import { indexName, parseSegmentName, segmentName } from "../log/format/format.ts";
+import { readU32 } from "../base/bytes.ts";
+import { hasValidHeader } from "../log/format/batch-reader.ts";
+import { batchHeader, indexName, parseSegmentName, segmentName } from "../log/format/format.ts";
 import { BatchKind } from "../model/batch.ts";
 import { FolderNode } from "./folder-node.ts";
 import type { GroupModel } from "./log-model.ts";
@@ -22,6 +24,21 @@ export function checkFiles(world: LogWorld): void {
   }
   const leftover = namesIn(world, "/data/leftover");
   must(leftover.length === 0, `deleted files remain: ${leftover.join(" ")}`);
+}
+
+/** Searches all bytes of the journal's files for batches of these groups. */
+export function checkPurged(world: LogWorld, gone: ReadonlySet<number>): void {
+  for (const { path, node } of world.disk.files()) {
+    if (!/\/journal\/\d+$/.test(path)) continue;
+    const bytes = new Uint8Array(node.size);
+    node.read(bytes, 0);
+    // Records begin at multiples of 8.
+    for (let at = 0; at + batchHeader.bytes <= bytes.length; at += 8) {
+      const group = readU32(bytes, at + batchHeader.groupAt);
+      if (gone.has(group))
+        must(!hasValidHeader(bytes, at, world.hash), `after a purge, ${path} has a batch of group ${group} at ${at}`);
+    }
+  }
 }
 
 function checkLog(model: GroupModel, names: readonly string[]): void {

@@ -4,6 +4,8 @@
  * @module
  */
 import { present } from "../base/assert.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { checkPurged } from "./file-check.ts";
 import { changeLog } from "./group-changes.ts";
 import { GroupLoad } from "./group-load.ts";
 import { repairLog } from "./group-repair.ts";
@@ -25,7 +27,28 @@ export class LogLoad {
   /** Runs the steps in order. */
   async run(process: number, steps: readonly number[]): Promise<void> {
     const { seed } = this.#context.world;
-    for (const step of steps) await this.#step(SimRandom.of(seed, process, 4, step));
+    const purges = SimRandom.of(seed, 0, 7).chance(0.25) ? 0.1 : 0;
+    for (const step of steps) {
+      if (SimRandom.of(seed, process, 7, step).chance(purges)) this.#context.spawn(this.#purge());
+      await this.#step(SimRandom.of(seed, process, 4, step));
+    }
+  }
+
+  /** Purges the journal beside the other work. Afterwards it must have no batch of the groups that were gone before. */
+  async #purge(): Promise<void> {
+    const { world, folder, hasFailed } = this.#context;
+    const gone = new Set([...groupsAt(world, "gone")].map(({ group }) => group));
+    world.trace?.("purge the journal");
+    try {
+      await folder.purgeJournal();
+    } catch (error) {
+      const mayLackSpace = world.plan.faultKind === "space" || world.plan.faultKind === "corruption";
+      if (error instanceof NoSpaceError ? mayLackSpace : hasFailed()) return;
+      throw error;
+    }
+    if (hasFailed()) return;
+    world.disk.count("journal purged");
+    if (gone.size > 0) checkPurged(world, gone);
   }
 
   async #step(random: SimRandom): Promise<void> {

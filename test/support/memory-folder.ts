@@ -95,6 +95,9 @@ export class MemoryFolder implements DataFolder {
 
   /** An in-memory folder has no journal to check. */
   async checkJournal(): Promise<undefined> {}
+  async purgeJournal(): Promise<boolean> {
+    return false;
+  }
   readonly isSnapshotFull = false;
   readonly journalCorruption = undefined;
 

@@ -211,6 +211,9 @@ export const syncedFrameFile = {
   magic: 0x534a5254,
 } as const;
 
+/** The file in the journal's folder with the time of its last purge. */
+export const purgedFile = { name: "purged", bytes: 8 } as const;
+
 /** The journal's index: a header, an entry per journal file, then each log's unflushed batches, if any. */
 export const journalIndexFile = {
   /** File name within the journal's folder. */

@@ -92,6 +92,8 @@ export class Journal {
   #unsettled: readonly Contributor[] = [];
   /** Called when an urgent contributor arrives while a file is being reclaimed. */
   #onUrgent: (() => void) | undefined;
+  /** A step of a purge, which waits for the current frame. */
+  #step: (() => Promise<void>) | undefined;
   #running: Promise<void> | undefined;
   #positionsDue = false;
   #positionsTimer = false;
@@ -103,6 +105,8 @@ export class Journal {
   frameBytes = 0;
   /** Number of times that appends waited for a file to be reclaimed. */
   timesWaited = 0;
+  /** Number of durable changes other than appends. Each may have left deleted batches in the files. */
+  changes = 0;
 
   constructor(context: JournalContext, found: RingState) {
     this.#context = context;
@@ -178,6 +182,54 @@ export class Journal {
     const [oldest, next] = this.#ring.live;
     assert(oldest?.slot === slot && next !== undefined, `journal file ${slot} is not the oldest`);
     this.#freed = next.firstFrame - 1;
+  }
+
+  /**
+   * Switches files if the oldest one is being written, so that it can be reclaimed.
+   * @throws {NoSpaceError}
+   */
+  leaveOldestFile(): Promise<void> {
+    return this.#betweenFrames(async () => {
+      if (this.#ring.live.length === 1) await this.#nextFile();
+    });
+  }
+
+  /**
+   * Writes a frame if none has recorded the last call of `free`.
+   * @throws {NoSpaceError}
+   */
+  recordFreed(): Promise<void> {
+    return this.#betweenFrames(async () => {
+      const isRecorded = this.#ring.live.length === 1 || this.oldestSlot !== undefined;
+      if (isRecorded) return;
+      if (this.#ring.frameCapacity(0) === 0) await this.#nextFile();
+      await this.#writeFreed();
+    });
+  }
+
+  /** See `Ring.zeroUnused`. */
+  zeroUnused(slot: number, below: number): Promise<number> {
+    return this.#betweenFrames(() => this.#ring.zeroUnused(slot, below));
+  }
+
+  /** Runs `work` while no frame is being written. Calls must not overlap. */
+  #betweenFrames<T>(work: () => Promise<T>): Promise<T> {
+    assert(this.#step === undefined, "two purges of the journal overlap");
+    const settled = new Promise<T>((resolve, reject) => {
+      this.#step = async () => {
+        this.#step = undefined;
+        try {
+          resolve(await work());
+        } catch (error) {
+          if (!(error instanceof NoSpaceError)) throw error;
+          this.#context.host.flushedPositions.rejected();
+          reject(error);
+        }
+      };
+    });
+    this.#scheduleWrite();
+    // If the journal has failed, `settled` stays pending. So also wait for `idle()`, which throws the failure.
+    return Promise.race([settled, this.idle().then(() => settled)]);
   }
 
   /** Writes the startup records before all others, in one frame or more. They may use the reserved space. */
@@ -287,16 +339,24 @@ export class Journal {
       this.#context.failed(this.#failure);
     }
     this.#running = undefined;
-    if (this.#isReady || this.#positionsDue) this.#scheduleWrite();
+    if (this.#hasWork) this.#scheduleWrite();
   }
 
   get #isReady(): boolean {
     return this.#ready.size + this.#readyFirst.size > 0;
   }
 
+  get #hasWork(): boolean {
+    return this.#isReady || this.#positionsDue || this.#step !== undefined;
+  }
+
   async #writeAll(): Promise<void> {
-    while (this.#isReady || this.#positionsDue) {
+    while (this.#hasWork) {
       if (this.#failure) throw this.#failure;
+      if (this.#step) {
+        await this.#step();
+        continue;
+      }
       const ready = [...this.#readyFirst, ...this.#ready];
       this.#unsettled = ready;
       try {
@@ -346,7 +406,7 @@ export class Journal {
     const { settings, host } = this.#context;
     // If no other file is free, leave the reserved space at the end of the current file unused. Do so even if the limit
     // allows more files, because the disk may have no space for another one.
-    const frame = this.#begin(this.#ring.freeFile ? 0 : settings.reservedBytes);
+    const frame = this.#begin(this.#ring.hasSpareFile ? 0 : settings.reservedBytes);
     if (!frame) return await this.#nextFile();
     const contributors = this.#collect(frame, ready);
     host.flushedPositions.write(frame);
@@ -412,7 +472,7 @@ export class Journal {
    * be reused.
    */
   get #reclaimReserveBytes(): number {
-    return this.#ring.freeFile ? 0 : frameHeader.border;
+    return this.#ring.hasSpareFile ? 0 : frameHeader.border;
   }
 
   /** Begins a frame; `undefined` if the current file is full. */
@@ -475,7 +535,7 @@ export class Journal {
 
   /** Tries to switch files if only reserved space is left, so that repeated restarts don't use that space up. */
   async #restoreReserve(): Promise<void> {
-    if (this.#ring.freeFile || this.#ring.frameCapacity(this.#context.settings.reservedBytes) >= frameHeader.border)
+    if (this.#ring.hasSpareFile || this.#ring.frameCapacity(this.#context.settings.reservedBytes) >= frameHeader.border)
       return;
     try {
       await this.#nextFile();
@@ -537,6 +597,15 @@ export class Journal {
     // would use up the space that is reserved for reclamation.
     if (this.#ring.live.length === 1)
       throw new NoSpaceError("the journal has only one file, and the disk has no space for another");
+    await this.#writeFreed();
+    const { freeFile } = this.#ring;
+    if (!freeFile) throw new NoSpaceError("no journal file could be reclaimed");
+    return freeFile;
+  }
+
+  /** Writes the frame that records a reclamation. It may use the last of the reserved space. */
+  async #writeFreed(): Promise<void> {
+    const { host } = this.#context;
     const frame = this.#begin(0);
     if (!frame) throw new NoSpaceError("the journal's reserved space is used up");
     // Flushed positions that don't fit into this frame go into the next file's snapshot. Until that is written,
@@ -545,9 +614,6 @@ export class Journal {
     // rule record-freed-file-before-reuse: otherwise recovery would report the file's old frames as missing
     await this.#write(frame, 0);
     this.#positionsWritten();
-    const { freeFile } = this.#ring;
-    if (!freeFile) throw new NoSpaceError("no journal file could be reclaimed");
-    return freeFile;
   }
 
   /**

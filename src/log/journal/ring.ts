@@ -30,6 +30,8 @@ export interface RingFile {
    * written before the folder was opened.
    */
   logicalPosition: number;
+  /** End of the frames. Set when this process switches to the next file. */
+  endPosition: number | undefined;
   /** Number of running reads. */
   readers: number;
   /** Called when the last read ends. */
@@ -129,6 +131,12 @@ export class Ring {
     return this.#files.find((file) => file.firstFrame === 0);
   }
 
+  /** Whether a free file has the space for any snapshot. A purge frees files that are not fully allocated. */
+  get hasSpareFile(): boolean {
+    const { journalFileBytes, reservedBytes } = this.#context.settings;
+    return (this.freeFile?.filledBytes ?? 0) >= journalFileBytes / 4 + reservedBytes;
+  }
+
   /** Files in use, oldest first. */
   get live(): readonly RingFile[] {
     return this.#live;
@@ -210,13 +218,37 @@ export class Ring {
         file.onReadsDone = resolve;
       });
     }
-    await this.#fill(file, frame.length);
+    const { reservedBytes, journalFileBytes } = this.#context.settings;
+    await this.#fill(file, Math.min(frame.length + reservedBytes, journalFileBytes));
     await this.#write(file, frame, 0);
     file.firstFrame = number;
-    file.logicalPosition = this.#current.logicalPosition + this.#context.settings.journalFileBytes;
+    file.logicalPosition = this.#current.logicalPosition + journalFileBytes;
+    this.#current.endPosition = this.#head;
     this.#live.push(file);
     this.#current = file;
     this.#head = frame.length;
+  }
+
+  /**
+   * Overwrites some unused bytes of a file with zeros, from `below` downwards. Must not overlap another write.
+   * @returns The `below` of the next call, or 0 if no unused bytes are left.
+   * @throws {NoSpaceError} Only if overwriting needs space.
+   */
+  async zeroUnused(slot: number, below: number): Promise<number> {
+    const { file } = this.locate(slot * this.#context.settings.journalFileBytes);
+    // A read of several batches may have begun before their file was freed.
+    if (this.#files.some(({ readers }) => readers > 0)) return below;
+    const framesEnd = file === this.#current ? this.#head : (file.endPosition ?? file.filledBytes);
+    // rule zero-only-unused-bytes: the file may be in use again, with old frames left beyond its new ones
+    const usedBytes = file.firstFrame === 0 ? 0 : framesEnd;
+    const end = Math.min(below, file.filledBytes);
+    const start = Math.max(usedBytes, end - zeros.length);
+    if (start >= end) return 0;
+    await file.file.write(zeroParts(end - start), start);
+    this.#context.syncs.journalFill += 1;
+    // rule sync-purged-bytes: otherwise a power failure could bring deleted records back
+    await file.file.sync();
+    return start;
   }
 
   /**
@@ -350,7 +382,7 @@ export class Ring {
 }
 
 function ringFile(file: RingState["files"][number], logicalPosition: number): RingFile {
-  return { ...file, logicalPosition, readers: 0, onReadsDone: () => {} };
+  return { ...file, logicalPosition, endPosition: undefined, readers: 0, onReadsDone: () => {} };
 }
 
 /** Returns `undefined` if the disk is full: the journal continues with its existing files. */

@@ -13,7 +13,14 @@ import { defaultJournalFiles, fileBytesOnVolume } from "../../model/journal-size
 import { createFile, readAt, withFile } from "../disk/files.ts";
 import { isVolumeEntry } from "../disk/volume-entries.ts";
 import { checkNode, type FolderId, loadId, makeId, writeId } from "../format/folder-id.ts";
-import { FrameKind, frameHeader, journalIndexFile, restoreDraftName, syncedFrameFile } from "../format/format.ts";
+import {
+  FrameKind,
+  frameHeader,
+  journalIndexFile,
+  purgedFile,
+  restoreDraftName,
+  syncedFrameFile,
+} from "../format/format.ts";
 import { FrameBuilder } from "../format/frame-writer.ts";
 import { readJournalIndex } from "../journal/journal-index.ts";
 import { JournalReplay } from "../journal/journal-replay.ts";
@@ -187,7 +194,7 @@ async function rewriteNewestFrame({ newest }: FoundJournal): Promise<void> {
  */
 export async function rejectForeignFiles(disk: DiskReads, path: string): Promise<void> {
   const ours = new Set(["lock", "journal", "groups", "id.new"]);
-  const oursInJournal = new Set(["0", journalIndexFile.name, syncedFrameFile.name]);
+  const oursInJournal = new Set(["0", journalIndexFile.name, syncedFrameFile.name, purgedFile.name]);
   const namesIn = async (folder: string) => ((await disk.list(folder)) ?? []).filter((name) => !isVolumeEntry(name));
   const names = await namesIn(path);
   if (names.includes(restoreDraftName)) {

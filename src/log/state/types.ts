@@ -484,6 +484,12 @@ export interface DataFolder {
   checkJournal(pace?: (bytes: number) => Promise<void>): Promise<string | undefined>;
   /** The location that `checkJournal` found, until the journal has reclaimed that file. */
   readonly journalCorruption: string | undefined;
+  /**
+   * Removes from the journal's files all batches that were deleted or truncated before this call. Appends continue.
+   * @returns False if there can't be any, or the folder was closed meanwhile.
+   * @throws {NoSpaceError} Some may be left.
+   */
+  purgeJournal(): Promise<boolean>;
   /** Completes pending appends, records a clean stop and releases the lock. */
   close(): Promise<void>;
 }

@@ -109,6 +109,7 @@ export async function writeUrgent<T>(
         // rule position-is-not-the-record: the frame may hold only the flushed position that `writeRecords` adds first.
         // Then wait for the frame that holds the records
         if (!isInFrame) return;
+        journal.changes += 1;
         resolve(written());
       },
       rejected: reject,

@@ -43,6 +43,31 @@ export const log: Mutants = {
       instead: "",
       fails: "test/sim/executions-index.quick.test.ts > a flush fails on a corrupt header, and writes nothing",
     },
+    // Purges.
+    {
+      broken: "a purge frees files without overwriting them",
+      rule: "purge-overwrites-files",
+      instead: "below = 0;",
+      fails: "test/sim/executions-purge.quick.test.ts > a purge removes deleted batches from every file, for good",
+    },
+    {
+      broken: "a purge doesn't sync its zeros",
+      rule: "sync-purged-bytes",
+      instead: "",
+      fails: "test/sim/executions-purge.quick.test.ts > a purge removes deleted batches from every file, for good",
+    },
+    {
+      broken: "a purge overwrites frames that are in use",
+      rule: "zero-only-unused-bytes",
+      instead: "const usedBytes = file === this.#current ? framesEnd : 0;",
+      fails: "test/sim/executions-purge.quick.test.ts > a purge ends while appends keep reusing the files",
+    },
+    {
+      broken: "a purge frees a file that has unflushed batches",
+      rule: "purge-keeps-live-batches",
+      instead: "journal.free(slot);",
+      fails: "test/sim/executions-purge.quick.test.ts > a crash at any step of a purge loses nothing",
+    },
     // Truncation.
     {
       broken: "a completed truncation is repeated at the next startup",

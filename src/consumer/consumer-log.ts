@@ -11,7 +11,9 @@ import { invalidField, limitExceeded } from "../model/errors.ts";
 import { shareOf, shareUsed } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
+import type { Replica } from "../replica/replica.ts";
 import type { AgreedClock } from "../stream/agreed-clock.ts";
+import type { LocalStream } from "../stream/local-stream.ts";
 import type { Stream } from "../stream/types.ts";
 import { idOf, kindOf } from "./key-index.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
@@ -77,9 +79,18 @@ export class ConsumerLog {
 
   /** Runs a transaction (see `KeyedLog.transact`). @param stream The stream `_consumers`. */
   transact<T>(stream: Stream, decide: (values: KeyedValues) => T): Promise<T> {
+    return this.#logOf(stream).transact(decide);
+  }
+
+  /** Removes the state of deleted streams from the files of `_consumers` (see `KeyedLog.purge`). */
+  purge(stream: LocalStream, replica: Replica): Promise<void> {
+    return this.#logOf(stream).purge(replica.base.offset, () => stream.changes.seal());
+  }
+
+  #logOf(stream: Stream): KeyedLog {
     const { limits, clock } = this.#options;
     this.#log ??= new KeyedLog({ stream, limits, clock, isObsolete: this.#isObsolete });
-    return this.#log.transact(decide);
+    return this.#log;
   }
 
   /** A page of cursors or groups, ordered by stream id, then bytewise by name. Omits obsolete ones. */

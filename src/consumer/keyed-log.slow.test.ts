@@ -64,6 +64,22 @@ describe("a keyed log", () => {
     for (const log of [one, other, keyedLog(stream)]) assert.deepEqual(await all(log), ["a=2", "c=1"]);
   });
 
+  test("a purge leaves only live values in the files, keeps concurrent changes, and then rests", async () => {
+    const stream = await systemStream();
+    let obsolete = "";
+    const [log, other] = [keyedLog(stream, { isObsolete: (key) => key === obsolete }), keyedLog(stream)];
+    const baseOffset = () => stream.log.replica?.base.offset ?? 0;
+    const purge = () => log.purge(baseOffset(), () => stream.changes.seal());
+    for (const key of "abcd") await put(log, key, "1");
+    obsolete = "d";
+    await Promise.all([purge(), put(other, "a", "2").then(() => put(other, "b", undefined))]);
+    assert.deepEqual(await all(keyedLog(stream)), ["a=2", "c=1"]);
+    await purge();
+    const end = stream.highWatermark;
+    await purge();
+    assert.deepEqual([baseOffset(), stream.highWatermark], [end - 2, end]);
+  });
+
   test("runs a transaction again if another leader has changed the value meanwhile", async () => {
     const stream = await systemStream();
     const logs = [keyedLog(stream), keyedLog(stream)];

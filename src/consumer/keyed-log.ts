@@ -37,6 +37,8 @@ const sweepKeysPerRecord = 4;
 export const retryAfterMs = 1_000;
 /** Maximum number of waiting transactions. */
 export const waitingMax = { name: "consumer_requests_max", value: 10_000 };
+/** Other transactions wait for at most this many rewrites of a purge. */
+const purgedKeysAtOnce = 100;
 const readMaxBytes = 1 << 20;
 
 /** A transaction's view of the values. */
@@ -123,6 +125,34 @@ export class KeyedLog {
       });
       if (!this.#isRunning) void this.#run();
     });
+  }
+
+  /**
+   * Removes all superseded and obsolete values from the stream's files, if there are any. Compaction alone would keep
+   * them in a quiet log. Throws like `transact`.
+   * @param baseOffset The first offset in the files, which may be below the log start.
+   * @param seal Begins a new segment.
+   */
+  async purge(baseOffset: number, seal: () => Promise<void>): Promise<void> {
+    const liveKeys = () =>
+      this.transact(() => {
+        this.#unswept = this.#entries.keys();
+        this.#sweep(this.#entries.size);
+        return { keys: [...this.#entries.keys()], end: this.#end };
+      });
+    const before = await liveKeys();
+    if (before.end - baseOffset <= before.keys.length) return;
+    await seal();
+    const { keys, end } = await liveKeys();
+    const rewrite = (key: string) =>
+      this.transact((values) => {
+        const value = values.get(key);
+        if (value !== undefined) values.set(key, value);
+      });
+    for (let at = 0; at < keys.length; at += purgedKeysAtOnce) {
+      await Promise.all(keys.slice(at, at + purgedKeysAtOnce).map(rewrite));
+    }
+    await this.#options.stream.trim(end, { bySystem: true });
   }
 
   /** Never rejects. */

@@ -38,6 +38,7 @@ export function createConsumers(
     memoryMaxBytes: budgets.pushMaxBytes,
   });
   return {
+    log: consumers,
     cursors: new Cursors(consumers, clock),
     groups: new ConsumerGroups(consumers, clock),
     requestShares: new RequestShares(limits),

@@ -35,6 +35,7 @@ import { logDiskFailure, logFault, logFullDisk, logStart, logUnreadable, warnOfF
 import type { TailraceNode } from "./options.ts";
 import type { GuardedStreams } from "./policy.ts";
 import type { Ports } from "./ports.ts";
+import { startPurges } from "./purges.ts";
 import { startPush } from "./sender.ts";
 import type { Storage } from "./storage.ts";
 
@@ -62,6 +63,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   warnOfFileSystem(context.dataFolder, logger);
   logStart(folder, streams, logger);
   startWatches(context, folder, streams);
+  startPurges(context, storage, streams, consumers.log);
 
   const cluster = routing && serveCluster(routing, api.rewindConsumers);
   const stopReceivers = streams.onChange((events) => consumers.receivers.changed(events));

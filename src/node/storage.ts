@@ -8,6 +8,7 @@ import { memoryLimitBytes } from "../host/memory-limit.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
+import { PurgeSchedule } from "../log/purge-schedule.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { Distribution, secondsBuckets } from "../metrics/scraped-metrics.ts";
 import { metaGroup } from "../stream/meta-log.ts";
@@ -17,6 +18,7 @@ import { logCorruption, logDiscarded } from "./log-texts.ts";
 
 export interface Storage {
   readonly folder: DataFolder;
+  readonly purges: PurgeSchedule;
   /** How long the disk takes to sync. */
   readonly syncSeconds: Distribution;
 }
@@ -40,9 +42,10 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
     onDiscarded: (id, range) => logDiscarded(logger, status.streams, id, range),
   });
   disposal.defer("storage", () => folder.close());
+  const purges = await PurgeSchedule.open({ folder, path: context.dataFolder, disk: nodeDisk(), clock: systemClock });
   status.reach({ kind: "storage", folder });
   context.tracer?.start(folder.nodeId);
-  return { folder, syncSeconds };
+  return { folder, purges, syncSeconds };
 }
 
 /** Rejects a `streams_max` that the journal can't hold, and warns of too little memory and too few inodes. */

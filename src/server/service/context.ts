@@ -1,4 +1,5 @@
 import type { Semaphore } from "../../base/semaphore.ts";
+import type { ConsumerLog } from "../../consumer/consumer-log.ts";
 import type { Cursors } from "../../consumer/cursors.ts";
 import type { ConsumerGroups } from "../../consumer/groups.ts";
 import type { Receivers } from "../../consumer/receivers.ts";
@@ -40,6 +41,7 @@ export type NodeState =
   | { readonly kind: "failed"; readonly why: string };
 
 export interface Consumers {
+  readonly log: ConsumerLog;
   /** Used while this node leads `_consumers`. */
   readonly cursors: Cursors;
   /** Used while this node leads `_consumers`. */

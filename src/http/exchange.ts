@@ -79,6 +79,8 @@ export interface ExchangeOptions {
   readonly isStopping?: () => boolean;
   /** Closes the connection when its open calls have ended. Default: does nothing. */
   readonly closeConnection?: () => void;
+  /** Counts the connection for a client. Default: does nothing. */
+  readonly usesConnection?: ((client: string) => void) | undefined;
 }
 
 /**
@@ -125,6 +127,8 @@ export abstract class Exchange {
   readonly certificate: ClientCertificate | undefined;
   /** Closes the connection when its open calls have ended. */
   readonly closeConnection: () => void;
+  /** Counts the connection for the request's client. */
+  readonly usesConnection: (client: string) => void;
   /**
    * Headers that are added to the response, whatever its status. A header that the response sets itself takes
    * precedence.
@@ -167,6 +171,7 @@ export abstract class Exchange {
     const { isStopping = () => false, closeConnection = () => {} } = options;
     this.certificate = certificate;
     this.closeConnection = closeConnection;
+    this.usesConnection = options.usesConnection ?? (() => {});
     this.#clock = clock;
     this.#answerStallMaxMs = answerStallMaxMs;
     this.#proxies = proxies;

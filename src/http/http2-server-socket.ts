@@ -82,6 +82,7 @@ export class Http2ServerSocket implements ServerEvents {
       proxies: options.proxies,
       proxiedAddress: options.proxiedAddress,
       closeConnection: () => this.leave({ closes: true, isOverdue: false }),
+      usesConnection: options.usesConnection,
       connection: this.#connection,
       remoteAddress: socket.remoteAddress ?? "",
       flush: () => this.#socket.flushSoon(),
@@ -105,6 +106,10 @@ export class Http2ServerSocket implements ServerEvents {
   /** Whether the client has yet to read the data that was sent before `close`. */
   get isBehind(): boolean {
     return this.#connection.isBehind;
+  }
+
+  get callCount(): number {
+    return this.#connection.callCount;
   }
 
   get hasCalls(): boolean {

@@ -16,6 +16,7 @@ import type { TrustedProxies } from "../host/trusted-proxies.ts";
 import { stalledAfterMs } from "../model/client-share.ts";
 import { type Authorities, authoritiesOf } from "./authorities.ts";
 import { ConnectionBuffers } from "./connection-buffers.ts";
+import { ConnectionShares } from "./connection-shares.ts";
 import { dismiss } from "./dismissal.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
 import { HeldRequest } from "./held-request.ts";
@@ -33,7 +34,7 @@ import { type AcceptedTls, isHandshake, type OnTlsFailure, TlsFront, type TlsFro
 
 /** Limits of a port. */
 export interface PortSettings {
-  /** Maximum number of connections. Further connections are closed at once. */
+  /** Maximum number of connections. A further one is closed at once, unless a client with many gives way. */
   readonly connectionsMax: number;
   /** Maximum number of open calls on one connection. An HTTP/1.1 connection that pipelines more is closed. */
   readonly callsPerConnectionMax: number;
@@ -76,6 +77,9 @@ export interface ClientConnection {
 
 /** One connection of a client. */
 interface Connection {
+  readonly remoteAddress: string;
+  /** Whether a request has named its client. */
+  wasUsed: boolean;
   isExcess: boolean;
   /** The client's address from the PROXY header, if there was one. */
   proxiedAddress: string | undefined;
@@ -184,6 +188,7 @@ export class Port {
   readonly #http1: http.Server;
   readonly #tls: TlsFront | undefined;
   readonly #connections = new Set<Connection>();
+  readonly #shares = new ConnectionShares<Connection>();
   readonly #bySocket = new WeakMap<net.Socket, Connection>();
   readonly #waitingHeads: ConnectionBuffers;
   readonly #blockedOutput: ConnectionBuffers;
@@ -297,12 +302,17 @@ export class Port {
   #accept(socket: net.Socket): void {
     // A client may disconnect at any time. Without a listener, the error would end the process.
     socket.on("error", () => socket.destroy());
+    const { remoteAddress = "" } = socket;
     if (this.#connections.size >= this.#settings.connectionsMax) {
       this.#options.onRejected();
-      socket.destroy();
-      return;
+      if (!this.#makeRoom(remoteAddress)) {
+        socket.destroy();
+        return;
+      }
     }
     const connection: Connection = {
+      remoteAddress,
+      wasUsed: false,
       isExcess: false,
       proxiedAddress: undefined,
       calls: 0,
@@ -319,9 +329,35 @@ export class Port {
     };
     this.#connections.add(connection);
     this.#bySocket.set(socket, connection);
-    socket.on("close", () => this.#connections.delete(connection));
-    if (this.#options.proxyProtocolFrom?.has(socket.remoteAddress ?? "")) this.#readProxyHeader(socket, connection);
+    socket.on("close", () => this.#forget(connection));
+    if (this.#options.proxyProtocolFrom?.has(remoteAddress)) this.#readProxyHeader(socket, connection);
     else this.#admit(socket, connection);
+  }
+
+  /** Closes a connection of the client that has the most, unless the new one is known to come from there too. */
+  #makeRoom(address: string): boolean {
+    const { proxies, proxyProtocolFrom } = this.#options;
+    const other = this.#shares.dispensable(({ calls, http2 }) => calls === 0 && !http2?.hasCalls);
+    const isProxy = proxies?.has(address) || proxyProtocolFrom?.has(address);
+    if (other === undefined || (other.remoteAddress === address && !isProxy)) return false;
+    this.#forget(other);
+    other.destroy();
+    return true;
+  }
+
+  #forget(connection: Connection): void {
+    this.#connections.delete(connection);
+    this.#shares.remove(connection);
+  }
+
+  /** A connection with the calls of several clients counts for its address: it must not close because of one of them. */
+  #usedBy(connection: Connection, client: string): void {
+    const holder = this.#shares.holderOf(connection);
+    if (holder === undefined) return;
+    const isShared = holder !== client && connection.wasUsed && (connection.http2?.callCount ?? 0) > 1;
+    const next = isShared ? (connection.proxiedAddress ?? connection.remoteAddress) : client;
+    connection.wasUsed = true;
+    if (next !== holder) this.#shares.assign(connection, next);
   }
 
   /**
@@ -358,6 +394,7 @@ export class Port {
     if (socket.destroyed) return;
     const { isExcess, closed } = this.#options.connected?.(remoteOf(socket, connection)) ?? unlimited;
     socket.on("close", closed);
+    if (this.#options.connected) this.#shares.assign(connection, remoteOf(socket, connection));
     connection.isExcess = isExcess;
     if (!isExcess || this.#admitExcess(socket)) this.#sniff(socket, connection, head);
   }
@@ -467,6 +504,7 @@ export class Port {
       proxiedAddress: connection.proxiedAddress,
       isStopping: () => connection.isClosing || connection.isLeaving || this.#reminder !== undefined,
       closeConnection: connection.close,
+      usesConnection: (client: string) => this.#usedBy(connection, client),
     };
     connection.shared = { options, callEnded: () => this.#callEnded(socket, connection) };
     this.#watchHeads();
@@ -496,6 +534,7 @@ export class Port {
       certificate: connection.certificate,
       proxiedAddress: connection.proxiedAddress,
       isStopping: () => this.#closed !== undefined,
+      usesConnection: (client) => this.#usedBy(connection, client),
       pace: connection.pace,
       waitingHeads: this.#waitingHeads,
       blockedOutput: this.#blockedOutput,

@@ -16,7 +16,7 @@ import { RecentDecisions } from "./recent-decisions.ts";
 import { allRights, commonRights, type Rights, rightsFrom } from "./rights.ts";
 import { hasSettingsInScope, isInScope, rightsIn, type Scope, scopeClaim, scopePatternsMax } from "./scope.ts";
 import type { Subject } from "./subject.ts";
-import { claimOf, type NamedClaims, namedClaims } from "./user-rules.ts";
+import { claimOf, type NamedClaims, namedClaims, type UserArea, userAreas } from "./user-rules.ts";
 
 export interface Explanation {
   readonly allowed: boolean;
@@ -26,6 +26,12 @@ export interface Explanation {
   readonly rule?: number;
 }
 
+/**
+ * A `user` is covered by a rule for each user. A `backend` is no user, even if it has their issuer: unlike them, it may
+ * append to the streams of all users, or it may administer.
+ */
+export type Standing = "user" | "backend" | "other";
+
 /** The access decisions of one policy. Stream operations require `stream`. Cluster operations omit it. */
 export class Access {
   readonly namedClaims: NamedClaims;
@@ -33,10 +39,13 @@ export class Access {
   readonly #rules: Rules;
   /** Only for subjects with a scope, and rights no larger than a scope, so that the cache of tokens bounds this one. */
   readonly #rights = new WeakMap<Subject, Rights>();
+  readonly #userAreas: readonly UserArea[];
+  readonly #standings = new WeakMap<Subject, Standing>();
 
   /** @param clock Lets a long-lived instance drop old decisions before its cache is full. */
   constructor(policy: Policy, clock?: Pick<Clock, "monotonicMs">) {
     this.namedClaims = namedClaims(policy.rules);
+    this.#userAreas = userAreas(policy.rules);
     this.#blocked = new BlockedCallers(policy.blocked);
     this.#rules = new Rules(policy, new RecentDecisions(clock));
   }
@@ -54,6 +63,22 @@ export class Access {
     if (this.decide(subject, "append", stream)) return true;
     if (!scopesOf(subject).every((scope) => hasSettingsInScope(scope, stream))) return false;
     return [subject, subject.creator].some((holder) => holder && this.#rules.allowSettings(holder, stream));
+  }
+
+  /** An access token has the standing of its creator. */
+  standingOf(subject: Subject): Standing {
+    const known = this.#standings.get(subject);
+    if (known !== undefined) return known;
+    // A scope must not decide: its rules may name all streams, and leave the choice to the issuer.
+    const { scope: _, ...holder } = subject.creator ?? subject;
+    const areas = this.#userAreas.filter((area) => coversSubject(area.subject, holder.name));
+    const standsOut = ({ subject: name, pattern }: UserArea) =>
+      this.#rules.allow(holder, "append", pattern) &&
+      !this.#rules.allow({ name, roles: [], isAdministrator: false }, "append", pattern);
+    const isBackend = this.#rules.allow(holder, "administer") || areas.some(standsOut);
+    const standing = isBackend ? "backend" : areas.length > 0 ? "user" : "other";
+    this.#standings.set(subject, standing);
+    return standing;
   }
 
   /** Like `decide`, but also returns the reason. Slower. */

@@ -45,6 +45,8 @@ export interface IssuerKeys {
 export interface JwtSettings extends IssuerKeys {
   /** Further issuers, with key sets of their own. */
   readonly otherIssuers?: readonly IssuerKeys[];
+  /** The issuers whose subjects get the smaller limits of users, such as `userCallsMax`. */
+  readonly userIssuers?: readonly string[];
   /** Accepted audiences; a token needs one of them. */
   readonly audiences: readonly string[];
   /** Names of the claims that may hold the audience. Only the first one that a token has counts. Defaults to `aud`. */
@@ -91,6 +93,7 @@ export class JwtVerifier {
   readonly #audienceClaims: readonly string[];
   readonly #clockToleranceS: number;
   readonly #rolesClaim: string | undefined;
+  readonly #userPrefixes: readonly string[];
   readonly #clock: Clock;
   readonly #keySets: readonly { readonly keySet: KeySet; readonly issuers: readonly string[] }[];
   /** Keyed by hash, so that no token stays in memory. */
@@ -118,6 +121,7 @@ export class JwtVerifier {
     this.#audiences = [...settings.audiences];
     this.#audienceClaims = [...(settings.audienceClaims ?? ["aud"])];
     this.#rolesClaim = settings.rolesClaim;
+    this.#userPrefixes = (settings.userIssuers ?? []).map((issuer) => `jwt:${issuer}:`);
     this.#clock = clock;
     const changed = () => {
       for (const listener of this.#listeners) listener();
@@ -181,6 +185,10 @@ export class JwtVerifier {
       if (error.reason === "unknown_key" && keySet.status.failure !== undefined) throw unavailable();
       throw error;
     }
+  }
+
+  isOfUserIssuer({ name }: Subject): boolean {
+    return this.#userPrefixes.some((prefix) => name.startsWith(prefix));
   }
 
   /** Whether `verify` would accept the token without a wait. */
@@ -386,6 +394,10 @@ function checkSettings(settings: JwtSettings): void {
   }
   const twice = issuers.find((issuer, at) => issuers.indexOf(issuer) < at);
   if (twice !== undefined) throw new RangeError(`The issuer "${twice}" has two key sets: name it only once`);
+  const keyless = settings.userIssuers?.find((issuer) => !issuers.includes(issuer));
+  if (keyless !== undefined) {
+    throw new RangeError(`The issuer of users "${keyless}" has no key set: name one of ${issuers.join(", ")}`);
+  }
   if (audienceClaims?.length === 0 || audienceClaims?.every(isName) === false) {
     throw new RangeError("Name at least one claim that holds the audience");
   }

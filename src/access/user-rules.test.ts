@@ -199,3 +199,25 @@ describe("a scope", () => {
     assert.throws(() => policyOf(rule("a", { subject: "cert:a", requireScope: true })), /only JWTs have a scope/);
   });
 });
+
+test("a subject is a user of its issuer, unless it alone may append to the streams of all users", () => {
+  const rules = [
+    { subject: "jwt:app:*", allow: ["append"], streams: ["users/{sub}/*", "inbox/*"] },
+    { subject: "jwt:app:*", allow: ["view"], streams: ["inbox/{sub}/*"] },
+    { subject: "jwt:app:*", allow: ["append"], streams: ["chats/*"], requireScope: true },
+    { subject: "jwt:app:guest", allow: ["append"], streams: ["users/ana/*"] },
+    { subject: "role:server", allow: ["append"], streams: ["users/*"] },
+  ];
+  const access = new Access(parsePolicy(JSON.stringify({ rules })));
+  const standingOf = (name: string, ...roles: string[]) =>
+    access.standingOf({ name, roles, isAdministrator: false, scope: [] });
+  assert.deepEqual(
+    [
+      standingOf("jwt:app:ana"),
+      standingOf("jwt:app:guest"),
+      standingOf("jwt:app:web", "server"),
+      standingOf("jwt:ci:job"),
+    ],
+    ["user", "user", "backend", "other"],
+  );
+});

@@ -44,6 +44,24 @@ export function checkUserRules(rules: readonly Rule[]): void {
   }
 }
 
+/** The streams of all users of a rule for each user. */
+export interface UserArea {
+  readonly subject: string;
+  /** Without variables. */
+  readonly pattern: string;
+}
+
+/** A rule is for each user if it has a variable, or leaves it to the scopes of a whole issuer. */
+export function userAreas(rules: readonly Rule[]): UserArea[] {
+  return rules
+    .filter(({ subject }) => /^jwt:.*\*$/.test(subject))
+    .flatMap(({ subject, streams, requireScope }) =>
+      streams
+        .filter((text) => requireScope || hasVariable(text))
+        .map((text) => ({ subject, pattern: text.replace(/\{.*/, "*") })),
+    );
+}
+
 export function namedClaims(rules: readonly Rule[]): NamedClaims {
   const named = new Map<string, Set<string>>();
   for (const { text, issuer } of templatesOf(rules)) {

@@ -51,6 +51,12 @@ export interface Limits {
   readonly clientRequestsMaxPerS: number;
   /** Bytes that one client appends per second; 0: no limit. */
   readonly clientAppendsMaxBytesPerS: number;
+  /** Like `clientCallsMax`, for a subject of the JWT settings' `userIssuers`. The lower of the two applies. */
+  readonly userCallsMax: number;
+  /** The same for `clientRequestsMaxPerS`. */
+  readonly userRequestsMaxPerS: number;
+  /** The same for `clientAppendsMaxBytesPerS`. */
+  readonly userAppendsMaxBytesPerS: number;
   /** One authenticated client's share of the cursors, groups, delayed records, subscriptions and access tokens. */
   readonly clientShareMaxPercent: number;
   /** Stored bytes of all streams together; 0: no limit. */
@@ -86,6 +92,9 @@ export const defaultLimits: Limits = {
   clientTailsMax: 10_000,
   clientRequestsMaxPerS: 100_000,
   clientAppendsMaxBytesPerS: 1 << 30,
+  userCallsMax: 200,
+  userRequestsMaxPerS: 500,
+  userAppendsMaxBytesPerS: 16 << 20,
   clientShareMaxPercent: 25,
   storedMaxBytes: 0,
   appendQueueMaxBytes: 256 << 20,
@@ -122,6 +131,9 @@ export const optionalLimits: readonly (keyof Limits)[] = [
   "clientTailsMax",
   "clientRequestsMaxPerS",
   "clientAppendsMaxBytesPerS",
+  "userCallsMax",
+  "userRequestsMaxPerS",
+  "userAppendsMaxBytesPerS",
   "storedMaxBytes",
 ];
 

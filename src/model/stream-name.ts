@@ -57,3 +57,8 @@ export function checkNoSecret(name: string, field: string): void {
 export function isSystemName(name: string): boolean {
   return name.startsWith("_");
 }
+
+/** The first two segments of a name, such as `users/alice`. Work that several callers share takes turns by them. */
+export function partyOf(name: string): string {
+  return name.split("/", 2).join("/");
+}

@@ -70,6 +70,7 @@ export async function prepareAuth(folder: string, serveFlags: readonly string[])
       // The peer ports have no certificates. They listen only on loopback.
       ...["--insecure-no-tls", "--insecure-no-authentication", "--jwt-roles-claim", "roles", ...given],
       ...extended("--jwt-issuer-keys", `backend=${users.keySet},service=${service.keySet}`),
+      ...extended("--jwt-user-issuers", "backend"),
       ...extended("--jwt-audiences", "tailrace"),
       ...extended("--jwt-audience-claim", "aud"),
     ],

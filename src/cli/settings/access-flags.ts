@@ -10,8 +10,8 @@ import { type SettingKey, type Settings, settings } from "./schema.ts";
 
 /** How tokens are checked. Undefined if the node accepts none. @throws {SettingsConflict} A setting is missing. */
 export function tokenSettings(flags: Settings): JwtSettings | undefined {
-  const { jwtKeys, jwtIssuers, jwtIssuerKeys, jwtAudiences, jwtAudienceClaim, jwtRolesClaim } = flags;
-  const all = [jwtKeys, jwtIssuers, jwtIssuerKeys, jwtAudiences, jwtAudienceClaim, jwtRolesClaim];
+  const { jwtKeys, jwtIssuers, jwtIssuerKeys, jwtAudiences, jwtAudienceClaim, jwtRolesClaim, jwtUserIssuers } = flags;
+  const all = [jwtKeys, jwtIssuers, jwtIssuerKeys, jwtAudiences, jwtAudienceClaim, jwtRolesClaim, jwtUserIssuers];
   if (all.every((flag) => flag === undefined)) return undefined;
   const [first, ...otherIssuers] = [
     ...(jwtKeys === undefined || jwtIssuers === undefined ? [] : [issuerKeys(jwtIssuers, jwtKeys)]),
@@ -21,11 +21,12 @@ export function tokenSettings(flags: Settings): JwtSettings | undefined {
   if (first === undefined || !isPaired || jwtAudiences === undefined) {
     const needed: SettingKey[] =
       isPaired && first !== undefined && jwtKeys === undefined ? ["jwtIssuerKeys"] : ["jwtKeys", "jwtIssuers"];
-    throw missing([...needed, "jwtAudiences"], ["jwtAudienceClaim", "jwtRolesClaim"]);
+    throw missing([...needed, "jwtAudiences"], ["jwtAudienceClaim", "jwtRolesClaim", "jwtUserIssuers"]);
   }
   return {
     ...first,
     ...(otherIssuers.length === 0 ? {} : { otherIssuers }),
+    ...(jwtUserIssuers === undefined ? {} : { userIssuers: jwtUserIssuers }),
     audiences: jwtAudiences,
     ...(jwtAudienceClaim === undefined ? {} : { audienceClaims: jwtAudienceClaim }),
     ...(jwtRolesClaim === undefined ? {} : { rolesClaim: jwtRolesClaim }),

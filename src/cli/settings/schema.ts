@@ -258,6 +258,12 @@ const entries = {
     kind: "issuerKeys",
     help: "issuers that each have their own key set, as ISSUER=URL or ISSUER=FILE",
   },
+  jwtUserIssuers: {
+    group: "tokens",
+    kind: "list",
+    help: "issuers whose subjects get the smaller limits of users, such as --user-calls-max",
+    docs: "issuers whose subjects get the smaller [limits of users](client-limits.md#users)",
+  },
   jwtAudiences: { group: "tokens", kind: "list", help: "audiences to accept, as in the aud claim" },
   jwtAudienceClaim: {
     group: "tokens",
@@ -368,6 +374,9 @@ const entries = {
     clientTailsMax: { help: "maximum open tails of one client" },
     clientRequestsMaxPerS: { help: "maximum requests of one client per second" },
     clientAppendsMaxBytesPerS: { help: "maximum bytes that one client appends per second" },
+    userCallsMax: { help: "maximum open calls of one user of --jwt-user-issuers" },
+    userRequestsMaxPerS: { help: "maximum requests of one such user per second" },
+    userAppendsMaxBytesPerS: { help: "maximum bytes that one such user appends per second" },
     clientShareMaxPercent: {
       help: "maximum share of the cursors, groups, delayed records, subscriptions and access tokens that one authenticated client creates",
     },

@@ -149,7 +149,7 @@ export function readRetryAfter(text: string, nowMs: number): number {
  * Limits that clear only when calls end. The open calls may be the caller's own, so waiting for the limit to clear
  * could deadlock.
  */
-const openCallLimits = new Set(["client_connections_max", "client_calls_max", "client_tails_max"]);
+const openCallLimits = new Set(["client_connections_max", "client_calls_max", "client_tails_max", "user_calls_max"]);
 
 /**
  * Whether the client has too many open calls or connections. A lost connection and its calls count toward the limits

@@ -121,7 +121,7 @@ describe("access tokens", () => {
     await assert.rejects(async () => await tokens.verify(cluster.create()), { reason: "not_ready" });
   });
 
-  test("are rejected at once if too many wait for a cluster that doesn't answer", async () => {
+  test("are rejected at once if too many of their address wait for a cluster that doesn't answer", async () => {
     const cluster = new TestCluster();
     const { clock, tokens } = follow(cluster);
     const known = cluster.create();
@@ -135,6 +135,8 @@ describe("access tokens", () => {
       facts: { retryAfterMs: 1_000, limit: { name: "tokens_waiting_max", value: tokensWaitingMax } },
     });
     await tokens.verify(known);
+    const fromElsewhere = async () => await tokens.verify(createAccessToken().text, { clientAddress: "192.0.2.7" });
+    waiting.push(assert.rejects(fromElsewhere, { message: /can't reach the cluster/ }));
     await clock.pass(2_000);
     await Promise.all(waiting);
     // The queue accepts tokens again.

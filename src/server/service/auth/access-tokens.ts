@@ -15,8 +15,10 @@ import { shared } from "../../../base/shared-run.ts";
 import { waitAtMost } from "../../../base/sleep.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
+import { WaitingRoom } from "../../../model/waiting-room.ts";
 import type { ClusterTokens } from "../../../routing/cluster-view.ts";
 import type { StoredToken, StoredTokens } from "../../../wire/catalogue.ts";
+import { networkOf } from "../call/client-address.ts";
 
 /**
  * A node that has been partitioned from the cluster for longer than this rejects access tokens, and ends the open calls
@@ -42,7 +44,7 @@ export class AccessTokens {
   #currentAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
   #stop: () => void = () => {};
-  #waiting = 0;
+  readonly #waiting = new WaitingRoom(tokensWaitingMax);
   #isClosed = false;
   /** Requests with the same token share one `Caller`. */
   readonly #callers = new WeakMap<StoredToken, Caller>();
@@ -69,13 +71,13 @@ export class AccessTokens {
    * @throws {TokenError} The token is not valid. The promise may reject with this error too.
    * @throws {TailraceError} `not_ready`. The promise may reject with this error too.
    */
-  verify(text: string): Caller | Promise<Caller> {
+  verify(text: string, sender: { readonly clientAddress?: string } = {}): Caller | Promise<Caller> {
     const token = parseAccessToken(text);
     const find = () => this.#callerWith(token);
     // Before rejecting an unknown token, catch up with the cluster: the token may have just been created through
     // another node.
     if (this.#cluster?.all?.has(token.id) === true && !this.#isCutOff) return find();
-    return this.#confirmCurrent().then(find);
+    return this.#confirmCurrent(networkOf(sender.clientAddress ?? "")).then(find);
   }
 
   /** The caller that `verify` would return without a wait. Undefined if it would wait or throw. */
@@ -154,9 +156,8 @@ export class AccessTokens {
   }
 
   /** @throws {TailraceError} `not_ready`: the cluster can't be reached, or too many requests wait for it. */
-  async #confirmCurrent(): Promise<void> {
-    if (this.#waiting >= tokensWaitingMax) throw tooManyWaiting();
-    this.#waiting++;
+  async #confirmCurrent(network: string): Promise<void> {
+    if (!this.#waiting.enter(network)) throw tooManyWaiting();
     let timer: Timer | undefined;
     const late = new Promise<never>((_, reject) => {
       timer = this.#clock.after(checkMaxWaitMs, () => reject(cutOff()));
@@ -167,7 +168,7 @@ export class AccessTokens {
       throw cutOff();
     } finally {
       timer?.cancel();
-      this.#waiting--;
+      this.#waiting.leave(network);
     }
   }
 

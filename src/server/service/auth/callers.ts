@@ -26,10 +26,10 @@ import { ScopeGate } from "./scope-gate.ts";
 
 /** The parts of a request that authentication reads. */
 export type Credentials = Pick<Exchange, "certificate" | "header" | "isForwarded"> &
-  Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection">>;
+  Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection" | "clientAddress">>;
 
 /** A request that waits for admission. */
-export type Arrival = Channel & Credentials & Pick<Exchange, "unreadBytes" | "onUnread">;
+export type Arrival = Channel & Credentials & Pick<Exchange, "unreadBytes" | "onUnread" | "usesConnection">;
 
 export interface CallersOptions {
   readonly clock: Clock;
@@ -39,7 +39,7 @@ export interface CallersOptions {
   readonly tokens?: JwtVerifier | undefined;
   readonly permissions: Pick<
     Permissions,
-    "hasPolicy" | "servesAnonymous" | "knowledge" | "isOnCopy" | "whyBlocked" | "namedClaims"
+    "hasPolicy" | "servesAnonymous" | "knowledge" | "isOnCopy" | "whyBlocked" | "namedClaims" | "standingOf"
   >;
   readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens" | "signers">;
 }
@@ -79,6 +79,17 @@ export class Callers {
   /** The caller of a request, whether or not it was admitted. Undefined if authentication failed. */
   identified(request: Credentials): Caller | undefined {
     return this.#admitted.get(request) ?? this.#blocked.get(request);
+  }
+
+  /** Whether the operator has given this subject the smaller limits of a user. */
+  hasUserLimits(subject: Subject): boolean {
+    const { tokens, permissions } = this.#options;
+    return tokens?.isOfUserIssuer(subject.creator ?? subject) === true && permissions.standingOf(subject) !== "backend";
+  }
+
+  /** Whether the subject is one of an application's many users, by the policy or by its issuer. */
+  isUser(subject: Subject): boolean {
+    return this.#options.permissions.standingOf(subject) === "user" || this.hasUserLimits(subject);
   }
 
   /** Whether an `authorization` header has a token whose check needs no wait. */
@@ -151,7 +162,8 @@ export class Callers {
     const { tokens, acceptsCertificates } = this.#options;
     const header = credentials.header("authorization");
     const bearer = authorizationOf(credentials);
-    if (bearer !== undefined && (tokens !== undefined || namesAccessToken(bearer))) return this.#fromToken(bearer);
+    if (bearer !== undefined && (tokens !== undefined || namesAccessToken(bearer)))
+      return this.#fromToken(bearer, credentials);
     // Reject any other `authorization` header, even if the request has a certificate. A gateway forwards the headers of
     // its users, and those users must not get the permissions of the gateway's certificate.
     if (header !== undefined && acceptsCertificates) {
@@ -173,7 +185,7 @@ export class Callers {
       : noCredential({ certificates: acceptsCertificates, tokens: tokens !== undefined });
   }
 
-  async #fromToken(header: string): Promise<Caller> {
+  async #fromToken(header: string, credentials: Credentials): Promise<Caller> {
     const { tokens, openCalls, permissions } = this.#options;
     try {
       const token = bearerToken(header);
@@ -184,7 +196,7 @@ export class Callers {
         if (isGated && permissions.knowledge === "current") await this.scopeGate.pass();
         return verified;
       }
-      const caller = await openCalls.accessTokens.verify(token);
+      const caller = await openCalls.accessTokens.verify(token, credentials);
       const withdrawn = await openCalls.signers.confirm(caller.subject);
       if (withdrawn !== undefined) throw withdrawn;
       return caller;

@@ -11,7 +11,7 @@ import type { Clock } from "../../../host/clock.ts";
 import type { TrustedProxies } from "../../../host/trusted-proxies.ts";
 import type { ClientConnection } from "../../../http/port.ts";
 import { isWithinShare } from "../../../model/client-share.ts";
-import { ClientUsage } from "../../../model/client-usage.ts";
+import { ClientUsage, limitsOfUsers } from "../../../model/client-usage.ts";
 import { limitExceeded, TailraceError } from "../../../model/errors.ts";
 import { type Limits, limitName } from "../../../model/limits.ts";
 import type { Call } from "../call/call.ts";
@@ -40,6 +40,9 @@ const hints = {
   clientTailsMax: "Follow several streams with one tail",
   clientRequestsMaxPerS: "Put several records into one request",
   clientAppendsMaxBytesPerS: "Append more slowly",
+  userCallsMax: "Wait until other calls have ended",
+  userRequestsMaxPerS: "Put several records into one request",
+  userAppendsMaxBytesPerS: "Append more slowly",
 } as const satisfies Partial<Record<keyof Limits, string>>;
 
 export interface ClientLimitsOptions {
@@ -76,7 +79,7 @@ export class ClientLimits {
     this.#failedLogins = new FailedLogins(clock, limits.clientRequestsMaxPerS);
   }
 
-  /** Counts a connection. Connections of trusted proxies carry many clients, and are not limited. */
+  /** Counts a connection. Connections of trusted proxies carry many clients, so the port shares them out. */
   connected(address: string): ClientConnection {
     if (this.#proxies?.has(address)) return { isExcess: false, closed() {} };
     const client = this.#byAddress(address);
@@ -141,9 +144,10 @@ export class ClientLimits {
    * Counts a request within an open call.
    * @throws {TailraceError} `limit`.
    */
-  requesting({ channel }: Call): void {
-    const waitMs = channel.client?.requests.take(1, this.#clock.monotonicMs()) ?? 0;
-    if (waitMs > 0) throw this.#error("clientRequestsMaxPerS", waitMs);
+  requesting({ channel: { client } }: Call): void {
+    if (client === undefined) return;
+    const waitMs = client.requests.take(1, this.#clock.monotonicMs());
+    if (waitMs > 0) throw this.#error(client.applied.requests, waitMs);
   }
 
   /**
@@ -157,9 +161,9 @@ export class ClientLimits {
     if (client === undefined) return;
     const nowMs = this.#clock.monotonicMs();
     const requestsWaitMs = requests === 0 ? 0 : client.requests.take(requests, nowMs);
-    if (requestsWaitMs > 0) throw this.#error("clientRequestsMaxPerS", requestsWaitMs);
+    if (requestsWaitMs > 0) throw this.#error(client.applied.requests, requestsWaitMs);
     const bytesWaitMs = client.appendedBytes.take(payloadBytes, nowMs);
-    if (bytesWaitMs > 0) throw this.#error("clientAppendsMaxBytesPerS", bytesWaitMs);
+    if (bytesWaitMs > 0) throw this.#error(client.applied.appendedBytes, bytesWaitMs);
   }
 
   /**
@@ -185,11 +189,16 @@ export class ClientLimits {
    * is reached.
    */
   #begin(channel: Arrival): TailraceError | undefined {
-    const name = clientOf(this.#callers.of(channel)?.subject ?? anonymous);
-    const client = name === undefined ? this.#byAddress(channel.clientAddress) : this.#byName(name);
-    if (this.#isReached("clientCallsMax", client.calls)) return this.#error("clientCallsMax", retryAfterMs);
+    const subject = this.#callers.of(channel)?.subject ?? anonymous;
+    const name = clientOf(subject);
+    const client =
+      name === undefined
+        ? this.#byAddress(channel.clientAddress)
+        : this.#byName(name, this.#callers.hasUserLimits(subject));
+    channel.usesConnection(client.name);
+    if (this.#isReached(client.applied.calls, client.calls)) return this.#error(client.applied.calls, retryAfterMs);
     const waitMs = client.requests.take(1, this.#clock.monotonicMs());
-    if (waitMs > 0) return this.#error("clientRequestsMaxPerS", waitMs);
+    if (waitMs > 0) return this.#error(client.applied.requests, waitMs);
     const bytes = callBytes + channel.headBytes;
     if (!this.#hasMemory(client, bytes)) return this.#noMemory();
     client.calls++;
@@ -230,6 +239,7 @@ export class ClientLimits {
     const isByCertificate = token === undefined && certificate !== undefined && certificate.problem === undefined;
     const waitMs = isByCertificate ? 0 : this.#failedLogins.waitMs(login);
     if (waitMs > 0) {
+      channel.usesConnection(network);
       reject(this.#error("clientRequestsMaxPerS", waitMs));
       return;
     }
@@ -238,6 +248,7 @@ export class ClientLimits {
       serve();
     };
     const failed = (error: unknown) => {
+      channel.usesConnection(network);
       // Internal errors count as failed logins too, so that a client can't trigger them at an unlimited rate.
       const isFailed =
         !(error instanceof TailraceError) || error.reason === "unauthenticated" || error.reason === "denied";
@@ -312,13 +323,15 @@ export class ClientLimits {
     return network;
   }
 
-  #byName(name: string): ClientUsage {
-    const known = this.#clients.get(name);
+  #byName(name: string, isUser = false): ClientUsage {
+    // A change of the policy can make a subject a user while it has open calls.
+    const key = isUser ? `user ${name}` : name;
+    const known = this.#clients.get(key);
     if (known !== undefined) return known;
     const nowMs = this.#clock.monotonicMs();
-    const client = new ClientUsage(name, this.#limits, nowMs);
+    const client = new ClientUsage(name, this.#limits, nowMs, isUser ? limitsOfUsers(this.#limits) : undefined);
     this.#clients.sweep((each) => each.isUnused(nowMs));
-    this.#clients.set(name, client);
+    this.#clients.set(key, client);
     return client;
   }
 

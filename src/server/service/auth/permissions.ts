@@ -3,7 +3,7 @@
  * @module
  */
 
-import { Access, isWithin } from "../../../access/access.ts";
+import { Access, isWithin, type Standing } from "../../../access/access.ts";
 import { anonymousCaller, type Caller } from "../../../access/caller.ts";
 import type { Operation } from "../../../access/operations.ts";
 import { noPolicy, operationsOf, type Policy } from "../../../access/policy.ts";
@@ -95,6 +95,10 @@ export class Permissions {
   /** The entry of the policy that blocks a subject. Undefined if the subject is not blocked. */
   blockOf(subject: Subject): string | undefined {
     return this.#access.blockOf(subject);
+  }
+
+  standingOf(subject: Subject): Standing {
+    return this.#access.standingOf(subject);
   }
 
   /** The error for a caller that the policy blocks, regardless of the operation. */

@@ -429,7 +429,7 @@ export const changeKinds = {
       admit: ({ token }, { facts, pending, limits }) => {
         const stored = [...(facts.tokens?.values() ?? []), ...pending.map((other) => other.token)];
         checkTokenLimits(token, stored, limits);
-        if (facts.features.includes("user_rules")) checkUsersTokens(token, stored);
+        if (facts.features.includes("user_rules")) checkUsersTokens(token, stored, facts.policy);
       },
     },
     // A token's revocation may be lost, or newer than the backup.

@@ -2,12 +2,14 @@
  * The limits on the access tokens in the catalogue.
  * @module
  */
-import { isFromJwt } from "../access/subject.ts";
+import { Access } from "../access/access.ts";
+import { parsePolicy } from "../access/policy.ts";
+import { isFromJwt, storedSubject } from "../access/subject.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { holderOf } from "../model/holder.ts";
 import { shareOf, shareUsed } from "../model/limit-share.ts";
 import type { Limits } from "../model/limits.ts";
-import { type StoredToken, tokenBytes } from "../wire/catalogue.ts";
+import { type StoredPolicy, type StoredToken, tokenBytes } from "../wire/catalogue.ts";
 
 /**
  * Limits on access tokens, keyed by the names that errors quote. All tokens must fit into one checkpoint of the
@@ -29,6 +31,11 @@ export const tokenLimits = {
   tokens_of_creator_max: 1000,
 } as const;
 
+/** The part of `tokens_of_users_max_bytes` that users get. The rest is one whole share, for their backend. */
+const usersMaxBytes = 192 << 10;
+/** A user may hold this part of what is still free for users, and at least one token. */
+const userShare = 1 / 16;
+
 export const creatingToken = "Cannot create an access token";
 const fewerStreams = "List fewer streams, for example by using a pattern such as orders/*";
 
@@ -42,23 +49,64 @@ export function checkTokenLimits(token: StoredToken, stored: readonly StoredToke
   const own = others.filter(({ creator }) => holderOf(creator) === holderOf(token.creator));
   const todo = "Revoke tokens that are no longer needed, or give new tokens a shorter lifetime";
   check("tokens_of_creator_max", own.length + 1, todo);
-  const allBytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
+  const allBytes = bytesOf([...others, token]);
   check("tokens_max_bytes", allBytes, todo);
   const all = { name: "tokens_max_bytes", value: tokenLimits.tokens_max_bytes };
-  const creatorBytes = own.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
+  const creatorBytes = bytesOf([...own, token]);
   if (creatorBytes > shareOf(all.value, limits)) {
     throw shareUsed(creatingToken, all, limits, "Revoke tokens that are no longer needed");
   }
 }
 
-/** Keeps room for operators in a cluster that serves an application's users. Throws like `checkTokenLimits`. */
-export function checkUsersTokens(token: StoredToken, stored: readonly StoredToken[]): void {
+/**
+ * Keeps room for operators, for the backend and for other users in a cluster that serves an application's users. Throws
+ * like `checkTokenLimits`.
+ */
+export function checkUsersTokens(
+  token: StoredToken,
+  stored: readonly StoredToken[],
+  policy: StoredPolicy | undefined,
+): void {
   if (!isFromJwt(token.creator)) return;
-  const others = stored.filter(
-    ({ creator, expiresMicros }) => isFromJwt(creator) && expiresMicros > token.createdMicros,
-  );
-  const bytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
-  check("tokens_of_users_max_bytes", bytes, "Sign JWTs with a scope instead, or create the token with a certificate");
+  const all = [...stored.filter(({ expiresMicros }) => expiresMicros > token.createdMicros), token];
+  const todo = "Sign JWTs with a scope instead, or create the token with a certificate";
+  check("tokens_of_users_max_bytes", bytesOf(all.filter(({ creator }) => isFromJwt(creator))), todo);
+  const isOfUser = policy && userTestOf(policy);
+  if (!isOfUser?.(token)) return;
+  const usersBytes = bytesOf(all.filter(isOfUser));
+  if (usersBytes > usersMaxBytes) {
+    throw limitExceeded(
+      creatingToken,
+      { name: "tokens_of_users_max_bytes", value: usersMaxBytes, actual: usersBytes },
+      todo,
+    );
+  }
+  const own = all.filter(({ creator }) => creator.name === token.creator.name);
+  const value = Math.floor((usersMaxBytes - usersBytes) * userShare);
+  const limit = { name: "tokens_of_user_max_bytes", value, actual: bytesOf(own) };
+  if (own.length > 1 && limit.actual > value)
+    throw limitExceeded(creatingToken, limit, "Revoke tokens that are no longer needed");
+}
+
+/** Cached, because each creation tests all tokens. */
+const userTests = new WeakMap<StoredPolicy, (token: StoredToken) => boolean>();
+
+function userTestOf(policy: StoredPolicy): (token: StoredToken) => boolean {
+  const known = userTests.get(policy);
+  if (known !== undefined) return known;
+  const access = new Access(parsePolicy(policy.text));
+  const results = new WeakMap<StoredToken, boolean>();
+  const isOfUser = (token: StoredToken) => {
+    const result = results.get(token) ?? access.standingOf(storedSubject(token.creator)) === "user";
+    results.set(token, result);
+    return result;
+  };
+  userTests.set(policy, isOfUser);
+  return isOfUser;
+}
+
+function bytesOf(tokens: readonly StoredToken[]): number {
+  return tokens.reduce((sum, token) => sum + sizeOf(token), 0);
 }
 
 /** @throws {TailraceError} `limit`: the token lists too many streams. */

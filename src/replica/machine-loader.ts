@@ -12,6 +12,7 @@ import { none } from "../base/lists.ts";
 import type { Semaphore } from "../base/semaphore.ts";
 import type { GroupLog } from "../log/state/types.ts";
 import { BatchFlag, type BatchHeader, BatchKind, hasFlag, isFinal, type StoredBatch } from "../model/batch.ts";
+import { partyOf } from "../model/stream-name.ts";
 import { writerSequenceOf } from "../model/writer-sequence.ts";
 import { type CheckpointState, decodeVoters, type StoredReplica, type TermStart } from "../wire/checkpoint.ts";
 import { decodeStoredCheckpoint } from "./checkpoints.ts";
@@ -61,7 +62,7 @@ export class MachineLoader {
    * @param canRepair If false, a corrupt last batch of records is left out: the log accepts no appends anyway.
    */
   async load(canRepair = true): Promise<void> {
-    await this.#slots.acquire();
+    await this.#slots.acquire(partyOf(this.#machine.name ?? ""));
     try {
       while (this.#next !== this.#log.appliedEnd || this.#hasSkipped) {
         if (this.#next === undefined) await this.#restoreNewest();
@@ -127,7 +128,7 @@ export class MachineLoader {
    */
   async loadProducers(check: () => void): Promise<void> {
     if (this.hasProducers) return;
-    await this.#slots.acquire();
+    await this.#slots.acquire(partyOf(this.#machine.name ?? ""));
     try {
       const checkpoint = await this.#log.lastCheckpoint();
       check();

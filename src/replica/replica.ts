@@ -71,8 +71,8 @@ export class Replica implements ReplicaMachine {
   readonly #machine: GroupMachine;
   readonly #shared: SharedLimits;
   readonly #loader: MachineLoader;
-  /** The log was created by this process, so the state machine began with its batch 0. */
-  readonly #isCreated: boolean;
+  /** The log was created by this process, and the state machine has kept all state since its batch 0. */
+  #isCreated: boolean;
   #isComplete: boolean;
   #loading: Promise<void> | undefined;
   /** The log can't be read to its end, and no other node can repair it: the state covers only the readable part. */
@@ -82,6 +82,8 @@ export class Replica implements ReplicaMachine {
   /** The term for which this leader is ready. In that term, appends go straight to the log without waiting. */
   #readyTerm: number | undefined;
   #isPreparing = false;
+  /** Appends that were passed on, and have no outcome yet. */
+  #submitted = 0;
   #waiting: readonly WaitingAppend[] = none;
   /** The settings from which the current segment limits were derived. */
   #settings: VersionedSettings | undefined;
@@ -283,11 +285,21 @@ export class Replica implements ReplicaMachine {
    */
   append(proposal: Proposal): Promise<AppendedBatch> {
     const consensus = this.#consensus;
-    if (this.#readyTerm !== undefined && this.#readyTerm === consensus.leadingTerm) return consensus.append(proposal);
+    if (this.#readyTerm !== undefined && this.#readyTerm === consensus.leadingTerm) return this.#submit(proposal);
     consensus.requestLeader();
     const term = consensus.leadingTerm;
     if (term === undefined) return Promise.reject(consensus.notLeader());
     return new Promise((resolve, reject) => this.#wait({ term, proposal, resolve, reject }));
+  }
+
+  /** Frees the memory of the producers until the next append. Returns false if appends are under way. */
+  unloadProducers(): boolean {
+    const { durableEnd, knownCommit, appliedEnd } = this.#log;
+    const isWriting = this.#isPreparing || this.#submitted > 0 || Math.min(durableEnd.index, knownCommit) < appliedEnd;
+    if (this.#readyTerm === undefined || isWriting) return false;
+    this.#isCreated = false;
+    this.#dropLeaderState();
+    return true;
   }
 
   /** Closes the stream's log, and resolves with its end offset. Nothing more can be appended, whichever node leads. */
@@ -431,14 +443,18 @@ export class Replica implements ReplicaMachine {
   roleChanged(): void {
     const term = this.#consensus.leadingTerm;
     if (term === undefined || (this.#loadedTerm !== undefined && this.#loadedTerm !== term)) {
-      this.#loadedTerm = undefined;
-      this.#readyTerm = undefined;
       // Followers keep no producer state. With 10,000 streams it could take gigabytes.
-      this.#loader.forgetProducers();
-      this.#limitSegments();
+      this.#dropLeaderState();
     }
     this.#wakers?.call();
     this.#leadershipListeners?.call();
+  }
+
+  #dropLeaderState(): void {
+    this.#loadedTerm = undefined;
+    this.#readyTerm = undefined;
+    this.#loader.forgetProducers();
+    this.#limitSegments();
   }
 
   /**
@@ -544,7 +560,15 @@ export class Replica implements ReplicaMachine {
   }
 
   #appendWaiting(term: number): void {
-    for (const { proposal, resolve } of this.#takeWaiting(term)) resolve(this.#consensus.append(proposal));
+    for (const { proposal, resolve } of this.#takeWaiting(term)) resolve(this.#submit(proposal));
+  }
+
+  #submit(proposal: Proposal): Promise<AppendedBatch> {
+    const appended = this.#consensus.append(proposal);
+    const ended = () => this.#submitted--;
+    this.#submitted++;
+    appended.then(ended, ended);
+    return appended;
   }
 
   #takeWaiting(term: number): WaitingAppend[] {

@@ -29,6 +29,8 @@ export const emptyState = { ...initialFacts, producers: [] } as const;
 
 /** The state machine of a group's log: a stream's state, or the catalogue. */
 export interface GroupMachine {
+  /** The stream's name. */
+  readonly name?: string;
   /** Whether the state depends on record batches. If not, loading reads only control batches. */
   readonly needsRecords: boolean;
   /** The settings at the end of the log, which determine when segments roll. */

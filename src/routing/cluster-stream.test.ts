@@ -10,6 +10,7 @@ import type { Replicas } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
 import { withoutCatalogue } from "../sim/without-catalogue.ts";
 import { LocalStream } from "../stream/local-stream.ts";
+import { ProducerShares } from "../stream/producer-shares.ts";
 import { RecentBatches } from "../stream/producers.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import { pastEnd, streamNotFound, streamReplaced } from "../stream/stream-errors.ts";
@@ -53,6 +54,7 @@ function streamOf(
     logs,
     limits: defaultLimits,
     usage,
+    producerShares: new ProducerShares({ monotonicMs: () => 0 }),
     recentBatches: new RecentBatches(),
     ...withoutCatalogue,
     idOf: () => group.id,

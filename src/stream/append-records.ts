@@ -14,6 +14,7 @@ import { checkRecords } from "../model/records.ts";
 import type { StreamSettings } from "../model/stream-settings.ts";
 import { withWriterSequence } from "../model/writer-sequence.ts";
 import type { AppendedBatch } from "../replica/types.ts";
+import { userProducersMax } from "./producer-shares.ts";
 import type { ProducedBatch } from "./producers.ts";
 import { breakPipeline, NotAdmitted, RecordsProposal } from "./records-proposal.ts";
 import { explainNoSpace, streamExpired, systemStream } from "./stream-errors.ts";
@@ -51,12 +52,16 @@ async function appendPipelined(
 
 /** @param number Position of the append in its pipeline. */
 function appendOne(log: StreamLog, payload: Uint8Array, options: AppendOptions, number: number): Promise<AppendResult> {
-  const { quotas } = log.context;
-  if (!quotas.covers(log.stored.id)) return appendRenewed(log, payload, options, number);
+  const { quotas, producerShares } = log.context;
+  const append = (overQuota?: TailraceError) =>
+    options.user === undefined
+      ? appendRenewed(log, payload, options, number, overQuota)
+      : producerShares.admit(log, options.user, options, (overShare) =>
+          appendRenewed(log, payload, options, number, overShare ?? overQuota),
+        );
+  if (!quotas.covers(log.stored.id)) return append();
   // A close without records is always admitted.
-  return quotas.admit(log.stored.id, payload.length || undefined, (overQuota) =>
-    appendRenewed(log, payload, options, number, overQuota),
-  );
+  return quotas.admit(log.stored.id, payload.length || undefined, append);
 }
 
 function appendRenewed(
@@ -98,7 +103,8 @@ async function appendNow(
     log.checkServed();
     if (log.isSystem && options.bySystem !== true) throw systemStream(log.name, "stream", "appended to");
     checked = checkedRecords(given, options, limits, log.machine.settings);
-    if (overQuota && !log.isClosed) throw overQuota;
+    // A closed stream reports its close instead, unless that needs a load for which the user must wait.
+    if (overQuota && (!log.isClosed || overQuota.facts.limit?.name === userProducersMax.name)) throw overQuota;
     const isExempt = options.isUnlimited === true || checked.recordCount === 0;
     if (!isExempt) usage.check(checked.payload.length, "append to", log.name);
   } catch (error) {

@@ -32,6 +32,7 @@ import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream, type StreamArchive } from "./local-stream.ts";
 import { type FirstStart, MetaLog, metaGroup } from "./meta-log.ts";
 import { OnlyCopies } from "./only-copies.ts";
+import { ProducerShares } from "./producer-shares.ts";
 import { RecentBatches } from "./producers.ts";
 import { Quotas } from "./quotas/quotas.ts";
 import { type Renew, StreamRenewals } from "./renewals.ts";
@@ -164,6 +165,7 @@ export class LocalStreams implements Streams<LocalStream> {
       usage: new Usage({ maxBytes: limits.storedMaxBytes, nearLimit: options.nearLimit }),
       quotas: this.quotas,
       recentBatches: new RecentBatches(),
+      producerShares: new ProducerShares(clock),
       idOf: (name) => this.#byName.get(name)?.id,
       segmentStarted: (log) => this.#segmentStarted(log),
       writers: this.#writers,

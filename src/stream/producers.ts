@@ -114,6 +114,13 @@ interface ProducerState {
   readonly batches: ProducedBatch[];
 }
 
+export interface ProducerSizes {
+  /** Batches in memory. */
+  readonly kept: number;
+  /** About how many batches a load from the log would read. */
+  readonly logged: number;
+}
+
 /** The producers of one stream. */
 export class Producers {
   readonly #undo: UndoList;
@@ -124,6 +131,7 @@ export class Producers {
   #displaced = new Map<string, ProducerState>();
   /** Batches that are kept in addition to the last one of each producer. */
   #recent = 0;
+  #logged = 0;
 
   /** @param undo Gets an entry for each change. @param node Shared by the streams of a node. */
   constructor(undo: UndoList, limits: ProducerLimits = producerLimits, node = new RecentBatches()) {
@@ -142,6 +150,10 @@ export class Producers {
     return this.#known.size + this.#recent;
   }
 
+  get sizes(): ProducerSizes {
+    return { kept: this.batchCount + this.#displaced.size, logged: this.#logged };
+  }
+
   /** Replaces the state with that of a checkpoint. The undo list must be empty. */
   restore(producers: Iterable<StoredProducer>): void {
     this.#known = new Map();
@@ -150,6 +162,7 @@ export class Producers {
     for (const { id, epoch, isDisplaced, ...last } of producers) {
       (isDisplaced ? this.#displaced : this.#known).set(keyOf(id), { id, epoch, batches: [last] });
     }
+    this.#logged = this.count;
   }
 
   /** Classifies a batch that is to be appended at the end of the log. */
@@ -188,6 +201,7 @@ export class Producers {
     if (known?.epoch === epoch) this.#append(key, known, batch);
     else this.#replace(key, known, { id: id.slice(), epoch, batches: [batch] }, batch.index);
     if (this.#known.size >= 2 * this.#limits.producersMax) this.#forget(batch.index, 0);
+    this.#logged += 1;
     this.#node.count(this, this.#recent);
   }
 
@@ -223,6 +237,7 @@ export class Producers {
   /** Called for the checkpoint at `index`. Forgets the producers that the checkpoint omits. */
   checkpointed(index: number, logTimeMicros: number): void {
     this.#forget(index, this.#forgottenBefore(logTimeMicros));
+    this.#logged = this.count;
   }
 
   #find(id: Uint8Array): ProducerState | undefined {

@@ -31,6 +31,7 @@ import type { AgreedClock } from "./agreed-clock.ts";
 import { AppendTimes } from "./append-times.ts";
 import { type ArchiveReads, isBaseLogStart } from "./archived-log.ts";
 import { metaGroup } from "./meta-log.ts";
+import type { ProducerShares } from "./producer-shares.ts";
 import type { RecentBatches } from "./producers.ts";
 import type { Quotas } from "./quotas/quotas.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
@@ -47,6 +48,7 @@ export interface StreamContext {
   readonly usage: Usage;
   readonly quotas: Pick<Quotas, "covers" | "admit" | "resized" | "boundsOf" | "checkCreation" | "rejectionIfFull">;
   readonly recentBatches: RecentBatches;
+  readonly producerShares: ProducerShares;
   /** Id of the stream that has this name now. */
   readonly idOf: (name: string) => number | undefined;
   /** Called when a segment of a stream begins. */
@@ -259,6 +261,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   forgetProducers(): void {
     this.#machine?.forgetProducers();
+    this.context.producerShares.changed(this);
   }
 
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
@@ -286,6 +289,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   committed(index: number): void {
     this.machine.committed(index);
+    this.context.producerShares.changed(this);
   }
 
   snapshot(at: LogPosition): GroupState {

@@ -27,7 +27,7 @@ import { isAfter, writerSequenceOf } from "../model/writer-sequence.ts";
 import type { GroupState, LogPosition } from "../replica/types.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
 import { controlKindOf, factsIn, type StreamFacts } from "../wire/control-kinds.ts";
-import { Producers, producerLimits, RecentBatches, type Verdict } from "./producers.ts";
+import { type ProducerSizes, Producers, producerLimits, RecentBatches, type Verdict } from "./producers.ts";
 import type { Denial, RecordsProposal } from "./records-proposal.ts";
 import { limitsOf } from "./settings.ts";
 import { fenced, notNext, offsetTaken, pipelineBroken, staleWriterSequence, streamClosed } from "./stream-errors.ts";
@@ -85,6 +85,11 @@ export class StreamMachine {
    */
   get limits(): Limits {
     return this.#limits;
+  }
+
+  /** Undefined if the producers are not loaded. */
+  get producerSizes(): ProducerSizes | undefined {
+    return this.#producers?.sizes;
   }
 
   /** @param checkpoint Must be committed. */

@@ -83,6 +83,14 @@ export interface AppendOptions {
   readonly isUnlimited?: true;
   /** Set if the append is traced. */
   readonly trace?: WriteTrace | undefined;
+  /** Set if the caller is one of an application's users. */
+  readonly user?: AppendingUser;
+}
+
+export interface AppendingUser {
+  readonly name: string;
+  /** The user may only `contribute`, and so must not disturb the stream's other writers. */
+  readonly isMember: boolean;
 }
 
 /** The requested records of a stored batch. */

@@ -10,6 +10,8 @@ import { Semaphore } from "../../base/semaphore.ts";
 import { sleep, waitAtMost } from "../../base/sleep.ts";
 import type { ArchiveObject, ArchivePage } from "../../model/archive-list.ts";
 import { TailraceError } from "../../model/errors.ts";
+import { partyOf } from "../../model/stream-name.ts";
+import { WaitingRoom } from "../../model/waiting-room.ts";
 import type { ListedStream } from "../../stream/archived-log.ts";
 import { ArchiveDamageError, HistoryUnknownError } from "../../stream/stream-errors.ts";
 import { ArchiveError } from "../archive-error.ts";
@@ -68,7 +70,7 @@ export class ObjectCache {
   readonly #slots = new Semaphore(downloadsMax);
   /** Of cached objects and of running downloads. */
   #bytes = 0;
-  #waiters = 0;
+  readonly #waiters = new WaitingRoom(waitersMax);
 
   constructor(context: ArchiveContext, maxBytes: number) {
     this.#context = context;
@@ -156,8 +158,8 @@ export class ObjectCache {
       counts.cacheHits += 1;
       return cached;
     }
-    if (this.#waiters >= waitersMax) throw notReady(stream, `${waitersMax} reads are already waiting for the archive`);
-    this.#waiters += 1;
+    const party = partyOf(stream.name);
+    if (!this.#waiters.enter(party)) throw notReady(stream, `${waitersMax} reads are already waiting for the archive`);
     try {
       for (let leftMs = deadlineMs - clock.monotonicMs(); leftMs > 0; leftMs = deadlineMs - clock.monotonicMs()) {
         const { atMs = Number.NEGATIVE_INFINITY, bad, isOwn } = this.#failures.get(key) ?? {};
@@ -168,11 +170,11 @@ export class ObjectCache {
         const content =
           pauseMs > 0
             ? await sleep(clock, Math.min(pauseMs, leftMs))
-            : await this.#await(this.#downloads.get(key) ?? this.#start(key, stream.id, object), leftMs);
+            : await this.#await(this.#downloads.get(key) ?? this.#start(key, stream.id, object, party), leftMs);
         if (content) return content;
       }
     } finally {
-      this.#waiters -= 1;
+      this.#waiters.leave(party);
     }
     const failure = this.#failures.get(key);
     if (failure?.bad) throw notReady(stream, `${whereOf(object)} is ${failure.bad.why}`);
@@ -193,9 +195,9 @@ export class ObjectCache {
     return content;
   }
 
-  #start(key: string, streamId: number, object: ArchiveObject): Download {
+  #start(key: string, streamId: number, object: ArchiveObject, party = ""): Download {
     const run = async () => {
-      await this.#slots.acquire(streamId);
+      await this.#slots.acquire(party);
       try {
         // During an outage, the readers of a queued download give up before it has its turn.
         return download.waiters === 0 ? undefined : await this.#download(key, streamId, object);

@@ -213,6 +213,7 @@ export class ScriptedGroup {
       isArchiving: false,
       isNew: false,
       wasRead: () => false,
+      unloadProducers: () => false,
       durableOffset: 0,
       requestLeader: () => {
         this.leaderRequests += 1;

@@ -13,6 +13,7 @@ import type { ReplicaGroup } from "../../replica/replica-group.ts";
 import type { Replicas } from "../../replica/replicas.ts";
 import { emptyState } from "../../replica/types.ts";
 import { LocalStream } from "../../stream/local-stream.ts";
+import { ProducerShares } from "../../stream/producer-shares.ts";
 import { RecentBatches } from "../../stream/producers.ts";
 import type { RetainedStream, RetentionSchedule } from "../../stream/retention-schedule.ts";
 import { builtInSettings } from "../../stream/settings.ts";
@@ -232,6 +233,7 @@ function contextOfOne(segmentStarted: () => void): StreamContext {
     limits,
     usage,
     recentBatches,
+    producerShares: new ProducerShares({ monotonicMs: () => 0 }),
     ...withoutCatalogue,
     idOf: () => undefined,
     segmentStarted,

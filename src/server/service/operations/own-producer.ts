@@ -10,8 +10,9 @@ import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import type { AppendCommand } from "./requests.ts";
 
-/** Only the node that the client called replaces the id. */
-export function withOwnProducer(api: ApiContext, stream: string, command: AppendCommand, call: Call): AppendCommand {
+/** Also names a user, whose producers have a share. Only the node that the client called replaces the id. */
+export function withOwnProducer(api: ApiContext, stream: string, given: AppendCommand, call: Call): AppendCommand {
+  const command = withUser(api, stream, given, call);
   const { producer } = command.options;
   if (producer === undefined || call.channel.isForwarded) return command;
   const subject = api.permissions.contributorOf(call, stream);
@@ -22,4 +23,10 @@ export function withOwnProducer(api: ApiContext, stream: string, command: Append
   const own = { ...producer, id: isThrowawayId(producer.id) ? asThrowawayId(id) : id };
   // The client's serialized request has the given id, so it can't be forwarded.
   return { ...command, message: undefined, options: { ...command.options, producer: own } };
+}
+
+function withUser(api: ApiContext, stream: string, command: AppendCommand, call: Call): AppendCommand {
+  if (call.caller === undefined || !api.callers.isUser(call.caller.subject)) return command;
+  const user = { name: call.clientName, isMember: api.permissions.contributorOf(call, stream) !== undefined };
+  return { ...command, options: { ...command.options, user } };
 }

@@ -13,7 +13,10 @@ test("an entry is logged at every level but silent, also after the level has cha
   const log = new AuditLog({ clock: systemClock, logger, node: () => "n1", store: () => {} });
   for (const level of logLevels) {
     logger.level = level;
-    log.add({ ...empty, subject: level, method: "LogService/Read", operation: "read", outcome: "denied" }, level);
+    log.add(
+      { ...empty, subject: level, method: "LogService/Read", operation: "read", outcome: "denied" },
+      { name: level, isRationed: false },
+    );
   }
   log.close();
   assert.deepEqual(subjects, ["trace", "debug", "info", "warn", "error", "fatal"]);

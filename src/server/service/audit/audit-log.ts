@@ -2,7 +2,7 @@ import type { Logger } from "pino";
 import { every } from "../../../base/every.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { type AuditEntry, type AuditedFacts, entryFields, entryMessage, sanitized } from "./entry.ts";
-import { Repetitions } from "./repetitions.ts";
+import { type AuditedClient, Repetitions } from "./repetitions.ts";
 
 /** Repeated calls are aggregated into one entry per interval. */
 export const intervalMs = 60_000;
@@ -37,8 +37,7 @@ export class AuditLog {
     this.#lines = options.logger.child({}, { level: "info" });
   }
 
-  /** @param client The subject or network that the call is attributed to. */
-  add(facts: AuditedFacts, client: string, ids?: RequestIds): void {
+  add(facts: AuditedFacts, client: AuditedClient, ids?: RequestIds): void {
     const { clock } = this.#options;
     const entry = this.#repetitions.add(sanitized(facts), client, clock.nowMicros());
     if (entry !== undefined) this.#write(entry, ids);
@@ -48,7 +47,7 @@ export class AuditLog {
   /** Writes the pending aggregated entries. */
   close(): void {
     this.#timer?.cancel();
-    for (const entry of this.#repetitions.endInterval()) this.#write(entry);
+    for (const entry of this.#repetitions.endInterval(true)) this.#write(entry);
   }
 
   #endInterval(): void {

@@ -7,12 +7,13 @@
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
 import type { Caller } from "../../../access/caller.ts";
-import { anonymous } from "../../../access/subject.ts";
+import { anonymous, clientOf } from "../../../access/subject.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { detailOf, reasonOf } from "../../../protocol/errors.ts";
 import type { Arrival } from "../auth/callers.ts";
 import { type Callers, subjectOf, unverifiedNames } from "../auth/callers.ts";
 import type { Call } from "../call/call.ts";
+import type { Channel } from "../call/channel.ts";
 import { networkOf } from "../call/client-address.ts";
 import type { Endpoint } from "../call/endpoint.ts";
 import { permissionOf } from "../call/endpoint.ts";
@@ -38,10 +39,11 @@ const discovery = "ClusterService/GetServers";
 
 export class CallAudit {
   readonly #log: AuditLog | undefined;
-  readonly #callers: Pick<Callers, "isOpen" | "isUnadmitted">;
+  readonly #callers: Pick<Callers, "isOpen" | "isUnadmitted" | "isUser">;
+  readonly #duplicates = new WeakSet<Channel>();
 
   /** @param log If undefined, nothing is recorded. */
-  constructor(log: AuditLog | undefined, callers: Pick<Callers, "isOpen" | "isUnadmitted">) {
+  constructor(log: AuditLog | undefined, callers: Pick<Callers, "isOpen" | "isUnadmitted" | "isUser">) {
     this.#log = log;
     this.#callers = callers;
   }
@@ -77,12 +79,17 @@ export class CallAudit {
       operation: pattern === undefined ? permissionOf(endpoint.needs) : "",
       stream: stream ?? detail?.stream ?? "",
       target: target ?? "",
-      outcome: (detail && reasonOf(detail)) ?? code,
+      outcome: (detail && reasonOf(detail)) ?? (code === "ok" && this.#duplicates.has(channel) ? "duplicate" : code),
       // Authentication errors never quote a credential, so they are safe to record. Keep only the reason, which follows
       // the first colon.
       why: failure?.code === Code.Unauthenticated ? failure.rawMessage.replace(/^[^:]*: /, "") : "",
       requestId: detail?.requestId ?? "",
     });
+  }
+
+  /** Notes that a creation has found its stream, and so changes nothing. */
+  duplicate({ channel }: Call): void {
+    this.#duplicates.add(channel);
   }
 
   /**
@@ -117,7 +124,11 @@ export class CallAudit {
     // Record an IPv6 address in full. For IPv4 use `network`, the plain address: `remote` may be mapped to IPv6.
     const address = network.includes(":") ? remote : network;
     const { name: subject = "", roles = [], serialNumber: serial = "" } = call.caller?.subject ?? {};
-    const client = subject === "" || subject === anonymous.name ? network : subject;
+    const caller = call.caller?.subject ?? anonymous;
+    const name = clientOf(caller);
+    // Only the policy lets a caller without a credential change something.
+    const isRationed = name === undefined ? facts.outcome !== "ok" : this.#callers.isUser(caller);
+    const client = { name: name ?? network, isRationed };
     const ids = { requestId: call.requestId, traceId: call.traceId };
     this.#log.add({ address, subject, roles, serial, ...facts }, client, ids);
   }

@@ -78,6 +78,8 @@ function timeOf(micros: number): string {
 /** The entry as a log message. Names are quoted, so that a crafted name can't forge other parts of the message. */
 export function entryMessage(entry: AuditEntry): string {
   const { address, subject, unverified, method, stream, target, outcome, why, count } = entry;
+  if (outcome === othersOutcome && subject !== "")
+    return `Audit: ${JSON.stringify(subject)} made ${count} more calls, too many to list`;
   if (outcome === othersOutcome) return `Audit: ${count} calls were denied or failed, too many to list`;
   const shown = unverified === "" ? "" : ` (unverified: ${JSON.stringify(unverified)})`;
   const who = subject === "" ? `An unknown caller at ${address}${shown}` : JSON.stringify(subject);
@@ -88,5 +90,5 @@ export function entryMessage(entry: AuditEntry): string {
   return `Audit: ${who} called ${method}${on}: ${outcome}${because}${times}`;
 }
 
-/** The outcome of the overflow entry, which counts failed calls when there are too many different ones to list. */
+/** The outcome of the overflow entry, which counts calls when there are too many different ones to list. */
 export const othersOutcome = "others";

@@ -16,12 +16,14 @@ const call = {
   requestId: "",
 };
 
+const client = { name: "cert:a", isRationed: false };
+
 function add(
   repetitions: Repetitions,
   nowMicros: number,
   facts: { stream?: string; target?: string; outcome?: string } = {},
 ) {
-  return repetitions.add({ ...call, subject: "cert:a", stream: "a", ...facts }, "cert:a", nowMicros);
+  return repetitions.add({ ...call, subject: "cert:a", stream: "a", ...facts }, client, nowMicros);
 }
 
 const shown = (entry: AuditEntry | undefined) =>
@@ -50,7 +52,7 @@ describe("repeated calls", () => {
   test("are counted with the request id of the last one", () => {
     const repetitions = new Repetitions();
     const denied = { ...call, subject: "cert:a", stream: "a" };
-    for (const requestId of ["1", "2", "3"]) repetitions.add({ ...denied, requestId }, "cert:a", 1);
+    for (const requestId of ["1", "2", "3"]) repetitions.add({ ...denied, requestId }, client, 1);
     assert.deepEqual(
       repetitions.endInterval().map(({ count, requestId }) => [count, requestId]),
       [[2, "3"]],
@@ -80,5 +82,31 @@ describe("repeated calls", () => {
     for (let at = 0; at < 1000; at++) assert.equal(add(repetitions, 1000 + at, { stream: `more${at}` }), undefined);
     assert.deepEqual(shown(add(repetitions, 1, { outcome: "ok" })), ["ok", "a", 1, 1, 1]);
     assert.deepEqual(repetitions.endInterval().map(shown), [["others", "", 1000, 1000, 1999]]);
+  });
+
+  test("of one subject don't hide the denials of another", () => {
+    const repetitions = new Repetitions();
+    for (let at = 0; at < 2 * kindsMax; at++) add(repetitions, at, { stream: `s${at}` });
+    const entry = repetitions.add({ ...call, subject: "cert:b", stream: "b" }, { ...client, name: "cert:b" }, 1);
+    assert.equal(entry?.subject, "cert:b");
+  });
+
+  test("of a user get a few hundred entries a day, which count all calls", () => {
+    const repetitions = new Repetitions();
+    const user = { name: "jwt:app:eve", isRationed: true };
+    const entries: AuditEntry[] = [];
+    for (let minute = 1; minute <= 1440; minute++) {
+      for (const facts of [{}, { outcome: "ok", target: "close" }, { outcome: "ok", stream: `s${minute}` }]) {
+        const entry = repetitions.add({ ...call, subject: user.name, stream: "a", ...facts }, user, minute);
+        if (entry) entries.push(entry);
+      }
+      entries.push(...repetitions.endInterval(minute === 1440));
+    }
+    assert.ok(entries.length < 400, `${entries.length} entries`);
+    assert.deepEqual(new Set(entries.map(({ subject }) => subject)), new Set([user.name]));
+    assert.equal(
+      entries.reduce((sum, { count }) => sum + count, 0),
+      3 * 1440,
+    );
   });
 });

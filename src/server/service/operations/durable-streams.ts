@@ -97,12 +97,14 @@ async function createStream(api: ApiContext, { name, settings }: Creation, call:
   const wishes = { isForWriter: true, unlessForks: true };
   try {
     const { stream, created } = await call.race(streams.create(name, settings, call, wishes));
+    if (!created) api.audit.duplicate(call);
     return { streamId: stream.id, created, contentType: stream.settings.contentType, firstOffset: 0 };
   } catch (error) {
     if (!(error instanceof TailraceError && error.reason === "stream_exists")) throw error;
     await checkNotReserved(api, name, call);
     const stream = await call.race(streams.find(name, undefined, call));
     if (!hasSettings(stream, withDefaults(streams.defaults, name, settings))) throw error;
+    api.audit.duplicate(call);
     return { streamId: stream.id, created: false, contentType: stream.settings.contentType, firstOffset: 0 };
   }
 }

@@ -73,6 +73,7 @@ export async function forkStream(api: ApiContext, request: ForkStreamRequest, ca
   const conflict = conflictOf(command, fork, settings, api);
   if (conflict !== undefined) throw fork.isDraft ? nameReserved(name) : conflict;
   const created = fork.isDraft && (await complete(api, stream, fork, call));
+  if (!created) api.audit.duplicate(call);
   const undescribed = (error: unknown) => Promise.reject(createdButUndescribed(name, error));
   const described = api.permissions.allows(call, "view", name)
     ? withOrigin(api, await describeLatest(stream, call).catch(undescribed), call)

@@ -333,6 +333,7 @@ async function createStream(api: ApiContext, request: CreateStreamRequest, call:
   const { stream, created } = await call.race(
     openStreams(api).create(request.name, settings, call, call.forwardedWishes),
   );
+  if (!created) api.audit.duplicate(call);
   // The forwarding node describes the stream itself, if its client needs that.
   if (call.routing === "forwarded")
     return create(CreateStreamResponseSchema, { stream: { id: fromPosition(stream.id) }, created });

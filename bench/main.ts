@@ -39,6 +39,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
 - chats accepts --chats N.
+- fairness accepts --seconds N, --loads WORD,WORD and --servers guide,unlimited.
 - archive accepts --megabytes N.
 - snapshots accepts --loads open,table,disk,wake.
 - soak accepts --minutes N, --answers N and --runtime bun|node|deno.`;
@@ -96,6 +97,10 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
     "chats",
     async (folder) => (await import("./chats.ts")).benchChats(folder, Math.ceil(positive("chats", values.chats))),
   ],
+  [
+    "fairness",
+    async (folder) => (await import("./fairness.ts")).benchFairness(folder, { ...peersOptions, seconds: lifecycleOptions.seconds }),
+  ],
   ["snapshots", (folder) => benchSnapshots(folder, loads)],
   ["soak", (folder) => benchSoak(folder, soakOptions)],
   ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
@@ -118,6 +123,7 @@ const onRequest = [
   "chats",
   "client",
   "cluster",
+  "fairness",
   "lifecycle",
   "push",
   "released",

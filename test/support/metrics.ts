@@ -11,8 +11,8 @@ export class Metrics {
     this.#values = values;
   }
 
-  static async of(url: string): Promise<Metrics> {
-    const answer = await fetch(`${url}/metrics`);
+  static async of(url: string, headers: Record<string, string> = {}): Promise<Metrics> {
+    const answer = await fetch(`${url}/metrics`, { headers });
     assert.equal(answer.status, 200);
     const lines = (await answer.text()).matchAll(/^([a-z_]+(?:\{[^}]*\})?) ([-+.\deE]+)$/gm);
     return new Metrics(new Map([...lines].map(([, name = "", value]) => [name, Number(value)])));

@@ -9,6 +9,7 @@ import { connect, type Tailrace } from "../src/client/index.ts";
 import { startFlood } from "../test/overload/support/flooder.ts";
 import { floods, greedyUser, prepareFloods } from "../test/overload/support/floods.ts";
 import { askInNewChat, startGuideCluster } from "../test/support/guide-cluster.ts";
+import { until } from "../test/support/until.ts";
 import { threeNodes } from "./cluster/setups.ts";
 import { machineFacts } from "./peers/machine.ts";
 
@@ -46,6 +47,7 @@ async function measureAll(folder: string, limitsUsers: boolean, { seconds, loads
   for (const name of Object.keys(floods).filter((each) => loads?.some((part) => each.includes(part)) ?? true)) {
     const before = await guide.total("tailrace_reelections_total");
     await using flood = await startFlood({ flood: name, urls: cluster.urls, token: await guide.tokenOf(greedyUser) });
+    await until(async () => Object.keys(await flood.statuses()).length > 0);
     await sleep(rampMs);
     const { tokenMs, readMs, text } = await measure(backend, page, seconds);
     const elections = (await guide.total("tailrace_reelections_total")) - before;

@@ -19,12 +19,13 @@ export class LoopDelay {
   readonly #samples: { readonly atMs: number; readonly delayMs: number }[] = [];
   readonly #timer: Timer;
 
-  constructor(clock: Clock) {
+  /** @param backlogMs The wait of the work that is held back from the event loop, and so delays no timer. */
+  constructor(clock: Clock, backlogMs = () => 0) {
     let sampledAtMs = clock.monotonicMs();
     const warmAtMs = sampledAtMs + warmUpMs;
     this.#timer = every(clock, delaySampleMs, () => {
       const nowMs = clock.monotonicMs();
-      const delayMs = Math.max(nowMs - sampledAtMs - delaySampleMs, 0);
+      const delayMs = Math.max(nowMs - sampledAtMs - delaySampleMs, backlogMs());
       sampledAtMs = nowMs;
       const samples = this.#samples;
       samples.push({ atMs: nowMs, delayMs: nowMs >= warmAtMs ? delayMs : 0 });

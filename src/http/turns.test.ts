@@ -1,15 +1,27 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextPass } from "node:timers/promises";
-import { systemClock } from "../host/clock.ts";
-import { type Lane, quantumMs, roundMaxMs, soleQuantumMs, stepEstimateMs, Turns } from "./turns.ts";
+import { activeMs } from "./active-clients.ts";
+import { type TurnTaker, userBurstMs, userShare, type Lane, quantumMs, roundMaxMs, soleQuantumMs, stepEstimateMs, Turns } from "./turns.ts";
 
-/** Time passes only in steps. */
+function takerOf(clientName: string, more: Partial<TurnTaker> = {}): TurnTaker {
+  const isUser = clientName === "user";
+  return { clientName, isUser, usesStreams: true, isFinishing: false, onEnd: () => () => {}, ...more };
+}
+
+/** Time passes only in steps, and jumps to the next timer. */
 function newThread() {
   let nowMs = 0;
-  const turns = new Turns({ ...systemClock, monotonicMs: () => nowMs });
+  const after = (delayMs: number, wake: () => void) => {
+    const timer = setImmediate(() => {
+      nowMs += delayMs;
+      wake();
+    });
+    return { cancel: () => clearImmediate(timer) };
+  };
+  const turns = new Turns({ nowMicros: () => 0, monotonicMs: () => nowMs, after });
   const done: string[] = [];
-  const take = (clientName: string, lane?: Lane) => turns.take({ clientName, onEnd: () => () => {} }, 0, lane);
+  const take = (clientName: string, lane?: Lane) => turns.take(takerOf(clientName), 0, lane);
   const step = async (client: string, costMs: number, name = client, lane?: Lane) => {
     const turn = take(client, lane);
     if (turn !== undefined) await turn;
@@ -30,7 +42,7 @@ function newThread() {
     }
     return longestMs;
   };
-  return { turns, done, take, step, flood, longestPassMs };
+  return { turns, done, take, step, flood, longestPassMs, nowMs: () => nowMs };
 }
 
 test("a modest client doesn't wait behind a greedy one, whose steps keep their order", async () => {
@@ -66,7 +78,7 @@ test("a round is bounded however many clients wait, each gets its turn, and prob
   const floods = Promise.all(Array.from({ length: 200 }, (_, at) => flood(`${at}`, 20, 1)));
   assert.equal(take("0", "probes"), undefined);
   assert.equal(await longestPassMs(floods), roundMaxMs);
-  assert.equal(new Set(done.slice(0, 300)).size, 200);
+  assert.equal(new Set(done.slice(0, 500)).size, 200);
 });
 
 test("steps that ask before any of them runs don't all begin", async () => {
@@ -79,7 +91,7 @@ test("steps that ask before any of them runs don't all begin", async () => {
 test("a client's calls don't wait behind its own bulk work", async () => {
   const { turns, flood, take } = newThread();
   const bulk = flood("backend", 100, 1, "bulk");
-  assert.deepEqual([take("backend"), turns.isBehind("backend")], [undefined, false]);
+  assert.deepEqual([take("backend"), turns.isBehind(takerOf("backend"))], [undefined, false]);
   await bulk;
 });
 
@@ -91,13 +103,52 @@ test("a call that ends leaves the queue at once", async () => {
     end = listener;
     return () => {};
   };
-  const turn = turns.take({ clientName: "greedy", onEnd });
+  const turn = turns.take(takerOf("greedy", { onEnd }));
   await step("other", 3);
-  assert.deepEqual([turns.longestWaitMs(() => true), turns.longestWaitMs((name) => name === "other")], [3, 0]);
+  assert.equal(turns.backlogMs, 3);
   end();
   await turn;
-  assert.equal(
-    turns.longestWaitMs(() => true),
-    0,
-  );
+  assert.equal(turns.backlogMs, 0);
+});
+
+test("a call that is finishing goes before its client's other calls", async () => {
+  const { turns, done, flood } = newThread();
+  const others = flood("greedy", 100, 1);
+  await turns.take(takerOf("greedy", { isFinishing: true }));
+  assert.equal(done.length, soleQuantumMs);
+  await others;
+});
+
+for (const [client, elsewhere, share] of [
+  ["user", ["user", "backend"], userShare],
+  ["user", ["user"], 1],
+  ["backend", ["user"], 1],
+] as const) {
+  test(`a ${client} gets ${share} of the time while another node serves: ${elsewhere}`, async () => {
+    const { turns, flood, nowMs } = newThread();
+    turns.clients.askPeers = () => [Promise.resolve(elsewhere)];
+    const workMs = 20 * userBurstMs;
+    const work = flood(client, workMs, 1);
+    await nextPass();
+    await nextPass();
+    assert.equal(turns.backlogMs > 0, client === "backend");
+    await work;
+    assert.ok(Math.abs(workMs / nowMs() - share) < 0.02, `${nowMs()}`);
+  });
+}
+
+test("a user pays for work outside its turns, but not because of monitoring or a client that has left", async () => {
+  const { turns, step } = newThread();
+  const isBehindNow = async () => {
+    await nextPass();
+    turns.caused(takerOf("user"), 1 << 30);
+    return turns.isBehind(takerOf("user"));
+  };
+  await step("other", 0);
+  assert.equal(await isBehindNow(), true);
+  await step("other", activeMs);
+  await turns.take(takerOf("scraper", { usesStreams: false }));
+  await nextPass();
+  await nextPass();
+  assert.equal(await isBehindNow(), false);
 });

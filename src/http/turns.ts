@@ -1,24 +1,32 @@
 /**
  * Shares the thread among clients, by deficit round robin over measured time.
  * - Work for a client asks for a turn before each step. The time until the next request is charged to that client.
- * - A *round* is one pass of the event loop, in which each client has a quantum. A client that stays within its
- *   quantum doesn't wait. The further steps of any other client wait, in order, for the next rounds.
- * - Raft, gossip and the disk ask for no turns, so they run between any two rounds.
+ * - In a *round*, each client has a quantum. A client that stays within it doesn't wait. The further steps of any other
+ *   client wait, in order, for the next rounds.
+ * - Raft, gossip and the disk ask for no turns. The event loop serves them between any two rounds.
+ * - An append needs a dozen passes of the event loop, on two nodes, and would meet a greedy client's step in each. So
+ *   while other clients are active, a user that has had more than its share of the time sits out rounds.
  * @module
  */
 import { nextTick } from "node:process";
-import type { Clock } from "../host/clock.ts";
+import { setNewest } from "../base/bounded-map.ts";
+import type { Clock, Timer } from "../host/clock.ts";
+import { ActiveClients } from "./active-clients.ts";
 
-/** An append needs about ten rounds, on two nodes, and each may contain the quantum of a greedy client. */
-export const quantumMs = 1;
-/** A longer quantum makes larger batches, and delays only the client itself. */
+export const quantumMs = 2;
+/** For a client that has the cluster to itself. A longer quantum makes larger batches. */
 export const soleQuantumMs = 8;
-/** A client has the node to itself if no other has had a turn for this long. */
-const soleAfterMs = 1_000;
 /** Limit on a round, however many clients there are. */
 export const roundMaxMs = 25;
 /** A longer step is probably a pause of the whole process, which the client didn't cause. */
 const debtMaxMs = 50;
+/** Sockets, replication and garbage collection add about as much again, and can't be measured for each client. */
+export const userShare = 1 / 8;
+/** A user may use this much time at once, whatever its share. */
+export const userBurstMs = 100;
+const restMaxMs = 1_000;
+/** Limit on the users whose use is remembered. */
+const usersMax = 10_000;
 /**
  * Steps that one event wakes may all ask before the first has done its work. So a step also claims an estimate of its
  * time, in advance.
@@ -32,6 +40,12 @@ export type Lane = "calls" | "bulk" | "probes";
 /** A call, or a request that is being rejected. */
 export interface TurnTaker {
   readonly clientName: string;
+  /** Whether the client is one of an application's users. A backend works for all of them, and never sits out. */
+  readonly isUser: boolean;
+  /** False for monitoring, and for the calls that nodes make for themselves. They make no client active. */
+  readonly usesStreams: boolean;
+  /** Whether the call has begun work that has an end. It goes before its client's other calls, or none would finish. */
+  readonly isFinishing: boolean;
   /** The wait for a turn ends when `listener` is called. Returns a function that unsubscribes. */
   onEnd(listener: () => void): () => void;
 }
@@ -42,31 +56,42 @@ interface Waiter {
   readonly resume: () => void;
 }
 
+/** The steps of finishing calls, and the others. */
+type Waiters = readonly [Set<Waiter>, Set<Waiter>];
+
 /** One client's use of one lane in this round. */
 interface Account {
   readonly client: string;
+  readonly isUser: boolean;
   readonly lane: Lane;
-  /** Includes the debt from earlier rounds. */
+  /** The quantum, less the debt from earlier rounds. */
+  creditMs: number;
   spentMs: number;
   claimedMs: number;
+  restsUntilMs: number;
+  /** Whether the end of each step is looked for. Otherwise `spentMs` may include unrelated events. */
+  isExact: boolean;
 }
 
 export class Turns {
+  readonly clients = new ActiveClients();
   /** The number of steps that have had to wait. */
   waitedCount = 0;
   readonly #clock: Clock;
   readonly #accounts: Record<Lane, Map<string, Account>> = { calls: new Map(), bulk: new Map(), probes: new Map() };
   /** The first account is served next. */
-  readonly #waiting = new Map<Account, Set<Waiter>>();
+  readonly #waiting = new Map<Account, Waiters>();
+  /** By user: when its share will have paid for the time that it has used. */
+  readonly #paidAtMs = new Map<string, number>();
   /** Undefined between rounds. */
   #roundEndMs: number | undefined;
-  #quantumMs = soleQuantumMs;
   #charged: Account | undefined;
   #chargedUntilMs = 0;
+  #awaitsStepEnd = false;
   /** The account whose waiters are being resumed. A resumed step may take further steps ahead of the others. */
   #resumed: Account | undefined;
-  #lastClient: string | undefined;
-  #sharedUntilMs = 0;
+  /** Set while only resting users wait. */
+  #restTimer: Timer | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -77,35 +102,55 @@ export class Turns {
    * @param bytes The size of the data that the step will process.
    */
   take(taker: TurnTaker, bytes = 0, lane: Lane = "calls"): Promise<void> | undefined {
-    const nowMs = this.#charge();
-    if (this.#roundEndMs === undefined) {
-      this.#beginRound(nowMs);
-      setImmediate(this.#endRound);
-    }
-    const account = this.#accountOf(taker.clientName, lane, nowMs);
+    const nowMs = this.#enterRound();
+    if (taker.usesStreams) this.clients.add(taker.clientName, nowMs);
+    const account = this.#accountOf(taker, lane, nowMs);
     const estimateMs = stepEstimateMs + bytes / estimateBytesPerMs;
     const isNext = account === this.#resumed || !this.#waiting.has(account);
-    if (!isNext || !this.#hasTime(account, nowMs)) return this.#wait(taker, account, estimateMs);
+    if (!isNext || !this.#mayRun(account, nowMs)) return this.#wait(taker, account, estimateMs);
     account.claimedMs += estimateMs;
     this.#charged = account;
+    if (account.isExact && !this.#awaitsStepEnd && this.#resumed === undefined) void this.#chargeUntilStepEnd();
     return undefined;
   }
 
-  /** Whether a client has used up its quantum. Its next step may then wait for any number of rounds. */
-  isBehind(client: string): boolean {
-    const account = this.#accounts.calls.get(client);
-    if (account === undefined) return false;
-    return this.#waiting.has(account) || Math.max(account.spentMs, account.claimedMs) >= this.#quantumMs;
+  /** Stops charging for the last step. Only needed if work for other clients is likely to follow in the same event. */
+  stepEnded(): void {
+    this.#charge();
+    this.#charged = undefined;
   }
 
-  /** The longest time that a call of any of these clients has been waiting. */
-  longestWaitMs(includes: (client: string) => boolean): number {
+  /** Counts work on `bytes` that happens outside the client's turns, in the log or on other nodes. */
+  caused({ clientName, isUser }: TurnTaker, bytes: number): void {
+    if (isUser) this.#bill(clientName, bytes / estimateBytesPerMs, this.#clock.monotonicMs());
+  }
+
+  /** Whether a client's next step may have to wait for more than one round. */
+  isBehind(taker: TurnTaker): boolean {
+    const nowMs = this.#enterRound();
+    const account = this.#accountOf(taker, "calls", nowMs);
+    return this.#waiting.has(account) || !hasCredit(account, nowMs);
+  }
+
+  /** The longest time that a call has been waiting. A user's backlog is no overload of the node, and doesn't count. */
+  get backlogMs(): number {
     const nowMs = this.#clock.monotonicMs();
     let sinceMs = nowMs;
-    for (const [{ client, lane }, [first]] of this.#waiting) {
-      if (first !== undefined && lane === "calls" && includes(client)) sinceMs = Math.min(sinceMs, first.sinceMs);
+    for (const [{ isUser, lane }, queues] of this.#waiting) {
+      if (isUser || lane !== "calls") continue;
+      for (const [first] of queues) sinceMs = Math.min(sinceMs, first?.sinceMs ?? nowMs);
     }
     return nowMs - sinceMs;
+  }
+
+  /** Begins a round, unless one is running. Returns the time. */
+  #enterRound(): number {
+    const nowMs = this.#charge();
+    if (this.#roundEndMs === undefined) {
+      this.#roundEndMs = nowMs + roundMaxMs;
+      setImmediate(this.#endRound);
+    }
+    return nowMs;
   }
 
   /** Charges the running step, and returns the time. */
@@ -116,37 +161,53 @@ export class Turns {
     return nowMs;
   }
 
-  #beginRound(nowMs: number): void {
-    this.#roundEndMs = nowMs + roundMaxMs;
-    this.#quantumMs = nowMs < this.#sharedUntilMs ? quantumMs : soleQuantumMs;
+  /** A step is over when no microtask is left. A tick that a microtask schedules runs at that time. */
+  async #chargeUntilStepEnd(): Promise<void> {
+    this.#awaitsStepEnd = true;
+    await undefined;
+    await new Promise(nextTick);
+    this.#awaitsStepEnd = false;
+    this.stepEnded();
   }
 
-  #accountOf(client: string, lane: Lane, nowMs: number): Account {
-    const charged = this.#charged;
-    if (charged?.client === client && charged.lane === lane) return charged;
-    if (lane !== "probes" && client !== this.#lastClient) {
-      if (this.#lastClient !== undefined) this.#sharedUntilMs = nowMs + soleAfterMs;
-      this.#lastClient = client;
-    }
+  #accountOf({ clientName: client, isUser }: TurnTaker, lane: Lane, nowMs: number): Account {
     const known = this.#accounts[lane].get(client);
     if (known !== undefined) return known;
-    const account = { client, lane, spentMs: 0, claimedMs: 0 };
-    this.#accounts[lane].set(client, account);
+    const account = { client, isUser, lane, creditMs: 0, spentMs: 0, claimedMs: 0, restsUntilMs: 0, isExact: false };
+    this.#open(account, nowMs);
     return account;
   }
 
-  #hasTime({ lane, spentMs, claimedMs }: Account, nowMs: number): boolean {
-    const isInRound = lane === "probes" || nowMs < (this.#roundEndMs ?? 0);
-    return isInRound && spentMs < this.#quantumMs && claimedMs < this.#quantumMs;
+  #open(account: Account, nowMs: number): void {
+    const { client, isUser, lane } = account;
+    const isShared = this.clients.hasOtherThan(client, nowMs);
+    const debtMs = Math.min(Math.max(account.spentMs - account.creditMs, 0), debtMaxMs);
+    account.creditMs = (isShared ? quantumMs : soleQuantumMs) - debtMs;
+    account.spentMs = 0;
+    account.claimedMs = 0;
+    account.isExact = isUser && isShared;
+    const restsUntilMs = isUser ? (this.#paidAtMs.get(client) ?? 0) - userBurstMs / userShare : 0;
+    account.restsUntilMs = isShared ? restsUntilMs : 0;
+    if (restsUntilMs > nowMs || this.#waiting.has(account)) this.clients.refresh(client, nowMs);
+    this.#accounts[lane].set(client, account);
+  }
+
+  #bill(user: string, usedMs: number, nowMs: number): void {
+    const paidAtMs = Math.max(this.#paidAtMs.get(user) ?? 0, nowMs) + usedMs / userShare;
+    setNewest(this.#paidAtMs, user, Math.min(paidAtMs, nowMs + userBurstMs / userShare + restMaxMs), usersMax);
+  }
+
+  #mayRun(account: Account, nowMs: number): boolean {
+    return hasCredit(account, nowMs) && (account.lane === "probes" || nowMs < (this.#roundEndMs ?? 0));
   }
 
   #wait(taker: TurnTaker, account: Account, estimateMs: number): Promise<void> {
     this.waitedCount++;
     this.#charged = this.#resumed;
-    const waiters = this.#waiting.get(account) ?? new Set();
-    // The end of a step is known only if it was resumed. Other charges may include unrelated events, and leave no debt.
-    if (!this.#waiting.has(account)) account.spentMs = Math.min(account.spentMs, this.#quantumMs);
-    this.#waiting.set(account, waiters);
+    if (!this.#waiting.has(account) && !account.isExact) account.spentMs = Math.min(account.spentMs, account.creditMs);
+    const queues: Waiters = this.#waiting.get(account) ?? [new Set(), new Set()];
+    this.#waiting.set(account, queues);
+    const waiters = queues[taker.isFinishing ? 0 : 1];
     return new Promise((resolve) => {
       let stop: (() => void) | undefined;
       const resume = () => {
@@ -161,43 +222,59 @@ export class Turns {
   }
 
   readonly #endRound = (): void => {
+    const nowMs = this.#charge();
     this.#charged = undefined;
-    const { calls, bulk, probes } = this.#accounts;
-    for (const accounts of [calls, bulk, probes]) if (accounts.size > 0) accounts.clear();
     this.#roundEndMs = undefined;
-    if (this.#waiting.size === 0) return;
-    for (const account of this.#waiting.keys()) {
-      account.spentMs = Math.min(Math.max(account.spentMs - this.#quantumMs, 0), debtMaxMs);
-      account.claimedMs = 0;
-      this.#accounts[account.lane].set(account.client, account);
+    this.#restTimer?.cancel();
+    const { calls, bulk, probes } = this.#accounts;
+    for (const accounts of [calls, bulk, probes]) {
+      if (accounts.size === 0) continue;
+      for (const { client, isUser, spentMs, claimedMs } of accounts.values()) {
+        if (isUser && claimedMs > 0) this.#bill(client, Math.max(Math.min(spentMs, debtMaxMs), claimedMs), nowMs);
+      }
+      accounts.clear();
     }
-    this.#beginRound(this.#clock.monotonicMs());
-    // The output of this round is written first.
-    setImmediate(() => void this.#resumeWaiting());
+    if (this.#waiting.size > 0) this.#planRound(nowMs);
   };
+
+  #planRound(nowMs: number): void {
+    let dueMs = Number.POSITIVE_INFINITY;
+    for (const account of this.#waiting.keys()) {
+      this.#open(account, nowMs);
+      dueMs = Math.min(dueMs, account.restsUntilMs);
+    }
+    if (dueMs > nowMs) {
+      this.#restTimer = this.#clock.after(dueMs - nowMs, () => this.#roundEndMs ?? this.#endRound());
+      return;
+    }
+    this.#roundEndMs = nowMs + roundMaxMs;
+    // The output of the last round is written first.
+    setImmediate(() => void this.#resumeWaiting());
+  }
 
   async #resumeWaiting(): Promise<void> {
     // New arrivals may have used up the round, and must not starve the waiters.
-    const startMs = this.#charge();
-    this.#beginRound(startMs);
-    await undefined;
-    for (const [account, waiters] of [...this.#waiting]) {
-      if (this.#charge() >= startMs + roundMaxMs) break;
+    const endMs = this.#charge() + roundMaxMs;
+    this.#roundEndMs = endMs;
+    for (const [account, queues] of [...this.#waiting]) {
+      if (this.#chargedUntilMs >= endMs) break;
       this.#resumed = account;
+for (const waiters of queues) {
       for (const { estimateMs, resume } of waiters) {
-        if (!this.#hasTime(account, this.#charge())) break;
+        if (!this.#mayRun(account, this.#chargedUntilMs)) break;
         this.#charged = account;
         account.claimedMs += estimateMs;
         resume();
-        // From within a microtask, this waits until all microtasks have run: the step is then over.
-        await new Promise(nextTick);
-      }
+        await this.#chargeUntilStepEnd();
+      }}
       this.#waiting.delete(account);
-      if (waiters.size > 0) this.#waiting.set(account, waiters);
+      if (queues.some(({ size }) => size > 0)) this.#waiting.set(account, queues);
     }
-    this.#charge();
-    this.#charged = undefined;
     this.#resumed = undefined;
     setImmediate(this.#endRound);
   }
+}
+
+function hasCredit({ creditMs, spentMs, claimedMs, restsUntilMs }: Account, nowMs: number): boolean {
+  return spentMs < creditMs && claimedMs < creditMs && restsUntilMs <= nowMs;
 }

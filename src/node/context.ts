@@ -3,6 +3,7 @@
  * @module
  */
 
+import { Turns } from "../http/turns.ts";
 import * as path from "node:path";
 import type { Logger } from "pino";
 import { Registry } from "prom-client";
@@ -39,6 +40,7 @@ export interface NodeContext extends CheckedSettings {
   readonly fault: Fault;
   readonly time: AgreedClock;
   readonly loopDelay: LoopDelay;
+  readonly turns: Turns;
   readonly admission: Admission;
 }
 
@@ -75,7 +77,8 @@ export async function createContext(
 }
 
 function watchLoad({ logger, disposal }: Pick<NodeContext, "logger" | "disposal">, { limits }: CheckedSettings) {
-  const loopDelay = new LoopDelay(systemClock);
+  const turns = new Turns(systemClock);
+  const loopDelay = new LoopDelay(systemClock, () => turns.backlogMs);
   disposal.defer("background", () => loopDelay.stop());
   const admission = new Admission({
     delayMaxMs: limits.overloadDelayMs,
@@ -85,7 +88,7 @@ function watchLoad({ logger, disposal }: Pick<NodeContext, "logger" | "disposal"
     warn: (text) => logger.warn(text),
   });
   disposal.defer("background", () => admission.stop());
-  return { loopDelay, admission };
+  return { loopDelay, turns, admission };
 }
 
 async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Promise<NodeTracer | undefined> {

@@ -145,6 +145,7 @@ function apiOf(
   const requestBodiesMaxBytes = Math.max(limits.appendQueueMaxBytes, 4 * limits.requestMaxBytes);
   const settings = { requestBodiesMaxBytes, ...options.api };
   return createApi({
+    turns: context.turns,
     budgets: context.budgets,
     elsewhere: () => status.elsewhere,
     state: () => status.state,
@@ -195,6 +196,7 @@ async function openPeerPort(
     time: context.time,
     admission: context.admission,
     loopDelay: context.loopDelay,
+    turns: context.turns,
     dataFolder,
     version,
     api: { scheme: tls ? "https" : "http", host: address.host, port: address.port },

@@ -15,6 +15,7 @@ export interface NodeHealth {
   /** The node's own clock. */
   readonly nowMicros?: number;
   readonly loopDelayMs?: number;
+  readonly activeClients?: string[];
   readonly placedEnd?: number | undefined;
 }
 
@@ -44,6 +45,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         takesClientCertificates: health.takesClientCertificates ?? false,
         nowUs: BigInt(Math.max(nowMicros, 0)),
         loopDelayMs,
+ activeClients: current.activeClients ?? [],
         placedEnd: BigInt(current.placedEnd ?? 0),
         pushKeys: [...(health.pushKeys ?? [])],
         archiveLocation: health.archiveLocation ?? "",
@@ -94,6 +96,11 @@ export async function askClock(transport: Transport, node: string): Promise<numb
 export async function askLoopDelay(transport: Transport, node: string): Promise<number | undefined> {
   const delayMs = (await requestHealth(transport, node, featuresTimeoutMs))?.loopDelayMs;
   return Number.isFinite(delayMs) ? delayMs : undefined;
+}
+
+/** Reads a node's `ActiveClients.local`. Undefined if it doesn't respond. */
+export async function askActiveClients(transport: Transport, node: string): Promise<string[] | undefined> {
+  return (await requestHealth(transport, node, featuresTimeoutMs))?.activeClients;
 }
 
 /** Reads a node's `MetaLeader.placedEnd`. 0 if its version doesn't report it, so that the caller waits for nothing. */

@@ -92,7 +92,7 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
 
 function servicesOf(
   current: CurrentStage,
-  { health, loopDelay }: ClusterNodeOptions,
+  { health, loopDelay, turns }: ClusterNodeOptions,
 ): Pick<
   PeerPortOptions,
   "health" | "members" | "sessions" | "copies" | "systemStreams" | "proposals" | "ends" | "logEnds"
@@ -104,6 +104,7 @@ function servicesOf(
         health: health(),
         nowMicros: systemClock.nowMicros(),
         loopDelayMs: loopDelay.standingMs,
+ activeClients: turns.clients.local(systemClock.monotonicMs()),
         placedEnd: current.serving?.reconciler.placedEnd,
       },
     members: () => current.joining?.membership,

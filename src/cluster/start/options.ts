@@ -4,6 +4,7 @@
  * @module
  */
 
+import { type Turns } from "../../http/turns.ts";
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { Caller } from "../../access/caller.ts";
@@ -46,6 +47,7 @@ export interface ClusterNodeOptions {
   /** Learns the voters' clocks from the cluster. */
   readonly time: AgreedClock;
   readonly loopDelay: LoopDelay;
+  readonly turns: Turns;
   readonly admission: Admission;
   readonly createOnAppend: boolean;
   /** Undefined if this node has no archive. */

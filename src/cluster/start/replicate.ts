@@ -9,7 +9,7 @@ import { systemHash } from "../../host/hash.ts";
 import { randomFraction } from "../../host/random.ts";
 import { isShortLived } from "../../model/lifetime.ts";
 import { askCopies } from "../../peer/copies.ts";
-import { askClock, askLoopDelay } from "../../peer/health.ts";
+import { askActiveClients, askClock, askLoopDelay } from "../../peer/health.ts";
 import { PeerNetwork } from "../../peer/peer-network.ts";
 import type { PeerSessions } from "../../peer/peer-service.ts";
 import { loadsOf } from "../../placement/place.ts";
@@ -94,8 +94,11 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   const lagLog = new LagLog({ groups: () => driver.core.groups(), describe, isFull, clock: systemClock, logger });
   disposal.defer("streams", () => lagLog.stop());
   const voters = () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf);
+  const otherVoters = () => voters().filter((voter) => voter !== node);
+  options.turns.clients.askPeers = () =>
+    otherVoters().map((peer) => joined.others.ask(peer, (transport) => askActiveClients(transport, peer)));
   options.admission.follow({
-    ids: () => voters().filter((voter) => voter !== node),
+    ids: otherVoters,
     askDelayMs: (peer) => joined.others.ask(peer, (transport) => askLoopDelay(transport, peer)),
   });
   options.time.follow({

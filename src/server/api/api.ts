@@ -63,6 +63,8 @@ export interface ApiOptions {
   readonly clock: Clock;
   /** The time by which streams expire. */
   readonly agreedMicros: () => number;
+  /** Pass it if other parts of the node share it. */
+  readonly turns?: Turns;
   readonly consumers: Consumers;
   readonly logger: Logger;
   /** Registry for the port's metrics. `/metrics` returns everything in it. */
@@ -143,9 +145,10 @@ export function createApi(options: ApiOptions): Api {
   const { limits, clock, registry, logger, budgets, agreedMicros, permissions, openCalls, callers } = options;
   const settings: ApiSettings = { ...defaultApiSettings, ...options.settings };
   const drain = new Drain();
-  const turns = new Turns(clock);
+  const { turns = new Turns(clock) } = options;
   const metrics = new ApiMetrics(registry, {
     calls: () => drain.openCalls,
+ waitedSteps: () => turns.waitedCount,
     connections: () => port.connections,
     connectionsMax: settings.connectionsMax,
     busiestClientConnections: () => clients.mostConnections,

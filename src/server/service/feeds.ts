@@ -179,11 +179,12 @@ export class Feed {
       const offer = reading instanceof Promise ? await reading : reading;
       if (offer !== undefined && offer.nextOffset < this.stream.highWatermark) this.#hasChanged = true;
       for (const reader of this.readers) {
-        const isPassedOver = this.#clients.size > 1 && turns.isBehind(reader.call.clientName);
+        const isPassedOver = this.#clients.size > 1 && turns.isBehind(reader.call);
         const turn = isPassedOver ? undefined : turns.take(reader.call);
         if (turn !== undefined) await turn;
         reader.changed(offer, !isPassedOver);
       }
+ turns.stepEnded();
     }
     this.#isRunning = false;
   }

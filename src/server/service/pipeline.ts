@@ -10,7 +10,7 @@ import type { Caller } from "../../access/caller.ts";
 import { assert } from "../../base/assert.ts";
 import { checkStreamName } from "../../model/stream-name.ts";
 import type { ErrorMapper } from "../../protocol/errors.ts";
-import { forwardedIdHeader } from "../../protocol/forwarded-headers.ts";
+import { forwardedCallerHeader, forwardedIdHeader } from "../../protocol/forwarded-headers.ts";
 import { noCredential } from "./auth/caller-errors.ts";
 import { type Arrival, isPlainlyAnonymous } from "./auth/callers.ts";
 import { runAuthorized } from "./authorized-run.ts";
@@ -51,6 +51,8 @@ export const smallRequestMaxBytes = 512;
 /** Limit on the memory of the rejected requests that wait for their turn. Further ones are answered at once. */
 const rejectionsMaxBytes = 16 << 20;
 const rejectionBytes = 8 << 10;
+/** The work that a change causes on all nodes after its turn, such as new files and syncs, expressed in bytes. */
+const changeCostBytes = 256 << 10;
 
 export class Pipeline {
   readonly #api: ApiContext;
@@ -109,7 +111,7 @@ export class Pipeline {
   async #serveRejected<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>, error: unknown) {
     const bytes = rejectionBytes + channel.headBytes;
     if (isSmall(channel) && this.#rejectionsBytes + bytes <= rejectionsMaxBytes) {
-      const turn = this.#api.turns.take(new Call("", endpoint.name, channel, this.#api.callers.identified(channel)));
+      const turn = this.#api.turns.take(this.#newCall(endpoint, channel, this.#api.callers.identified(channel)));
       this.#rejectionsBytes += bytes;
       if (turn !== undefined) await turn;
       this.#rejectionsBytes -= bytes;
@@ -134,6 +136,8 @@ export class Pipeline {
 
   /** Authorizes an operation, and runs it where it must run. May throw synchronously. */
   run<I, O>(operation: Operation<I, O>, input: I, call: Call): O | Promise<O> {
+    if (operation.isChange) this.#api.turns.caused(call, changeCostBytes);
+    call.isFinishing = !operation.isStream && !operation.isAppend;
     return runAuthorized(this.#api, operation, input, call);
   }
 
@@ -209,6 +213,9 @@ export class Pipeline {
       this.#api.openCalls,
       this.#api.turns,
     );
+    call.isUser = caller !== undefined && caller.subject.name.startsWith("jwt:backend");
+    const isByNode = channel.isForwarded && channel.header(forwardedCallerHeader) === undefined;
+    call.usesStreams = isAboutStreams(endpoint) && !isByNode;
     if (endpoint.isAppend) call.fate = "nothing_written";
     return call;
   }

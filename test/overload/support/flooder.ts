@@ -42,7 +42,7 @@ function flood({ flood: name, urls, token }: Target): void {
   const clients = urls.map((url) => new Http2Client(url, { clock: systemClock }));
   const statuses: Statuses = {};
   let isStopped = false;
-  const send = (client: Http2Client, { path, body, method = body ? "POST" : "GET", headers, cancelMs }: FloodRequest) =>
+  const send = (client: Http2Client, { path, body, headers, cancelMs }: FloodRequest) =>
     new Promise<unknown>((resolve) => {
       const reader = {
         onResponse(status: number) {
@@ -54,7 +54,7 @@ function flood({ flood: name, urls, token }: Target): void {
         onWritable() {},
       };
       const fields = Object.entries({ ...headers, authorization: `Bearer ${token}` });
-      const call = client.request(method, path, fields, reader, body ?? new Uint8Array(0));
+      const call = client.request(body ? "POST" : "GET", path, fields, reader, body ?? new Uint8Array(0));
       if (cancelMs !== undefined) setTimeout(() => resolve(call.cancel()), cancelMs);
     });
   const repeat = async (client: Http2Client, requests: readonly FloodRequest[]) => {

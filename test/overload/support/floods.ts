@@ -13,8 +13,6 @@ const denseRecords = 250_000;
 
 export interface FloodRequest {
   readonly path: string;
-  /** Default: POST if there is a body, otherwise GET. */
-  readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Uint8Array;
   /** The call is cancelled after this time. */
@@ -74,7 +72,7 @@ const smallAppend = (stream: string) => unary("LogService/Append", { stream, rec
 export const floods: Readonly<Record<string, Flood>> = {
   "event streams on missing names": each(["Tail"], 600, (loop) => [events(times(100, (at) => `${home}no/${loop}-${at}`))]),
   "heartbeats of event streams": same(["Tail"], 600, () => [events(times(100, listed))]),
-  "cancelled event streams": same(["Tail"], 150, () => [{ ...events(times(100, listed)), cancelMs: 300 }]),
+  "cancelled event streams": each(["Tail"], 150, (loop) => [{ ...events(times(100, listed)), ...(loop >= 3 && { cancelMs: 300 }) }]),
   "tails and long polls that their user wakes": each(["Tail", "Read"], 1_500, (loop) => {
     if (loop < 15) return [smallAppend(listed(0))];
     return [loop % 2 ? events([listed(0)]) : { path: `${records("list/0")}?from=latest&wait_ms=30000` }];

@@ -4,7 +4,7 @@ import { clientOf } from "../../../access/subject.ts";
 import { timerMaxMs } from "../../../base/timer-limit.ts";
 import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
-import type { Lane, Turns } from "../../../http/turns.ts";
+import type { Lane, Turns, TurnTaker } from "../../../http/turns.ts";
 import { CallEndedError } from "../../../model/errors.ts";
 import type { Span, TracedRequest } from "../../../model/trace.ts";
 import type { HeldBody } from "../../../protocol/body-memory.ts";
@@ -33,7 +33,7 @@ interface Guard {
 }
 
 /** One call of a client, from its first byte to its response. */
-export class Call<C extends Channel = Channel> implements Requester {
+export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
   /** Identifies the call in its error and in the log. */
   readonly id: string;
   /** `Service/Method`, or the REST route. */
@@ -62,6 +62,9 @@ export class Call<C extends Channel = Channel> implements Requester {
   onNewRights: (() => void) | undefined;
   /** Whether the call waited for its first turn with its whole request. Otherwise it takes one before it decodes. */
   hadTurn = false;
+  isUser = false;
+  usesStreams = false;
+  isFinishing = false;
   readonly #guard: Guard | undefined;
   readonly #turns: Turns | undefined;
   #routing: Routing;

@@ -15,6 +15,7 @@ export interface OpenCounts {
   /** The highest number of connections that any one client has open. */
   busiestClientConnections(): number;
   readonly clientConnectionsMax: number;
+  waitedSteps(): number;
 }
 
 interface CallCount {
@@ -49,6 +50,7 @@ export class ApiMetrics {
     counter("tailrace_read_bytes_total", "Bytes of the batches sent to readers and tails", () => sums.readBytes);
     gauge("tailrace_tails", "Open tails", () => this.#tails);
     gauge("tailrace_open_calls", "Open calls, including tails", open.calls);
+    counter("tailrace_turn_waits_total", "Times that a call waited for its client's turn", open.waitedSteps);
     gauge("tailrace_connections", "Open connections to the API port", open.connections);
     gauge("tailrace_connections_max", "The limit connections_max", () => open.connectionsMax);
     const busiestHelp = "Highest number of open connections from one client address";

@@ -17,7 +17,7 @@ import type { Call } from "../call/call.ts";
 import { type ApiContext, stopping } from "../context.ts";
 import { shownError } from "../shown-error.ts";
 import { findSuccessor } from "../stream-by-name.ts";
-import { holdForAppend } from "./append.ts";
+import { countAppend, holdForAppend } from "./append.ts";
 import { withOwnProducer } from "./own-producer.ts";
 import type { AppendCommand } from "./requests.ts";
 import { authorizeOptions, passGate, streamForAppend } from "./stream-for-append.ts";
@@ -200,6 +200,7 @@ class Intake {
     body?.reserve(heldBytes);
     const turn = this.#call.turn(length);
     if (turn !== undefined) await turn;
+    countAppend(this.#api, this.#call, command.payload);
     const gate = passGate(this.#api, command, this.#call);
     if (gate !== undefined) await gate;
     const stream = await this.#streamOf(command);

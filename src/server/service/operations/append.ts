@@ -24,6 +24,7 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
   authorizeOptions(api, command.stream, options, call);
   if (command.isRefusedElsewhere) call.refuseElsewhere();
   api.clients.appending(call, payload.length);
+  countAppend(api, call, payload);
   const gate = passGate(api, command, call);
   if (gate !== undefined) await gate;
   let stream = knownStream(api, command, call) ?? (await call.raceDeadline(streamForAppend(api, command, call)));
@@ -54,6 +55,16 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
       api.appendTimes.ended(name, startMs);
     }
   }
+}
+
+/** Each replica receives, hashes and writes a batch. */
+const passesPerAppend = 4;
+/** The fixed cost of a batch, expressed in bytes. */
+const batchOverheadBytes = 4 << 10;
+
+/** Charges a client for the work that its append causes after its turn. */
+export function countAppend({ turns }: ApiContext, call: Call, { length }: Uint8Array): void {
+  turns.caused(call, passesPerAppend * (length + batchOverheadBytes));
 }
 
 function rangeOf(appended: Appended) {

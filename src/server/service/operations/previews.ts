@@ -35,6 +35,7 @@ export function requestedPreview(api: ApiContext, previewBytes: number, call: Ca
     const { payload } = slice.batch;
     readBytes += payload.length;
     api.allocated?.(payload.length);
+    api.turns.caused(call, payload.length);
     const record = sliceRecords(payload, slice.skip, 1);
     const { start, end } = recordAt(record, 0);
     // A view would keep the batch in memory.
@@ -47,7 +48,7 @@ export function requestedPreview(api: ApiContext, previewBytes: number, call: Ca
     },
     async read(stream, offset) {
       if (isOver()) return undefined;
-      await api.previewReads.acquire(call.clientName);
+      await acquireInTurn(api, call);
       try {
         return await readNow(stream, offset);
       } catch (error) {
@@ -59,4 +60,15 @@ export function requestedPreview(api: ApiContext, previewBytes: number, call: Ca
       }
     },
   };
+}
+
+/** A call that waits for its turn holds no slot, because other clients need it. */
+async function acquireInTurn({ previewReads }: ApiContext, call: Call): Promise<void> {
+  for (;;) {
+    await previewReads.acquire(call.clientName);
+    const turn = call.turn();
+    if (turn === undefined) return;
+    previewReads.release();
+    await turn;
+  }
 }

@@ -65,7 +65,7 @@ async function pageByName(
   const patterns = viewablePatterns(api, call, prefix);
   const parts = partsOf(patterns, { after, limit: namesAtOnce }, (part) => openStreams(api).list(part, requester));
   for (const part of parts) {
-    await call.turn();
+    await call.turn(0, "bulk");
     for (const stream of part) {
       const { name } = stream;
       if (!name.toLowerCase().includes(wanted) || !api.permissions.allows(call, "view", name)) continue;
@@ -101,7 +101,7 @@ async function newestPage(
   const patterns = viewablePatterns(api, call, prefixOf(request));
   const parts = partsOf(patterns, { after: "", limit: namesAtOnce }, (part) => openStreams(api).names(part));
   for (const part of parts) {
-    await call.turn();
+    await call.turn(0, "bulk");
     found.push(...part.filter(({ id, name }) => id >= startId && id < endId && name.toLowerCase().includes(wanted)));
     if (found.length <= 2 * limit) continue;
     found = newestOf(found);

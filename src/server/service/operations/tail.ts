@@ -212,6 +212,7 @@ class Tail {
   async #begin(): Promise<void> {
     const { api, query, call } = this;
     call.onEnd(this.wake);
+    call.isFinishing = true;
     this.#stopDrain = api.drain.onDrain(this.#leave);
     this.#stopCounting = api.clients.tailing(call, query.streams.length);
     const mayBeginEarly = query.streams.length > 1 && openStreams(api).isStale !== undefined;
@@ -256,6 +257,7 @@ class Tail {
     this.isIdle = false;
     try {
       await first;
+      call.isFinishing = false;
       do {
         this.#isDue = false;
         if (call.ended !== undefined) throw call.ended;

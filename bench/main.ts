@@ -99,7 +99,8 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ],
   [
     "fairness",
-    async (folder) => (await import("./fairness.ts")).benchFairness(folder, { ...peersOptions, seconds: lifecycleOptions.seconds }),
+    async (folder) =>
+      (await import("./fairness.ts")).benchFairness(folder, { ...peersOptions, seconds: lifecycleOptions.seconds }),
   ],
   ["snapshots", (folder) => benchSnapshots(folder, loads)],
   ["soak", (folder) => benchSoak(folder, soakOptions)],

@@ -2,7 +2,16 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextPass } from "node:timers/promises";
 import { activeMs } from "./active-clients.ts";
-import { type TurnTaker, userBurstMs, userShare, type Lane, quantumMs, roundMaxMs, soleQuantumMs, stepEstimateMs, Turns } from "./turns.ts";
+import {
+  type Lane,
+  quantumMs,
+  roundMaxMs,
+  soleQuantumMs,
+  stepEstimateMs,
+  Turns,
+  type TurnTaker,
+  userBurstMs,
+} from "./turns.ts";
 
 function takerOf(clientName: string, more: Partial<TurnTaker> = {}): TurnTaker {
   const isUser = clientName === "user";
@@ -10,7 +19,7 @@ function takerOf(clientName: string, more: Partial<TurnTaker> = {}): TurnTaker {
 }
 
 /** Time passes only in steps, and jumps to the next timer. */
-function newThread() {
+function newThread(clientShareMaxPercent = 25) {
   let nowMs = 0;
   const after = (delayMs: number, wake: () => void) => {
     const timer = setImmediate(() => {
@@ -19,7 +28,7 @@ function newThread() {
     });
     return { cancel: () => clearImmediate(timer) };
   };
-  const turns = new Turns({ nowMicros: () => 0, monotonicMs: () => nowMs, after });
+  const turns = new Turns({ nowMicros: () => 0, monotonicMs: () => nowMs, after }, { clientShareMaxPercent });
   const done: string[] = [];
   const take = (clientName: string, lane?: Lane) => turns.take(takerOf(clientName), 0, lane);
   const step = async (client: string, costMs: number, name = client, lane?: Lane) => {
@@ -119,13 +128,14 @@ test("a call that is finishing goes before its client's other calls", async () =
   await others;
 });
 
-for (const [client, elsewhere, share] of [
-  ["user", ["user", "backend"], userShare],
-  ["user", ["user"], 1],
-  ["backend", ["user"], 1],
+for (const [client, elsewhere, percent, share] of [
+  ["user", ["user", "backend"], 25, 1 / 8],
+  ["user", ["backend"], 100, 1],
+  ["user", ["user"], 25, 1],
+  ["backend", ["user"], 25, 1],
 ] as const) {
-  test(`a ${client} gets ${share} of the time while another node serves: ${elsewhere}`, async () => {
-    const { turns, flood, nowMs } = newThread();
+  test(`with a share of ${percent}%, a ${client} gets ${share} of the time while another node serves: ${elsewhere}`, async () => {
+    const { turns, flood, nowMs } = newThread(percent);
     turns.clients.askPeers = () => [Promise.resolve(elsewhere)];
     const workMs = 20 * userBurstMs;
     const work = flood(client, workMs, 1);

@@ -11,6 +11,7 @@
 import { nextTick } from "node:process";
 import { setNewest } from "../base/bounded-map.ts";
 import type { Clock, Timer } from "../host/clock.ts";
+import type { Limits } from "../model/limits.ts";
 import { ActiveClients } from "./active-clients.ts";
 
 export const quantumMs = 2;
@@ -21,7 +22,7 @@ export const roundMaxMs = 25;
 /** A longer step is probably a pause of the whole process, which the client didn't cause. */
 const debtMaxMs = 50;
 /** Sockets, replication and garbage collection add about as much again, and can't be measured for each client. */
-export const userShare = 1 / 8;
+const measuredPart = 1 / 2;
 /** A user may use this much time at once, whatever its share. */
 export const userBurstMs = 100;
 const restMaxMs = 1_000;
@@ -78,6 +79,7 @@ export class Turns {
   /** The number of steps that have had to wait. */
   waitedCount = 0;
   readonly #clock: Clock;
+  readonly #userShare: number;
   readonly #accounts: Record<Lane, Map<string, Account>> = { calls: new Map(), bulk: new Map(), probes: new Map() };
   /** The first account is served next. */
   readonly #waiting = new Map<Account, Waiters>();
@@ -93,7 +95,9 @@ export class Turns {
   /** Set while only resting users wait. */
   #restTimer: Timer | undefined;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, { clientShareMaxPercent }: Pick<Limits, "clientShareMaxPercent">) {
+    this.#userShare =
+      clientShareMaxPercent < 100 ? (measuredPart * clientShareMaxPercent) / 100 : Number.POSITIVE_INFINITY;
     this.#clock = clock;
   }
 
@@ -186,15 +190,15 @@ export class Turns {
     account.spentMs = 0;
     account.claimedMs = 0;
     account.isExact = isUser && isShared;
-    const restsUntilMs = isUser ? (this.#paidAtMs.get(client) ?? 0) - userBurstMs / userShare : 0;
+    const restsUntilMs = isUser ? (this.#paidAtMs.get(client) ?? 0) - userBurstMs / this.#userShare : 0;
     account.restsUntilMs = isShared ? restsUntilMs : 0;
     if (restsUntilMs > nowMs || this.#waiting.has(account)) this.clients.refresh(client, nowMs);
     this.#accounts[lane].set(client, account);
   }
 
   #bill(user: string, usedMs: number, nowMs: number): void {
-    const paidAtMs = Math.max(this.#paidAtMs.get(user) ?? 0, nowMs) + usedMs / userShare;
-    setNewest(this.#paidAtMs, user, Math.min(paidAtMs, nowMs + userBurstMs / userShare + restMaxMs), usersMax);
+    const paidAtMs = Math.max(this.#paidAtMs.get(user) ?? 0, nowMs) + usedMs / this.#userShare;
+    setNewest(this.#paidAtMs, user, Math.min(paidAtMs, nowMs + userBurstMs / this.#userShare + restMaxMs), usersMax);
   }
 
   #mayRun(account: Account, nowMs: number): boolean {
@@ -259,14 +263,15 @@ export class Turns {
     for (const [account, queues] of [...this.#waiting]) {
       if (this.#chargedUntilMs >= endMs) break;
       this.#resumed = account;
-for (const waiters of queues) {
-      for (const { estimateMs, resume } of waiters) {
-        if (!this.#mayRun(account, this.#chargedUntilMs)) break;
-        this.#charged = account;
-        account.claimedMs += estimateMs;
-        resume();
-        await this.#chargeUntilStepEnd();
-      }}
+      for (const waiters of queues) {
+        for (const { estimateMs, resume } of waiters) {
+          if (!this.#mayRun(account, this.#chargedUntilMs)) break;
+          this.#charged = account;
+          account.claimedMs += estimateMs;
+          resume();
+          await this.#chargeUntilStepEnd();
+        }
+      }
       this.#waiting.delete(account);
       if (queues.some(({ size }) => size > 0)) this.#waiting.set(account, queues);
     }

@@ -3,7 +3,6 @@
  * @module
  */
 
-import { Turns } from "../http/turns.ts";
 import * as path from "node:path";
 import type { Logger } from "pino";
 import { Registry } from "prom-client";
@@ -11,6 +10,7 @@ import { Fault } from "../base/fault.ts";
 import { systemClock } from "../host/clock.ts";
 import { LoopDelay } from "../host/loop-delay.ts";
 import { randomFraction } from "../host/random.ts";
+import { Turns } from "../http/turns.ts";
 import type { ServedArchive } from "../server/service/archive/served-archive.ts";
 import { registerDefaultMetrics, registerProcessMetrics } from "../server/service/metrics/process-metrics.ts";
 import { Admission } from "../stream/admission.ts";
@@ -77,7 +77,7 @@ export async function createContext(
 }
 
 function watchLoad({ logger, disposal }: Pick<NodeContext, "logger" | "disposal">, { limits }: CheckedSettings) {
-  const turns = new Turns(systemClock);
+  const turns = new Turns(systemClock, limits);
   const loopDelay = new LoopDelay(systemClock, () => turns.backlogMs);
   disposal.defer("background", () => loopDelay.stop());
   const admission = new Admission({

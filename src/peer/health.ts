@@ -45,7 +45,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         takesClientCertificates: health.takesClientCertificates ?? false,
         nowUs: BigInt(Math.max(nowMicros, 0)),
         loopDelayMs,
- activeClients: current.activeClients ?? [],
+        activeClients: current.activeClients ?? [],
         placedEnd: BigInt(current.placedEnd ?? 0),
         pushKeys: [...(health.pushKeys ?? [])],
         archiveLocation: health.archiveLocation ?? "",

@@ -40,7 +40,10 @@ test("each operation that a user may call has a flood", () => {
 for (const [name, { status = 200 }] of Object.entries(floods)) {
   test(`a chat finishes, and no election is held, beside a flood of ${name}`, { timeout }, async () => {
     const { backend, cluster, total } = guide;
-    const [elections, waits] = await Promise.all([total("tailrace_reelections_total"), total("tailrace_turn_waits_total")]);
+    const [elections, waits] = await Promise.all([
+      total("tailrace_reelections_total"),
+      total("tailrace_turn_waits_total"),
+    ]);
     await using flood = await startFlood({ flood: name, urls: cluster.urls, token: await guide.tokenOf(greedyUser) });
     await until(async () => status in (await flood.statuses()));
     await askInNewChat({ backend, page, user, tokens: 30 });

@@ -26,7 +26,9 @@ export async function startGuideCluster(options: ClusterOptions & { folder: stri
     const key = fs.readFileSync(path.join(folder, "keys", `${issuer}.key`), "utf8");
     return signToken({ key, subject, lifetimeMs: tokenLifetimeMs });
   };
-  const args = auth.flags.filter((flag, at) => limitsUsers || ![flag, auth.flags[at - 1]].includes("--jwt-user-issuers"));
+  const args = auth.flags.filter(
+    (flag, at) => limitsUsers || ![flag, auth.flags[at - 1]].includes("--jwt-user-issuers"),
+  );
   await using stack = new AsyncDisposableStack();
   const cluster = stack.use(await startCluster({ ...options, args: auth.handoverFlags }));
   const { signal } = new AbortController();

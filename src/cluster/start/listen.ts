@@ -104,7 +104,7 @@ function servicesOf(
         health: health(),
         nowMicros: systemClock.nowMicros(),
         loopDelayMs: loopDelay.standingMs,
- activeClients: turns.clients.local(systemClock.monotonicMs()),
+        activeClients: turns.clients.local(systemClock.monotonicMs()),
         placedEnd: current.serving?.reconciler.placedEnd,
       },
     members: () => current.joining?.membership,

@@ -4,7 +4,6 @@
  * @module
  */
 
-import { type Turns } from "../../http/turns.ts";
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { Caller } from "../../access/caller.ts";
@@ -12,6 +11,7 @@ import type { Fault } from "../../base/fault.ts";
 import type { LoopDelay } from "../../host/loop-delay.ts";
 import type { TlsFiles } from "../../host/tls-files.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import type { Turns } from "../../http/turns.ts";
 import type { ClusterOptions } from "../../model/cluster-options.ts";
 import type { Limits } from "../../model/limits.ts";
 import type { ReplicationTraces } from "../../model/trace.ts";

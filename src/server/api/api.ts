@@ -145,10 +145,10 @@ export function createApi(options: ApiOptions): Api {
   const { limits, clock, registry, logger, budgets, agreedMicros, permissions, openCalls, callers } = options;
   const settings: ApiSettings = { ...defaultApiSettings, ...options.settings };
   const drain = new Drain();
-  const { turns = new Turns(clock) } = options;
+  const { turns = new Turns(clock, limits) } = options;
   const metrics = new ApiMetrics(registry, {
     calls: () => drain.openCalls,
- waitedSteps: () => turns.waitedCount,
+    waitedSteps: () => turns.waitedCount,
     connections: () => port.connections,
     connectionsMax: settings.connectionsMax,
     busiestClientConnections: () => clients.mostConnections,

@@ -184,7 +184,7 @@ export class Feed {
         if (turn !== undefined) await turn;
         reader.changed(offer, !isPassedOver);
       }
- turns.stepEnded();
+      turns.stepEnded();
     }
     this.#isRunning = false;
   }

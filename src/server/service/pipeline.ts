@@ -213,7 +213,7 @@ export class Pipeline {
       this.#api.openCalls,
       this.#api.turns,
     );
-    call.isUser = caller !== undefined && caller.subject.name.startsWith("jwt:backend");
+    call.isUser = caller !== undefined && this.#api.callers.isUser(caller.subject);
     const isByNode = channel.isForwarded && channel.header(forwardedCallerHeader) === undefined;
     call.usesStreams = isAboutStreams(endpoint) && !isByNode;
     if (endpoint.isAppend) call.fate = "nothing_written";

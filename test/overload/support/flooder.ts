@@ -60,7 +60,8 @@ function flood({ flood: name, urls, token }: Target): void {
   const repeat = async (client: Http2Client, requests: readonly FloodRequest[]) => {
     while (!isStopped) for (const request of requests) if (!isStopped) await send(client, request);
   };
-  for (let loop = 0; loop < loops; loop++) void repeat(present(clients[loop % clients.length], "a node"), requestsOf(loop));
+  for (let loop = 0; loop < loops; loop++)
+    void repeat(present(clients[loop % clients.length], "a node"), requestsOf(loop));
   parentPort?.on("message", (what) => {
     isStopped = what === "stop";
     if (isStopped) for (const client of clients) client.close();

@@ -70,16 +70,22 @@ function each(rpcs: readonly string[], loops: number, make: (loop: number) => re
 const smallAppend = (stream: string) => unary("LogService/Append", { stream, records: [{ value: "MQ==" }] });
 
 export const floods: Readonly<Record<string, Flood>> = {
-  "event streams on missing names": each(["Tail"], 600, (loop) => [events(times(100, (at) => `${home}no/${loop}-${at}`))]),
+  "event streams on missing names": each(["Tail"], 600, (loop) => [
+    events(times(100, (at) => `${home}no/${loop}-${at}`)),
+  ]),
   "heartbeats of event streams": same(["Tail"], 600, () => [events(times(100, listed))]),
-  "cancelled event streams": each(["Tail"], 150, (loop) => [{ ...events(times(100, listed)), ...(loop >= 3 && { cancelMs: 300 }) }]),
+  "cancelled event streams": each(["Tail"], 150, (loop) => [
+    { ...events(times(100, listed)), ...(loop >= 3 && { cancelMs: 300 }) },
+  ]),
   "tails and long polls that their user wakes": each(["Tail", "Read"], 1_500, (loop) => {
     if (loop < 15) return [smallAppend(listed(0))];
     return [loop % 2 ? events([listed(0)]) : { path: `${records("list/0")}?from=latest&wait_ms=30000` }];
   }),
   "tails of tiny records": same(["Tail"], 64, () => [
     { path: `${records("dense")}?follow=true&from=0&end=${denseRecords}` },
-    streaming("LogService/Tail", [{ streams: [{ stream: `${home}dense`, start: { offset: 0 }, endOffset: denseRecords }] }]),
+    streaming("LogService/Tail", [
+      { streams: [{ stream: `${home}dense`, start: { offset: 0 }, endOffset: denseRecords }] },
+    ]),
   ]),
   "reads of tiny records": same(["Read"], 64, () => [
     unary("LogService/Read", { stream: `${home}dense`, start: { offset: 0 } }),
@@ -100,10 +106,15 @@ export const floods: Readonly<Record<string, Flood>> = {
   "previews of a large batch": same(["GetStream"], 300, () => [
     unary("StreamService/GetStream", { name: `${home}large`, previewBytes: 1_024 }),
   ]),
-  "watches, creations, closes and deletions": each(["Watch", "CreateStream", "CloseStream", "DeleteStream"], 900, (loop) =>
-    loop >= 100
-      ? [streaming("StreamService/Watch", [{ heartbeatMs: 100 }])]
-      : ["Create", "Create", "Close", "Delete"].map((verb) => unary(`StreamService/${verb}Stream`, { name: `${home}new/${loop}` })),
+  "watches, creations, closes and deletions": each(
+    ["Watch", "CreateStream", "CloseStream", "DeleteStream"],
+    900,
+    (loop) =>
+      loop >= 100
+        ? [streaming("StreamService/Watch", [{ heartbeatMs: 100 }])]
+        : ["Create", "Create", "Close", "Delete"].map((verb) =>
+            unary(`StreamService/${verb}Stream`, { name: `${home}new/${loop}` }),
+          ),
   ),
   "small appends": each(["Append"], 900, (loop) => [smallAppend(listed(loop))]),
   "pipelined appends": each(["AppendStream"], 150, (loop) => [
@@ -127,7 +138,9 @@ export const floods: Readonly<Record<string, Flood>> = {
     unary("LogService/Fence", { stream: listed(loop) }),
     unary("StreamService/TrimStream", { name: listed(loop), logStart: 1 }),
   ]),
-  "keep-alives": each(["KeepAlive"], 900, (loop) => [unary("StreamService/KeepAlive", { name: listed(loop), waitMs: 1 })]),
+  "keep-alives": each(["KeepAlive"], 900, (loop) => [
+    unary("StreamService/KeepAlive", { name: listed(loop), waitMs: 1 }),
+  ]),
   "access tokens": same(["CreateToken", "ListTokens", "RevokeToken", "GetCaller"], 300, () => [
     unary("AccessService/CreateToken", { allow: ["view"], streams: times(20, listed) }),
     unary("AccessService/ListTokens", {}),
@@ -155,7 +168,8 @@ export async function prepareFloods({ services: { log, streams } }: Tailrace): P
   await concurrently(times(listedStreams, listed), 16, async (stream) => {
     await log.append({ stream, records: [{ value }] });
   });
-  const repeated = (record: readonly number[], count: number) => Buffer.alloc(record.length * count, Buffer.from(record));
+  const repeated = (record: readonly number[], count: number) =>
+    Buffer.alloc(record.length * count, Buffer.from(record));
   const settings = { contentType: "application/json" };
   await log.append({ stream: `${home}dense`, settings, batch: repeated([0x0a, 3, 0x1a, 1, 0x31], denseRecords) });
   const headers = times(100, () => ({ name: "a" }));

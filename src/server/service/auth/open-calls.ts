@@ -43,20 +43,26 @@ export class OpenCalls {
   readonly #clock: Clock;
   readonly #permissions: Permissions;
   readonly #open = new Map<Call, OpenCall>();
+  readonly #withAccessToken = new Set<OpenCall>();
 
   constructor(clock: Clock, permissions: Permissions) {
     this.#clock = clock;
     this.#permissions = permissions;
-    const endRevoked = () => void this.#review(({ call }) => [() => this.#whyRevoked(call)]);
-    this.accessTokens = new AccessTokens(clock, endRevoked);
-    this.signers = new Signers(endRevoked);
+    const endRevoked = (among?: Iterable<OpenCall>) =>
+      void this.#review(({ call }) => [() => this.#whyRevoked(call)], among);
+    // Any user can change the tokens, so that must not cost a check of all calls.
+    this.accessTokens = new AccessTokens(clock, () => endRevoked(this.#withAccessToken));
+    this.signers = new Signers(() => endRevoked());
     this.renewals = new Renewals(clock, this.signers);
     permissions.onChange = () => void this.#review(({ checks }) => checks);
   }
 
   /** Ends the open calls that fail a check. */
-  async #review(checksOf: (open: OpenCall) => readonly Check[]): Promise<void> {
-    const all = [...this.#open.values()].flatMap((open) => checksOf(open).map((check) => ({ call: open.call, check })));
+  async #review(
+    checksOf: (open: OpenCall) => readonly Check[],
+    among: Iterable<OpenCall> = this.#open.values(),
+  ): Promise<void> {
+    const all = [...among].flatMap((open) => checksOf(open).map((check) => ({ call: open.call, check })));
     for (const [at, { call, check }] of all.entries()) {
       if (at > 0 && at % checkedPerTurnMax === 0) await sleep(this.#clock, 0);
       const why = this.#open.has(call) ? check() : undefined;
@@ -105,11 +111,13 @@ export class OpenCalls {
     const { caller, channel } = call;
     const open: OpenCall = { call, checks: [], stop: () => {} };
     this.#open.set(call, open);
+    if (caller?.subject.creator !== undefined) this.#withAccessToken.add(open);
     if (caller !== undefined) this.#endAtExpiry(open, caller);
     const release = caller && isRenewable(caller) ? this.renewals.hold(call.firstCaller ?? caller) : undefined;
     channel.whenClosed(() => {
       release?.();
       this.#open.delete(call);
+      this.#withAccessToken.delete(open);
       open.stop();
     });
     return open;

@@ -86,6 +86,9 @@ describe("a reader of the guide", () => {
     const page = "guide/users.md";
     running = await reader.dev(page);
     await reader.follow(page);
+    assert.match(shell.sh("echo garbage | tailrace append chats/7 --token-file bob.token 2>&1", [1]), /only JSON/);
+    assert.match(shell.sh("tailrace quotas usage --token-file bob.token"), /^chats\/7 .* of 50.0 MB/m);
+    assert.match(shell.sh("tailrace acl block jwt:backend:a_40b 2>&1"), /acl block '?jwt:backend:a@b/);
     for (const issuer of ["", " --issuer"]) shell.run(page, `tailrace keys create${issuer}`);
     for (const rule of ["'jwt:backend:*' view ", "jwt:service", "'jwt:https"])
       shell.run(page, `tailrace acl allow ${rule}`);
@@ -111,6 +114,11 @@ describe("a reader of the guide", () => {
       /Record 2 is not.*Record 3 is not.*saved at 4/s,
     );
     assert.equal(shell.sh("TOKEN=$(cat bob.token) npx bun edit.ts ''"), "Hello, world (from offset 4)\n");
+    // After the second of these updates, Yjs writes a snapshot that it can't load.
+    for (const hex of ["010102000401017805486c6c6c6f00", "0101020500000101023c787900"])
+      shell.sh(`TOKEN=$(cat alice.token) npx bun -e '${append.replace(/"0103\w+"/, `"${hex}"`)}'`);
+    shell.sh("TOKEN=$(cat saver.token) npx bun save.ts 2>&1", [1]);
+    assert.match(shell.sh("TOKEN=$(cat bob.token) npx bun edit.ts ''"), /Hello, world \(from offset 4\)/);
     delete shell.env["TAILRACE_TOKEN_FILE"];
     assert.equal(await running.end("SIGINT"), 0);
   });

@@ -10,7 +10,7 @@ import { featuresOfPolicy } from "../access/policy.ts";
 import { type Branch, noBranches, withBranch } from "../model/branch.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { type Lifetime, renewed } from "../model/lifetime.ts";
-import { type Quota, quotasMax, withQuota } from "../model/quota.ts";
+import { type Quota, quotaPattern, quotasMax, withQuota } from "../model/quota.ts";
 import { consumersName } from "../model/stream-name.ts";
 import { type StreamSettings, settingsInUse, withPrefix } from "../model/stream-settings.ts";
 import {
@@ -35,7 +35,14 @@ import {
   toSoleVoter,
   toToken,
 } from "../wire/catalogue.ts";
-import { archiveFeature, featuresOf, type GatedFeature, gatedFeature, lifecycle } from "../wire/features.ts";
+import {
+  archiveFeature,
+  featuresOf,
+  type GatedFeature,
+  featuresOfQuota,
+  gatedFeature,
+  lifecycle,
+} from "../wire/features.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import { quotaIn, quotaMessage } from "../wire/quota.ts";
 import { givenSettings, settingsMessage } from "../wire/settings.ts";
@@ -68,7 +75,7 @@ interface OfStream {
 export const streamsPerChangeMax = 2_000;
 
 const settingPolicy = "Cannot set the access policy";
-const settingQuota = ({ prefix }: Quota) => `Cannot set the quota of "${prefix}*"`;
+const settingQuota = (quota: Quota) => `Cannot set the quota of "${quotaPattern(quota)}"`;
 
 export const changeKinds = {
   created: changeKind({
@@ -347,7 +354,7 @@ export const changeKinds = {
     toMessage: ({ quota }: { readonly quota: Quota }) => quotaMessage(quota),
     fromMessage: (message) => ({ quota: quotaIn(message) }),
     apply: ({ quota }, { facts }) => ({ quotas: withQuota(facts.quotas, quota) }),
-    features: ({ quota }) => (quota.maxLifetimeS > 0 ? ["quotas", lifecycle] : ["quotas"]),
+    features: ({ quota }) => featuresOfQuota(quota),
     // A full disk is a reason to set a quota.
     isAcceptedWhenFull: true,
     request: {

@@ -1,6 +1,7 @@
 /**
  * Quotas: limits for the streams whose names have a prefix. A prefix with variables, such as `users/{sub}/`, has the
- * limits once for each value. The name of a stream decides, and never the caller.
+ * limits once for each value. One that ends with `{name}` has them for each stream.
+ * The name of a stream decides, and never the caller.
  * @module
  */
 
@@ -31,6 +32,23 @@ export const quotasMax = 1_000;
 const prefixMaxBytes = 500;
 const variables = /\{[^}]*\}/g;
 
+/** Stands for the whole rest of a name. */
+const eachName = "{name}";
+
+export function isPerStream({ prefix }: Pick<Quota, "prefix">): boolean {
+  return prefix.endsWith(eachName);
+}
+
+/** A quota's prefix as callers see it. @param prefix The same with the values of its variables. */
+export function quotaPattern(quota: Pick<Quota, "prefix">, prefix = quota.prefix): string {
+  return isPerStream(quota) ? prefix : `${prefix}*`;
+}
+
+/** The prefix without a final `{name}`. */
+export function templateOf(quota: Pick<Quota, "prefix">): string {
+  return isPerStream(quota) ? quota.prefix.slice(0, -eachName.length) : quota.prefix;
+}
+
 export function hasLimits({ prefix: _, ...limits }: Quota): boolean {
   return Object.values(limits).some((limit) => limit > 0);
 }
@@ -58,7 +76,12 @@ export function checkedQuotaPrefix(pattern: string, field: string): string {
     const hint = `A user's id is encoded in stream names: write ${encodeName(raw)}`;
     throw invalidField(field, `${JSON.stringify(raw)} can't be part of a name`, hint);
   }
-  checkTemplate(`${prefix}*`, field);
+  const template = templateOf({ prefix });
+  if (template.includes(eachName)) {
+    const hint = "Use chats/{name} to limit each stream, or chats/{sub}/ to limit each prefix below chats/";
+    throw invalidField(field, `it has ${eachName} before its end`, hint);
+  }
+  checkTemplate(`${template}*`, field);
   return prefix;
 }
 
@@ -71,9 +94,10 @@ export class QuotaIndex {
   constructor(quotas: readonly Quota[]) {
     const byHead = new Map<string, { quota: Quota; form: RegExp }[]>();
     for (const quota of quotas) {
-      const texts = quota.prefix.split(variables);
+      const texts = templateOf(quota).split(variables);
+      const rest = isPerStream(quota) ? ".*(?<=[^/])$" : "";
       const [head = ""] = texts;
-      const form = new RegExp(`^${texts.map((text) => text.replace(/\W/g, "\\$&")).join("[^/]+")}`);
+      const form = new RegExp(`^${texts.map((text) => text.replace(/\W/g, "\\$&")).join("[^/]+")}${rest}`);
       byHead.set(head, [...(byHead.get(head) ?? []), { quota, form }]);
     }
     this.#byHead = byHead;

@@ -12,7 +12,7 @@ import {
   type StoredReplica,
 } from "../wire/checkpoint.ts";
 import { initialFacts } from "../wire/control-kinds.ts";
-import { archiveFeature } from "../wire/features.ts";
+import { archiveFeature, featuresOfQuota } from "../wire/features.ts";
 import { metaGroup } from "./check/streams-seen.ts";
 import type { NewCatalogue } from "./repair-plan.ts";
 
@@ -57,7 +57,7 @@ export function catalogueCheckpoint(
         ...facts.features,
         ...(streams.length > 0 ? ["branches" as const] : []),
         ...(facts.policy ? featuresOfPolicy(facts.policy.text) : []),
-        ...(facts.quotas.length > 0 ? ["quotas" as const] : []),
+        ...new Set(facts.quotas.flatMap(featuresOfQuota)),
       ],
     },
   });

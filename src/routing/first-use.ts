@@ -116,6 +116,10 @@ export class Features {
     return isGuaranteed(feature, this.#node.streams.catalogue.facts);
   }
 
+  isUsed(feature: GatedFeature): boolean {
+    return this.#node.streams.catalogue.uses(feature);
+  }
+
   /** Like `use`, for the features of a change of the catalogue. */
   useFor(change: MetaChange, requester = itself): Promise<void> {
     return this.use(kindOf(change).features?.(change) ?? [], requestOf(change).action(change), requester);

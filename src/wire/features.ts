@@ -14,6 +14,7 @@
 
 import { present } from "../base/assert.ts";
 import type { CloseReason } from "../model/close-reason.ts";
+import { isPerStream, type Quota } from "../model/quota.ts";
 import { settingRows, streamSettings } from "../model/stream-settings.ts";
 import { controlKinds } from "./control-kinds.ts";
 
@@ -34,6 +35,7 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `push_counts`: it would ignore and drop a subscription's `count_unavailable`.
  * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
  * - `quotas`: it would drop the quotas at its next checkpoint, and enforce none.
+ * - `stream_quotas`: it would misread a quota that ends with `{name}`, and let streams share its limits.
  * - `close_reasons`: it would report every close as done, and drop the reason at its next checkpoint.
  * - `branches`: it would drop the branches of streams, and apply a retention that is paused.
  */
@@ -52,6 +54,7 @@ const namedFeatures = [
   "quotas",
   "close_reasons",
   "branches",
+  "stream_quotas",
 ] as const;
 
 /**
@@ -99,7 +102,7 @@ const levels = new Map<Level, readonly string[]>([
       "snapshots",
     ],
   ],
-  [currentLevel, ["branches"]],
+  [currentLevel, ["branches", "stream_quotas"]],
 ]);
 /** Oldest first. A catalogue lists a level only after all earlier ones. */
 export const supportedLevels = [...levels.keys()];
@@ -145,6 +148,11 @@ export const lifecycle: GatedFeature = present(gatedFeature(controlKinds.final.f
 export function featuresOfClose(reason: CloseReason | undefined): GatedFeature[] {
   if (reason === undefined) return [];
   return reason === "done" ? [lifecycle] : [lifecycle, "close_reasons"];
+}
+
+export function featuresOfQuota(quota: Quota): GatedFeature[] {
+  const features: GatedFeature[] = isPerStream(quota) ? ["quotas", "stream_quotas"] : ["quotas"];
+  return quota.maxLifetimeS > 0 ? [...features, lifecycle] : features;
 }
 
 export const writerTimeouts: GatedFeature = present(featuresOf([streamSettings.writerTimeoutS])[0], "a row names it");

@@ -8,7 +8,7 @@ import type { QuotaUsage } from "./gen/tailrace/v1/stream_pb.ts";
 /** Each takes a call. */
 const ownPrefixesMax = 20;
 
-/** The usage of a prefix, whose final slash may be missing, and of the caller's own prefixes below it. */
+/** The usage of a stream or a prefix, whose final slash may be missing, and of the caller's own ones below it. */
 export async function lookUpUsage(
   typed: string,
   permissions: readonly Permission[],
@@ -16,9 +16,12 @@ export async function lookUpUsage(
 ): Promise<QuotaUsage[]> {
   const prefix = withFinalSlash(typed);
   const viewed = permissions.find(({ operation }) => operation === "view")?.streams ?? [];
-  const own = viewed.filter((each) => each.startsWith(prefix) && each.endsWith("*") && !each.startsWith("_"));
-  const answers = await Promise.all([prefix, ...own.slice(0, ownPrefixesMax)].map((each) => get(each)));
-  return distinctUsage(answers.flatMap(({ usage }) => usage));
+  const own = viewed.filter((each) => each.startsWith(prefix) && !each.startsWith("_"));
+  // A scope's many single names must not displace its prefixes.
+  own.sort((a, b) => Number(b.endsWith("*")) - Number(a.endsWith("*")));
+  const asked = new Set([prefix, typed.replace(/\*$/, ""), ...own.slice(0, ownPrefixesMax)]);
+  const rows = (await Promise.all([...asked].map((each) => get(each)))).flatMap(({ usage }) => usage);
+  return distinctUsage(rows.filter((row) => row.prefix.endsWith("*") || row.streams > 0n));
 }
 
 /** A final `*` marks a prefix as complete. */

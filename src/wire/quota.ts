@@ -1,11 +1,11 @@
 import { create } from "@bufbuild/protobuf";
-import type { Quota } from "../model/quota.ts";
+import { type Quota, quotaPattern } from "../model/quota.ts";
 import { type Quota as QuotaMessage, QuotaSchema } from "./gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
 export function quotaMessage(quota: Quota): QuotaMessage {
   return create(QuotaSchema, {
-    prefix: `${quota.prefix}*`,
+    prefix: quotaPattern(quota),
     maxStreams: fromPosition(quota.maxStreams),
     maxBytes: fromPosition(quota.maxBytes),
     maxLifetimeS: fromPosition(quota.maxLifetimeS),

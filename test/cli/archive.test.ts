@@ -65,6 +65,19 @@ describe("a node's start", () => {
   });
 });
 
+test("a quota or a default warns if archived bytes would escape the quota", options, async () => {
+  const { url } = await start(newPath(), archiveArgs(newPath()));
+  const warning = async (command: string) => (await run(url, command.split(" "))).stderr;
+  const ofDefaults = /"u\/\{sub\}\/\*" doesn't count bytes that are only in the archive, and the defaults/;
+  assert.equal(await warning("quotas set u/{sub}/ --bytes 50MB"), "");
+  assert.match(await warning("streams defaults set u/al/logs/ --local-retention-age 1d"), ofDefaults);
+  assert.match(await warning("quotas set u/{sub}/ --bytes 50MB"), ofDefaults);
+  assert.equal(await warning("quotas set u/{sub}/ --bytes 50MB --retention-bytes 10MB"), "");
+  assert.equal(await warning("quotas set other/{name} --bytes 50MB"), "");
+  await runOk(url, ["streams", "create", "old/a", "--local-retention-age", "1d"]);
+  assert.match(await warning("quotas set old/{name} --bytes 50MB"), /If existing streams there have a local retention/);
+});
+
 test("without --archive, no request can give a stream a local retention", options, async () => {
   const { url } = await start();
   await withClient(url, async ({ streams, log, cluster }) => {

@@ -12,7 +12,7 @@ import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
-import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
+import { fourthReleasedCommit, needsRelease, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
 import { needsIsolation } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -20,6 +20,7 @@ import { until } from "../support/until.ts";
 const timeout = 180_000;
 const withRelease = { timeout, ...needsRelease(thirdReleasedCommit) };
 const folder = temporaryFolder();
+const withQuotas = releasedProgram(fourthReleasedCommit);
 const released = releasedProgram(thirdReleasedCommit);
 
 test("three new nodes lose their leader, and each first use succeeds at once", { timeout }, async () => {
@@ -200,6 +201,17 @@ test("no quota is set beside a node that would ignore it", withRelease, async ()
   const { code, stderr } = await run(cluster.node("a").url, ["quotas", "set", "users/", "--streams", "1"]);
   assert.notEqual(code, 0);
   assert.match(stderr, /Cannot set the quota of "users\/\*".*these nodes can't: b/);
+});
+
+test("no quota for each stream is set beside a node that would misread it", {
+  timeout,
+  ...needsRelease(fourthReleasedCommit),
+}, async () => {
+  await using cluster = await startCluster({ nodes: ["a", { program: withQuotas }] });
+  const setAt = async (id: string) =>
+    (await run(cluster.node(id).url, ["quotas", "set", "c/{name}", "--bytes", "1MB"])).stderr;
+  assert.match(await setAt("a"), /Cannot set the quota of "c\/\{name\}".*these nodes can't: b/);
+  assert.match(await setAt("b"), /unknown variable/);
 });
 
 test("a close with a reason is not forwarded to a leader that would ignore it", withRelease, async () => {

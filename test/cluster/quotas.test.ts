@@ -99,6 +99,7 @@ test("after a restart of all nodes, dormant streams count", options, async () =>
 test("a restore keeps quotas and usage, and warns of the lifetimes that they gave", options, async (t) => {
   const [backup, data] = [path.join(folder, "backup"), path.join(folder, "data")];
   await rpcs.call("StreamService/SetQuota", { quota: { prefix: "trial/", maxLifetimeS: 1800 } });
+  await runOk(cluster.node(1).url, ["quotas", "set", "trial/{name}", "--bytes", "1MB"]);
   await rpcs.create("trial/a", ["a"]);
   await backUp(cluster.node(0), backup);
   await cluster.end("SIGKILL");
@@ -106,6 +107,11 @@ test("a restore keeps quotas and usage, and warns of the lifetimes that they gav
   const node = await startNode({ data });
   t.after(() => node.end("SIGKILL"));
   assert.ok((await bytesAt(node.url)) > 0.9 * maxBytes);
+  assert.match(
+    await runOk(node.url, ["quotas", "usage", "trial/{name}"]),
+    /\ntrial\/a +1 .* of 1.* MB +trial\/\{name\}\n$/,
+  );
+  await runOk(node.url, ["quotas", "rm", "trial/{name}"]);
   assert.equal(await runOk(node.url, ["quotas", "rm", "trial/*"]), "removed the quota of trial/*\n");
   assert.match(await runOk(node.url, ["quotas", "ls"]), /^users\/\{sub\}\/\*: streams 10, bytes 4.* MB\n$/);
 });

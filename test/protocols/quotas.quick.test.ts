@@ -252,3 +252,24 @@ test("a cache keeps no response beyond a quota's lifetime", async () => {
   );
   assert.match(headers.get("cache-control") ?? "", /max-age=\d{3}, immutable/);
 });
+
+test("with {name}, each stream has the limits to itself", async () => {
+  await setQuota("each/{name}", { maxBytes: 15_000 });
+  const names = ["each/7", "each/70", "each/7/files"];
+  for (const name of names) await succeeds(rpcs.append(name, [large]));
+  await fails(rpcs.append("each/7", [large]), /the quota "each\/\{name\}" allows 15,000 bytes in "each\/7" .*/);
+  await using tailrace = connect(node.url);
+  const get = (prefix: string) => tailrace.services.streams.getQuotaUsage({ prefix });
+  const found = async (typed: string, streams: string[]) =>
+    (await lookUpUsage(typed, [message(PermissionSchema, { operation: "view", streams })], get)).map(
+      ({ prefix }) => prefix,
+    );
+  assert.deepEqual(await found("each/7", ["*"]), ["each/7"]);
+  assert.deepEqual(await found("", ["each/70", "each/missing"]), ["each/70"]);
+  assert.equal((await call("ListQuotaUsage", { quota: "each/{name}" })).total, 3);
+  await fails(call("SetQuota", { quota: { prefix: "each/{name}", maxStreams: 2 } }), /max_streams/);
+  for (const prefix of ["each/{name}/", "each/{name}/{name}"])
+    await fails(call("SetQuota", { quota: { prefix, maxBytes: 1 } }), /before its end/);
+  await setQuota("each/{name}", {});
+  await succeeds(rpcs.append("each/7", [large]));
+});

@@ -32,6 +32,7 @@ import { standardOutput } from "../common/output.ts";
 import { issuerHints } from "./issuer-hints.ts";
 import { differenceOf, withBlocked, withoutBlocked, withoutPermission, withPermission } from "./policy-changes.ts";
 import {
+  encodedNameHints,
   liftedBlocks,
   policyHints,
   remainingBlocks,
@@ -127,6 +128,7 @@ export async function remove(given: GivenPermission, options: AclOptions): Promi
 /** `tailrace acl block`; resolves with the exit code. */
 export async function block(caller: string, options: AclOptions): Promise<number> {
   const entry = blockedCaller(caller, "caller");
+  for (const hint of encodedNameHints(entry)) notice(hint);
   return await changePolicy(options, (policy) => formatPolicy(withBlocked(policy, entry)));
 }
 

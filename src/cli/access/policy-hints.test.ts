@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parsePolicy } from "../../access/policy.ts";
-import { policyHints } from "./policy-hints.ts";
+import { policyHints, encodedNameHints } from "./policy-hints.ts";
 
 type Roles = Readonly<Record<string, readonly string[]>>;
 
@@ -61,3 +61,11 @@ for (const [name, { hints: found, says }] of Object.entries(hints))
     assert.equal(found.length, 1);
     assert.match(found[0] ?? "", says);
   });
+
+test("only an id that encodeName could have written looks encoded", () => {
+  const meant = (id: string) =>
+    encodedNameHints(`jwt:https://a.example:${id}`)[0]?.split("example:")[1]?.replace("'", "");
+  assert.deepEqual(["auth0_7C1", "user_5F2a", "J_C3_BCrg", "a_40*"].map(meant), ["auth0|1", "user_2a", "Jürg", "a@*"]);
+  for (const id of ["alice", "*", "auth0|1", "user_2abc", "user_42", "user_01H", "user_99"])
+    assert.equal(meant(id), undefined);
+});

@@ -45,7 +45,8 @@ async function replace(
   // An unset shell variable must not reach all streams.
   if (prefix === "") throw new CommandError("the prefix is empty. For all streams, give '*'.", exitCodes.usage);
   const request = { prefix, settings: settingsMessage(settings) };
-  const { defaults } = await withCluster(server, ({ streams }) => streams.setDefaults(request));
+  const { defaults, warning } = await withCluster(server, ({ streams }) => streams.setDefaults(request));
+  if (warning) notice(`${warning}.`);
   return present(defaults, "the response has no defaults");
 }
 

@@ -10,16 +10,20 @@ export function addQuotas(program: Command): void {
     summary: "limit the streams and bytes of a prefix, or of each user",
     description: `
       Manages the limits for streams whose names have a prefix. With a variable, as in users/{sub}/, each of its values
-      has these limits. All quotas that match a name apply.`,
+      has these limits. With chats/{name}, each stream below chats/ has them. All quotas that match a name apply.`,
     examples: [example, "tailrace quotas usage"],
   });
 
   clientCommand(quotas, "set", {
     summary: "replace the quota of a prefix",
     description: "Replaces all limits of a prefix. Existing streams count, but keep their lifetime and retention.",
-    examples: [example, "tailrace quotas set trial/ --lifetime 30d --retention 7d"],
+    examples: [
+      example,
+      "tailrace quotas set 'chats/{name}' --bytes 50MB",
+      "tailrace quotas set trial/ --lifetime 30d --retention 7d",
+    ],
   })
-    .argument("<prefix>", "such as trial/, users/{sub}/ or orgs/{claim.org_id}/; '*' for all streams")
+    .argument("<prefix>", "such as trial/, chats/{name}, users/{sub}/ or orgs/{claim.org_id}/; '*' for all streams")
     .option("--streams <n>", "maximum number of streams", parseCount)
     .option("--bytes <size>", "maximum size of the streams together, counting one copy of each", parseSize)
     .option("--lifetime <time>", "delete each new stream at this age at the latest", parseSeconds)

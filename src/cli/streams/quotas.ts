@@ -29,10 +29,11 @@ export async function setQuota(prefix: string, options: ClientOptions & LimitOpt
   if (Object.values(limits).every((limit) => limit === 0n)) {
     throw new CommandError("no limit was given. Add --help to see the limits.", exitCodes.usage);
   }
-  const { quota } = await withQuotas(options.server, ({ streams }) =>
+  const { quota, warning } = await withQuotas(options.server, ({ streams }) =>
     streams.setQuota({ quota: { prefix, ...limits } }),
   );
   await printResult(options, jsonOf(quota), `set the quota of ${lineOf(quota)}`);
+  if (warning) notice(`${warning}.`);
 }
 
 export async function removeQuota(prefix: string, options: ClientOptions): Promise<void> {
@@ -77,7 +78,7 @@ async function findUsage(
   limit: number,
 ): Promise<{ usage: QuotaUsage[]; total: number }> {
   const prefix = withFinalSlash(typed);
-  if (hasVariable(typed)) return await streams.listQuotaUsage({ quota: typed.replace(/\}$/, "}/"), limit });
+  if (hasVariable(typed)) return await streams.listQuotaUsage({ quota: typed.replace(/(?<!\{name)\}$/, "}/"), limit });
   const { permissions, unrestricted } = await access.getCaller({});
   const seesAll = unrestricted || permissions.some(({ operation }) => operation === "observe");
   if (seesAll && prefix === "") return await streams.listQuotaUsage({ limit });

@@ -39,7 +39,11 @@ function Limits(): VNode {
   const limit = (value: bigint, format: (value: number) => string) => (value > 0n ? format(Number(value)) : <None />);
   const time = (seconds: number) => formatDuration(seconds * 1000);
   return (
-    <Card title="Limits" description="With a variable, each of its values has these limits." isFlush>
+    <Card
+      title="Limits"
+      description="With a variable, each of its values has these limits. With {name}, each stream has them."
+      isFlush
+    >
       <Loaded query={query}>
         {({ quotas }) =>
           quotas.length === 0 ? (

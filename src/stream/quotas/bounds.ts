@@ -6,7 +6,7 @@
 
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import { type Lifetime, lifetimeOf } from "../../model/lifetime.ts";
-import type { Quota } from "../../model/quota.ts";
+import { type Quota, quotaPattern } from "../../model/quota.ts";
 import { settingName } from "../../model/setting-name.ts";
 import { builtInSettings, type StreamSettings, settingRows, streamSettings } from "../../model/stream-settings.ts";
 
@@ -104,7 +104,7 @@ export class QuotaBounds {
   #checkFixed(name: (typeof fixed)[number], value: number | undefined): void {
     const [quota] = this.#quotas;
     if (quota === undefined || value === undefined || value === this.#defaults[name]) return;
-    const why = `the quota "${quota.prefix}*" doesn't let a stream differ from the default in this setting`;
+    const why = `the quota "${quotaPattern(quota)}" doesn't let a stream differ from the default in this setting`;
     const todo = "Omit the setting, or ask an administrator to change the defaults of the prefix";
     throw invalidField(`settings.${settingName(name)}`, why, todo);
   }
@@ -114,7 +114,7 @@ export class QuotaBounds {
     for (const { prefix, maxRetentionBytes } of this.#quotas) {
       const maxBytes = segmentBytesFor(maxRetentionBytes);
       if (maxBytes === 0 || bytes <= maxBytes) continue;
-      const why = `it exceeds the quota "${prefix}*", whose max_retention_bytes allows segments of ${maxBytes} bytes`;
+      const why = `it exceeds the quota "${quotaPattern({ prefix })}", whose max_retention_bytes allows segments of ${maxBytes} bytes`;
       throw invalidField("settings.segment_max_bytes", why, "Use a value within the quota, or omit the setting");
     }
   }
@@ -123,7 +123,7 @@ export class QuotaBounds {
     const exceeded = this.#quotas.filter((quota) => quota[limit] > 0 && (value ?? 0) > quota[limit]);
     const [quota] = exceeded.sort((a, b) => a[limit] - b[limit]);
     if (quota === undefined) return;
-    const why = `it exceeds the quota "${quota.prefix}*", whose ${settingName(limit)} is ${quota[limit]}`;
+    const why = `it exceeds the quota "${quotaPattern(quota)}", whose ${settingName(limit)} is ${quota[limit]}`;
     throw invalidField(`settings.${settingName(setting)}`, why, "Use a value within the quota, or omit the setting");
   }
 }

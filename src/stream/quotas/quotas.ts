@@ -14,7 +14,7 @@ import type { CatalogueView } from "../../catalogue/catalogue.ts";
 import type { Clock } from "../../host/clock.ts";
 import { batchHeaderBytes } from "../../model/batch.ts";
 import { TailraceError } from "../../model/errors.ts";
-import type { Quota, QuotaUsage } from "../../model/quota.ts";
+import { isPerStream, type Quota, type QuotaUsage, quotaPattern } from "../../model/quota.ts";
 import { quotaLimits } from "../../model/quota-limits.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
 import { QuotaBounds } from "./bounds.ts";
@@ -253,8 +253,8 @@ function overQuota(
   const [unit, remedy] = key === "maxBytes" ? ["byte", "Delete or empty"] : ["stream", "Delete"];
   const words = {
     what: `Cannot ${verb} stream "${stream}"`,
-    why: `the quota "${quota.prefix}*" allows ${counted(limit.value, unit)} in "${prefix}*" (${limit.name})`,
-    todo: `${remedy} streams there, or ask an administrator of the cluster to raise the quota. Reads still work`,
+    why: `the quota "${quotaPattern(quota)}" allows ${counted(limit.value, unit)} in "${quotaPattern(quota, prefix)}" (${limit.name})`,
+    todo: `${remedy} ${isPerStream(quota) ? "the stream" : "streams there"}, or ask an administrator of the cluster to raise the quota. Reads still work`,
   };
   return new TailraceError("limit", words, { stream, limit, fate: "nothing_written" });
 }

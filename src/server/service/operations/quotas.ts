@@ -5,9 +5,18 @@
 import { create } from "@bufbuild/protobuf";
 import { invalidField } from "../../../model/errors.ts";
 import { hasVariable } from "../../../model/pattern-template.ts";
-import { checkedQuotaPrefix, hasLimits, type QuotaUsage } from "../../../model/quota.ts";
+import {
+  checkedQuotaPrefix,
+  hasLimits,
+  isPerStream,
+  type Quota,
+  type QuotaUsage,
+  quotaPattern,
+} from "../../../model/quota.ts";
 import { settingName } from "../../../model/setting-name.ts";
 import { streamSettings } from "../../../model/stream-settings.ts";
+import { warningOfDefaults, warningOfStreams } from "../../../stream/quotas/archived-bytes.ts";
+import { archiveFeature } from "../../../wire/features.ts";
 import { checkRoomForRetention } from "../../../stream/quotas/bounds.ts";
 import { checkSetting } from "../../../stream/settings.ts";
 import {
@@ -40,10 +49,28 @@ export async function setQuota(api: ApiContext, request: SetQuotaRequest, call: 
   for (const [key, setting] of bounds)
     checkSetting({ field: `quota.${settingName(key)}`, setting }, quota[key], api.limits);
   checkRoomForRetention(quota);
+  if (isPerStream(quota) && quota.maxStreams > 0)
+    throw invalidField(
+      "quota.max_streams",
+      "the quota applies to single streams",
+      "Set it on the prefix without {name}",
+    );
   const existed = (await currentQuotas(api, call)).all.some((each) => each.prefix === prefix);
+  const warning = archiveWarning(api, quota);
   // Removing nothing must not rule out a downgrade.
   if (existed || hasLimits(quota)) await call.race(openCluster(api).propose({ kind: "quotaSet", quota }, call));
-  return create(SetQuotaResponseSchema, { quota: quotaMessage(quota), existed });
+  return create(SetQuotaResponseSchema, { quota: quotaMessage(quota), existed, warning });
+}
+
+function archiveWarning(api: ApiContext, quota: Quota): string | undefined {
+  if (quota.maxBytes === 0 || !openCluster(api).features.isUsed(archiveFeature)) return undefined;
+  const streams = openStreams(api);
+  for (const prefix of streams.defaults.keys()) {
+    const warning = warningOfDefaults(quota, prefix, streams.defaults);
+    if (warning !== undefined) return warning;
+  }
+  const hasStreams = streams.names({ prefix: quota.prefix.replace(/\{.*/, ""), limit: 1 }).streams.length > 0;
+  return hasStreams ? warningOfStreams(quota) : undefined;
 }
 
 export async function listQuotas(api: ApiContext, _: ListQuotasRequest, call: Call) {
@@ -64,7 +91,9 @@ export async function getQuotaUsage(api: ApiContext, request: GetQuotaUsageReque
   if (hasVariable(prefix)) throw invalidField("prefix", "it has a variable", "Give its value, as in users/alice/");
   const quotas = await currentQuotas(api, call);
   // The pipeline filters the response. A caller who will see nothing must not cause a poll.
-  const seesAny = quotas.usageOf(prefix).some((usage) => api.permissions.allows(call, "view", `${usage.prefix}*`));
+  const seesAny = quotas
+    .usageOf(prefix)
+    .some((usage) => api.permissions.allows(call, "view", quotaPattern(usage.quota, usage.prefix)));
   if (seesAny) await call.race(quotas.refresh());
   return create(GetQuotaUsageResponseSchema, { usage: quotas.usageOf(prefix).map(usageMessage) });
 }
@@ -77,7 +106,7 @@ async function currentQuotas(api: ApiContext, call: Call) {
 function usageMessage({ quota, prefix, streams, bytes }: QuotaUsage) {
   return {
     quota: quotaMessage(quota),
-    prefix: `${prefix}*`,
+    prefix: quotaPattern(quota, prefix),
     streams: fromPosition(streams),
     storedBytes: fromPosition(bytes),
   };

@@ -12,6 +12,7 @@ import { builtInSettings, settingsInUse } from "../../../model/stream-settings.t
 import { describe, describeWithStaleness, type Preview, streamMessage } from "../../../routing/describe.ts";
 import { createdButUndescribed } from "../../../routing/rejections.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
+import { warningOfDefaults } from "../../../stream/quotas/archived-bytes.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
 import type { Requester } from "../../../stream/types.ts";
@@ -322,7 +323,7 @@ export const streamService = operationsOf(StreamService, {
   setQuota: { needs: { of: "cluster", operation: "administer" }, run: setQuota },
   listQuotas: { needs: { of: "cluster", operation: "observe" }, run: listQuotas },
   listQuotaUsage: { needs: { of: "cluster", operation: "observe" }, run: listQuotaUsage },
-  // Each prefix ends with `*`, so only a pattern that covers all its streams matches it.
+  // A shared prefix ends with `*`, so only a pattern that covers all its streams matches it.
   getQuotaUsage: { needs: { of: "response", operation: "view", field: "usage.prefix" }, run: getQuotaUsage },
   // The response includes records that a trim has hidden from readers.
   readLog: { needs: { of: "cluster", operation: "administer" }, run: readLog },
@@ -473,10 +474,13 @@ async function setDefaults(api: ApiContext, request: SetDefaultsRequest, call: C
   // Removing nothing must not rule out a downgrade.
   const isRemoval = Object.keys(settings).length === 0;
   if (isRemoval) await call.race(openStreams(api).caughtUp(call));
-  if (!isRemoval || openStreams(api).defaults.has(prefix)) {
+  const { quotas, defaults } = openStreams(api);
+  const changed = new Map(defaults).set(prefix, settings);
+  if (!isRemoval || defaults.has(prefix)) {
     await call.race(openCluster(api).propose({ kind: "defaultsSet", prefix, settings }, call));
   }
-  return create(SetDefaultsResponseSchema, { defaults: { prefix, settings: settingsMessage(settings) } });
+  const [warning] = quotas.all.flatMap((quota) => warningOfDefaults(quota, prefix, changed) ?? []);
+  return create(SetDefaultsResponseSchema, { defaults: { prefix, settings: settingsMessage(settings) }, warning });
 }
 
 async function listDefaults(api: ApiContext, _: ListDefaultsRequest, call: Call): Promise<ListDefaultsResponse> {

@@ -274,6 +274,11 @@ export class ClusterStream implements ServedStream {
     );
   }
 
+  /** Undefined on a node without a copy. */
+  get snapshotPointer(): ServedStream["snapshotPointer"] {
+    return this.#replica && this.#local.snapshotPointer;
+  }
+
   get evicted(): EvictedEnd | undefined {
     return this.#replica && this.#local.evicted;
   }

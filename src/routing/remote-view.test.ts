@@ -167,3 +167,27 @@ describe("a read whose response can go to the client unchanged", () => {
     });
   }
 });
+
+test("the records of a long poll are served again for only a second, because a trim doesn't end the next poll", async (t) => {
+  const scripted = routeContext({}, ["a"]);
+  const bounds = toBinary(ReadResponseSchema, create(ReadResponseSchema, { nextOffset: 5n, highWatermark: 5n }));
+  const news = { batches: [toBatchMessage(stored, 1, 2, "payload")], nextOffset: 7n, highWatermark: 7n };
+  const responses = [
+    bounds,
+    toBinary(ReadResponseSchema, create(ReadResponseSchema, news)),
+    new Promise<never>(() => {}),
+  ];
+  const call = async () => responses.shift() ?? Promise.reject(new Error("asked the other node"));
+  let nowMs = 0;
+  const context = {
+    ...scripted,
+    clock: { ...scripted.clock, monotonicMs: () => nowMs },
+    peers: { ...scripted.peers, call },
+  };
+  const view = new RemoteView(context, { name: "s", id: 7 }, noLosses);
+  await new Promise<void>((resolve) => t.after(view.watch(() => view.highWatermark === 7 && resolve())));
+  const read = { start: { at: "offset", offset: 5 }, maxBytes: 1 << 20, controlBatches: false } as const;
+  assert.equal((await view.read(label, read, { address: "" })).nextOffset, 7);
+  nowMs = 1_001;
+  await assert.rejects(view.read(label, read, { address: "" }), /asked the other node/);
+});

@@ -34,6 +34,8 @@ const boundsOnly = { start: { at: "latest" }, endOffset: 0, maxBytes: 1, control
 const seenMaxWaitMs = 1_000;
 /** Soft limit for the records that a long poll returns. */
 const newestMaxBytes = 64 << 10;
+/** A trim doesn't end a long poll, so its records are served again for only this long. */
+const newestMaxAgeMs = 1_000;
 /** Pause after a long poll that failed. */
 const pollRetryMs = 500;
 /** For this long, a node that was stale is asked after those that merely had no news. */
@@ -74,7 +76,7 @@ export class RemoteView {
   /** Whether the last long poll was answered, and the next one is on its way. */
   #isPolling = false;
   /** The result of the last long poll. All readers that follow the stream need these records next. */
-  #newest: { readonly startOffset: number; readonly answer: PeerReadResponse } | undefined;
+  #newest: { readonly startOffset: number; readonly answer: PeerReadResponse; readonly atMs: number } | undefined;
 
   constructor(context: RouteContext, stream: StreamRef, log: Losses) {
     this.#log = log;
@@ -180,7 +182,8 @@ export class RemoteView {
    */
   #takeNewest(read: PeerRead): PeerReadResponse | undefined {
     if (this.#newest === undefined || this.#isVoid || !isAnsweredBy(this.#newest, read)) return undefined;
-    const { answer } = this.#newest;
+    const { answer, atMs, startOffset } = this.#newest;
+    if (startOffset < this.#logStart || this.#context.clock.monotonicMs() - atMs > newestMaxAgeMs) return undefined;
     if (answer.nextOffset !== this.#highWatermark) return undefined;
     const bytes = answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     if (bytes > newestMaxBytes) this.#newest = undefined;
@@ -363,7 +366,7 @@ export class RemoteView {
     const next = { start: { at: "offset", offset }, maxBytes: newestMaxBytes, controlBatches: false } as const;
     const sinceMs = clock.monotonicMs();
     const answer = await this.readAt(node, { ...next, atLeastOffset, waitMs }, callOptions);
-    if (answer.nextOffset > offset) this.#newest = { startOffset: offset, answer };
+    if (answer.nextOffset > offset) this.#newest = { startOffset: offset, answer, atMs: clock.monotonicMs() };
     if (answer.highWatermark > offset || answer.closeReason || this.#isSourceStale) return;
     // A stopping node responds early, and an older node doesn't say that it is stale.
     const isEarly = clock.monotonicMs() - sinceMs < waitMs / 2;

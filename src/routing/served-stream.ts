@@ -26,7 +26,6 @@ export interface ServedStream
     | "extent"
     | "readLog"
     | "readPage"
-    | "snapshotPointer"
     | "setSnapshot"
     | "readSnapshot"
   > {

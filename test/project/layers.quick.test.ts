@@ -63,7 +63,7 @@ const layers: readonly Layer[] = [
     typesOf: ["host"],
     packages: ["pino"],
   },
-  { part: "replica", imports: ["raft", "log", "wire", "model", "base"], typesOf: ["host"] },
+  { part: "replica", imports: ["raft", "log", "wire", "model", "base"], typesOf: ["host"], packages: ["node:zlib"] },
   {
     part: "membership",
     imports: ["stream", "replica", "raft", "gossip", "wire", "model", "base"],

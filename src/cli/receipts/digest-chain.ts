@@ -5,7 +5,7 @@
  */
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
-import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
+import { type Batch, BatchKind } from "../../wire/gen/tailrace/v1/record_pb.ts";
 
 /** The size of a batch header, and the byte positions of its fields. */
 const header = {
@@ -32,6 +32,7 @@ export class DigestChain {
   readonly #streamId: number;
   #last: ChainBatch | undefined;
   #firstIndex: number | undefined;
+  #hasRestarted = false;
 
   constructor(streamId: number) {
     this.#streamId = streamId;
@@ -42,6 +43,11 @@ export class DigestChain {
     return this.#firstIndex;
   }
 
+  /** Whether the node has withheld a snapshot, so that the chain began again with the digest that it stated. */
+  get hasRestarted(): boolean {
+    return this.#hasRestarted;
+  }
+
   /** The batch that was added last. */
   get last(): ChainBatch | undefined {
     return this.#last;
@@ -50,6 +56,7 @@ export class DigestChain {
   /** Adds the next batch. Returns the reason if it doesn't continue the chain. */
   add(batch: Batch): string | undefined {
     const { header: head, payload } = batch;
+    if (head.length === 0 && batch.kind === BatchKind.SNAPSHOT) return this.#restartAfter(batch);
     if (head.length !== header.bytes) return "the node sent a batch without its header";
     const view = new DataView(head.buffer, head.byteOffset, head.byteLength);
     const index = Number(view.getBigUint64(header.indexAt, true));
@@ -73,6 +80,16 @@ export class DigestChain {
       this.#firstIndex ??= index;
     }
     this.#last = { index, nextOffset: baseOffset + view.getUint32(header.offsetsAt, true), digest };
+    return undefined;
+  }
+
+  #restartAfter(batch: Batch): string | undefined {
+    const [index, nextOffset, last] = [Number(batch.index), Number(batch.startOffset), this.#last];
+    if (last && (index !== last.index + 1 || nextOffset !== last.nextOffset))
+      return `the withheld batch ${index} does not follow batch ${last.index}`;
+    this.#last = { index, nextOffset, digest: copyOf(batch.digest, 0) };
+    this.#firstIndex = undefined;
+    this.#hasRestarted = true;
     return undefined;
   }
 }

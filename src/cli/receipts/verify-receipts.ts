@@ -129,7 +129,7 @@ async function recompute(
   return [...verdicts, ...absent];
 }
 
-function compare(receipt: Receipt, { last, firstIndex }: DigestChain): Verdict {
+function compare(receipt: Receipt, { last, firstIndex, hasRestarted }: DigestChain): Verdict {
   const { index, nextOffset, digest } = receipt;
   if (last === undefined || last.index !== index) {
     const what = `the batch can no longer be read: the first readable batch has index ${last?.index}`;
@@ -146,7 +146,12 @@ function compare(receipt: Receipt, { last, firstIndex }: DigestChain): Verdict {
     return { receipt, isProven: false, what };
   }
   const from = firstIndex === 0 ? "" : `, starting with the digest of batch ${firstIndex - 1}`;
-  return { receipt, isProven: true, what: `batches ${firstIndex} to ${index} recomputed${from}: the digest matches` };
+  const limit = hasRestarted ? '. Earlier batches are not covered: without "read", the node withholds a snapshot' : "";
+  return {
+    receipt,
+    isProven: true,
+    what: `batches ${firstIndex} to ${index} recomputed${from}: the digest matches${limit}`,
+  };
 }
 
 /** All batches from a start up to an offset, including control batches. */

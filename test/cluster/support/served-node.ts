@@ -53,6 +53,8 @@ export interface TestCluster {
   readonly peerCallsMax?: number;
   /** The disk of nodes that start from now on. Default: the real one. */
   disk?: Disk;
+  /** Stands for the gate of features, which these nodes lack. */
+  useFeature?: () => Promise<void>;
   /** Called with each request that a node receives by forwarding. */
   onForwarded?: (exchange: Exchange) => void;
   /** URLs of the peer ports and API ports, by node id. */
@@ -167,7 +169,7 @@ export class ServedNode {
         nowMicros: () => 1,
       },
       broken: (error) => driver.broken(error),
-      useFeature: () => Promise.reject(new Error("these nodes have no gate")),
+      useFeature: cluster.useFeature ?? (() => Promise.reject(new Error("these nodes have no gate"))),
     });
     const forward = new Forward({
       ...{ ...way, clock: systemClock, answerMaxMs: limits.forwardMaxMs },

@@ -15,6 +15,7 @@ import { countEncoded, encodingTurn, memoryPerByte } from "./encoding-memory.ts"
 import { readBoundBytes, readWithinMemory } from "./read-memory.ts";
 import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
+import { seesWholeBatches, shownBatches } from "./shown-batches.ts";
 import { whenStale } from "./staleness.ts";
 
 /** Limit on the tries of a read that trims keep overtaking. */
@@ -104,7 +105,7 @@ async function resolveAndRead(api: ApiContext, query: ReadQuery, endMs: number, 
     ? copies * shared.bytes
     : readBoundBytes(api, stream, startOffset, maxBytes, { copies, controlBatches });
   const bytesOf = (read: ReadOutput) => Math.max(sizeOf(read), retainedBytes(read)) + (copies - 1) * sizeOf(read);
-  const readNow = () => readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query);
+  const readNow = () => readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query, call);
   const controls = { startIndex: query.startIndex, controlBatches, isChecked: query.previousDigest !== undefined };
   const patienceMs = () => (shared ? undefined : stream.readPatienceMs(startOffset, controls));
   const answer = await asUse(stream, readWithinMemory(api, call, { read: readNow, boundBytes, bytesOf, patienceMs }));
@@ -162,11 +163,13 @@ async function readOnce(
   stream: ServedStream,
   { startOffset, fitsBytes, shared }: PlannedRead,
   query: ReadQuery,
+  call: Call,
 ): Promise<ReadOutput> {
+  const reader = { api, call, query };
   const { endOffset, startIndex, maxRecords, form } = query;
   const isStale = (!query.isLinearizable || query.waitMs > 0) && stream.isStale?.() === true;
-  // Another node's response would not say that this node is stale.
-  const message = isStale ? undefined : query.message;
+  // Another node's response would not say that this node is stale, and an older node withholds nothing.
+  const message = isStale || !seesWholeBatches(reader, stream) ? undefined : query.message;
   // Shared batches were read earlier, so the stream's state now says nothing about them.
   const [seenBefore, wasClosed] = shared ? [startOffset, false] : [stream.highWatermark, stream.closed];
   const found: ServedReadResult = shared
@@ -210,7 +213,7 @@ async function readOnce(
   const settings = (isCacheable && stream.isRemote && (await stream.fetchSettings?.())) || stream.settings;
   const position = { streamId: id, nextOffset, digest, unchecked, logStart, highWatermark };
   return {
-    batches,
+    batches: shownBatches(reader, stream, batches),
     response,
     shared,
     ...position,

@@ -32,6 +32,7 @@ import { isTrimmed } from "./read.ts";
 import { readBoundBytes } from "./read-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { framesOf, responseMaxBytes } from "./response-size.ts";
+import { shownBatches } from "./shown-batches.ts";
 import { streamStale } from "./staleness.ts";
 import { TailMemory } from "./tail-memory.ts";
 
@@ -541,7 +542,7 @@ class FollowedStream implements FeedReader {
       const turn = encodingTurn(call, payloadBytes(part));
       if (turn !== undefined) await turn;
       if (call.ended !== undefined) throw call.ended;
-      const sent = tail.send(this.#frame(this.#advance(part, offer)));
+      const sent = tail.send(this.#frame(this.#advance(shownBatches(tail, this.stream, part), offer)));
       if (sent !== undefined) await sent;
     }
     if (call.ended !== undefined) throw call.ended;

@@ -1122,6 +1122,9 @@ export const Form = {
 
   /**
    * As payload bytes with the header, including control batches: everything that the digest covers.
+   * Without the permission `read`, a partly trimmed batch lacks its trimmed records, also in FORM_PAYLOAD. Its header
+   * then describes the rest, but keeps the digest. Old snapshots, and control batches below the log start, have neither
+   * header nor payload.
    *
    * @generated from enum value: FORM_STORED = 2;
    */

@@ -38,8 +38,8 @@ import {
 import {
   archiveFeature,
   featuresOf,
-  type GatedFeature,
   featuresOfQuota,
+  type GatedFeature,
   gatedFeature,
   lifecycle,
 } from "../wire/features.ts";

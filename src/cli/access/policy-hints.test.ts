@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parsePolicy } from "../../access/policy.ts";
-import { policyHints, encodedNameHints } from "./policy-hints.ts";
+import { encodedNameHints, policyHints } from "./policy-hints.ts";
 
 type Roles = Readonly<Record<string, readonly string[]>>;
 

@@ -16,9 +16,9 @@ import {
 import { settingName } from "../../../model/setting-name.ts";
 import { streamSettings } from "../../../model/stream-settings.ts";
 import { warningOfDefaults, warningOfStreams } from "../../../stream/quotas/archived-bytes.ts";
-import { archiveFeature } from "../../../wire/features.ts";
 import { checkRoomForRetention } from "../../../stream/quotas/bounds.ts";
 import { checkSetting } from "../../../stream/settings.ts";
+import { archiveFeature } from "../../../wire/features.ts";
 import {
   type GetQuotaUsageRequest,
   GetQuotaUsageResponseSchema,

@@ -74,7 +74,8 @@ test("deletes many streams while a node is down", options, async () => {
 });
 
 longTest("fails while a stream's only copy is down, and deletes the others", options, async () => {
-  await cluster.node(2).start();
+  if (!cluster.node(2).isUp) cluster.node(2).start();
+  await cluster.node(2).ready();
   await create("part/a", { replicationFactor: 1 });
   await create("part/b");
   await until(async () => (await rpcs.get("part/b")).stream?.replicas.voters.length === 3);
@@ -83,6 +84,7 @@ longTest("fails while a stream's only copy is down, and deletes the others", opt
   const { code, stderr } = await rm("--prefix", "part/", "--yes");
   assert.deepEqual([code, await left("part/")], [3, ["part/a"]], stderr);
   assert.match(stderr, /deleted 1 of 2 streams, and some may be left/);
-  await holder.start();
+  holder.start();
+  await holder.ready();
   assert.deepEqual([(await rm("--prefix", "part/", "--yes")).code, await left("part/")], [0, []]);
 });

@@ -12,10 +12,12 @@ import { OpenCalls } from "../../src/server/service/auth/open-calls.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { type Batch, BatchSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
+import { Credentials, issuer } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
 import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
+import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support/node.ts";
 import { newCluster, ServedNode } from "./support/served-node.ts";
 
@@ -23,6 +25,7 @@ const options = { timeout: 120_000 };
 const released = releasedProgram(thirdReleasedCommit);
 const start = { at: { case: "earliest", value: true } } as const;
 let folder: string;
+let known: Credentials;
 let nodes: { node: ServedNode; permissions: Permissions; client: Tailrace }[];
 const holder = () => present(nodes[0], "it has started");
 const other = () => present(nodes[1], "it has started");
@@ -35,7 +38,9 @@ function allow(...operations: readonly ("view" | "read")[]): void {
       allow: [operation, "append", "create", "configure", "delete"],
       streams: ["*"],
     };
-    nodes[at]?.permissions.use(parsePolicy(JSON.stringify({ rules: [rule] })));
+    nodes[at]?.permissions.use(
+      parsePolicy(JSON.stringify({ rules: [rule, { ...rule, subject: `jwt:${issuer}:al` }] })),
+    );
   }
 }
 
@@ -67,6 +72,7 @@ async function verify(receipt: string, program?: string[]): Promise<string> {
 
 before(async () => {
   folder = await temporaryFolder();
+  known = await Credentials.create(folder);
   const cluster = await newCluster(folder, ["a", "b"]);
   cluster.place = () => ["a"];
   cluster.useFeature = async () => {};
@@ -74,11 +80,13 @@ before(async () => {
     const permissions = new Permissions();
     const node = await ServedNode.start(cluster, id, 1, {
       permissions,
+      tokens: known.verifier(systemClock),
       openCalls: new OpenCalls(systemClock, permissions),
     });
     return { node, permissions, client: connect(node.url, { picker: "configured", resolver: async function* () {} }) };
   });
   nodes = await Promise.all(starts);
+  allow("read", "read");
   await rpcs.create("s", ["<first>"]);
   await rpcs.setSnapshot("s", 1, "<oldest>");
   await rpcs.append("s", ["<trimmed>", "<kept>"]);
@@ -110,6 +118,22 @@ test("reads and tails withhold them in every form, even if only one of two nodes
     const offsets: string[] = [];
     for await (const { offset, value } of client.stream("s", { codec: text }).read()) offsets.push(offset + value);
     assert.deepEqual(offsets, ["2<kept>", "3<next>", "4<last>"]);
+  }
+});
+
+test("a scope with only view withholds them, though the policy allows read", options, async () => {
+  allow("read", "read");
+  await until(async () => {
+    // Only the catalogue's leader accepts the change.
+    await Promise.allSettled(
+      nodes.map(({ node }) => node.local.meta.append({ kind: "featureUsed", feature: "scopes" })),
+    );
+    return nodes.every(({ node }) => node.local.catalogue.uses("scopes"));
+  });
+  const { headers } = await known.token("al", { tailrace_scope: [{ allow: ["view"], streams: ["s"] }] });
+  for (const { client } of nodes) {
+    const { batches } = await client.services.log.read({ stream: "s", start, form: Form.PAYLOAD }, { headers });
+    assert.equal(markersOf(batches), "<kept><next><last>");
   }
 });
 

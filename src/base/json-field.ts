@@ -12,8 +12,8 @@ export const openBracket = 0x5b;
 export const closeBracket = 0x5d;
 export const openBrace = 0x7b;
 export const closeBrace = 0x7d;
-const colon = 0x3a;
-const dot = 0x2e;
+export const colon = 0x3a;
+export const dot = 0x2e;
 
 export const byteOrderMark = Uint8Array.of(0xef, 0xbb, 0xbf);
 
@@ -25,24 +25,38 @@ const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
  * @param path UTF-8. `a.b` is the field `b` of the object `a`, or a field named `a.b`. The last match wins.
  */
 export function jsonField(json: Uint8Array, path: Uint8Array): Uint8Array | undefined {
-  let at = skipSpace(json, startsWith(json, byteOrderMark) ? byteOrderMark.length : 0);
-  if (json[at] !== openBrace) return undefined;
+  const start = skipSpace(json, startsWith(json, byteOrderMark) ? byteOrderMark.length : 0);
+  if (json[start] !== openBrace) return undefined;
+  const { found, end } = searchObject(json, start, path);
+  return found && skipSpace(json, end) === json.length ? found : undefined;
+}
+
+/** Also returns the end of the object, or -1, so that each byte is read once, however deep the path is. */
+function searchObject(
+  json: Uint8Array,
+  objectStart: number,
+  path: Uint8Array,
+): { found: Uint8Array | undefined; end: number } {
   let found: Uint8Array | undefined;
+  let at = objectStart;
   do {
-    const nameStart = skipSpace(json, at + 1);
+    const nameStart = skipSpace(json, ++at);
     const nameEnd = json[nameStart] === quote ? stringEnd(json, nameStart) : -1;
-    if (nameEnd < 0) return undefined;
-    at = skipSpace(json, nameEnd);
-    if (json[at] !== colon) return undefined;
-    const start = skipSpace(json, at + 1);
-    const end = valueEnd(json, start);
-    if (end <= start) return undefined;
+    if (nameEnd < 0) break;
+    const colonAt = skipSpace(json, nameEnd);
+    if (json[colonAt] !== colon) break;
+    const start = skipSpace(json, colonAt + 1);
     const matched = matchedBytes(json, nameStart, nameEnd, path);
-    if (matched === path.length) found = json.subarray(start, end);
-    else if (path[matched] === dot) found = jsonField(json.subarray(start, end), path.subarray(matched + 1)) ?? found;
+    const isParent = json[start] === openBrace && path[matched] === dot;
+    const inner = isParent ? searchObject(json, start, path.subarray(matched + 1)) : undefined;
+    const end = inner?.end ?? valueEnd(json, start);
+    if (end < 0) return { found: undefined, end };
+    if (end === start) break;
+    found = matched === path.length ? json.subarray(start, end) : (inner?.found ?? found);
     at = skipSpace(json, end);
+    if (json[at] === closeBrace) return { found, end: at + 1 };
   } while (json[at] === comma);
-  return json[at] === closeBrace && skipSpace(json, at + 1) === json.length ? found : undefined;
+  return { found: undefined, end: valueEnd(json, at, 1) };
 }
 
 /** Decodes a JSON string to UTF-8. Undefined if it has escapes and is not valid Unicode. */
@@ -93,9 +107,9 @@ function stringEnd(json: Uint8Array, start: number): number {
   return -1;
 }
 
-/** The position after the value of an object's field, or -1. */
-function valueEnd(json: Uint8Array, start: number): number {
-  let depth = 0;
+/** The position after the value of an object's field, or -1. At `start`, the value has `open` open brackets. */
+function valueEnd(json: Uint8Array, start: number, open = 0): number {
+  let depth = open;
   for (let at = start; at >= 0 && at < json.length; ) {
     const byte = json[at];
     if (depth === 0 && (byte === comma || byte === closeBrace || isJsonSpace(byte))) return at;

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
+import { isUtf8 } from "node:buffer";
 import { test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import { findJsonSyntaxError } from "./json-syntax.ts";
+import { findJsonSyntaxError, isJson } from "./json-syntax.ts";
 
 test("an error has its line and column", () => {
   const cases = {
@@ -30,4 +31,16 @@ test("exactly the texts that JSON.parse rejects have an error", () => {
     }),
     { numRuns: 2_000 },
   );
+});
+
+test("a value is checked within its bounds, and must be UTF-8", () => {
+  const byte = fc.constantFrom(0x61, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc1, 0xc2, 0xe0, 0xed, 0xf0, 0xf4, 0xf5);
+  fc.assert(
+    fc.property(fc.array(byte, { maxLength: 4 }), (text) => {
+      assert.equal(isJson(Uint8Array.of(1, 0x22, ...text, 0x22, 1), 1, text.length + 3), isUtf8(Uint8Array.from(text)));
+    }),
+    { numRuns: 5_000 },
+  );
+  for (const text of ["true", '"a"', "[1]", "1.5", "1"])
+    assert.equal(isJson(Buffer.from(text), 0, text.length - 1), false);
 });

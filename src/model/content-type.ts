@@ -2,9 +2,11 @@
  * The content type of a stream. Only JSON has consequences: such a stream accepts no other values.
  * @module
  */
-import { findJsonSyntaxError } from "../base/json-syntax.ts";
+import { findJsonSyntaxError, isJson } from "../base/json-syntax.ts";
+import type { Steps } from "../base/steps.ts";
+import { isUtf8 } from "../base/utf8.ts";
 import { invalidField } from "./errors.ts";
-import { eachRecord, recordValue } from "./records.ts";
+import { eachRecordInSteps, valueBounds } from "./records.ts";
 
 export const anyBytesType = "application/octet-stream";
 export const jsonType = "application/json";
@@ -22,7 +24,7 @@ export function isJsonType(contentType: string): boolean {
 }
 
 /** Keeps a byte order mark, which is not JSON. */
-const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const utf8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
  * Checks that each record's value is one JSON value in UTF-8.
@@ -30,11 +32,12 @@ const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
  * @param field The request's field with the payload, for errors.
  * @throws {TailraceError} `invalid_field`
  */
-export function checkJsonValues(payload: Uint8Array, field: string): void {
+export function* checkJsonValues(payload: Uint8Array, field: string): Steps<void> {
   let record = 0;
-  eachRecord(payload, (start, end) => {
-    const fault = jsonFault(recordValue(payload, start, end));
-    if (fault !== undefined) {
+  yield* eachRecordInSteps(payload, (start, end) => {
+    const value = valueBounds(payload, start, end);
+    if (!isJson(payload, value.start, value.end)) {
+      const fault = jsonFault(payload.subarray(value.start, value.end));
       const path = field.endsWith("records") ? `${field}[${record}]` : field;
       const why = `the stream accepts only JSON, and the value of record ${record} ${fault}`;
       const whyWithoutView = `the stream doesn't accept the value of record ${record}`;
@@ -44,18 +47,12 @@ export function checkJsonValues(payload: Uint8Array, field: string): void {
   });
 }
 
-/** Completes "the value ...". Undefined if the value is valid. */
-function jsonFault(value: Uint8Array): string | undefined {
-  let text: string | undefined;
-  try {
-    text = utf8.decode(value);
-    JSON.parse(text);
-    return undefined;
-  } catch {
-    if (text === undefined) return "is not UTF-8";
-    if (text.startsWith("\uFEFF")) return "begins with a byte order mark";
-    if (text.trim() === "") return "is empty";
-    const error = findJsonSyntaxError(text);
-    return error ? `lacks ${error.expected} at line ${error.line}, column ${error.column}` : "can't be parsed";
-  }
+/** Completes "the value ...", for an invalid value. */
+function jsonFault(value: Uint8Array): string {
+  if (!isUtf8(value, 0, value.length)) return "is not UTF-8";
+  const text = utf8.decode(value);
+  if (text.startsWith("\uFEFF")) return "begins with a byte order mark";
+  if (text.trim() === "") return "is empty";
+  const error = findJsonSyntaxError(text);
+  return error ? `lacks ${error.expected} at line ${error.line}, column ${error.column}` : "can't be parsed";
 }

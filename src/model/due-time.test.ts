@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "../../test/support/properties.ts";
+import { atOnce } from "../base/steps.ts";
 import { dueMsOf, hasDueTimes, latestDueMs, parseDue } from "./due-time.ts";
 import { dueHeader, recordAt } from "./records.ts";
 import { encodeHeader, RecordsWriter } from "./records-writer.ts";
@@ -36,10 +37,13 @@ test("a due time is RFC 3339 in any of its spellings, and is never rounded down"
 });
 
 test("an append needs valid due times, but a stored one that is malformed counts as none", () => {
-  assert.equal(latestDueMs(payloadOf(undefined), "batch"), 0);
-  assert.equal(latestDueMs(payloadOf(undefined, "2030-05-01T12:00:00Z", "2020-05-01T12:00:00Z"), "batch"), noonMs);
+  assert.equal(atOnce(latestDueMs(payloadOf(undefined), "batch")), 0);
+  assert.equal(
+    atOnce(latestDueMs(payloadOf(undefined, "2030-05-01T12:00:00Z", "2020-05-01T12:00:00Z"), "batch")),
+    noonMs,
+  );
   const malformed = payloadOf("soon");
-  assert.throws(() => latestDueMs(malformed, "batch"), /tailrace-due of record 0 is not a time/);
+  assert.throws(() => atOnce(latestDueMs(malformed, "batch")), /tailrace-due of record 0 is not a time/);
   const { start, end } = recordAt(malformed, 0);
   assert.equal(dueMsOf(malformed, start, end), 0);
 });

@@ -3,8 +3,9 @@
  * @module
  */
 import { parseIsoTime } from "../base/iso-time.ts";
+import type { Steps } from "../base/steps.ts";
 import { invalidField, type TailraceError } from "./errors.ts";
-import { dueHeader, eachRecord, firstHeader, recordHeader } from "./records.ts";
+import { dueHeader, eachRecordInSteps, firstHeader, recordHeader } from "./records.ts";
 import type { StreamSettings } from "./stream-settings.ts";
 
 const dueHeaderBytes = new TextEncoder().encode(dueHeader);
@@ -32,11 +33,11 @@ export function hasDueTimes(payload: Uint8Array): boolean {
  * The latest due time in a checked payload. 0 if it has none.
  * @throws {TailraceError} `invalid_field`: a due time is malformed.
  */
-export function latestDueMs(payload: Uint8Array, field: string): number {
+export function* latestDueMs(payload: Uint8Array, field: string): Steps<number> {
   if (firstHeader(payload, dueHeaderBytes) === undefined) return 0;
   let latestMs = 0;
   let index = 0;
-  eachRecord(payload, (start, end) => {
+  yield* eachRecordInSteps(payload, (start, end) => {
     const value = recordHeader(payload, start, end, dueHeaderBytes);
     const parsed = value === undefined ? 0 : parseDue(value);
     if (typeof parsed === "string") {

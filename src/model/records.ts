@@ -12,6 +12,8 @@
  */
 import { assert } from "../base/assert.ts";
 import { bytesBetween } from "../base/bytes.ts";
+import { type Steps, stepBytes } from "../base/steps.ts";
+import { isUtf8 } from "../base/utf8.ts";
 import { varint32, varintEnd, varintSigned64 } from "../base/varint.ts";
 import { invalidField, limitExceeded, type TailraceError } from "./errors.ts";
 import { type Limits, limitName } from "./limits.ts";
@@ -113,6 +115,18 @@ export function eachRecord(payload: Uint8Array, visit: (start: number, end: numb
   }
 }
 
+/** Like `eachRecord`, with pauses. */
+export function* eachRecordInSteps(payload: Uint8Array, visit: (start: number, end: number) => void): Steps<void> {
+  for (let at = 0; at < payload.length; ) {
+    if (at > 0) yield;
+    for (const stepEnd = Math.min(at + stepBytes, payload.length); at < stepEnd; ) {
+      const end = recordEndAt(payload, at);
+      visit(skipLength(payload, at + 1, end), end);
+      at = end;
+    }
+  }
+}
+
 /** The bounds of the record whose tag is at `at`, as `eachRecord` reports them. The payload must have been checked. */
 export function recordAt(payload: Uint8Array, at: number): { start: number; end: number } {
   const end = recordEndAt(payload, at);
@@ -121,13 +135,18 @@ export function recordAt(payload: Uint8Array, at: number): { start: number; end:
 
 /** The value of the record in `payload[start, end)`. It may be a view. The payload must have been checked. */
 export function recordValue(payload: Uint8Array, start: number, end: number): Uint8Array {
-  const only = onlyValue(payload, start, end);
-  if (only !== undefined) return only;
-  let value = payload.subarray(start, start);
-  eachBytesField(payload, start, end, (tag, from, to) => {
-    if (tag === valueTag) value = payload.subarray(from, to);
-  });
-  return value;
+  return onlyValue(payload, start, end) ?? bytesField(payload, start, end, valueTag) ?? payload.subarray(start, start);
+}
+
+/** Where `recordValue` is in the payload. */
+export function valueBounds(payload: Uint8Array, start: number, end: number): { start: number; end: number } {
+  if (start < end && payload[start] === valueTag) {
+    const from = skipLength(payload, start + 1, end);
+    if (from + lengthBefore(payload, start + 1, from) === end) return { start: from, end };
+  }
+  const at = lastField(payload, start, end, valueTag);
+  const from = at < 0 ? start : skipLength(payload, at + 1, end);
+  return { start: from, end: at < 0 ? start : from + lengthBefore(payload, at + 1, from) };
 }
 
 /** Like `recordValue`, but returns undefined unless the value is the record's only field. */
@@ -142,11 +161,7 @@ export function onlyValue(payload: Uint8Array, start: number, end: number): Uint
  * checked.
  */
 export function recordKey(payload: Uint8Array, start: number, end: number): Uint8Array | undefined {
-  let key: Uint8Array | undefined;
-  eachBytesField(payload, start, end, (tag, from, to) => {
-    if (tag === keyTag) key = payload.subarray(from, to);
-  });
-  return key;
+  return bytesField(payload, start, end, keyTag);
 }
 
 /**
@@ -159,18 +174,16 @@ export function recordHeader(
   end: number,
   name: Uint8Array,
 ): Uint8Array | undefined {
-  let found: Uint8Array | undefined;
-  eachBytesField(payload, start, end, (tag, from, to) => {
-    if (tag !== headersTag || found !== undefined) return;
-    let isNamed = false;
-    let value = payload.subarray(from, from);
-    eachBytesField(payload, from, to, (headerTag, valueFrom, valueTo) => {
-      if (headerTag === headerNameTag) isNamed = isEqual(payload, valueFrom, valueTo, name);
-      if (headerTag === headerValueTag) value = payload.subarray(valueFrom, valueTo);
-    });
-    if (isNamed) found = value;
-  });
-  return found;
+  for (let at = start; at < end; at = fieldEnd(payload, at, end)) {
+    if (payload[at] !== headersTag) continue;
+    const from = skipLength(payload, at + 1, end);
+    const to = fieldEnd(payload, at, end);
+    const nameAt = lastField(payload, from, to, headerNameTag);
+    if (nameAt >= 0 && isEqual(payload, skipLength(payload, nameAt + 1, to), fieldEnd(payload, nameAt, to), name)) {
+      return bytesField(payload, from, to, headerValueTag) ?? payload.subarray(from, from);
+    }
+  }
+  return undefined;
 }
 
 /**
@@ -327,37 +340,25 @@ function recordEndAt(payload: Uint8Array, at: number): number {
   return end;
 }
 
-/** Calls `visit` for each length-delimited field that has a one-byte tag. The message must have been checked. */
-function eachBytesField(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  visit: (tag: number, from: number, to: number) => void,
-): void {
-  let at = start;
-  while (at < end) {
-    const tag = bytes[at] ?? 0;
-    if (tag < 0x80 && (tag & 7) === 2) {
-      const from = skipLength(bytes, at + 1, end);
-      at = from + lengthBefore(bytes, at + 1, from);
-      visit(tag, from, at);
-    } else at = skipOther(bytes, at, end, 0);
-    assert(at > start && at <= end, "a checked record is well-formed");
-  }
+/** The content of a length-delimited field of the checked message in `bytes[start, end)`, as a view. */
+export function bytesField(bytes: Uint8Array, start: number, end: number, tag: number): Uint8Array | undefined {
+  const at = lastField(bytes, start, end, tag);
+  return at < 0 ? undefined : bytes.subarray(skipLength(bytes, at + 1, end), fieldEnd(bytes, at, end));
 }
 
-const strictUtf8 = new TextDecoder("utf-8", { fatal: true });
+/** The position of the last field with this one-byte tag in a checked message, or -1. It replaces earlier ones. */
+export function lastField(bytes: Uint8Array, start: number, end: number, tag: number): number {
+  let last = -1;
+  for (let at = start; at < end; at = fieldEnd(bytes, at, end)) if (bytes[at] === tag) last = at;
+  return last;
+}
 
-function isUtf8(bytes: Uint8Array, start: number, end: number): boolean {
-  let at = start;
-  while (at < end && (bytes[at] ?? 0x80) < 0x80) at++;
-  if (at === end) return true;
-  try {
-    strictUtf8.decode(bytes.subarray(at, end));
-    return true;
-  } catch {
-    return false;
-  }
+/** The end of the field whose tag is at `at`. The message must have been checked. */
+export function fieldEnd(bytes: Uint8Array, at: number, end: number): number {
+  const from = ((bytes[at] ?? 0) & 0x87) === 2 ? skipLength(bytes, at + 1, end) : -1;
+  const next = from < 0 ? skipOther(bytes, at, end, 0) : from + lengthBefore(bytes, at + 1, from);
+  assert(next > at && next <= end, "a checked record is well-formed");
+  return next;
 }
 
 function isEqual(bytes: Uint8Array, start: number, end: number, other: Uint8Array): boolean {

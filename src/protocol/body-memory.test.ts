@@ -82,3 +82,17 @@ test("only a few calls of a client get a growing window", () => {
   bodies[0]?.close();
   assert.equal(bodies[2]?.widen(), true);
 });
+
+test("a client converts one body at a time, within the memory that other clients leave", async () => {
+  const { memory, upload } = newMemory();
+  const bodies = upload(["a", "a"]).map((call) => memory.of(call));
+  const convert = async (hold: (bytes: number) => void) => {
+    hold(54 * mebibyte);
+    await undefined;
+    return memory.bytes / mebibyte;
+  };
+  assert.deepEqual(await Promise.all(bodies.map((body) => body.converting(convert))), [62, 62]);
+  upload(["b"]);
+  for (const body of bodies) await assert.rejects(body.converting(convert), /request_bodies_max_bytes/);
+  assert.equal(memory.bytes, 12 * mebibyte);
+});

@@ -74,6 +74,7 @@ interface Client {
   calls: number;
   wideCalls: number;
   decoders: Semaphore | undefined;
+  converter?: Semaphore;
 }
 
 /** One call's part of a budget. */
@@ -136,6 +137,29 @@ export class HeldBody {
       return await decode();
     } finally {
       for (const turn of turns) turn.release();
+    }
+  }
+
+  /**
+   * Converts the body, after the client's earlier conversions. `hold` counts memory until the conversion ends. That may
+   * exceed the client's share, which its waiting bodies may have filled, but fails if other clients need the memory.
+   */
+  async converting<T>(convert: (hold: (bytes: number) => void) => Promise<T>): Promise<T> {
+    const { client } = this;
+    const budget = this.#budget;
+    let heldBytes = 0;
+    client.converter ??= new Semaphore(1);
+    await client.converter.acquire();
+    try {
+      if (this.call.ended !== undefined) throw this.call.ended;
+      return await convert((bytes) => {
+        if (bytes > budget.freeBytes && budget.bytes - heldBytes > client.bytes) throw budget.full();
+        heldBytes += bytes;
+        budget.bytes += bytes;
+      });
+    } finally {
+      budget.bytes -= heldBytes;
+      client.converter.release();
     }
   }
 

@@ -382,9 +382,12 @@ export const compressions: readonly Compression[] = compressionsWithin(undefined
 
 /**
  * @param memory The memory of one call. It holds the last message that was decompressed.
- * @param check Throws a `ConnectError` if a decompressed message must not be decoded.
+ * @param prepare Resolves with the bytes that connect-es should decode, or rejects with a `ConnectError`.
  */
-export function compressionsWithin(memory: HeldBody | undefined, check?: (message: Uint8Array) => void): Compression[] {
+export function compressionsWithin(
+  memory: HeldBody | undefined,
+  prepare?: (message: Uint8Array) => Promise<Uint8Array>,
+): Compression[] {
   let lastBytes = 0;
   return encodings.map(({ name, compressor }) => ({
     name,
@@ -399,8 +402,7 @@ export function compressionsWithin(memory: HeldBody | undefined, check?: (messag
         memory?.release(lastBytes);
         const message = await decompress(bytes, [name], { maxBytes, memory });
         lastBytes = message.length;
-        check?.(message);
-        return new Uint8Array(message);
+        return new Uint8Array(prepare ? await prepare(message) : message);
       } catch (error) {
         if (error instanceof ConnectError) throw error;
         if (error instanceof CallEndedError)

@@ -3,6 +3,8 @@
  * only the binary form.
  * @module
  */
+
+import { stepBytes } from "../base/steps.ts";
 import { invalidField } from "../model/errors.ts";
 
 const binaryType = "application/grpc-web";
@@ -10,6 +12,7 @@ const textType = "application/grpc-web-text";
 
 /** Base64 has 4 characters for 3 bytes. */
 const groupChars = 4;
+const stepChars = 2 * stepBytes;
 
 export function isWebText(contentType: string): boolean {
   return contentType.startsWith(textType);
@@ -29,9 +32,10 @@ export function textTypeOf(contentType: string): string {
 export async function* decodedText(
   body: AsyncIterable<Uint8Array>,
   explain: (reason: unknown) => unknown,
+  turn: () => Promise<void> | undefined,
 ): AsyncGenerator<Uint8Array> {
   let rest = "";
-  for await (const chunk of body) {
+  for await (const chunk of inSteps(body, turn)) {
     const text =
       rest +
       bufferOf(chunk)
@@ -45,6 +49,20 @@ export async function* decodedText(
     if (end > 0) yield Buffer.concat(parts.map((part) => Buffer.from(part, "base64")));
   }
   if (rest !== "") throw explain(notBase64());
+}
+
+async function* inSteps(
+  body: AsyncIterable<Uint8Array>,
+  turn: () => Promise<void> | undefined,
+): AsyncGenerator<Uint8Array> {
+  let bytes = 0;
+  for await (const chunk of body) {
+    bytes += chunk.length;
+    for (let at = 0; at < chunk.length; at += stepChars) {
+      if (bytes > stepChars) await turn();
+      yield chunk.subarray(at, at + stepChars);
+    }
+  }
 }
 
 /** Encodes each frame of a response with its own padding, so that the client can decode it at once. */

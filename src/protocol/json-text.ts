@@ -18,11 +18,11 @@ import {
 import { isFieldError } from "@bufbuild/protobuf/reflect";
 import { MethodOptions_IdempotencyLevel, TimestampSchema } from "@bufbuild/protobuf/wkt";
 import { parseIsoTime } from "../base/iso-time.ts";
+import { closeBrace, colon, isJsonSpace, openBrace, quote } from "../base/json-field.ts";
 import { nearestName } from "../base/nearest-name.ts";
 import { invalidField, TailraceError } from "../model/errors.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
 import { rejectionOf } from "./errors.ts";
-import { checkFields } from "./request-fields.ts";
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 const decimal = /^-?(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i;
@@ -30,18 +30,20 @@ const decimal = /^-?(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i;
 const valueMaxChars = 64;
 const notIntegers = [ScalarType.STRING, ScalarType.BYTES, ScalarType.BOOL, ScalarType.FLOAT, ScalarType.DOUBLE];
 
-/**
- * The decoder for a connect-es handler, which calls it with each whole message after decompression. Methods that only
- * read accept unknown names, so that newer clients can read from older nodes.
- */
-export function jsonTextDecoder({ input, idempotency, methodKind }: DescMethod): {
-  decode(bytes?: Uint8Array): string;
-} {
+export type UnknownNames = "ignore" | "reject";
+
+/** Methods that only read accept unknown names, so that newer clients can read from older nodes. */
+export function unknownNamesOf({ idempotency, methodKind }: DescMethod): UnknownNames {
   const isRead = idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS || methodKind === "server_streaming";
+  return isRead ? "ignore" : "reject";
+}
+
+/** The decoder for a connect-es handler, which calls it with each whole message after decompression. */
+export function jsonTextDecoder(method: DescMethod): { decode(bytes?: Uint8Array): string } {
   return {
     decode(bytes) {
       try {
-        return checkedText(input, bytes, isRead ? "ignore" : "reject");
+        return checkedText(method.input, bytes, unknownNamesOf(method));
       } catch (error) {
         throw error instanceof TailraceError ? rejectionOf(error) : error;
       }
@@ -52,68 +54,80 @@ export function jsonTextDecoder({ input, idempotency, methodKind }: DescMethod):
 /**
  * Returns the text of a message in JSON, after checking each name and value. Syntax errors are left to the parser,
  * unless the message has a field with `debug_redact`: the parser's errors quote the text.
- * @throws {TailraceError} `invalid_field`, `limit`
+ * @throws {TailraceError} `invalid_field`
  */
-export function checkedJsonText(schema: DescMessage, bytes: Uint8Array, unknownNames: "ignore" | "reject"): string {
-  checkFields(schema, bytes, { isJson: true });
-  return checkedText(schema, bytes, unknownNames);
-}
-
-function checkedText(schema: DescMessage, bytes: Uint8Array | undefined, unknownNames: "ignore" | "reject"): string {
+export function checkedText(schema: DescMessage, bytes: Uint8Array | undefined, unknownNames: UnknownNames): string {
   const json = textOf(bytes);
   const rejects = unknownNames === "reject";
-  if (schema.fields.some(({ proto }) => proto.options?.debugRedact)) checkWithoutQuotes(schema, json, rejects);
+  if (hasSecrets(schema)) checkWithoutQuotes(schema, json, rejects);
   else checkTokens(schema, json, rejects);
   return json;
 }
 
-/** A misplaced secret may be in any field or name, so the error has no part of the text. */
+export function hasSecrets({ fields }: DescMessage): boolean {
+  return fields.some(({ proto }) => proto.options?.debugRedact);
+}
+
 function checkWithoutQuotes(schema: DescMessage, json: string, rejects: boolean): void {
   try {
     JSON.parse(json);
     checkTokens(schema, json, rejects);
     fromJsonString(schema, json, { ignoreUnknownFields: !rejects });
   } catch (error) {
-    const reject = (field: string, why: string, hint = `Send a ${schema.typeName} as JSON`) =>
-      invalidField(field, `${why} (not quoted, because the request may hold secrets)`, hint);
-    if (error instanceof TailraceError) {
-      const { field = "request" } = error.facts;
-      throw reject(field, field === "request" ? "it has an unknown field" : "the value is malformed", error.todo);
-    }
-    const cause = error instanceof Error ? error.cause : undefined;
-    if (isFieldError(cause)) throw reject(cause.field().name, "the value has the wrong type, or is given twice");
-    throw reject("body", error instanceof SyntaxError ? "it is not valid JSON" : "it has the wrong structure");
+    throw withoutQuotes(schema, error);
   }
 }
 
-function checkTokens(schema: DescMessage, json: string, rejects: boolean): void {
-  const token = /["{}]|-?\d[\d.e+-]*/gi;
-  const colon = /\s*:/y;
+/** A misplaced secret may be in any field or name, so the error has no part of the text. */
+export function withoutQuotes(schema: DescMessage, error: unknown): TailraceError {
+  const reject = (field: string, why: string, hint = `Send a ${schema.typeName} as JSON`) =>
+    invalidField(field, `${why} (not quoted, because the request may hold secrets)`, hint);
+  if (error instanceof TailraceError) {
+    const { field = "request" } = error.facts;
+    return reject(field, field === "request" ? "it has an unknown field" : "the value is malformed", error.todo);
+  }
+  const cause = error instanceof Error ? error.cause : undefined;
+  if (isFieldError(cause)) return reject(cause.field().name, "the value has the wrong type, or is given twice");
+  return reject(
+    "body",
+    (cause ?? error) instanceof SyntaxError ? "it is not valid JSON" : "it has the wrong structure",
+  );
+}
+
+export function checkTokens(schema: DescMessage, json: string, rejects: boolean): void {
+  const number = /-?\d[\d.e+-]*/iy;
   /** The fields whose objects are open, outermost first. The root and unknown fields are undefined. */
   const parents: (DescField | undefined)[] = [];
   /** The field that the next value belongs to. */
   let field: DescField | undefined;
-  for (let found = token.exec(json); found !== null; found = token.exec(json)) {
-    if (found[0] === "{") parents.push(field);
-    else if (found[0] === "}") field = parents.pop();
+  for (let at = 0; at < json.length; ) {
+    const start = at++;
+    const code = json.charCodeAt(start);
+    if (code === openBrace) parents.push(field);
+    else if (code === closeBrace) field = parents.pop();
+    const isString = code === quote;
+    if (isString) at = endOfString(json, start);
     else {
-      const isString = found[0] === '"';
-      if (isString) token.lastIndex = endOfString(json, found.index);
-      const text = isString ? json.slice(found.index + 1, token.lastIndex - 1) : found[0];
-      colon.lastIndex = token.lastIndex;
-      if (colon.test(json)) {
-        const parent = parents.at(-1);
-        const message = parents.length === 1 ? schema : parent?.fieldKind === "map" ? undefined : parent?.message;
-        field = message && fieldOf(message, unescaped(text), rejects);
-      } else if (field?.scalar !== undefined) {
-        if (!notIntegers.includes(field.scalar)) checkInteger(field.name, unescaped(text), isString);
-      } else if (field?.message?.typeName === TimestampSchema.typeName) checkTime(field.name, unescaped(text));
-      else if (field?.enum !== undefined && isString && rejects) checkEnum(field.name, field.enum, unescaped(text));
+      // Only the characters from - to 9 can begin a number.
+      if (code < 0x2d || code > 0x39) continue;
+      number.lastIndex = start;
+      if (!number.test(json)) continue;
+      at = number.lastIndex;
     }
+    const text = isString ? json.slice(start + 1, at - 1) : json.slice(start, at);
+    while (at < json.length && isJsonSpace(json.charCodeAt(at))) at++;
+    if (json.charCodeAt(at) === colon) {
+      const parent = parents.at(-1);
+      const message = parents.length === 1 ? schema : parent?.fieldKind === "map" ? undefined : parent?.message;
+      field = message && fieldOf(message, unescaped(text), rejects);
+    } else if (field?.scalar !== undefined) {
+      if (!notIntegers.includes(field.scalar)) checkInteger(field.name, unescaped(text), isString);
+    } else if (field?.message?.typeName === TimestampSchema.typeName) checkTime(field.name, unescaped(text));
+    else if (field?.enum !== undefined && isString && rejects) checkEnum(field.name, field.enum, unescaped(text));
   }
 }
 
-function textOf(bytes: Uint8Array | undefined): string {
+export function textOf(bytes: Uint8Array | undefined): string {
   try {
     return utf8.decode(bytes);
   } catch {
@@ -121,7 +135,7 @@ function textOf(bytes: Uint8Array | undefined): string {
   }
 }
 
-function fieldOf({ fields, name: message }: DescMessage, key: string, rejects: boolean): DescField | undefined {
+export function fieldOf({ fields, name: message }: DescMessage, key: string, rejects: boolean): DescField | undefined {
   const field = fields.find(({ name, jsonName }) => key === jsonName || key === name);
   if (field !== undefined || !rejects) return field;
   const names = fields.map(({ name, jsonName }) => (key.includes("_") ? name : jsonName));

@@ -4,6 +4,7 @@
  * @module
  */
 import type { DescMessage } from "@bufbuild/protobuf";
+import type { Steps } from "../base/steps.ts";
 import { limitExceeded } from "../model/errors.ts";
 import { defaultLimits, type Limits } from "../model/limits.ts";
 import { binaryFieldCount, jsonFieldCount } from "../wire/field-count.ts";
@@ -16,7 +17,7 @@ const requestMaxFields = 100_000;
 /** A record with its key, value, time and headers. */
 const jsonFieldsPerRecord = 5;
 /** The memory of a decoded field. */
-const fieldBytes = 192;
+export const fieldBytes = 192;
 /** The memory of an open call includes this many fields. */
 const freeFields = 16;
 
@@ -29,12 +30,16 @@ export interface FieldRules {
 }
 
 /** @throws {TailraceError} `limit`, `invalid_field` */
-export function checkFields(schema: DescMessage, bytes: Uint8Array, { isJson, limits, memory }: FieldRules): void {
+export function* checkFields(
+  schema: DescMessage,
+  bytes: Uint8Array,
+  { isJson, limits, memory }: FieldRules,
+): Steps<void> {
   const records =
     limits && Math.max(limits.batchMaxRecords, limits.jsonBatchMaxRecords, defaultLimits.jsonBatchMaxRecords);
   const max = requestMaxFields + (records ?? 0) * (isJson ? jsonFieldsPerRecord : 1);
   if (bytes.length <= (memory === undefined ? max : freeFields)) return;
-  const counted = isJson ? jsonFieldCount(bytes, max) : binaryFieldCount(schema, bytes, max);
+  const counted = isJson ? yield* jsonFieldCount(bytes, max) : binaryFieldCount(schema, bytes, max);
   // A short malformed request is left to the decoder, which can say what is wrong.
   const count = counted ?? bytes.length;
   if (count > max) {

@@ -162,6 +162,10 @@ export class ClusterStream implements ServedStream {
     return (this.#replica ? this.#local : this.#view()).closeReason;
   }
 
+  get isLedElsewhere(): boolean {
+    return !this.#replica || (this.#route.isKnown && this.#replica.leadingTerm === undefined);
+  }
+
   get lagMs(): number | undefined {
     return this.#replica ? this.#local.lagMs : this.#view().lagMs;
   }

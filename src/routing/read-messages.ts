@@ -4,6 +4,7 @@
  */
 
 import { clone, create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { atOnce } from "../base/steps.ts";
 import { BatchKind } from "../model/batch.ts";
 import { invalidField } from "../model/errors.ts";
 import type { BatchSlice, Start } from "../stream/types.ts";
@@ -64,7 +65,7 @@ function startPosition(start: Start): NonNullable<MessageInitShape<typeof Positi
 export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"> {
   const { nextOffset, logStart, highWatermark, lagMs, digest, unchecked, closed, closeReason, stale } = fromBinary(
     ReadResponseSchema,
-    splitRecords(response).rest,
+    atOnce(splitRecords(response)).rest,
   );
   return {
     nextOffset: toPosition(nextOffset, "next_offset"),

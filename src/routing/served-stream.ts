@@ -37,6 +37,8 @@ export interface ServedStream
   readonly certainOffset?: number;
   /** Whether other nodes serve the reads. `settings` may then be those of the creation. Absent on a standalone node. */
   readonly isRemote?: boolean;
+  /** Whether an append would be forwarded now. Absent on a standalone node. */
+  readonly isLedElsewhere?: boolean;
   /** The deletion is recorded, but not complete: only reads are served. Absent on a standalone node. */
   readonly isDeleting?: boolean;
   /** Asks a node with a copy for the settings, unless it has just done so. Absent on a standalone node. */

@@ -6,12 +6,12 @@
  * @module
  */
 
-import { checkJsonValues, isJsonType } from "../model/content-type.ts";
-import { latestDueMs } from "../model/due-time.ts";
+import { isJsonType } from "../model/content-type.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkRecords } from "../model/records.ts";
 import type { StreamSettings } from "../model/stream-settings.ts";
+import { checkValues } from "../model/value-checks.ts";
 import { withWriterSequence } from "../model/writer-sequence.ts";
 import type { AppendedBatch } from "../replica/types.ts";
 import { userProducersMax } from "./producer-shares.ts";
@@ -157,8 +157,7 @@ export function checkedRecords(
   if (given.length === 0 && close) return { payload: given, recordCount: 0, dueMs: 0 };
   const isJson = isJsonType(contentType);
   const recordCount = checkRecords(given, limits, field, isJson);
-  if (isJson) checkJsonValues(given, field);
-  const dueMs = latestDueMs(given, field);
+  const dueMs = checkValues(given, field, isJson);
   if (writerSequence === undefined) return { payload: given, recordCount, dueMs };
   const payload = withWriterSequence(given, writerSequence);
   return { payload, recordCount: checkRecords(payload, limits, field, isJson), dueMs };

@@ -50,9 +50,9 @@ export function toBatchMessage(batch: StoredBatch, skip: number, take: number, f
 }
 
 /**
- * Wraps serialized records as one unknown field, which protobuf-es writes verbatim: the tag, then the data. So the data
+ * Wraps the serialized occurrences of field 1 as one unknown field, which protobuf-es writes verbatim: the tag, then the data. So the data
  * is everything after the first tag, including the later records with their tags.
  */
-function recordsField(records: Uint8Array): { no: number; wireType: WireType; data: Uint8Array } {
+export function recordsField(records: Uint8Array): { no: number; wireType: WireType; data: Uint8Array } {
   return { no: recordsTag >>> 3, wireType: WireType.LengthDelimited, data: records.subarray(1) };
 }

@@ -11,10 +11,11 @@
  * @module
  */
 import { isUtf8 } from "node:buffer";
-import { fromBinary, toJson } from "@bufbuild/protobuf";
+import { toJson } from "@bufbuild/protobuf";
 import { type Timestamp, TimestampSchema } from "@bufbuild/protobuf/wkt";
-import { eachRecord, onlyValue } from "../model/records.ts";
-import { type Record, RecordSchema } from "./gen/tailrace/v1/record_pb.ts";
+import { isJson } from "../base/json-syntax.ts";
+import { onlyValue, recordAt } from "../model/records.ts";
+import { type DecodedRecord, decodeRecord } from "./decode-record.ts";
 
 /**
  * How JSON shows the value of a record. Keys and headers are shown as Base64 in the form `base64`, and as text in the
@@ -47,8 +48,6 @@ const otherLineBreaks = /[\u0085\u2028\u2029]/g;
 /** Shorter text stays text in a compact style, so that a reader of `value` isn't surprised by a few control characters. */
 const compactMinBytes = 64;
 
-const knownFields = { readUnknownFields: false };
-
 /** The style of REST and push, which follows protobuf's JSON. */
 export function restStyle(values: ValueForm): JsonStyle {
   const formatTime = (time: Timestamp) => String(toJson(TimestampSchema, time));
@@ -58,12 +57,11 @@ export function restStyle(values: ValueForm): JsonStyle {
 /** Yields the members of each record's JSON object, without the braces. Decodes records lazily. */
 export function* jsonMembers(run: RecordRun, style: JsonStyle): Generator<string> {
   const { payload, firstOffset } = run;
-  const bounds: number[] = [];
-  eachRecord(payload, (start, end) => bounds.push(start, end));
   const appendTime = run.appendTime === undefined ? "" : style.formatTime(run.appendTime);
-  for (let at = 0; 2 * at < bounds.length; at++) {
-    const record = { payload, start: bounds[2 * at] ?? 0, end: bounds[2 * at + 1] ?? 0 };
-    yield jsonMembersOfRecord(record, firstOffset + at, appendTime, style);
+  for (let at = 0, offset = firstOffset; at < payload.length; offset++) {
+    const { start, end } = recordAt(payload, at);
+    yield jsonMembersOfRecord({ payload, start, end }, offset, appendTime, style);
+    at = end;
   }
 }
 
@@ -80,13 +78,13 @@ export function jsonMembersOfRecord(
   const value = onlyValue(payload, start, end);
   const rest =
     value === undefined
-      ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end), knownFields), appendTime, style)
+      ? allMembers(decodeRecord(payload, start, end), appendTime, style)
       : `"time":"${appendTime}",${member("value", value, style.values, style)}`;
   const quote = style.quotesOffset ? '"' : "";
-  return `"offset":${quote}${offset}${quote},${rest.replace(style.escapes, escaped)}`;
+  return `"offset":${quote}${offset}${quote},${withEscapes(rest, style.escapes)}`;
 }
 
-function allMembers({ key, value, headers, time }: Record, appendTime: string, style: JsonStyle): string {
+function allMembers({ key, value, headers, time }: DecodedRecord, appendTime: string, style: JsonStyle): string {
   const form = style.values;
   const otherForm = form === "json" ? "text" : form;
   const members =
@@ -113,21 +111,16 @@ function member(name: string, bytes: Uint8Array, form: ValueForm, { isCompact }:
     const isBloated = isCompact && bytes.length >= compactMinBytes && addedBytes > bytes.length;
     return isBloated ? `"${name}Base64":"${buffer.toString("base64")}"` : `"${name}":${quoted}`;
   }
-  if (!isJson(text)) return `"${name}Text":${JSON.stringify(text)}`;
+  if (!isJson(bytes)) return `"${name}Text":${JSON.stringify(text)}`;
   // Embed the original text, so that no number is rounded. Line breaks occur only between tokens, so spaces can
   // replace them.
   return `"${name}":${text.replace(/[\r\n]/g, " ")}`;
 }
 
-function escaped(character: string): string {
-  return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
-}
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
+/** One replacement for each distinct character, because a callback for each occurrence is slow. */
+function withEscapes(text: string, escapes: RegExp): string {
+  const at = text.search(escapes);
+  if (at < 0) return text;
+  const escaped = `\\u${text.charCodeAt(at).toString(16).padStart(4, "0")}`;
+  return withEscapes(text.replaceAll(text.charAt(at), escaped), escapes);
 }

@@ -4,11 +4,17 @@
  * 1 holds the batches, so they can be extracted in the same way.
  * @module
  */
+
+import type { Steps } from "../base/steps.ts";
 import { varint32, varintEnd } from "../base/varint.ts";
 import { invalidField } from "../model/errors.ts";
 import { recordsTag } from "../model/records.ts";
 
 const noBytes: Uint8Array = new Uint8Array(0);
+
+/** More than the records of a usual batch, so that its append doesn't pause. */
+const stepFields = 16_384;
+const loopCopyMaxBytes = 80;
 
 export interface SplitRequest {
   /** All occurrences of field 1, with tags and lengths: a serialized Records, not validated. May be empty. */
@@ -22,7 +28,7 @@ export interface SplitRequest {
  * not contiguous.
  * @throws {TailraceError} `invalid_field` if the bytes are not a protobuf message.
  */
-export function splitRecords(request: Uint8Array): SplitRequest {
+export function* splitRecords(request: Uint8Array): Steps<SplitRequest> {
   const end = request.length;
   let records = noBytes;
   let rest = noBytes;
@@ -30,29 +36,49 @@ export function splitRecords(request: Uint8Array): SplitRequest {
   while (at < end) {
     const start = at;
     const isRecords = request[at] === recordsTag;
-    if ((isRecords ? records : rest).length > 0) return gathered(request);
-    while (at < end && (request[at] === recordsTag) === isRecords) at = skipField(request, at, end);
+    if ((isRecords ? records : rest).length > 0) return yield* gathered(request);
+    for (at = runEnd(request, at); at < end && (request[at] === recordsTag) === isRecords; at = runEnd(request, at))
+      yield;
     if (isRecords) records = request.subarray(start, at);
     else rest = request.subarray(start, at);
   }
   return { records, rest };
 }
 
-/** Copies without a view for each field, because there may be millions. */
-function gathered(request: Uint8Array): SplitRequest {
+/** Skips up to `stepFields` fields, of which all or none are records. */
+function runEnd(request: Uint8Array, start: number): number {
+  const end = request.length;
+  const isRecords = request[start] === recordsTag;
+  let at = start;
+  for (let left = stepFields; left > 0 && at < end && (request[at] === recordsTag) === isRecords; left--) {
+    at = skipField(request, at, end);
+  }
+  return at;
+}
+
+/** Copies without a view for each small field, because there may be millions. */
+function* gathered(request: Uint8Array): Steps<SplitRequest> {
   const end = request.length;
   const sorted = new Uint8Array(end);
   let filled = 0;
-  const gather = (isRecords: boolean) => {
+  let countedBytes = 0;
+  function* gather(isRecords: boolean): Steps<Uint8Array> {
     const start = filled;
-    for (let at = 0; at < end; ) {
+    for (let at = 0, fields = 1; at < end; fields++) {
       const next = skipField(request, at, end);
-      if ((request[at] === recordsTag) !== isRecords) at = next;
-      while (at < next) sorted[filled++] = request[at++] ?? 0;
+      if ((request[at] === recordsTag) === isRecords) {
+        if (next - at > loopCopyMaxBytes) sorted.set(request.subarray(at, next), filled);
+        else for (let from = at; from < next; from++) sorted[filled + from - at] = request[from] ?? 0;
+        filled += next - at;
+      }
+      at = next;
+      if (fields % stepFields > 0) continue;
+      yield filled - countedBytes;
+      countedBytes = filled;
     }
     return sorted.subarray(start, filled);
-  };
-  return { records: gather(true), rest: gather(false) };
+  }
+  return { records: yield* gather(true), rest: yield* gather(false) };
 }
 
 /** Where the field whose tag is at `at` ends. */

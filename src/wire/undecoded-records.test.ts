@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import fc from "../../test/support/properties.ts";
+import { atOnce } from "../base/steps.ts";
 import { TailraceError } from "../model/errors.ts";
 import { AppendRequestSchema } from "./gen/tailrace/v1/log_pb.ts";
 import { RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
@@ -27,7 +28,7 @@ describe("the records of a request", () => {
   test("are its original bytes in any field order, and the other fields are decoded", () => {
     fc.assert(
       fc.property(parts, (all) => {
-        const split = splitRecords(new Uint8Array(join(all)));
+        const split = atOnce(splitRecords(new Uint8Array(join(all))));
         assert.deepEqual([...split.records], [...join(all.filter(({ isRecords }) => isRecords))]);
         assert.deepEqual([...split.rest], [...join(all.filter(({ isRecords }) => !isRecords))]);
       }),
@@ -45,8 +46,8 @@ describe("the records of a request", () => {
 
   test("are a view if they are contiguous", () => {
     const bytes = Uint8Array.of(0x12, 1, 0x73, 0x0a, 0, 0x0a, 2, 0x1a, 0);
-    assert.equal(splitRecords(bytes).records.buffer, bytes.buffer);
-    assert.equal(splitRecords(bytes).rest.buffer, bytes.buffer);
+    assert.equal(atOnce(splitRecords(bytes)).records.buffer, bytes.buffer);
+    assert.equal(atOnce(splitRecords(bytes)).rest.buffer, bytes.buffer);
     assert.equal(undecodedRecords(fromBinary(appendMethod.input, bytes)).buffer, bytes.buffer);
   });
 
@@ -62,13 +63,13 @@ describe("the records of a request", () => {
   ];
   for (const { name, bytes } of malformed)
     test(`${name} is rejected`, () => {
-      assert.throws(() => splitRecords(Uint8Array.from(bytes)), TailraceError);
+      assert.throws(() => atOnce(splitRecords(Uint8Array.from(bytes))), TailraceError);
     });
 
   test("of another wire type are rejected, here or by protobuf-es", () => {
     const bytes = Uint8Array.of(0x08, 1);
     assert.throws(() => undecodedRecords(fromBinary(appendMethod.input, bytes)), TailraceError);
-    const split = splitRecords(bytes);
+    const split = atOnce(splitRecords(bytes));
     assert.deepEqual([split.records.length, [...split.rest]], [0, [...bytes]]);
   });
 });

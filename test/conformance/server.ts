@@ -128,7 +128,7 @@ async function serve(exchange: Exchange): Promise<void> {
   } else {
     const call = new Call("0", path, exchange);
     exchange.whenClosed((isComplete) => (isComplete ? call.finish() : call.end("canceled")));
-    await serveByConnect(api, call, requestKindOf(exchange), { handler, check() {} });
+    await serveByConnect(api, call, requestKindOf(exchange), { handler, prepare: async (message) => message });
     call.body?.close();
   }
   exchange.handlerEnded();

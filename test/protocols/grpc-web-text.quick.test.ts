@@ -60,7 +60,12 @@ test("a request is decoded regardless of chunk boundaries", async () => {
       yield* [text.slice(0, at), text.slice(at)].map((part) => Buffer.from(part));
     }
     const chunks: Uint8Array[] = [];
-    for await (const chunk of decodedText(body(), (error) => error)) chunks.push(chunk);
+    for await (const chunk of decodedText(
+      body(),
+      (error) => error,
+      () => undefined,
+    ))
+      chunks.push(chunk);
     assert.equal(Buffer.concat(chunks).toString(), "abcdefghi");
   }
 });

@@ -8,7 +8,7 @@ function split(format: SplitFormat, body: Uint8Array, chunkBytes: number): strin
   const splitter = splitterFor({ split: format, fields: undefined }, 1 << 20, (bytes, start, end) => {
     values.push(Buffer.from(bytes.subarray(start, end)).toString());
   });
-  for (let at = 0; at < body.length; at += chunkBytes) splitter.add(body.subarray(at, at + chunkBytes));
+  for (let at = 0; at < body.length; ) at = splitter.addStep(body.subarray(0, at + chunkBytes), at);
   splitter.finish();
   return values;
 }

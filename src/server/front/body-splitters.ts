@@ -9,6 +9,7 @@ import { joinBytes } from "../../base/bytes.ts";
 import * as json from "../../base/json-field.ts";
 import { jsonLineStart } from "../../base/json-lines.ts";
 import { jsonMisshape, type Misshape, misshapeTexts } from "../../base/line-shape.ts";
+import { type Steps, stepBytes } from "../../base/steps.ts";
 import { wideEncoding } from "../../base/text-file.ts";
 import { ValueSplitter } from "../../base/value-splitter.ts";
 import { invalidField, limitExceeded, type TailraceError } from "../../model/errors.ts";
@@ -37,13 +38,18 @@ export interface BodyFormat {
 const payloadMaxBytes = 2 * present(limitsAtMost.batchMaxBytes, "batches have an upper bound");
 
 /** All records of a body as one payload. The stream checks the size limits later. */
-export function wholePayload(body: Uint8Array, format: BodyFormat): Uint8Array {
+export function* wholePayload(body: Uint8Array, format: BodyFormat): Steps<Uint8Array> {
+  if (body.length > stepBytes) yield;
   const writer = new RecordsWriter(body.length + 16);
   const splitter = splitterFor(format, Number.POSITIVE_INFINITY, (bytes, start, end) => {
     if (writer.byteLength > payloadMaxBytes) return;
     writer.add(bytes, start, end, format.fields?.encode(bytes.subarray(start, end)));
   });
-  splitter.add(body);
+  for (let at = 0; at < body.length; ) {
+    const heldBytes = writer.byteLength + splitter.partialBytes;
+    at = splitter.addStep(body, at);
+    if (at < body.length) yield Math.max(0, writer.byteLength + splitter.partialBytes - heldBytes);
+  }
   splitter.finish();
   return writer.take();
 }
@@ -77,7 +83,7 @@ const headBytes = 8;
 /** This many leading bytes are examined for JSON that is not one value per line. */
 const shapeMaxBytes = 4 << 10;
 
-/** `add` and `finish` throw as soon as the body is known to be invalid. */
+/** `addStep` and `finish` throw as soon as the body is known to be invalid. */
 abstract class Splitter {
   protected readonly values: ValueSplitter;
   /** Bytes of the body before the current chunk. */
@@ -107,7 +113,18 @@ abstract class Splitter {
     return this.values.partialBytes;
   }
 
-  abstract add(chunk: Uint8Array): void;
+  /** Adds a part of `chunk` that takes little time, from `start` on. Returns its end. */
+  addStep(chunk: Uint8Array, start: number): number {
+    const end = Math.min(this.stepEnd(chunk, start + stepBytes), chunk.length);
+    this.add(end - start === chunk.length ? chunk : chunk.subarray(start, end));
+    return end;
+  }
+
+  protected stepEnd(_chunk: Uint8Array, earliest: number): number {
+    return earliest;
+  }
+
+  protected abstract add(chunk: Uint8Array): void;
 
   /** Call once the body is complete. */
   abstract finish(): void;
@@ -142,6 +159,11 @@ class LineSplitter extends Splitter {
   finish(): void {
     const line = this.values.takePartial();
     if (line.length > 0) this.onValue(line, 0, line.length, this.position);
+  }
+
+  /** A line that spans steps would be copied. */
+  protected override stepEnd(chunk: Uint8Array, earliest: number): number {
+    return chunk.indexOf(0x0a, earliest) + 1 || chunk.length;
   }
 
   #checkShape(before: Uint8Array, chunk: Uint8Array): void {

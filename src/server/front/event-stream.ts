@@ -10,13 +10,13 @@ import type { TailQuery } from "../service/operations/requests.ts";
 import type { TailFrame } from "../service/operations/tail.ts";
 import type { Outcome } from "../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "./context.ts";
-import { writeChunks } from "./frame-writing.ts";
+import { type Chunks, writeChunks } from "./frame-writing.ts";
 
 /** One front's events for one reader. */
 export interface EventEncoder {
   readonly headers: ResponseHeaders;
-  /** The events of a frame, if any. Encode batches through `sharedChunks`. */
-  encode(frame: TailFrame): Iterable<Uint8Array>;
+  /** The events of a frame, if any. Encode batches through `sharedEncoding`. */
+  encode(frame: TailFrame): Chunks;
   /** The last event of a response that has begun, and then fails. */
   failed(failure: ConnectError): Uint8Array | undefined;
 }
@@ -38,7 +38,7 @@ export function streamEvents(
       exchange.startStream(200, encoder.headers);
       hasBegun = true;
     }
-    return writeChunks(exchange, encoder.encode(frame));
+    return writeChunks(call, encoder.encode(frame));
   };
   return Promise.resolve(api.pipeline.run(logService.tail, { ...query, send, endsIfStale: true }, call)).then(
     () => {

@@ -3,33 +3,46 @@
  * @module
  */
 
-import type { Exchange } from "../../http/exchange.ts";
-import { encodedOnce } from "../service/feeds.ts";
-import type { BatchesFrame } from "../service/operations/tail.ts";
+import type { Pause, Steps, Work } from "../../base/steps.ts";
+import type { HttpCall } from "./context.ts";
 
-/**
- * The bytes of a frame of batches. If other readers send the same batches, `encode` is called once for each form.
- * Otherwise its chunks may be produced while the client reads.
- * @param form Names the front, and everything besides the batches that the bytes depend on.
- */
-export function sharedChunks(
-  { shared }: BatchesFrame,
-  form: string,
-  encode: () => Iterable<Uint8Array>,
-): Iterable<Uint8Array> {
-  return shared?.encodings === undefined ? encode() : encodedOnce(shared, form, () => [...encode()]);
+/** The call may end at a pause, so pauses occur only between whole messages or events. */
+export type Chunks = Iterable<Uint8Array | Pause>;
+
+/** The pauses of an encoding, and then its result. */
+export function chunksOf(encoding: Work<Uint8Array[]>): Chunks {
+  const first = encoding.next();
+  return first.done ? first.value : laterChunks(encoding);
 }
 
-/** Writes chunks in order. Returns a promise only under backpressure. */
-export function writeChunks(exchange: Exchange, chunks: Iterable<Uint8Array>): Promise<void> | undefined {
-  if (Array.isArray(chunks) && chunks.length === 1) return exchange.write(chunks[0]);
-  return writeRest(exchange, chunks[Symbol.iterator]());
+function* laterChunks(encoding: Work<Uint8Array[]>): Chunks {
+  for (;;) {
+    yield undefined;
+    const step = encoding.next();
+    if (step.done) return yield* step.value;
+  }
 }
 
-function writeRest(exchange: Exchange, chunks: Iterator<Uint8Array>): Promise<void> | undefined {
+export function* collected(chunks: Chunks): Steps<Uint8Array[]> {
+  const all: Uint8Array[] = [];
+  for (const chunk of chunks) {
+    if (typeof chunk === "object") all.push(chunk);
+    else yield;
+  }
+  return all;
+}
+
+/** Writes chunks in order. Returns a promise only under backpressure, or if the call must wait for its turn. */
+export function writeChunks(call: HttpCall, chunks: Chunks): Promise<void> | undefined {
+  if (Array.isArray(chunks) && chunks.length === 1) return call.channel.write(chunks[0]);
+  return writeRest(call, chunks[Symbol.iterator]());
+}
+
+function writeRest(call: HttpCall, chunks: Iterator<Uint8Array | Pause>): Promise<void> | undefined {
+  const { channel: exchange } = call;
   for (let next = chunks.next(); next.done !== true && !exchange.isClosed; next = chunks.next()) {
-    const writable = exchange.write(next.value);
-    if (writable !== undefined) return writable.then(() => writeRest(exchange, chunks));
+    const ready = typeof next.value === "object" ? exchange.write(next.value) : call.turn(0, "bulk");
+    if (ready !== undefined) return ready.then(() => writeRest(call, chunks));
   }
   return undefined;
 }

@@ -23,6 +23,7 @@ import { appendResponseBytes, readResponse } from "../../server/service/operatio
 import { whenStale } from "../../server/service/operations/staleness.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { Requester } from "../../stream/types.ts";
+import { toBatchMessage } from "../../wire/batch-message.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { LogService, type ReadRequest, type ReadResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
@@ -135,22 +136,20 @@ export class Router {
     const { batches, nextOffset } = await stream.read({ startOffset, endOffset, maxBytes, controlBatches: false });
     const { id: streamId, logStart, highWatermark, lagMs, settings: keeping } = stream;
     const closeReason = nextOffset >= highWatermark ? stream.closeReason : undefined;
-    return readResponse(
-      {
-        batches,
-        streamId,
-        nextOffset,
-        logStart,
-        highWatermark,
-        lagMs,
-        isStale,
-        closeReason,
-        keeping,
-        isImmutable: false,
-      },
-      "payload",
-      "protobuf",
-    );
+    const response = readResponse({
+      batches,
+      streamId,
+      nextOffset,
+      logStart,
+      highWatermark,
+      lagMs,
+      isStale,
+      closeReason,
+      keeping,
+      isImmutable: false,
+    });
+    response.batches = batches.map(({ batch, skip, take }) => toBatchMessage(batch, skip, take, "payload"));
+    return response;
   }
 
   #call(node: string, path: string, message: Uint8Array, { timeoutMs, signal }: PeerCallOptions): Promise<Uint8Array> {

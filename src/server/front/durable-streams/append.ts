@@ -11,6 +11,7 @@ import { closeReasonIn } from "../../../wire/close-reason.ts";
 import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
+import { decodeInTurns } from "../in-turns.ts";
 import type { WebRequest } from "../web-request.ts";
 import { WebResponse } from "../web-response.ts";
 import { appendOptionsIn } from "./headers.ts";
@@ -28,7 +29,8 @@ export async function appendBody(
   const body = await bodyOf(web, api, call);
   const isBareClose = body.length === 0 && options.close !== undefined;
   const mediaType = isBareClose ? undefined : declaredType(web);
-  const payload = mediaType === undefined ? body : payloadOf(body, mediaType, api.limits);
+  const payload =
+    mediaType === undefined ? body : await decodeInTurns(api, call, payloadOf(body, mediaType, api.limits));
   if (payload.length === 0 && !isBareClose) {
     const hint = "Send at least one message. To only close the stream, send Stream-Closed: true without a body";
     throw invalidField("body", body.length === 0 ? "it is empty" : "it is an empty array", hint);

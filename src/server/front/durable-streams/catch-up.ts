@@ -8,6 +8,7 @@
  * @module
  */
 
+import { atOnce } from "../../../base/steps.ts";
 import type { ResponseHeaders } from "../../../http/exchange.ts";
 import { anyBytesType, jsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
@@ -20,6 +21,7 @@ import type { Outcome } from "../../service/pipeline.ts";
 import { cacheBriefly, matchesTag, varyByEncoding } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { type BodyEncoder, gzipHeaders, mayGzip } from "../gzip.ts";
+import { encodeInTurns } from "../in-turns.ts";
 import { bodyOfSlices } from "./messages.ts";
 import { endOf, entityTag, headHeaders, type Reading, readQueryOf, startOffsetOf } from "./read.ts";
 import { contentHeaders, positionHeaders } from "./reply.ts";
@@ -53,7 +55,7 @@ export async function catchUp(
   const { channel: exchange } = call;
   if (start.at === "latest") {
     const head = await api.pipeline.run(durableStreams.head, { name: stream, isUse: true }, call);
-    const body = bodyOfSlices([], mediaTypeOf(head.settings.contentType));
+    const body = atOnce(bodyOfSlices([], mediaTypeOf(head.settings.contentType)));
     await exchange.send(200, { ...headHeaders(head), "stream-up-to-date": "true" }, [body]);
     return "ok";
   }
@@ -63,9 +65,10 @@ export async function catchUp(
   const { startOffset, endOffset, mediaType } = range;
   let { last, length } = measured;
   while (last.nextOffset < endOffset && length < responseMaxBytes) {
-    last = await readFrom(api, call, range, last.nextOffset, (read) => {
+    last = await readFrom(api, call, range, last.nextOffset, async (read) => {
+      const part = await encodeInTurns(call, bodyOfSlices(read.batches, mediaType));
       // Two arrays become one: `][` turns into a comma.
-      length += bodyOfSlices(read.batches, mediaType).length - (mediaType === jsonType ? 1 : 0);
+      length += part.length - (mediaType === jsonType ? 1 : 0);
       return endOf(read);
     });
   }
@@ -105,7 +108,7 @@ async function readFirst(api: FrontContext, call: HttpCall, query: ReadQuery) {
   const startOffset = startOffsetOf(read);
   const endOffset = batches.length === 0 ? startOffset : read.highWatermark;
   const range: Range = { stream: query.stream, streamId, found, mediaType, startOffset, endOffset };
-  const body = bodyOfSlices(batches, mediaType);
+  const body = await encodeInTurns(call, bodyOfSlices(batches, mediaType));
   const first: ReadOutput = { ...read, batches: [], digest: undefined };
   const isWhole = read.nextOffset >= endOffset;
   const newEncoder = isWhole ? undefined : await api.gzip.streamed(call, body);
@@ -166,9 +169,10 @@ async function eachPart(
     encodedBytes += part.length;
     return send?.(part, offset >= range.endOffset);
   };
-  const use = ({ batches, nextOffset }: ReadOutput) => {
+  const use = async ({ batches, nextOffset }: ReadOutput) => {
     const isLast = nextOffset >= range.endOffset;
-    const body = bodyOfSlices(batches, range.mediaType).subarray(0, isJson && !isLast ? -1 : undefined);
+    const whole = await encodeInTurns(call, bodyOfSlices(batches, range.mediaType));
+    const body = whole.subarray(0, isJson && !isLast ? -1 : undefined);
     if (isJson && offset > range.startOffset) body[0] = comma;
     offset = nextOffset;
     plainBytes += body.length;
@@ -193,7 +197,7 @@ async function readFrom<T>(
   call: HttpCall,
   range: Range,
   offset: number,
-  use: (read: ReadOutput) => T,
+  use: (read: ReadOutput) => Promise<T>,
 ): Promise<T> {
   const { stream, streamId, found, endOffset } = range;
   const query: ReadQuery = { ...readQueryOf(api, stream, { at: "offset", offset }), streamId, found, endOffset };

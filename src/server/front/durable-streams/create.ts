@@ -7,6 +7,7 @@
  */
 
 import { fromBinary } from "@bufbuild/protobuf";
+import type { Steps } from "../../../base/steps.ts";
 import type { CloseReason } from "../../../model/close-reason.ts";
 import { anyBytesType, checkJsonValues, isJsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
@@ -18,6 +19,7 @@ import { type CreatedStream, durableStreams } from "../../service/operations/dur
 import { logService } from "../../service/operations/log-service.ts";
 import { authorizeOptions } from "../../service/operations/stream-for-append.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
+import { decodeInTurns } from "../in-turns.ts";
 import type { WebRequest } from "../web-request.ts";
 import { WebResponse } from "../web-response.ts";
 import { forkPointIn, forkStream } from "./fork.ts";
@@ -42,7 +44,8 @@ export async function createStream(
   api.pipeline.authorizeEarly(durableStreams.create, call, name);
   const body = await bodyOf(web, api, call);
   // A request that can't be completed must not leave an empty stream behind.
-  const declared = settings.contentType && checkedPayload(api, body, settings.contentType);
+  const declared =
+    settings.contentType && (await decodeInTurns(api, call, checkedPayload(api, body, settings.contentType)));
   if (body.length > 0 || close) await api.pipeline.hold(logService.append, name, call);
   if (close) authorizeOptions(api, name, { close }, call);
 
@@ -52,7 +55,8 @@ export async function createStream(
     : api.pipeline.run(durableStreams.create, creation, call));
   const { created, contentType } = target;
   const mayView = api.permissions.allows(call, "view", name);
-  const payload = declared || (mayView ? checkedPayload : payloadOfHiddenType)(api, body, contentType);
+  const decode = mayView ? checkedPayload : payloadOfHiddenType;
+  const payload = declared || (await decodeInTurns(api, call, decode(api, body, contentType)));
   let end: End | undefined = created ? { nextOffset: target.firstOffset, closeReason: undefined } : undefined;
   if (payload.length > 0 || (close && created)) end = await appendFirst(api, call, target, { name, payload, close });
   if (!created && mayView) {
@@ -69,18 +73,18 @@ export async function createStream(
   return new WebResponse(created ? 201 : 200, headers);
 }
 
-function checkedPayload({ limits }: FrontContext, body: Uint8Array, contentType: string): Uint8Array {
-  const payload = payloadOf(body, mediaTypeOf(contentType), limits);
+function* checkedPayload({ limits }: FrontContext, body: Uint8Array, contentType: string): Steps<Uint8Array> {
+  const payload = yield* payloadOf(body, mediaTypeOf(contentType), limits);
   const isJson = isJsonType(contentType);
   if (payload.length > 0) checkRecords(payload, limits, "body", isJson);
-  if (isJson) checkJsonValues(payload, "body");
+  if (isJson) yield* checkJsonValues(payload, "body");
   return payload;
 }
 
 /** The type may come from the defaults of a prefix, and the cause of a rejection would reveal it. */
-function payloadOfHiddenType(api: FrontContext, body: Uint8Array, contentType: string): Uint8Array {
+function* payloadOfHiddenType(api: FrontContext, body: Uint8Array, contentType: string): Steps<Uint8Array> {
   try {
-    return checkedPayload(api, body, contentType);
+    return yield* checkedPayload(api, body, contentType);
   } catch (error) {
     if (!(error instanceof TailraceError)) throw error;
     throw invalidField("body", "the stream doesn't accept it", "Send it with its Content-Type to learn why");

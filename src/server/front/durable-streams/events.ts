@@ -4,6 +4,7 @@
  * @module
  */
 
+import { type Steps, stepBytes } from "../../../base/steps.ts";
 import type { ResponseHeaders } from "../../../http/exchange.ts";
 import type { CloseReason } from "../../../model/close-reason.ts";
 import { jsonType, mediaTypeOf } from "../../../model/content-type.ts";
@@ -15,7 +16,9 @@ import type { Outcome } from "../../service/pipeline.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { type EventEncoder, streamEvents } from "../event-stream.ts";
-import { sharedChunks } from "../frame-writing.ts";
+import { type Chunks, chunksOf } from "../frame-writing.ts";
+import { sharedEncoding } from "../in-turns.ts";
+import { TextParts } from "../record-encoding.ts";
 import { bodyOfSlices } from "./messages.ts";
 import { formatOffset, nextCursor } from "./offsets.ts";
 import type { Reading } from "./read.ts";
@@ -74,7 +77,7 @@ class Events implements EventEncoder {
     this.#cursor = cursor;
   }
 
-  encode(frame: TailFrame): Iterable<Uint8Array> {
+  encode(frame: TailFrame): Chunks {
     switch (frame.kind) {
       case "batches": {
         const { slices, nextOffset, caughtUp, closeReason } = frame;
@@ -83,9 +86,8 @@ class Events implements EventEncoder {
         if (state !== this.#state || cursor !== this.#form?.cursor)
           this.#form = { cursor, name: `durable_streams ${state} ${cursor}` };
         this.#state = state;
-        return sharedChunks(frame, this.#form.name, () => [
-          Buffer.from(dataEvent(slices, this.#mediaType) + controlEvent(nextOffset, state, cursor), "latin1"),
-        ]);
+        const encode = () => dataEvent(slices, this.#mediaType, controlEvent(nextOffset, state, cursor));
+        return chunksOf(sharedEncoding(frame.shared, this.#form.name, encode));
       }
       case "heartbeat": {
         const { caughtUp, nextOffset } = frame.heartbeat;
@@ -124,15 +126,28 @@ function controlEvent(nextOffset: number, state: ReaderState, cursor: number): s
   return `event: control\ndata:{"streamNextOffset":"${formatOffset(nextOffset)}",${members}}\n\n`;
 }
 
-/** Each character of the result stands for one byte. */
-function dataEvent(slices: readonly BatchSlice[], mediaType: string): string {
-  const body = Buffer.from(bodyOfSlices(slices, mediaType));
-  if (!isText(mediaType)) return `event: data\ndata:${body.toString("base64")}\n\n`;
-  const text = body.toString("latin1");
-  if (!/^ |[\r\n]/.test(text)) return `event: data\ndata:${text}\n\n`;
+const [lineFeed, carriageReturn, space] = [0x0a, 0x0d, 0x20];
+
+/** The data event of some batches, followed by `control`. */
+export function* dataEvent(slices: readonly BatchSlice[], mediaType: string, control: string): Steps<Uint8Array[]> {
+  const body = Buffer.from((yield* bodyOfSlices(slices, mediaType)).buffer);
+  const text = new TextParts("latin1");
   // Each line gets its own field, so no value can end the event. Parsers drop one space at the start of a field.
-  const fields = `\n${text}`.replace(/(?:\r\n?|\n)( ?)/g, "\ndata:$1$1");
-  return `event: data${fields}\n\n`;
+  text.add(isText(mediaType) && body[0] === space ? "event: data\ndata: " : "event: data\ndata:");
+  for (let start = 0, end = 0; start < body.length; start = end) {
+    if (start > 0) yield;
+    // Base64 encodes three bytes at a time.
+    end = start + 3 * stepBytes;
+    if (isText(mediaType)) {
+      if (body[end - 1] === carriageReturn && body[end] === lineFeed) end++;
+      if (body[end] === space) end++;
+      const part = body.toString("latin1", start, end);
+      const hasLines = part.includes("\n") || part.includes("\r");
+      text.add(hasLines ? part.replace(/(?:\r\n?|\n)( ?)/g, "\ndata:$1$1") : part);
+    } else text.add(body.toString("base64", start, end));
+  }
+  text.add(`\n\n${control}`);
+  return text.take();
 }
 
 function isText(mediaType: string): boolean {

@@ -1,24 +1,19 @@
-/**
- * Converts between the protocol's bodies and records. In a stream of `application/json`, each message is a record, and
- * a body is an array of them. In other streams, a body is one record, and a response joins the values.
- * @module
- */
-import { joinBytes } from "../../../base/bytes.ts";
-import { byteOrderMark, isJsonSpace, openBracket } from "../../../base/json-field.ts";
+import { byteOrderMark, closeBracket, comma, isJsonSpace, openBracket } from "../../../base/json-field.ts";
+import type { Steps } from "../../../base/steps.ts";
 import { isJsonType, jsonType } from "../../../model/content-type.ts";
 import type { Limits } from "../../../model/limits.ts";
-import { eachRecord, recordValue, sliceRecords } from "../../../model/records.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { wholePayload } from "../body-splitters.ts";
+import { valueBuffers } from "../record-encoding.ts";
 
 /** Room in a record for the header that holds a `Stream-Seq`. */
 const sequenceHeaderMaxBytes = 300;
 
 /** The records of a request body. Empty if the body has none. */
-export function payloadOf(body: Uint8Array, mediaType: string, { recordMaxBytes }: Limits): Uint8Array {
+export function* payloadOf(body: Uint8Array, mediaType: string, { recordMaxBytes }: Limits): Steps<Uint8Array> {
   if (body.length === 0) return body;
-  if (mediaType === jsonType) return jsonPayload(body);
+  if (mediaType === jsonType) return yield* jsonPayload(body);
   // A document of a type such as application/ld+json must stay whole, because the stream validates each record.
   const isWhole = body.length + sequenceHeaderMaxBytes <= recordMaxBytes || isJsonType(mediaType);
   if (isWhole) return RecordsWriter.payloadOf(body);
@@ -32,10 +27,10 @@ export function payloadOf(body: Uint8Array, mediaType: string, { recordMaxBytes 
   return writer.take();
 }
 
-function jsonPayload(body: Uint8Array): Uint8Array {
+function* jsonPayload(body: Uint8Array): Steps<Uint8Array> {
   let start = byteOrderMark.every((byte, at) => body[at] === byte) ? byteOrderMark.length : 0;
   while (isJsonSpace(body[start])) start++;
-  if (body[start] === openBracket) return wholePayload(body, { split: "array", fields: undefined });
+  if (body[start] === openBracket) return yield* wholePayload(body, { split: "array", fields: undefined });
   let end = body.length;
   while (end > start && isJsonSpace(body[end - 1])) end--;
   return RecordsWriter.payloadOf(body, start, end);
@@ -48,19 +43,9 @@ function characterEnd(body: Uint8Array, at: number): number {
   return end;
 }
 
-const [arrayStart, comma, arrayEnd] = [Uint8Array.of(0x5b), Uint8Array.of(0x2c), Uint8Array.of(0x5d)];
-
 /** The body of a response. It is a copy, which retains no read buffer. */
-export function bodyOfSlices(slices: readonly BatchSlice[], mediaType: string): Uint8Array<ArrayBuffer> {
-  const isJson = mediaType === jsonType;
-  const parts = isJson ? [arrayStart as Uint8Array] : [];
-  for (const { batch, skip, take } of slices) {
-    const payload = sliceRecords(batch.payload, skip, take);
-    eachRecord(payload, (start, end) => {
-      if (isJson && parts.length > 1) parts.push(comma);
-      parts.push(recordValue(payload, start, end));
-    });
-  }
-  if (isJson) parts.push(arrayEnd);
-  return joinBytes(parts);
+export function* bodyOfSlices(slices: readonly BatchSlice[], mediaType: string): Steps<Uint8Array<ArrayBuffer>> {
+  if (mediaType !== jsonType) return (yield* valueBuffers(slices, {}))[0] ?? new Uint8Array(0);
+  const [body] = yield* valueBuffers(slices, { opening: openBracket, terminator: comma });
+  return body?.fill(closeBracket, -1) ?? Uint8Array.of(openBracket, closeBracket);
 }

@@ -9,13 +9,13 @@
 import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField } from "../../../model/errors.ts";
 import type { Start } from "../../../stream/types.ts";
-import { encodedOnce } from "../../service/feeds.ts";
 import { durableStreams, type StreamHead } from "../../service/operations/durable-streams.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { maxBytesOf, type ReadQuery } from "../../service/operations/requests.ts";
 import { cacheBriefly, closeTag, matchesTag, noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { gzipHeaders, mayGzip } from "../gzip.ts";
+import { encodeInTurns, sharedEncoding } from "../in-turns.ts";
 import type { WebRequest } from "../web-request.ts";
 import { type AnyResponse, WebResponse } from "../web-response.ts";
 import { bodyOfSlices } from "./messages.ts";
@@ -77,7 +77,7 @@ export async function longPoll(
 
   const contentType = answer.keeping.contentType || anyBytesType;
   const encode = () => bodyOfSlices(batches, mediaTypeOf(contentType));
-  const body = answer.shared ? encodedOnce(answer.shared, "durable_streams body", encode) : encode();
+  const body = await encodeInTurns(call, sharedEncoding(answer.shared, "durable_streams body", encode));
   const mayCompress = mayGzip(call, body.length);
   headers["vary"] = "Accept-Encoding";
   if (start.at !== "latest") {

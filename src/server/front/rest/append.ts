@@ -24,6 +24,7 @@ import { logService } from "../../service/operations/log-service.ts";
 import { authorizeOptions } from "../../service/operations/stream-for-append.ts";
 import { type BodyFormat, type SplitFormat, wholePayload } from "../body-splitters.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
+import { decodeInTurns } from "../in-turns.ts";
 import type { WebRequest } from "../web-request.ts";
 import { WebResponse } from "../web-response.ts";
 import { bodyBatches, type Pace } from "./body-batches.ts";
@@ -72,7 +73,9 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
   const isRecord = split === undefined && !(options.close && body.length === 0);
   const isMarked = isRecord && body[0] === byteOrderMark[0] && takesJson(api, stream, settings);
   const value = isMarked ? body.subarray(jsonLineStart(body, 0, body.length)) : body;
-  const payload = isRecord ? oneRecord(value, fields) : wholePayload(body, { split: split ?? "lines", fields });
+  const payload = isRecord
+    ? oneRecord(value, fields)
+    : await decodeInTurns(api, call, wholePayload(body, { split: split ?? "lines", fields }));
   const command = { stream, streamId, payload, message: undefined, isRefusedElsewhere, options, settings };
   const receipt = await api.pipeline.run(logService.append, command, call);
   return receiptResponse(receiptJson(receipt), fields && { ...fields.missing });
@@ -137,7 +140,7 @@ async function appendStreamed(
   const chunks = decompressChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory });
   const upload = new BodyUpload(api, call, target);
   try {
-    for await (const batch of bodyBatches(api, memory, chunks, format, pace)) await upload.append(batch);
+    for await (const batch of bodyBatches(api, call, chunks, format, pace)) await upload.append(batch);
     await upload.finish();
     return upload;
   } catch (error) {

@@ -8,11 +8,10 @@
 
 import type { RecordFields } from "../../../model/record-fields.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
-import type { HeldBody } from "../../../protocol/body-memory.ts";
 import { tooSlow } from "../../../protocol/message-body.ts";
 import { stopping } from "../../service/context.ts";
 import { type BodyFormat, type OnValue, splitterFor } from "../body-splitters.ts";
-import type { FrontContext } from "../context.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
 
 /** In a `live` body (see `Pace`), how long a partly filled batch waits for more records. */
 const lingerMs = 100;
@@ -47,18 +46,19 @@ export type Pace = "sized" | "patient" | "live";
  */
 export async function* bodyBatches(
   api: FrontContext,
-  memory: HeldBody,
+  call: HttpCall,
   chunks: AsyncIterator<Uint8Array>,
   format: BodyFormat,
   pace: Pace,
 ): AsyncGenerator<BodyBatch, void> {
   const { clock, bodyTimeoutMs } = api;
+  const memory = api.bodyMemory.of(call);
   const batcher = new Batcher(api, format.fields);
   const splitter = splitterFor(format, api.limits.recordMaxBytes, batcher.add);
   let waitMaxMs = pace === "live" ? lingerMs : bodyTimeoutMs;
   let heldBytes = 0;
-  const reserve = () => {
-    const bytes = batcher.bytes + splitter.partialBytes;
+  const reserve = (unsplitBytes: number) => {
+    const bytes = unsplitBytes + batcher.bytes + splitter.partialBytes;
     if (bytes > heldBytes) memory.reserve(bytes - heldBytes);
     else memory.release(heldBytes - bytes);
     heldBytes = bytes;
@@ -69,6 +69,7 @@ export async function* bodyBatches(
   const stopWatching = api.drain.onDrain(() => {
     if (pace !== "sized") stopAtMs = clock.monotonicMs() + stopMaxMs;
   });
+  let hasBegun = false;
   let next = chunks.next();
   try {
     for (;;) {
@@ -79,16 +80,24 @@ export async function* bodyBatches(
       if (chunk?.done) break;
       const isStopNext = chunk === undefined && stopAtMs < Math.min(sealAtMs, timeoutAtMs);
       if (isStopNext || clock.monotonicMs() >= stopAtMs) throw stopping();
-      if (chunk !== undefined) splitter.add(chunk.value);
-      else if (sealAtMs === never) throw tooSlow(bodyTimeoutMs);
-      else batcher.seal(false);
-      reserve();
-      for (const batch of batcher.takeAll()) {
-        yield batch;
-        reserve();
-        waitMaxMs = lingerMs;
-        timeoutAtMs = never;
-      }
+      if (chunk === undefined && sealAtMs === never) throw tooSlow(bodyTimeoutMs);
+      const length = chunk?.value.length ?? 0;
+      let at = 0;
+      reserve(length);
+      do {
+        const turn = hasBegun ? call.turn(0, "bulk") : undefined;
+        if (turn !== undefined) await turn;
+        hasBegun = true;
+        if (chunk === undefined) batcher.seal(false);
+        else at = splitter.addStep(chunk.value, at);
+        reserve(length - at);
+        for (const batch of batcher.takeAll()) {
+          yield batch;
+          reserve(length - at);
+          waitMaxMs = lingerMs;
+          timeoutAtMs = never;
+        }
+      } while (at < length);
       if (chunk !== undefined) next = chunks.next();
     }
     splitter.finish();

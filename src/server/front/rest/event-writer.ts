@@ -4,10 +4,12 @@
  * @module
  */
 import { present, unreachable } from "../../../base/assert.ts";
+import { StepMeter, sharedWork } from "../../../base/steps.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ValueForm } from "../../../wire/record-json.ts";
 import { encodedOnce } from "../../service/feeds.ts";
 import type { BatchesFrame, TailFrame, TailHeartbeat } from "../../service/operations/tail.ts";
+import { type Chunks, chunksOf, collected } from "../frame-writing.ts";
 import { formatPosition, type ReaderPosition, shortDigest } from "./event-ids.ts";
 import { recordMembers } from "./record-json.ts";
 
@@ -54,7 +56,7 @@ export class EventWriter {
   }
 
   /** The events of a frame, in chunks. */
-  write(frame: TailFrame): Iterable<Uint8Array> {
+  write(frame: TailFrame): Chunks {
     if (frame.kind === "batches") return this.#batches(frame);
     const event = this.#status(frame);
     return event === "" ? [] : [Buffer.from(event)];
@@ -104,20 +106,20 @@ export class EventWriter {
     return `event: ${type}\n${idLine}data: ${JSON.stringify(data)}\n\n`;
   }
 
-  #batches(frame: BatchesFrame): Iterable<Uint8Array> {
+  #batches(frame: BatchesFrame): Chunks {
     const followed = this.#stream(frame);
     const { shared, slices } = frame;
     const hasDigests = this.#hasDigests();
     const { chunks, position, id } =
-      shared === undefined
+      shared?.encodings === undefined
         ? this.#records(followed, slices, hasDigests)
         : encodedOnce(shared, this.#formOf(followed, hasDigests), () => {
             const records = this.#records(followed, slices, hasDigests);
-            return { ...records, chunks: [...records.chunks] };
+            return { ...records, chunks: sharedWork(collected(records.chunks)) };
           });
     followed.position = position ?? followed.position;
     this.#lastId = id ?? this.#lastId;
-    return chunks;
+    return Symbol.iterator in chunks ? chunks : chunksOf(chunks);
   }
 
   /** Readers of one form get the same events for the same batches. Most follow one stream, and need no new string. */
@@ -168,7 +170,7 @@ interface RecordIds {
 
 /** The events of some records, and the position and the id of the last one. */
 interface RecordEvents {
-  readonly chunks: Iterable<Uint8Array>;
+  readonly chunks: Chunks;
   readonly position?: ReaderPosition;
   readonly id?: string;
 }
@@ -178,12 +180,17 @@ function* recordChunks(
   slices: readonly BatchSlice[],
   values: ValueForm,
   { before, after, streamId, hasDigests }: RecordIds,
-): Generator<Uint8Array> {
+): Chunks {
+  const meter = new StepMeter();
   let chunk = "";
   for (const slice of slices) {
     const digest = hasDigests ? shortDigest(slice.batch.digest) : undefined;
     let nextOffset = slice.batch.baseOffset + slice.skip;
-    for (const members of recordMembers(slice, values)) {
+    for (const members of recordMembers(slice, values, meter)) {
+      if (members === undefined) {
+        yield undefined;
+        continue;
+      }
       const position = formatPosition({ nextOffset: ++nextOffset, streamId, digest });
       chunk += `id: ${before}${position}${after}\ndata: {"stream":"${name}",${members}}\n\n`;
       if (chunk.length < chunkLength) continue;

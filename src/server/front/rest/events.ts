@@ -19,6 +19,7 @@ import type { Outcome } from "../../service/pipeline.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { type EventEncoder, streamEvents } from "../event-stream.ts";
+import type { Chunks } from "../frame-writing.ts";
 import { problemOf } from "../problems.ts";
 import type { WebRequest } from "../web-request.ts";
 import { parseEventId, type ReaderPosition } from "./event-ids.ts";
@@ -144,7 +145,7 @@ class RestEvents implements EventEncoder {
     this.#streamCount = streamCount;
   }
 
-  encode(frame: TailFrame): Iterable<Uint8Array> {
+  encode(frame: TailFrame): Chunks {
     const first = this.#first;
     if (first === undefined) return this.#writer.write(frame);
     if (first.push(frame) < this.#streamCount) return [];

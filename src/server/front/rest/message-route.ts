@@ -3,23 +3,17 @@
  * @module
  */
 
-import {
-  create,
-  type DescEnum,
-  type DescField,
-  fromJsonString,
-  type Message,
-  ScalarType,
-  toJson,
-} from "@bufbuild/protobuf";
+import { create, type DescEnum, type DescField, type Message, ScalarType, toJson } from "@bufbuild/protobuf";
 import { assert, present } from "../../../base/assert.ts";
+import type { Steps } from "../../../base/steps.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
-import { checkedJsonText } from "../../../protocol/json-text.ts";
+import { decodeJson } from "../../../protocol/json-steps.ts";
 import type { ListStreamsResponse } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { RestRoute, RpcOperation } from "../../service/operation.ts";
 import { clientOperations } from "../../service/operations/all.ts";
 import { noStore } from "../caching.ts";
 import { bodyOf, type FrontContext, type HttpCall } from "../context.ts";
+import { decodeInTurns } from "../in-turns.ts";
 import { restPrefix, unescapedName } from "../paths.ts";
 import type { WebRequest } from "../web-request.ts";
 import { json } from "../web-response.ts";
@@ -55,7 +49,9 @@ export async function serveMessage(
       fields[field] = parameterValue(query, name, fieldOf(route, field));
     else if (ifMissing) throw invalidField(name, rejectsEmpty ? "it is missing or empty" : "it is missing", ifMissing);
   }
-  const request = rest.body ? requestIn(await bodyOf(web, api, call), route, fields) : create(method.input, fields);
+  const request = rest.body
+    ? await decodeInTurns(api, call, requestIn(await bodyOf(web, api, call), route, fields))
+    : create(method.input, fields);
   const response = await api.pipeline.run(route, request as never, call);
   if (rest.response === "stream") return streamResponse(response as StreamResult);
   if (rest.response === "page of streams") return pageResponse(response as ListStreamsResponse, query);
@@ -70,13 +66,13 @@ function withoutLastToken(key: string, value: unknown): unknown {
 }
 
 /** @param inUrl The fields that the path and the query have set. The body may repeat them. */
-function requestIn(body: Uint8Array, { method, rest }: MessageRoute, inUrl: Record<string, unknown>): Message {
+function* requestIn(body: Uint8Array, { method, rest }: MessageRoute, inUrl: Record<string, unknown>): Steps<Message> {
   const schema = method.input;
   if (body.length === 0 && rest.body !== "settings") return create(schema, inUrl);
-  if (rest.body !== "request") return create(schema, { ...inUrl, settings: settingsIn(body) });
+  if (rest.body !== "request") return create(schema, { ...inUrl, settings: yield* settingsIn(body) });
   let message: Message & Record<string, unknown>;
   try {
-    message = fromJsonString(schema, checkedJsonText(schema, body, "reject"));
+    message = yield* decodeJson(schema, body);
   } catch (error) {
     if (error instanceof TailraceError || !(error instanceof Error)) throw error;
     throw invalidField("body", error.message.slice(0, 200), `Send a ${schema.typeName} as JSON`);

@@ -6,7 +6,6 @@
 
 import { create } from "@bufbuild/protobuf";
 import { ReadRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import { encodingTurn } from "../../service/operations/encoding-memory.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { jsonMaxRecords, readQuery } from "../../service/operations/requests.ts";
@@ -68,8 +67,7 @@ export async function readRecords(web: WebRequest, api: FrontContext, call: Http
     if (matchesTag(web.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
   }
   const gzip = mayGzip(call) ? (parts: Uint8Array[]) => api.gzip.whole(call, parts) : undefined;
-  const turns = { take: (bytes: number) => encodingTurn(call, bytes) };
-  const response = await recordsResponse(answer, representation, { turns, headers, gzip });
+  const response = await recordsResponse(answer, representation, { call, headers, gzip });
   // Only the body is left, and each part of it is released when it is sent.
   const length = response instanceof Response ? response.headers.get("content-length") : null;
   if (length !== null) api.responseMemory.correct(call, Number(length));

@@ -3,9 +3,10 @@
  * @module
  */
 
-import { create, fromJsonString, toJson, toJsonString } from "@bufbuild/protobuf";
+import { create, toJson, toJsonString } from "@bufbuild/protobuf";
+import type { Steps } from "../../../base/steps.ts";
 import { invalidField } from "../../../model/errors.ts";
-import { checkedJsonText } from "../../../protocol/json-text.ts";
+import { decodeJson } from "../../../protocol/json-steps.ts";
 import { toCloseReason } from "../../../wire/close-reason.ts";
 import {
   type ListStreamsResponse,
@@ -29,9 +30,9 @@ export function pageResponse({ streams, nextPageToken, stale }: ListStreamsRespo
   return json(JSON.stringify({ ...page, nextPageToken }), { ...uncached, link: `<?${next}>; rel="next"` });
 }
 
-export function settingsIn(body: Uint8Array): StreamSettings {
+export function* settingsIn(body: Uint8Array): Steps<StreamSettings> {
   try {
-    return fromJsonString(StreamSettingsSchema, checkedJsonText(StreamSettingsSchema, body, "reject"));
+    return yield* decodeJson(StreamSettingsSchema, body);
   } catch (error) {
     const why = error instanceof Error ? error.message.slice(0, 200) : "it can't be parsed";
     const hint =

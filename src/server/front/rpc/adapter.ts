@@ -5,7 +5,7 @@
  */
 
 import { ConnectError, createContextKey, createContextValues } from "@connectrpc/connect";
-import { compressedFlag, type UniversalHandler } from "@connectrpc/connect/protocol";
+import { encodeEnvelope, type UniversalHandler } from "@connectrpc/connect/protocol";
 import { readUint32 } from "../../../base/big-endian.ts";
 import { addChunk } from "../../../base/chunks.ts";
 import type { Exchange, ResponseHeaders } from "../../../http/exchange.ts";
@@ -43,10 +43,12 @@ export const callKey = createContextKey<HttpCall | undefined>(undefined, { descr
 
 export interface CallHandler {
   readonly handler: UniversalHandler;
-  /** Throws if an uncompressed message must not be decoded. */
-  readonly check: (message: Uint8Array) => void;
-  /** Resolves when a message may be decoded. */
-  readonly turn?: ((message: Uint8Array) => Promise<void> | undefined) | undefined;
+  /**
+   * Resolves with the bytes that the handler should decode in place of a message, once it may do so. Rejects if the
+   * message must not be decoded.
+   * @param flags Of its envelope.
+   */
+  readonly prepare: (message: Uint8Array, flags?: number) => Promise<Uint8Array>;
 }
 
 type Chunks = AsyncIterable<Uint8Array>;
@@ -61,7 +63,7 @@ export async function serveByConnect(
   api: AdapterContext,
   call: HttpCall,
   kind: RequestKind,
-  { handler, check, turn }: CallHandler,
+  { handler, prepare }: CallHandler,
   isHalfDuplex = false,
 ): Promise<Outcome> {
   const { channel: exchange } = call;
@@ -83,16 +85,16 @@ export async function serveByConnect(
     let request = methodKind === "unary" ? checkedRequest(body, call) : body;
     if (isText) {
       header.set("content-type", binaryTypeOf(exchange.contentType));
-      request = decodedText(request, explain);
+      request = decodedText(request, explain, () => call.turn(0, "bulk"));
     }
     // A proxy stops sending the request once the response begins, so the request is received first.
     if (isHalfDuplex) request = wholeRequest(api, call, request);
     // The connect-es handler gets only whole messages. It would keep each chunk, and allocate a declared length at once.
-    if (kind.isEnveloped) request = wholeEnvelopes(request, api.limits.requestMaxBytes, { check, turn });
+    if (kind.isEnveloped) request = wholeEnvelopes(request, api.limits.requestMaxBytes, prepare);
     else if (exchange.method !== "GET") {
       // A unary Connect call may have any HTTP content encoding. The connect-es handler gets the decoded body.
       request = wholeRequest(api, call, request, header.get(encodingHeader), header.get("content-length"));
-      request = checked(request, check, turn);
+      request = prepared(request, prepare);
     }
     if (!kind.isEnveloped) {
       header.delete(encodingHeader);
@@ -180,24 +182,21 @@ async function* wholeRequest(
   yield bytes.length === 0 ? bytes : await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory.of(call) });
 }
 
-async function* checked(messages: Chunks, check: CallHandler["check"], turn: CallHandler["turn"]): Chunks {
-  for await (const message of messages) {
-    await turn?.(message);
-    check(message);
-    yield message;
-  }
+async function* prepared(messages: Chunks, prepare: CallHandler["prepare"]): Chunks {
+  for await (const message of messages) yield prepare(message);
 }
 
 /** Yields each message with its prefix. One that is too large or truncated is left to the handler to reject. */
-async function* wholeEnvelopes(body: Chunks, maxBytes: number, { check, turn }: Omit<CallHandler, "handler">): Chunks {
+async function* wholeEnvelopes(body: Chunks, maxBytes: number, prepare: CallHandler["prepare"]): Chunks {
   const chunks: Uint8Array[] = [];
   let missingBytes = prefixBytes;
   let hasPrefix = false;
   const take = async () => {
     const envelope = joined(chunks.splice(0));
-    await turn?.(envelope);
-    if (((envelope[0] ?? 0) & compressedFlag) === 0) check(envelope.subarray(prefixBytes));
-    return envelope;
+    const message = envelope.subarray(prefixBytes);
+    const flags = envelope[0] ?? 0;
+    const bytes = await prepare(message, flags);
+    return bytes === message ? envelope : encodeEnvelope(flags, bytes);
   };
   for await (const chunk of body) {
     for (let at = 0; at < chunk.length; ) {

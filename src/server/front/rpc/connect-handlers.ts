@@ -11,7 +11,6 @@ import { assert, present } from "../../../base/assert.ts";
 import { compressions, compressionsWithin } from "../../../protocol/compression.ts";
 import { jsonTextDecoder } from "../../../protocol/json-text.ts";
 import { queryIn } from "../../../protocol/protocols.ts";
-import { checkFields } from "../../../protocol/request-fields.ts";
 import type { ReadRequest, ReadResponse, TailRequest } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import {
   AppendRequestSchema,
@@ -22,24 +21,22 @@ import {
 import { type Record, RecordsSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { appendMethod, appendStreamMethod, undecodedRecords } from "../../../wire/undecoded-records.ts";
 import type { Call } from "../../service/call/call.ts";
-import { decodingCost } from "../../service/decoding-cost.ts";
 import type { RpcOperation } from "../../service/operation.ts";
-import { encodingTurn } from "../../service/operations/encoding-memory.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { AppendCommand } from "../../service/operations/requests.ts";
 import { appendCommand, jsonMaxRecords, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import type { Encoding } from "../../service/operations/responses.ts";
-import { appendResponse, readResponse } from "../../service/operations/responses.ts";
+import { appendResponse } from "../../service/operations/responses.ts";
 import { cacheControl } from "../caching.ts";
-import { decodingTurn, type FrontContext, type HttpCall } from "../context.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import { encodeInTurns } from "../in-turns.ts";
 import { type CallHandler, callKey } from "./adapter.ts";
+import { binaryReadResponse, jsonReadResponse, responseEncoder } from "./read-response.ts";
+import { actualRequest, RequestMessages } from "./request-messages.ts";
 import { tailSender } from "./tail-sender.ts";
 
 /** Returns the handler for a call. */
-export type ConnectHandlers = (call: HttpCall, encoding: Encoding) => CallHandler;
-
-/** An idle call that holds counted memory may be ended, which is not worth it for a message of this size. */
-const uncountedMaxBytes = 16 << 10;
+export type ConnectHandlers = (call: HttpCall, encoding: Encoding) => CallHandler & Pick<RequestMessages, "check">;
 
 interface Conversion {
   /** The method as connect-es should decode it. */
@@ -57,38 +54,20 @@ export function connectHandlers(api: FrontContext, operation: RpcOperation, read
   const forJson = handlerOf(api, json ?? plain, readMaxBytes);
   const shared = { json: forJson, protobuf: protobuf === undefined ? forJson : handlerOf(api, protobuf, readMaxBytes) };
   return (call, encoding) => {
-    const { input, methodKind } = shared[encoding].method;
+    const { method } = shared[encoding];
     const isAppend = operation === logService.append || operation === logService.appendStream;
-    const isKept = !isAppend && operation !== logService.tail && methodKind !== "bidi_streaming";
+    const isKept = !isAppend && operation !== logService.tail && method.methodKind !== "bidi_streaming";
     const memory = api.bodyMemory.of(call);
     const rules = {
       isJson: encoding === "json",
       limits: isAppend ? api.limits : undefined,
       memory: isKept ? memory : undefined,
     };
-    let lastBytes = 0;
-    const check = (message: Uint8Array) => {
-      try {
-        checkFields(input, message, rules);
-        if (methodKind !== "bidi_streaming") return;
-        // connect-es retains a message until the next one arrives.
-        memory.release(lastBytes);
-        lastBytes = message.length > uncountedMaxBytes ? message.length : 0;
-        if (lastBytes > 0) memory.reserve(lastBytes);
-      } catch (error) {
-        throw api.mapError(error, call.context);
-      }
-    };
-    const turn = (message: Uint8Array) => {
-      if (methodKind !== "bidi_streaming") return decodingTurn(call, message);
-      // The body stops counting a streamed message as soon as it is complete.
-      memory.reserve(message.length);
-      return Promise.resolve(call.turn(message.length)).finally(() => memory.release(message.length));
-    };
-    if (!hasCompressedMessages(call)) return { handler: shared[encoding], check, turn };
+    const { check, prepare } = new RequestMessages(api, call, method, rules);
+    if (!hasCompressedMessages(call)) return { handler: shared[encoding], check, prepare };
     // connect-es doesn't tell a decompressor its call, whose memory the output must count in.
-    const counted = compressionsWithin(memory, check);
-    return { handler: handlerOf(api, { json, protobuf }[encoding] ?? plain, readMaxBytes, counted), check, turn };
+    const counted = compressionsWithin(memory, prepare);
+    return { handler: handlerOf(api, { json, protobuf }[encoding] ?? plain, readMaxBytes, counted), check, prepare };
   };
 }
 
@@ -111,7 +90,7 @@ function handlerOf(
   const unary = async (request: never, context: HandlerContext) => {
     const call = callOf(context);
     try {
-      return await run(request, call, context);
+      return await run(actualRequest(call, request) as never, call, context);
     } catch (error) {
       throw api.mapError(error, call.context);
     }
@@ -119,16 +98,22 @@ function handlerOf(
   async function* streaming(request: never, context: HandlerContext) {
     const call = callOf(context);
     try {
-      yield* (await run(request, call, context)) as AsyncIterable<unknown>;
+      const actual =
+        method.methodKind === "bidi_streaming" ? actualRequests(call, request) : actualRequest(call, request);
+      yield* (await run(actual as never, call, context)) as AsyncIterable<unknown>;
     } catch (error) {
       throw api.mapError(error, call.context);
     }
   }
-  // The connect-es serialization accepts `textDecoder`, although the router's option type doesn't declare it.
-  const jsonOptions = { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(method) };
+  // The connect-es serialization accepts these two codecs, although the router's option type doesn't declare them.
+  const jsonOptions = { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(method), textEncoder: responseEncoder };
   const router = createConnectRouter({ acceptCompression: [...accepted], readMaxBytes, jsonOptions });
   router.rpc(method, (method.methodKind === "unary" ? unary : streaming) as never);
   return present(router.handlers[0], "the router has the RPC");
+}
+
+async function* actualRequests(call: HttpCall, messages: AsyncIterable<Message>): AsyncIterable<Message> {
+  for await (const message of messages) yield actualRequest(call, message);
 }
 
 function callOf(context: HandlerContext): HttpCall {
@@ -146,7 +131,10 @@ function recordConversion(api: FrontContext, operation: RpcOperation, encoding: 
   const commandOf = (request: Message): AppendCommand => {
     const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
     assert(isAppend, "the request is an append");
-    const command = appendCommand(request, isJson ? encoded(request.records) : undecodedRecords(request));
+    const command = appendCommand(
+      request,
+      isJson && !request.$unknown ? encoded(request.records) : undecodedRecords(request),
+    );
     dropFields(request);
     return command;
   };
@@ -179,7 +167,7 @@ function recordConversion(api: FrontContext, operation: RpcOperation, encoding: 
         async *run(request: TailRequest, call, context) {
           const query = tailQuery(request, limits);
           dropFields(request);
-          const send = tailSender(call.channel, context.responseHeader, query.form, encoding);
+          const send = tailSender(call, context.responseHeader, query.form, encoding);
           await pipeline.run(logService.tail, { ...query, send }, call);
         },
       };
@@ -199,14 +187,14 @@ async function readOnce(
   const isLimited = encoding === "json" && query.form === "records";
   const maxRecords = isLimited ? Math.min(query.maxRecords ?? jsonMaxRecords, jsonMaxRecords) : query.maxRecords;
   const result = await api.pipeline.run(logService.read, { ...query, maxRecords }, call);
-  if (encoding === "json") await encodingTurn(call, decodingCost(result.batches));
   if (context.requestMethod === "GET") {
     context.responseHeader.set(
       "cache-control",
       cacheControl(api, result, { stream: query.stream, streamId: query.streamId }),
     );
   }
-  return readResponse(result, query.form, encoding);
+  if (encoding === "protobuf") return binaryReadResponse(result, query.form);
+  return encodeInTurns(call, jsonReadResponse(result, query.form, context.signal));
 }
 
 /** connect-es keeps a request until its call ends, and the decoded fields may be far larger than the counted bytes. */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import fc from "../../../../test/support/properties.ts";
+import { atOnce } from "../../../base/steps.ts";
 import { AppendRequestSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { splitRecords } from "../../../wire/split-records.ts";
 import { appendCommand } from "../../service/operations/requests.ts";
@@ -20,21 +21,21 @@ const condition = fc.record(
 );
 
 function expected(request: Uint8Array) {
-  const { records, rest } = splitRecords(request);
+  const { records, rest } = atOnce(splitRecords(request));
   return appendCommand(fromBinary(AppendRequestSchema, rest), records, request);
 }
 
 test("a request with only records and a stream decodes to the same command as with protobuf-es", () => {
   const same = (init: MessageInitShape<typeof AppendRequestSchema>) => {
     const request = toBinary(AppendRequestSchema, create(AppendRequestSchema, init));
-    assert.deepEqual(decodeAppend(request), expected(request));
+    assert.deepEqual(atOnce(decodeAppend(request)), expected(request));
   };
   fc.assert(fc.property(records, stream, (records, stream) => same({ records, stream })));
   fc.assert(fc.property(records, stream, condition, (records, stream, rest) => same({ records, stream, ...rest })));
 });
 
 test("a stream name that is not UTF-8, or occurs twice, is left to protobuf-es", () => {
-  assert.throws(() => decodeAppend(Uint8Array.of(0x12, 1, 0xff)), { reason: "invalid_field" });
-  assert.throws(() => decodeAppend(Uint8Array.of(0x12, 2, 0x61)), { reason: "invalid_field" });
-  assert.equal(decodeAppend(Uint8Array.of(0x12, 1, 0x61, 0x12, 1, 0x62)).stream, "b");
+  assert.throws(() => atOnce(decodeAppend(Uint8Array.of(0x12, 1, 0xff))), { reason: "invalid_field" });
+  assert.throws(() => atOnce(decodeAppend(Uint8Array.of(0x12, 2, 0x61))), { reason: "invalid_field" });
+  assert.equal(atOnce(decodeAppend(Uint8Array.of(0x12, 1, 0x61, 0x12, 1, 0x62))).stream, "b");
 });

@@ -4,10 +4,12 @@
  * @module
  */
 
-import { type DescMessage, fromBinary, isMessage, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { type DescMessage, isMessage, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { assert } from "../../../base/assert.ts";
 import { recycle } from "../../../base/buffer-pool.ts";
+import { atOnce, type Steps, stepBytes } from "../../../base/steps.ts";
 import { errorMessageOf } from "../../../base/thrown.ts";
+import { decodeBinary } from "../../../protocol/binary-steps.ts";
 import type { HeldBody } from "../../../protocol/body-memory.ts";
 import { envelopedChunks, type Serialized } from "../../../protocol/framing.ts";
 import { checkFields } from "../../../protocol/request-fields.ts";
@@ -21,6 +23,7 @@ import {
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { malformedRequest, splitRecords } from "../../../wire/split-records.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
+import { encodedOnce } from "../../service/feeds.ts";
 import type { RpcOperation } from "../../service/operation.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../service/operations/requests.ts";
@@ -28,7 +31,8 @@ import { appendResponseBytes, readResponseParts, tailResponseParts } from "../..
 import { streamService } from "../../service/operations/streams.ts";
 import type { TailFrame } from "../../service/operations/tail.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import { sharedChunks, writeChunks } from "../frame-writing.ts";
+import { writeChunks } from "../frame-writing.ts";
+import { decodeInTurns } from "../in-turns.ts";
 
 /** Serves a call on serialized messages. */
 export type HotHandler =
@@ -44,12 +48,16 @@ export function hotHandlers(api: FrontContext): ReadonlyMap<Endpoint, HotHandler
   const { pipeline, limits } = api;
   const append: HotHandler = {
     kind: "unary",
-    serve: (request, call) => pipeline.run(logService.append, decodeAppend(request), call),
+    serve(request, call) {
+      const command = decodeInTurns(api, call, decodeAppend(request));
+      if (command instanceof Promise) return command.then((decoded) => pipeline.run(logService.append, decoded, call));
+      return pipeline.run(logService.append, command, call);
+    },
   };
   const appendStream: HotHandler = {
     kind: "bidi_streaming",
     async *serve(requests, call) {
-      for await (const receipt of await pipeline.run(logService.appendStream, commandsOf(requests), call)) {
+      for await (const receipt of await pipeline.run(logService.appendStream, commandsOf(api, call, requests), call)) {
         yield encodeAppendStreamResponse(appendResponseBytes(receipt));
       }
     },
@@ -57,7 +65,7 @@ export function hotHandlers(api: FrontContext): ReadonlyMap<Endpoint, HotHandler
   const read: HotHandler = {
     kind: "unary",
     async serve(request, call) {
-      const message = parse(ReadRequestSchema, request, call.body);
+      const message = await decodeInTurns(api, call, parse(ReadRequestSchema, request, call.body));
       const query = { ...readQuery(message, limits, "stored"), message };
       const result = await pipeline.run(logService.read, query, call);
       const { channel: exchange } = call;
@@ -67,14 +75,17 @@ export function hotHandlers(api: FrontContext): ReadonlyMap<Endpoint, HotHandler
   };
   const tail: HotHandler = {
     kind: "server_streaming",
-    serve(request, call) {
+    async serve(request, call) {
       const { channel: exchange } = call;
-      const query = tailQuery(parse(TailRequestSchema, request), limits);
+      const query = tailQuery(await decodeInTurns(api, call, parse(TailRequestSchema, request)), limits);
       const { form } = query;
       const send = (frame: TailFrame) => {
         const encode = () => envelopedChunks(tailResponseParts(frame, form));
         const isShared = frame.kind === "batches" && frame.shared?.encodings !== undefined;
-        return writeChunks(exchange, isShared ? sharedChunks(frame, `rpc ${form} ${frame.stream}`, encode) : encode());
+        return writeChunks(
+          call,
+          isShared ? encodedOnce(frame.shared, `rpc ${form} ${frame.stream}`, encode) : encode(),
+        );
       };
       const onSent = exchange.copiesChunks ? recycleBatches : undefined;
       return pipeline.run(logService.tail, { ...query, send, onSent }, call);
@@ -97,7 +108,8 @@ function onMessages(api: FrontContext, operation: RpcOperation): HotHandler {
   return {
     kind: "unary",
     async serve(request, call) {
-      const response = await api.pipeline.run(operation, parse(input, request, call.body) as never, call);
+      const message = await decodeInTurns(api, call, parse(input, request, call.body));
+      const response = await api.pipeline.run(operation, message as never, call);
       assert(isMessage(response, output), "the operation returns its response message");
       return toBinary(output, response);
     },
@@ -113,10 +125,10 @@ const decoder = new TextDecoder();
  * Decodes a serialized AppendRequest. Most requests have only records and a stream name, and are decoded without
  * protobuf-es.
  */
-export function decodeAppend(request: Uint8Array): AppendCommand {
-  const { records, rest } = splitRecords(request);
+export function* decodeAppend(request: Uint8Array): Steps<AppendCommand> {
+  const { records, rest } = yield* splitRecords(request);
   const stream = rest[0] === streamTag && rest[1] === rest.length - 2 ? shortAscii(rest.subarray(2)) : undefined;
-  if (stream === undefined) return appendCommand(parse(AppendRequestSchema, rest), records, request);
+  if (stream === undefined) return appendCommand(yield* parse(AppendRequestSchema, rest), records, request);
   return {
     stream,
     streamId: undefined,
@@ -136,17 +148,29 @@ function shortAscii(bytes: Uint8Array): string | undefined {
 }
 
 /** A generator would retain its last request for as long as the call is idle. */
-function commandsOf(requests: AsyncIterable<Uint8Array>): AsyncIterable<() => AppendCommand> {
+function commandsOf(
+  api: FrontContext,
+  call: HttpCall,
+  requests: AsyncIterable<Uint8Array>,
+): AsyncIterable<() => AppendCommand> {
   const iterator = requests[Symbol.asyncIterator]();
-  const deferred = (result: IteratorResult<Uint8Array>): IteratorResult<() => AppendCommand> => {
+  type Deferred = IteratorResult<() => AppendCommand>;
+  const deferred = (result: IteratorResult<Uint8Array>): Deferred | Promise<Deferred> => {
     if (result.done === true) return result;
-    const value = () => {
-      const { records, rest } = splitRecords(result.value);
-      return appendCommand(parse(AppendStreamRequestSchema, rest), records);
-    };
-    return { done: false, value };
+    const { length } = result.value;
+    const steps = decodeStreamed(result.value);
+    if (length <= stepBytes) return { done: false, value: () => atOnce(steps) };
+    return Promise.resolve(decodeInTurns(api, call, steps, length)).then((command) => ({
+      done: false,
+      value: () => command,
+    }));
   };
   return { [Symbol.asyncIterator]: () => ({ next: () => iterator.next().then(deferred) }) };
+}
+
+function* decodeStreamed(request: Uint8Array): Steps<AppendCommand> {
+  const { records, rest } = yield* splitRecords(request);
+  return appendCommand(yield* parse(AppendStreamRequestSchema, rest), records);
 }
 
 /**
@@ -157,10 +181,14 @@ function recycleBatches(slices: readonly BatchSlice[]): void {
   for (const { batch } of slices) recycle(batch.payload);
 }
 
-function parse<Schema extends DescMessage>(schema: Schema, bytes: Uint8Array, memory?: HeldBody): MessageShape<Schema> {
-  checkFields(schema, bytes, { memory });
+function* parse<Schema extends DescMessage>(
+  schema: Schema,
+  bytes: Uint8Array,
+  memory?: HeldBody,
+): Steps<MessageShape<Schema>> {
+  yield* checkFields(schema, bytes, { memory });
   try {
-    return fromBinary(schema, bytes);
+    return yield* decodeBinary(schema, bytes);
   } catch (error) {
     throw malformedRequest(errorMessageOf(error));
   }

@@ -20,7 +20,7 @@ import { findSuccessor } from "../stream-by-name.ts";
 import { countAppend, holdForAppend } from "./append.ts";
 import { withOwnProducer } from "./own-producer.ts";
 import type { AppendCommand } from "./requests.ts";
-import { authorizeOptions, passGate, streamForAppend } from "./stream-for-append.ts";
+import { authorizeOptions, checkAhead, passGate, streamForAppend } from "./stream-for-append.ts";
 
 /**
  * An immediate rejection (a limit, a deleted stream, a full disk) arrives within this many microtask turns. The next
@@ -204,6 +204,8 @@ class Intake {
     const gate = passGate(this.#api, command, this.#call);
     if (gate !== undefined) await gate;
     const stream = await this.#streamOf(command);
+    const checking = checkAhead(this.#api, command, stream, this.#call);
+    if (checking !== undefined) await checking;
     if (this.#isStopped) return;
     this.#call.fate = "unknown";
     const span = this.#call.span?.nextAppend();

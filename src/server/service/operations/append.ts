@@ -9,7 +9,14 @@ import { findSuccessor } from "../stream-by-name.ts";
 import { withOwnProducer } from "./own-producer.ts";
 import type { AppendCommand } from "./requests.ts";
 import { appendResponseBytes } from "./responses.ts";
-import { authorizeOptions, knownStream, otherMediaType, passGate, streamForAppend } from "./stream-for-append.ts";
+import {
+  authorizeOptions,
+  checkAhead,
+  knownStream,
+  otherMediaType,
+  passGate,
+  streamForAppend,
+} from "./stream-for-append.ts";
 
 /** The result of an append: from the local stream, or a serialized AppendResponse from another node. */
 type Appended = AppendResult | Uint8Array;
@@ -28,6 +35,8 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
   const gate = passGate(api, command, call);
   if (gate !== undefined) await gate;
   let stream = knownStream(api, command, call) ?? (await call.raceDeadline(streamForAppend(api, command, call)));
+  const checking = checkAhead(api, command, stream, call);
+  if (checking !== undefined) await checking;
   call.fate = "unknown";
   const appending = appendAtLeader(command, options, (response) => response);
   for (let isLast = streamId !== undefined; ; isLast = true) {

@@ -1,12 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { toBinary } from "@bufbuild/protobuf";
+import { byteLengthOf } from "../../../base/bytes.ts";
 import { BatchKind, type StoredBatch } from "../../../model/batch.ts";
 import { builtInSettings } from "../../../model/stream-settings.ts";
-import { ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import type { ResponseForm } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
-import { readResponse } from "./responses.ts";
+import { readResponseParts } from "./responses.ts";
 
 const positions = 2 ** 53 - 1e6;
 
@@ -34,6 +33,6 @@ for (const form of ["records", "payload", "stored"] satisfies ResponseForm[])
     const batches = fittingBatches(slices, form, responseMaxBytes(4 << 20));
     const ends = { streamId: positions, nextOffset: positions, logStart: 0, highWatermark: positions };
     const answer = { batches, ...ends, lagMs: 1, keeping: builtInSettings, isImmutable: false, closeReason: undefined };
-    const { length } = toBinary(ReadResponseSchema, readResponse(answer, form, "protobuf"));
+    const length = byteLengthOf(readResponseParts(answer, form));
     assert.ok(length <= 4 << 20 && length > 2 << 20, `${length} bytes`);
   });

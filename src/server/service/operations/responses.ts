@@ -4,9 +4,8 @@
  */
 
 import { create, toBinary } from "@bufbuild/protobuf";
-import type { AppendResult, BatchSlice } from "../../../stream/types.ts";
+import type { AppendResult } from "../../../stream/types.ts";
 import { encodeAppendResponse } from "../../../wire/append-response.ts";
-import { type BatchForm, toBatchMessage } from "../../../wire/batch-message.ts";
 import { encodeReadBatches, encodeTailBatch } from "../../../wire/batch-responses.ts";
 import { closedFields, fromCloseReason } from "../../../wire/close-reason.ts";
 import {
@@ -18,7 +17,6 @@ import {
   type TailResponse,
   TailResponseSchema,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import type { Batch } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import type { ReadOutput } from "./read.ts";
@@ -57,9 +55,9 @@ export function appendResponseBytes(result: AppendResult): Uint8Array {
     : encodeAppendResponse(result);
 }
 
-export function readResponse(result: ReadOutput, form: ResponseForm, encoding: Encoding): ReadResponse {
+/** The fields of a ReadResponse besides its batches, which are serialized separately. */
+export function readResponse(result: ReadOutput): ReadResponse {
   return create(ReadResponseSchema, {
-    batches: result.batches.map((slice) => batchMessage(slice, form, encoding)),
     streamId: fromPosition(result.streamId),
     nextOffset: fromPosition(result.nextOffset),
     digest: result.digest,
@@ -79,16 +77,7 @@ const endReasons = {
   reconnect: TailEndReason.RECONNECT,
 };
 
-/** The messages of a frame: one for each batch. */
-export function tailResponses(frame: TailFrame, form: ResponseForm, encoding: Encoding): TailResponse[] {
-  if (frame.kind !== "batches") return [statusResponse(frame)];
-  return frame.slices.map((slice) => {
-    const value = batchMessage(slice, form, encoding);
-    return create(TailResponseSchema, { stream: frame.stream, frame: { case: "batch", value } });
-  });
-}
-
-function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
+export function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
   switch (frame.kind) {
     case "heartbeat": {
       const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest, unchecked, stale } = frame.heartbeat;
@@ -135,15 +124,10 @@ function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
   }
 }
 
-function batchMessage({ batch, skip, take }: BatchSlice, form: ResponseForm, encoding: Encoding): Batch {
-  const batchForm: BatchForm = form === "records" && encoding === "protobuf" ? "recordBytes" : form;
-  return toBatchMessage(batch, skip, take, batchForm);
-}
-
 /** A serialized ReadResponse, in parts. */
 export function readResponseParts(result: ReadOutput, form: ResponseForm): Uint8Array[] {
   const parts = encodeReadBatches(result.batches, form);
-  parts.push(toBinary(ReadResponseSchema, readResponse({ ...result, batches: [] }, form, "protobuf")));
+  parts.push(toBinary(ReadResponseSchema, readResponse(result)));
   return parts;
 }
 

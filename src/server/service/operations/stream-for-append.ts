@@ -4,12 +4,14 @@
  * @module
  */
 
-import { mediaTypeOf } from "../../../model/content-type.ts";
+import { runSteps } from "../../../base/steps.ts";
+import { isJsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { hasDueTimes } from "../../../model/due-time.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { settingsInUse } from "../../../model/stream-settings.ts";
+import { checkValuesAhead } from "../../../model/value-checks.ts";
 import { withDefaults } from "../../../model/with-defaults.ts";
 import { emptyState } from "../../../replica/types.ts";
 import type { ServedStream } from "../../../routing/served-stream.ts";
@@ -60,6 +62,22 @@ export function passGate(api: ApiContext, command: AppendCommand, call: Call): P
   return call.race(features.check(ofSettings, action).then(() => features.use(used, action)));
 }
 
+/** A smaller batch is checked in one step, and so stays ahead of its client's later appends. */
+const checkedAtOnceMaxBytes = 128 << 10;
+
+/** Checks the values of a large batch in the client's turns: see `value-checks.ts`. */
+export function checkAhead(
+  { limits }: ApiContext,
+  { payload, options }: AppendCommand,
+  stream: { readonly settings: Partial<StreamSettings>; readonly isLedElsewhere?: boolean },
+  call: Call,
+): Promise<void> | void {
+  if (payload.length <= checkedAtOnceMaxBytes || stream.isLedElsewhere) return;
+  const isJson = isJsonType(stream.settings.contentType ?? "");
+  if (!isJson && !hasDueTimes(payload)) return;
+  return runSteps(checkValuesAhead(payload, limits, options.field ?? "batch", isJson), () => call.turn(0, "bulk"));
+}
+
 /** The synchronous fast path. Undefined if the lookup would wait or fail; `streamForAppend` handles these cases. */
 export function knownStream(
   api: ApiContext,
@@ -93,6 +111,8 @@ async function findOrCreate(api: ApiContext, command: AppendCommand, call: Call)
     if (!isNotFound(error)) throw error;
   }
   const { newStreamSettings, limits } = api;
+  const checking = checkAhead(api, command, { settings: withDefaults(streams.defaults, name, settings) }, call);
+  if (checking !== undefined) await checking;
   const overQuota = () => streams.quotas.rejectionOfFirst(name, command.payload.length);
   // Another node may have freed space, or raised the quota.
   if (overQuota()) await call.race(Promise.all([streams.quotas.refresh(), streams.caughtUp(call, name)]));

@@ -72,7 +72,7 @@ test("clients get equal time, whatever the number and the length of their steps"
   const { done, flood } = newThread();
   await Promise.all([flood("long", 20, 10), flood("short", 2_000, 0.25)]);
   const shortMs = 0.25 * (done.lastIndexOf("long") - 19);
-  assert.ok(Math.abs(shortMs - 200) <= 25, `${shortMs}`);
+  assert.ok(Math.abs(shortMs - 200) <= soleQuantumMs + 10, `${shortMs}`);
 });
 
 test("the event loop runs after each quantum, which is longer for a sole client", async () => {

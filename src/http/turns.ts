@@ -16,7 +16,7 @@ import { ActiveClients } from "./active-clients.ts";
 
 export const quantumMs = 2;
 /** For a client that has the cluster to itself. A longer quantum makes larger batches. */
-export const soleQuantumMs = 8;
+export const soleQuantumMs = 20;
 /** Limit on a round, however many clients there are. */
 export const roundMaxMs = 25;
 /** A longer step is probably a pause of the whole process, which the client didn't cause. */

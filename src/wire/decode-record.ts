@@ -15,6 +15,7 @@ import {
   keyTag,
   lastField,
   nanosTag,
+  onlyValue,
   secondsTag,
   timeTag,
   valueTag,
@@ -31,6 +32,8 @@ export interface DecodedRecord {
 const noBytes = new Uint8Array(0);
 
 export function decodeRecord(payload: Uint8Array, start: number, end: number): DecodedRecord {
+  const value = onlyValue(payload, start, end);
+  if (value !== undefined) return { key: undefined, value, headers: [], time: undefined };
   const headers = [];
   let seconds: number | undefined;
   let nanos = 0;

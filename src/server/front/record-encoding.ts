@@ -3,6 +3,7 @@
  * @module
  */
 import { toJson, toJsonString } from "@bufbuild/protobuf";
+import { base64Encode } from "@bufbuild/protobuf/wire";
 import { TimestampSchema } from "@bufbuild/protobuf/wkt";
 import { StepMeter, type Steps, stepBytes } from "../../base/steps.ts";
 import { eachRecord, recordsWithin, sliceRecords, valueBounds } from "../../model/records.ts";
@@ -155,8 +156,13 @@ export function* addRecordsJson(
 
 /** Empty values are omitted. */
 function rpcRecordJson({ key, headers, value, time }: DecodedRecord): string {
-  const unlessEmpty = (bytes: Uint8Array) => (bytes.length === 0 ? "" : valueMember(bytes));
-  return `{${(keyMember(key) + headersMember(headers, unlessEmpty) + unlessEmpty(value) + timeMember(time)).slice(1)}}`;
+  const before = keyMember(key) + headersMember(headers, unlessEmpty);
+  if (value.length === 0) return `{${(before + timeMember(time)).slice(1)}}`;
+  return `{${before && `${before.slice(1)},`}"value":"${base64Of(value)}"${timeMember(time)}}`;
+}
+
+function unlessEmpty(value: Uint8Array): string {
+  return value.length === 0 ? "" : valueMember(value);
 }
 
 /** The value comes first, and empty values are shown. */
@@ -181,7 +187,8 @@ function timeMember(time: DecodedRecord["time"]): string {
   return time === undefined ? "" : `,"time":"${toJson(TimestampSchema, time)}"`;
 }
 
-/** On Node, the encoder of protobuf-es is slow. */
-function base64Of(bytes: Uint8Array): string {
-  return bytes.length === 0 ? "" : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64");
-}
+/** Without a native `toBase64`, the encoder of protobuf-es is slow. */
+const base64Of: (bytes: Uint8Array) => string =
+  "toBase64" in noBytes
+    ? base64Encode
+    : ({ buffer, byteOffset, length }) => Buffer.from(buffer, byteOffset, length).toString("base64");

@@ -51,7 +51,8 @@ export function* wholePayload(body: Uint8Array, format: BodyFormat): Steps<Uint8
     if (at < body.length) yield Math.max(0, writer.byteLength + splitter.partialBytes - heldBytes);
   }
   splitter.finish();
-  return writer.take();
+  // A payload that will be rejected is not worth a copy.
+  return 2 * writer.byteLength > payloadMaxBytes ? writer.view : writer.take();
 }
 
 export function splitterFor({ split, fields }: BodyFormat, valueMaxBytes: number, onValue: OnValue): Splitter {

@@ -21,6 +21,8 @@ const loopCopyMaxBytes = 32;
 const batchFieldsBytes = 32;
 const noBytes = new Uint8Array(0);
 
+type TextSink = Pick<TextParts, "add">;
+
 /** Encodes text, in buffers of a suitable size for the socket. */
 export class TextParts {
   readonly #encoding: "utf8" | "latin1";
@@ -115,7 +117,7 @@ function copyValues(run: Uint8Array, terminator: number | undefined, into: Uint8
 }
 
 /** Adds a `Batch` in protobuf's JSON, as protobuf-es writes it. */
-export function* addBatchJson(text: TextParts, meter: StepMeter, slice: BatchSlice, form: ResponseForm): Steps<void> {
+export function* addBatchJson(text: TextSink, meter: StepMeter, slice: BatchSlice, form: ResponseForm): Steps<void> {
   const { batch, skip, take } = slice;
   text.add("{");
   if (form === "records" && take > 0) {
@@ -137,7 +139,7 @@ export function* addBatchJson(text: TextParts, meter: StepMeter, slice: BatchSli
 
 /** Adds the member `records` of a `Batch`, and a comma. */
 export function* addRecordsJson(
-  text: TextParts,
+  text: TextSink,
   meter: StepMeter,
   slice: BatchSlice,
   recordJson: (record: DecodedRecord) => string,

@@ -13,7 +13,7 @@ import { type ReadResponse, ReadResponseSchema } from "../../../wire/gen/tailrac
 import type { ReadOutput } from "../../service/operations/read.ts";
 import type { ResponseForm } from "../../service/operations/requests.ts";
 import { readResponse } from "../../service/operations/responses.ts";
-import { addBatchJson, TextParts } from "../record-encoding.ts";
+import { addBatchJson } from "../record-encoding.ts";
 
 export function binaryReadResponse(result: ReadOutput, form: ResponseForm): ReadResponse {
   const response = readResponse(result);
@@ -24,7 +24,12 @@ export function binaryReadResponse(result: ReadOutput, form: ResponseForm): Read
 /** Returns a placeholder, which `responseEncoder` replaces. It is valid until `signal` aborts. */
 export function* jsonReadResponse(result: ReadOutput, form: ResponseForm, signal: AbortSignal): Steps<ReadResponse> {
   if (result.batches.length === 0) return readResponse(result);
-  const text = new TextParts();
+  let json = "";
+  const text = {
+    add(more: string) {
+      json += more;
+    },
+  };
   const meter = new StepMeter();
   for (const slice of result.batches) {
     text.add(slice === result.batches[0] ? '{"batches":[' : ",");
@@ -34,13 +39,13 @@ export function* jsonReadResponse(result: ReadOutput, form: ResponseForm, signal
   signal.throwIfAborted();
   // No real response looks like this: a batch has a time and a digest.
   const key = `{"batches":[{"index":"${++placeholders}"}]}`;
-  serialized.set(key, text.take());
+  serialized.set(key, json);
   signal.addEventListener("abort", () => serialized.delete(key));
   return create(ReadResponseSchema, { batches: [{ index: BigInt(placeholders) }] });
 }
 
 /** The JSON of responses, by the JSON of their placeholders. */
-const serialized = new Map<string, Uint8Array[]>();
+const serialized = new Map<string, string>();
 let placeholders = 0;
 const encoder = new TextEncoder();
 
@@ -48,9 +53,9 @@ const encoder = new TextEncoder();
 export const responseEncoder = {
   encode(json: string): Uint8Array {
     if (!json.startsWith('{"batches":[{"index"')) return encoder.encode(json);
-    const parts = serialized.get(json);
-    if (parts === undefined) throw new ConnectError("The call has ended", Code.Canceled);
+    const actual = serialized.get(json);
+    if (actual === undefined) throw new ConnectError("The call has ended", Code.Canceled);
     serialized.delete(json);
-    return joinBytes(parts);
+    return encoder.encode(actual);
   },
 };

@@ -204,7 +204,7 @@ class Intake {
     const gate = passGate(this.#api, command, this.#call);
     if (gate !== undefined) await gate;
     const stream = await this.#streamOf(command);
-    const checking = checkAhead(this.#api, command, stream, this.#call);
+    const checking = checkAhead(this.#api, command, stream, this.#call, gate !== undefined);
     if (checking !== undefined) await checking;
     if (this.#isStopped) return;
     this.#call.fate = "unknown";

@@ -35,7 +35,7 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
   const gate = passGate(api, command, call);
   if (gate !== undefined) await gate;
   let stream = knownStream(api, command, call) ?? (await call.raceDeadline(streamForAppend(api, command, call)));
-  const checking = checkAhead(api, command, stream, call);
+  const checking = checkAhead(api, command, stream, call, gate !== undefined);
   if (checking !== undefined) await checking;
   call.fate = "unknown";
   const appending = appendAtLeader(command, options, (response) => response);

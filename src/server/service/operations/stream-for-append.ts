@@ -65,16 +65,20 @@ export function passGate(api: ApiContext, command: AppendCommand, call: Call): P
 /** A smaller batch is checked in one step, and so stays ahead of its client's later appends. */
 const checkedAtOnceMaxBytes = 128 << 10;
 
-/** Checks the values of a large batch in the client's turns: see `value-checks.ts`. */
+/**
+ * Checks the values of a large batch in the client's turns: see `value-checks.ts`.
+ * @param isGated False if `passGate` found no feature in use. That saves a second search for due times.
+ */
 export function checkAhead(
   { limits }: ApiContext,
   { payload, options }: AppendCommand,
   stream: { readonly settings: Partial<StreamSettings>; readonly isLedElsewhere?: boolean },
   call: Call,
+  isGated = true,
 ): Promise<void> | void {
   if (payload.length <= checkedAtOnceMaxBytes || stream.isLedElsewhere) return;
   const isJson = isJsonType(stream.settings.contentType ?? "");
-  if (!isJson && !hasDueTimes(payload)) return;
+  if (!isJson && !(isGated && hasDueTimes(payload))) return;
   return runSteps(checkValuesAhead(payload, limits, options.field ?? "batch", isJson), () => call.turn(0, "bulk"));
 }
 

@@ -243,6 +243,11 @@ export abstract class Exchange {
     return this.#isClosed;
   }
 
+  /** Drops the body as it arrives, for a request that will be rejected. */
+  discardBody(): void {
+    this.read(discarding);
+  }
+
   /** A request header, or the first of several with this name. */
   header(name: string): string | undefined {
     const value = this.headers[name];

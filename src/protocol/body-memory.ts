@@ -34,6 +34,7 @@ export interface BodyOwner {
   body: HeldBody | undefined;
   readonly ended: Error | undefined;
   end(why: Error): void;
+  turn?(bytes: number | undefined, lane: "bulk"): Promise<void> | undefined;
 }
 
 export class BodyMemory {
@@ -74,6 +75,7 @@ interface Client {
   calls: number;
   wideCalls: number;
   decoders: Semaphore | undefined;
+  decodedBytes?: number;
   converter?: Semaphore;
 }
 
@@ -130,13 +132,23 @@ export class HeldBody {
   /** Runs a decoder, once it is the client's turn. */
   async decoding<T>(decode: () => Promise<T>): Promise<T> {
     this.client.decoders ??= new Semaphore(decodersMax.client);
-    const turns = [this.client.decoders, this.#budget.decoders];
-    for (const turn of turns) await turn.acquire();
+    const { client, call } = this;
+    const [own, shared] = [this.client.decoders, this.#budget.decoders];
+    await own.acquire();
     try {
-      if (this.call.ended !== undefined) throw this.call.ended;
-      return await decode();
+      // The size of the output is unknown, so the client pays for its previous one.
+      await call.turn?.(client.decodedBytes, "bulk");
+      await shared.acquire();
+      const beforeBytes = this.bytes;
+      try {
+        if (call.ended !== undefined) throw call.ended;
+        return await decode();
+      } finally {
+        client.decodedBytes = Math.max(this.bytes - beforeBytes, 0);
+        shared.release();
+      }
     } finally {
-      for (const turn of turns) turn.release();
+      own.release();
     }
   }
 

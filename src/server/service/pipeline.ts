@@ -53,6 +53,8 @@ const rejectionsMaxBytes = 16 << 20;
 const rejectionBytes = 8 << 10;
 /** The work that a change causes on all nodes after its turn, such as new files and syncs, expressed in bytes. */
 const changeCostBytes = 256 << 10;
+/** The same for the work before the first turn: the socket, the headers and the credential. */
+const requestCostBytes = 16 << 10;
 
 export class Pipeline {
   readonly #api: ApiContext;
@@ -110,8 +112,8 @@ export class Pipeline {
   /** Rejections take turns too. Otherwise a client that ignores its limits would get the most time. */
   async #serveRejected<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>, error: unknown) {
     const bytes = rejectionBytes + channel.headBytes;
-    if (isSmall(channel) && this.#rejectionsBytes + bytes <= rejectionsMaxBytes) {
-      const turn = this.#api.turns.take(this.#newCall(endpoint, channel, this.#api.callers.identified(channel)));
+    if (this.#rejectionsBytes + bytes <= rejectionsMaxBytes) {
+      const turn = this.#turnToFail(this.#newCall(endpoint, channel, this.#api.callers.identified(channel)));
       this.#rejectionsBytes += bytes;
       if (turn !== undefined) await turn;
       this.#rejectionsBytes -= bytes;
@@ -119,6 +121,14 @@ export class Pipeline {
     const { call, failure } = this.reject(endpoint, channel, front.protocol, error);
     front.fail(call, failure);
     front.ended?.();
+  }
+
+  #turnToFail(call: Call<Arrival>): Promise<void> | undefined {
+    // A body that was announced with `expect` can't be dropped, and may arrive nevertheless.
+    if (call.channel.header("expect") !== undefined) return undefined;
+    const turn = this.#api.turns.take(call);
+    if (turn !== undefined) call.channel.discardBody();
+    return turn;
   }
 
   /** Reports a request that is not admitted, and returns the error to send. */
@@ -197,7 +207,9 @@ export class Pipeline {
     call.hadTurn = isSmall(channel);
     const turn = call.hadTurn ? call.turn(0, isProbe(endpoint) ? "probes" : "calls") : undefined;
     if (turn !== undefined && endpoint.isQuiet) channel.whenClosed((isComplete) => isComplete || call.end("canceled"));
-    (turn?.then(() => front.serve(call)) ?? front.serve(call)).then(end, (error: unknown) => {
+    (turn?.then(() => front.serve(call)) ?? front.serve(call)).then(end, async (error: unknown) => {
+      const lastTurn = call.hadTurn ? undefined : this.#turnToFail(call);
+      if (lastTurn !== undefined) await lastTurn;
       const failure = this.#mapError(error, call.context);
       front.fail(call, failure);
       end(failure);
@@ -216,6 +228,7 @@ export class Pipeline {
     call.isUser = caller !== undefined && this.#api.callers.isUser(caller.subject);
     const isByNode = channel.isForwarded && channel.header(forwardedCallerHeader) === undefined;
     call.usesStreams = isAboutStreams(endpoint) && !isByNode;
+    this.#api.turns.caused(call, requestCostBytes);
     if (endpoint.isAppend) call.fate = "nothing_written";
     return call;
   }

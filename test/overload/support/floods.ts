@@ -116,6 +116,14 @@ export const floods: Readonly<Record<string, Flood>> = {
             unary(`StreamService/${verb}Stream`, { name: `${home}new/${loop}` }),
           ),
   ),
+  "compressed requests with a large unknown field": same(["Read"], 60, () => {
+    const { path, body = "" } = unary("LogService/Read", {
+      stream: listed(1),
+      start: { latest: true },
+      junk: "x".repeat(6e6),
+    });
+    return [{ path, headers: { ...json, "content-encoding": "gzip" }, body: gzipSync(body) }];
+  }),
   "small appends": each(["Append"], 900, (loop) => [smallAppend(listed(loop))]),
   "pipelined appends": each(["AppendStream"], 150, (loop) => [
     streaming("LogService/AppendStream", Array(200).fill({ stream: listed(loop), records: [{ value: "MQ==" }] })),
@@ -157,6 +165,7 @@ export const floods: Readonly<Record<string, Flood>> = {
   "denied calls": {
     ...each(["ForkStream"], 900, (loop) => [
       unary("StreamService/ForkStream", { name: `${home}fork`, source: listed(loop) }),
+      { path: "/v1/streams/users/other/notes/records", headers: json, body: Buffer.alloc(2_000, "1") },
     ]),
     status: 403,
   },

@@ -29,7 +29,9 @@ export type Credentials = Pick<Exchange, "certificate" | "header" | "isForwarded
   Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection" | "clientAddress">>;
 
 /** A request that waits for admission. */
-export type Arrival = Channel & Credentials & Pick<Exchange, "unreadBytes" | "onUnread" | "usesConnection">;
+export type Arrival = Channel &
+  Credentials &
+  Pick<Exchange, "unreadBytes" | "onUnread" | "usesConnection" | "discardBody">;
 
 export interface CallersOptions {
   readonly clock: Clock;

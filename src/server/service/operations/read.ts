@@ -110,6 +110,10 @@ async function resolveAndRead(api: ApiContext, query: ReadQuery, endMs: number, 
   const patienceMs = () => (shared ? undefined : stream.readPatienceMs(startOffset, controls));
   const answer = await asUse(stream, readWithinMemory(api, call, { read: readNow, boundBytes, bytesOf, patienceMs }));
   const bytes = sizeOf(answer);
+  // The log may have read and checked far more than the response has.
+  if (call.isUser && shared === undefined) {
+    api.turns.caused(call, Math.max(Math.min(retainedBytes(answer), boundBytes / copies) - bytes, 0));
+  }
   if (sending === "encoded" && shared === undefined) countEncoded(api, bytes);
   api.metrics.read(call, answer.nextOffset - startOffset, bytes);
   call.span?.set({

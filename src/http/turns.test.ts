@@ -162,3 +162,12 @@ test("a user pays for work outside its turns, but not because of monitoring or a
   await nextPass();
   assert.equal(await isBehindNow(), false);
 });
+
+test("a user's upload delays only its other bulk work", async () => {
+  const { turns, take, step } = newThread();
+  await step("other", 0);
+  turns.caused(takerOf("user"), 1 << 30, "bulk");
+  const [small, large] = [take("user"), take("user", "bulk")];
+  assert.deepEqual([small, large instanceof Promise], [undefined, true]);
+  await large;
+});

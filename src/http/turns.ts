@@ -23,11 +23,11 @@ export const roundMaxMs = 25;
 const debtMaxMs = 50;
 /** Sockets, replication and garbage collection add about as much again, and can't be measured for each client. */
 const measuredPart = 1 / 2;
-/** A user may use this much time at once, whatever its share. */
-export const userBurstMs = 100;
+/** A user may use this much time at once, whatever its share. It covers an upload of 10 MB. */
+export const userBurstMs = 400;
 const restMaxMs = 1_000;
 /** Limit on the users whose use is remembered. */
-const usersMax = 10_000;
+const usersMax = 20_000;
 /**
  * Steps that one event wakes may all ask before the first has done its work. So a step also claims an estimate of its
  * time, in advance.
@@ -35,8 +35,15 @@ const usersMax = 10_000;
 export const stepEstimateMs = 0.01;
 const estimateBytesPerMs = 128 << 10;
 
-/** A client has a quantum in each lane, so that its bulk reads delay neither its other calls nor its probes. */
+/** A client has a quantum and a share in each lane, so that its bulk work delays neither its other calls nor its probes. */
 export type Lane = "calls" | "bulk" | "probes";
+
+const smallMaxBytes = 16 << 10;
+
+/** The lane for a step that processes `bytes`. */
+export function laneOf(bytes: number): Lane {
+  return bytes > smallMaxBytes ? "bulk" : "calls";
+}
 
 /** A call, or a request that is being rejected. */
 export interface TurnTaker {
@@ -83,7 +90,7 @@ export class Turns {
   readonly #accounts: Record<Lane, Map<string, Account>> = { calls: new Map(), bulk: new Map(), probes: new Map() };
   /** The first account is served next. */
   readonly #waiting = new Map<Account, Waiters>();
-  /** By user: when its share will have paid for the time that it has used. */
+  /** By lane and user: when its share will have paid for the time that it has used. */
   readonly #paidAtMs = new Map<string, number>();
   /** Undefined between rounds. */
   #roundEndMs: number | undefined;
@@ -125,8 +132,8 @@ export class Turns {
   }
 
   /** Counts work on `bytes` that happens outside the client's turns, in the log or on other nodes. */
-  caused({ clientName, isUser }: TurnTaker, bytes: number): void {
-    if (isUser) this.#bill(clientName, bytes / estimateBytesPerMs, this.#clock.monotonicMs());
+  caused({ clientName, isUser }: TurnTaker, bytes: number, lane: Lane = "calls"): void {
+    if (isUser) this.#bill(lane + clientName, bytes / estimateBytesPerMs, this.#clock.monotonicMs());
   }
 
   /** Whether a client's next step may have to wait for more than one round. */
@@ -190,15 +197,15 @@ export class Turns {
     account.spentMs = 0;
     account.claimedMs = 0;
     account.isExact = isUser && isShared;
-    const restsUntilMs = isUser ? (this.#paidAtMs.get(client) ?? 0) - userBurstMs / this.#userShare : 0;
+    const restsUntilMs = isUser ? (this.#paidAtMs.get(lane + client) ?? 0) - userBurstMs / this.#userShare : 0;
     account.restsUntilMs = isShared ? restsUntilMs : 0;
     if (restsUntilMs > nowMs || this.#waiting.has(account)) this.clients.refresh(client, nowMs);
     this.#accounts[lane].set(client, account);
   }
 
-  #bill(user: string, usedMs: number, nowMs: number): void {
-    const paidAtMs = Math.max(this.#paidAtMs.get(user) ?? 0, nowMs) + usedMs / this.#userShare;
-    setNewest(this.#paidAtMs, user, Math.min(paidAtMs, nowMs + userBurstMs / this.#userShare + restMaxMs), usersMax);
+  #bill(key: string, usedMs: number, nowMs: number): void {
+    const paidAtMs = Math.max(this.#paidAtMs.get(key) ?? 0, nowMs) + usedMs / this.#userShare;
+    setNewest(this.#paidAtMs, key, Math.min(paidAtMs, nowMs + userBurstMs / this.#userShare + restMaxMs), usersMax);
   }
 
   #mayRun(account: Account, nowMs: number): boolean {
@@ -233,8 +240,9 @@ export class Turns {
     const { calls, bulk, probes } = this.#accounts;
     for (const accounts of [calls, bulk, probes]) {
       if (accounts.size === 0) continue;
-      for (const { client, isUser, spentMs, claimedMs } of accounts.values()) {
-        if (isUser && claimedMs > 0) this.#bill(client, Math.max(Math.min(spentMs, debtMaxMs), claimedMs), nowMs);
+      for (const { client, isUser, lane, spentMs, claimedMs } of accounts.values()) {
+        if (isUser && claimedMs > 0)
+          this.#bill(lane + client, Math.max(Math.min(spentMs, debtMaxMs), claimedMs), nowMs);
       }
       accounts.clear();
     }

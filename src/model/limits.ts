@@ -92,7 +92,7 @@ export const defaultLimits: Limits = {
   clientTailsMax: 10_000,
   clientRequestsMaxPerS: 100_000,
   clientAppendsMaxBytesPerS: 1 << 30,
-  userCallsMax: 200,
+  userCallsMax: 1_000,
   userRequestsMaxPerS: 500,
   userAppendsMaxBytesPerS: 16 << 20,
   clientShareMaxPercent: 25,

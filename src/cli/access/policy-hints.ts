@@ -47,7 +47,7 @@ export function encodedNameHints(subject: string): readonly string[] {
   const meant = subject.slice(0, idAt) + id + subject.slice(idAt + segment.length);
   return [
     `${segment} looks like the encoded id in a stream's name, but a block needs the id itself. ` +
-      `To block that user, run: tailrace acl block ${shellWord(meant)}`,
+      `If you copied it from there, run: tailrace acl block ${shellWord(meant)}`,
   ];
 }
 

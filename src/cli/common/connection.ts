@@ -10,8 +10,8 @@ import { readAuthorities, readKeys, type TlsKeys } from "../../host/tls-files.ts
 import { type ClientTls, Http2Client } from "../../http/http2-client.ts";
 import type { SecuredConnection } from "../../http/secured-connection.ts";
 import { ArchiveService } from "../../wire/gen/tailrace/v1/archive_pb.ts";
-import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { DebugService } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { checkMayHaveToken } from "./bearer-token.ts";
 import { givenCredentials } from "./credentials.ts";
 import { isExplained, OutputClosedError } from "./exit.ts";

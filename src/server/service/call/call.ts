@@ -4,7 +4,7 @@ import { clientOf } from "../../../access/subject.ts";
 import { timerMaxMs } from "../../../base/timer-limit.ts";
 import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
-import type { Lane, Turns, TurnTaker } from "../../../http/turns.ts";
+import { type Lane, laneOf, type Turns, type TurnTaker } from "../../../http/turns.ts";
 import { CallEndedError } from "../../../model/errors.ts";
 import type { Span, TracedRequest } from "../../../model/trace.ts";
 import type { HeldBody } from "../../../protocol/body-memory.ts";
@@ -230,8 +230,9 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
   /**
    * Asks for the client's turn, before a step that processes `bytes`. Returns undefined if the step may run now. After a
    * wait, the call is authorized again, and fails if it has ended.
+   * @param lane By default, only users have two lanes for requests, so that the requests of other clients keep their order.
    */
-  turn(bytes?: number, lane?: Lane): Promise<void> | undefined {
+  turn(bytes = 0, lane: Lane = this.isUser ? laneOf(bytes) : "calls"): Promise<void> | undefined {
     return this.#turns?.take(this, bytes, lane)?.then(() => {
       if (this.#ended !== undefined) throw this.#ended;
       if (!this.isFollowed) this.authorize();

@@ -1,3 +1,4 @@
+import { laneOf } from "../../../http/turns.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import { appendAtLeader, withClientField } from "../../../routing/append-messages.ts";
 import type { AppendResult, Stream } from "../../../stream/types.ts";
@@ -73,7 +74,7 @@ const batchOverheadBytes = 4 << 10;
 
 /** Charges a client for the work that its append causes after its turn. */
 export function countAppend({ turns }: ApiContext, call: Call, { length }: Uint8Array): void {
-  turns.caused(call, passesPerAppend * (length + batchOverheadBytes));
+  turns.caused(call, passesPerAppend * (length + batchOverheadBytes), laneOf(length));
 }
 
 function rangeOf(appended: Appended) {

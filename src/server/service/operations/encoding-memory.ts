@@ -2,6 +2,7 @@
  * The memory and the time that records take if they are encoded for a response, as JSON for example, and not sent as stored.
  * @module
  */
+import { laneOf } from "../../../http/turns.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 
@@ -16,10 +17,7 @@ export function countEncoded(api: ApiContext, batchBytes: number): void {
   if (batchBytes >= countedMinBytes) api.allocated?.(memoryPerByte * batchBytes);
 }
 
-/** Larger steps have a lane of their own, so that a client's live readers don't wait behind its bulk reads. */
-const smallMaxBytes = 16 << 10;
-
 /** Asks for the turn to encode `bytes` of a response: see `Call.turn`. */
 export function encodingTurn(call: Call, bytes: number): Promise<void> | undefined {
-  return call.turn(bytes, bytes > smallMaxBytes ? "bulk" : "calls");
+  return call.turn(bytes, laneOf(bytes));
 }

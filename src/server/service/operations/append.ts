@@ -32,6 +32,8 @@ export async function append(api: ApiContext, given: AppendCommand, call: Call):
   authorizeOptions(api, command.stream, options, call);
   if (command.isRefusedElsewhere) call.refuseElsewhere();
   api.clients.appending(call, payload.length);
+  // A small request can become a large batch, and must then wait in the lane that pays for it.
+  if (call.isUser && laneOf(payload.length) === "bulk") await call.turn(0, "bulk");
   countAppend(api, call, payload);
   const gate = passGate(api, command, call);
   if (gate !== undefined) await gate;

@@ -59,7 +59,7 @@ async function measureAll(folder: string, limitsUsers: boolean, { seconds, loads
 }
 
 async function measure(backend: Tailrace, page: Tailrace, seconds: number) {
-  const [tokens, reads] = await Promise.all([
+  const [{ delaysMs: tokens }, reads] = await Promise.all([
     askInNewChat({ backend, page, user, tokens: Math.ceil(60 * seconds) }),
     readDelays(page, performance.now() + 1_000 * seconds),
   ]);

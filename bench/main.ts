@@ -38,7 +38,8 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
   --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
-- chats accepts --chats N.
+- chats accepts --loads N,N (chats at once), --nodes N, --idle N, --seconds N and --commit COMMIT.
+- stored-chats accepts --chats N.
 - fairness accepts --seconds N, --loads WORD,WORD and --servers guide,unlimited.
 - archive accepts --megabytes N.
 - snapshots accepts --loads open,table,disk,wake.
@@ -74,6 +75,12 @@ const securedOptions = {
   users: Math.ceil(positive("users", values.users)),
   tokens: Math.ceil(positive("tokens", values.tokens)),
 };
+const chatsOptions = () => ({
+  ...lifecycleOptions,
+  commit: values.commit ?? "5ff75aba",
+  nodes: positive("nodes", values.nodes),
+  loads: (loads ?? ["10", "30", "60"]).map((load) => positive("loads", load)),
+});
 const soakOptions = {
   minutes: positive("minutes", values.minutes),
   answers: positive("answers", values.answers),
@@ -93,9 +100,11 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
   ["archive", (folder) => benchArchive(folder, { megabytes: Math.ceil(positive("megabytes", values.megabytes)) })],
   // The other benchmarks need neither the AI SDK nor PostgreSQL.
+  ["chats", async (folder) => (await import("./chats.ts")).benchChats(folder, chatsOptions())],
   [
-    "chats",
-    async (folder) => (await import("./chats.ts")).benchChats(folder, Math.ceil(positive("chats", values.chats))),
+    "stored-chats",
+    async (folder) =>
+      (await import("./stored-chats.ts")).benchStoredChats(folder, Math.ceil(positive("chats", values.chats))),
   ],
   [
     "fairness",
@@ -131,6 +140,7 @@ const onRequest = [
   "secured",
   "snapshots",
   "soak",
+  "stored-chats",
   ...groups,
 ];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
@@ -155,6 +165,7 @@ function readArguments() {
         cycles: { type: "string" },
         streams: { type: "string" },
         idle: { type: "string" },
+        nodes: { type: "string", default: "3" },
         data: { type: "string" },
         loads: { type: "string" },
         servers: { type: "string" },

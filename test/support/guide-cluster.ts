@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { UIMessageChunk } from "ai";
 import { prepareAuth } from "../../src/cli/serve/dev-auth.ts";
-import { handleChat, TailraceChatTransport } from "../../src/client/ai/index.ts";
+import * as currentAdapter from "../../src/client/ai/index.ts";
 import { connect, signToken, type Tailrace } from "../../src/client/index.ts";
 import { type ClusterOptions, startCluster } from "./cluster.ts";
 import { Metrics } from "./metrics.ts";
@@ -64,10 +64,14 @@ interface Question {
   readonly page: Tailrace;
   readonly user: string;
   readonly tokens: number;
+  /** The module `tailrace/client/ai` of the version that the clients have. */
+  readonly adapter?: typeof currentAdapter;
 }
 
-/** Asks a question in a new chat, and fails unless the whole answer arrives. Returns the delay of each token. */
-export async function askInNewChat({ backend, page, user, tokens }: Question): Promise<number[]> {
+/** Asks a question in a new chat, and fails unless the whole answer arrives. */
+export async function askInNewChat({ backend, page, user, tokens, adapter = currentAdapter }: Question) {
+  const { handleChat, TailraceChatTransport } = adapter;
+  const askedAtMs = performance.now();
   const prefix = `users/${user}/`;
   const writtenAtMs: number[] = [];
   const work: Promise<unknown>[] = [];
@@ -75,10 +79,10 @@ export async function askInNewChat({ backend, page, user, tokens }: Question): P
     new ReadableStream<UIMessageChunk>({
       async start(chunks) {
         chunks.enqueue({ type: "text-start", id: "text" });
-        while (writtenAtMs.length < tokens) {
-          writtenAtMs.push(performance.now());
+        for (let dueMs = performance.now(); writtenAtMs.length < tokens; dueMs += 1_000 / modelTokensPerS) {
+          if (dueMs > performance.now()) await sleep(dueMs - performance.now());
+          writtenAtMs.push(dueMs);
           chunks.enqueue({ type: "text-delta", id: "text", delta: "x" });
-          await sleep(1_000 / modelTokensPerS);
         }
         chunks.enqueue({ type: "text-end", id: "text" });
         chunks.close();
@@ -106,5 +110,5 @@ export async function askInNewChat({ backend, page, user, tokens }: Question): P
   }
   await Promise.all(work);
   assert.equal(delaysMs.length, tokens);
-  return delaysMs;
+  return { delaysMs, firstTokenMs: (writtenAtMs[0] ?? Number.NaN) + (delaysMs[0] ?? Number.NaN) - askedAtMs };
 }

@@ -247,7 +247,7 @@ for (const place of ["the cluster", "PostgreSQL"]) {
 
     test("10,000 deltas reach a late tab as one, and a slow reader continues after the move", options, async () => {
       const model = manualSource<UIMessageChunk>();
-      using app = application({ answer: () => model.stream });
+      using app = application({ batchIntervalMs: 0, answer: () => model.stream });
       model.push(...textChunks(Array(10_000).fill("a")));
       await app.post({ message: said("user", "q") });
       await until(async () => textsOf(await readChat(app.place))[1]?.length === 10_000);
@@ -535,4 +535,35 @@ test("the parallel uploads of one user share a limit, which spares other users a
   source.close();
   const statuses = [...others, await first, await alice.route({ body })].map(({ status }) => status);
   assert.deepEqual(statuses, [200, 200, 200, 200]);
+});
+
+test("tokens are stored joined, unless batchIntervalMs is given", slow, async () => {
+  const tokens = [..."abcdefgh"];
+  for (const [batchIntervalMs, expected] of [
+    [undefined, ["a", "bcdefgh"]],
+    [0, tokens],
+  ]) {
+    const model = manualSource<UIMessageChunk>();
+    using app = chatApp(tailrace, { batchIntervalMs, answer: () => model.stream });
+    model.push(...textChunks(tokens));
+    await app.post({ message: said("user", "q") });
+    const [answer] = (await tailrace.list(`${app.prefix}answers/`)).streams;
+    const deltas = async () => {
+      const lines = await (await fetch(`${node.url}/v1/streams/${answer.name}/records?format=text`)).text();
+      return [...lines.matchAll(/"delta":"(\w+)"/g)].map(([, delta]) => delta);
+    };
+    await until(async () => (await deltas()).join("") === tokens.join(""));
+    assert.deepEqual(await deltas(), expected);
+    model.close();
+    await app.streams();
+  }
+});
+
+test("the tokens that wait for a tick are stored when the model fails", slow, async () => {
+  const chunks = textChunks([..."abc"]);
+  const pull = (model) => (chunks.length > 0 ? model.enqueue(chunks.shift()) : model.error(new Error("failed")));
+  using app = chatApp(tailrace, { answer: () => new ReadableStream({ pull }, { highWaterMark: 0 }) });
+  await app.post({ message: said("user", "q") });
+  await app.streams();
+  assert.deepEqual(await app.stored(), ["q", "abc"]);
 });

@@ -2,17 +2,20 @@
  * Writes a model's chunks to the stream of an answer.
  * @module
  */
+
 import type { UIMessageChunk } from "ai";
 import { keepAlive, keepAliveAfterMs } from "../append/keep-alive.ts";
 import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs } from "../common/adapters.ts";
 import { text } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
 import { either, pause } from "../common/retry.ts";
+import { isWorkerd } from "../common/sharing.ts";
 import type { PageStream } from "../stream.ts";
 import { ChatError, tooLarge } from "./chat-error.ts";
 import { isTransient } from "./chunks.ts";
 import { split } from "./pieces.ts";
 import { defaultChatMaxBytes, type StoredChat } from "./stored-chat.ts";
+import { TokenJoiner } from "./ticks.ts";
 import { bytesOf } from "./values.ts";
 
 export type Chunks = ReadableStream<UIMessageChunk>;
@@ -88,25 +91,29 @@ export class AnswerWriter {
     const model = new AbortController();
     ended.addEventListener("abort", () => model.abort());
     let bytes = 0;
+    const write = async (chunk: UIMessageChunk) => {
+      const json = JSON.stringify(chunk);
+      bytes += bytesOf(json);
+      if (bytes > maxBytes) throw tooLarge(maxBytes);
+      this.hasTransient ||= isTransient(chunk);
+      const parts = options.maySplit ? split(chunk, json) : [chunk];
+      await Promise.all(parts.map((part) => writer.write(part === chunk ? json : JSON.stringify(part))));
+    };
+    const joiner = new TokenJoiner((chunk) => write(chunk).catch(fail));
+    // The requests of a Worker can't share a timer, and its writer waits longer anyway.
+    const joins = this.#options.batchIntervalMs === undefined && !isWorkerd;
     try {
       for await (const chunk of withMessageId(chunksUntil(ended, await answer(model.signal)), options)) {
-        const json = JSON.stringify(chunk);
-        bytes += bytesOf(json);
-        if (bytes > maxBytes) {
-          fail(tooLarge(maxBytes));
-          continue;
-        }
-        this.hasTransient ||= isTransient(chunk);
-        for (const part of options.maySplit ? split(chunk, json) : [chunk]) {
-          await writer.write(part === chunk ? json : JSON.stringify(part)).catch(fail);
-        }
+        await (joins ? joiner.add(chunk) : write(chunk).catch(fail));
         if (chunk.type === "error") fail(new ChatError("failed", { message: chunk.errorText }));
         if (chunk.type === "abort") fail(new ChatError("failed", { message: "The model was aborted" }));
       }
+      await joiner.flush();
       ended.throwIfAborted();
       await writer.close();
     } catch (error) {
       fail(error);
+      await joiner.flush();
       await writer.abort(error).catch(() => {});
       const cause = toRequestError(ended.reason);
       if (cause.reason !== "STREAM_CLOSED" && !isDeletion(cause)) throw ended.reason;

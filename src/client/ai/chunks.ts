@@ -38,7 +38,7 @@ export function isTransient(chunk: UIMessageChunk): boolean {
   return "transient" in chunk && chunk.transient === true;
 }
 
-function subjectOf(chunk: UIMessageChunk): string {
+export function subjectOf(chunk: UIMessageChunk): string {
   if ("toolCallId" in chunk) return `tool ${chunk.toolCallId}`;
   if ("id" in chunk) return `${chunk.type.replace(/^(text|reasoning)-.*/, "$1")} ${chunk.id}`;
   return "messageMetadata" in chunk ? "metadata" : "";
@@ -61,11 +61,11 @@ function overwrites(later: unknown, earlier: unknown): boolean {
   return hasFields(later) && Object.keys(earlier).every((key) => overwrites(later[key], earlier[key]));
 }
 
-function deltaOf(chunk: UIMessageChunk): string | undefined {
+export function deltaOf(chunk: UIMessageChunk): string | undefined {
   if (chunk.type === "tool-input-delta") return chunk.inputTextDelta;
   return chunk.type === "text-delta" || chunk.type === "reasoning-delta" ? chunk.delta : undefined;
 }
 
-function withDelta(chunk: UIMessageChunk, delta: string): UIMessageChunk {
+export function withDelta(chunk: UIMessageChunk, delta: string): UIMessageChunk {
   return { ...chunk, [chunk.type === "tool-input-delta" ? "inputTextDelta" : "delta"]: delta };
 }

@@ -20,6 +20,7 @@ import type {
   ServerStatus,
   StreamNodes,
 } from "../routing/cluster-view.ts";
+import { discoveryNamesMax } from "../routing/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Requester, Stream } from "../stream/types.ts";
@@ -60,6 +61,21 @@ export interface LocalViewOptions extends ClusterAdminOptions {
 /** The client identity for requests that the node makes on its own behalf. */
 const internalClient: Requester = { address: "" };
 
+/** The part of the status that needs a walk over all streams. */
+interface Census
+  extends Required<
+    Pick<ClusterStatus, "streams" | "systemStreams" | "streamsUnknown" | "leaderless" | "underReplicated">
+  > {
+  readonly tally: Tally;
+  readonly lags: ReadonlyMap<NodeId, ServerLag>;
+  readonly ownLag: ServerLag | undefined;
+}
+
+/** A census takes a few microseconds for each stream, so discovery takes less than a hundredth of the time. */
+const reuseMsPerStream = 1;
+const reuseMaxMs = 60_000;
+const reusedMinStreams = 500;
+
 export class LocalView extends ClusterAdmin implements ClusterView {
   readonly tokens: ClusterTokens;
   readonly peers: ClusterView["peers"];
@@ -67,6 +83,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   /** The last known state of each node, and the time at which this node saw it change to that state. */
   readonly #states = new Map<NodeId, { state: Member["state"]; sinceMicros: number | undefined }>();
   readonly #stop: () => void;
+  #recent: { readonly census: Promise<Census>; untilMs: number } | undefined;
 
   constructor(options: LocalViewOptions) {
     super(options);
@@ -114,9 +131,62 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     return { clusterId, self: driver.options.node, isUsed, archive, others, peers };
   }
 
-  async describe(namesMax: number): Promise<ClusterStatus> {
-    const { clusterId, driver, streams, nodes, votersWanted, healths, clock } = this.#options;
-    const { blockedSerialNumberOf, sweep } = this.#options;
+  async describe(namesMax: number, { isDiscovery = false } = {}): Promise<ClusterStatus> {
+    const { clusterId, driver, streams, nodes, votersWanted, healths, blockedSerialNumberOf } = this.#options;
+    const meta = driver.core.group(metaGroup);
+    const members = nodes.members();
+    const voters = nodesOf(meta?.log.voters ?? []);
+    const [{ tally, lags, ownLag, ...counts }, peerHealths] = await Promise.all([
+      isDiscovery ? this.#recentCensus() : this.#census(namesMax),
+      healths.of(askable(members)),
+    ]);
+    const shortened = <T>({ count, first }: { count: number; first: readonly T[] }) => ({
+      count,
+      first: first.slice(0, namesMax),
+    });
+    const server = (member: Member): ServerStatus => ({
+      ...member,
+      stateSinceMicros: this.#sinceMicros(member.id, member.state),
+      leads: shortened(tally.leads.get(member.id) ?? { count: 0, first: [] }),
+      holds: member.role === "observer" ? counts.streams + counts.systemStreams : (tally.holds.get(member.id) ?? 0),
+      health: member.isSelf ? this.#ownHealth(peerHealths) : peerHealths.get(member.id),
+      lag: member.isSelf ? ownLag : lags.get(member.id),
+      blockedSerialNumber: blockedSerialNumberOf(member.id),
+      isRemoved: streams.catalogue.facts.chosen.removed.includes(member.id),
+    });
+    const downgrade = downgradeOf(streams.catalogue.facts);
+    return {
+      id: clusterId,
+      leader: meta && leaderOf(meta),
+      term: meta?.term ?? 0,
+      votersWanted,
+      voters,
+      ...counts,
+      servers: members.map(server),
+      leaderless: shortened(counts.leaderless),
+      underReplicated: shortened(counts.underReplicated),
+      // Without a leader, the catalogue may lack the changes that rule out a downgrade.
+      ...((downgrade.blockedBy.length > 0 || (meta && isLed(meta))) && { downgrade }),
+    };
+  }
+
+  /** Clients need only the nodes, and there may be thousands of them. So they share a census. */
+  #recentCensus(): Promise<Census> {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (this.#recent !== undefined && nowMs < this.#recent.untilMs) return this.#recent.census;
+    const census = this.#census(discoveryNamesMax);
+    const streams = this.#options.streams.catalogue.size;
+    if (streams < reusedMinStreams) return census;
+    const recent = { census, untilMs: nowMs + Math.min(streams * reuseMsPerStream, reuseMaxMs) };
+    this.#recent = recent;
+    census.catch(() => {
+      recent.untilMs = 0;
+    });
+    return census;
+  }
+
+  async #census(namesMax: number): Promise<Census> {
+    const { driver, streams, nodes, clock, sweep } = this.#options;
     const { folder, node, disk } = driver.options;
     const meta = driver.core.group(metaGroup);
     const stored = [...streams.catalogue.streams()].filter(({ isDeleting }) => !isDeleting);
@@ -140,42 +210,18 @@ export class LocalView extends ClusterAdmin implements ClusterView {
         tally.addResting(stream, driver.votersOf(closed, replicaId(node, disk, closed.generation)));
       } else tally.add(stream, driver.core.group(stream.id));
     }
-    // Suspected and dead members aren't asked: their state is already known, and the caller must not wait for them.
-    const others = members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
-    const voters = nodesOf(meta?.log.voters ?? []);
-    const [lags, peerHealths, lacking] = await Promise.all([
-      lagsOf(this.#led(stored), clock),
-      healths.of(others),
-      this.underReplicated(),
-    ]);
-    const server = (member: Member): ServerStatus => ({
-      ...member,
-      stateSinceMicros: this.#sinceMicros(member.id, member.state),
-      leads: tally.leads.get(member.id) ?? { count: 0, first: [] },
-      holds: member.role === "observer" ? stored.length : (tally.holds.get(member.id) ?? 0),
-      health: member.isSelf ? this.#ownHealth(peerHealths) : peerHealths.get(member.id),
-      lag: member.isSelf ? this.#ownLag(stored, member) : lags.get(member.id),
-      blockedSerialNumber: blockedSerialNumberOf(member.id),
-      isRemoved: streams.catalogue.facts.chosen.removed.includes(member.id),
-    });
-    const downgrade = downgradeOf(streams.catalogue.facts);
+    const [lags, lacking] = await Promise.all([lagsOf(this.#led(stored), clock), this.underReplicated()]);
+    const self = members.find(({ isSelf }) => isSelf);
+    const { count, first } = tally.withoutLeader;
     return {
-      id: clusterId,
-      leader: meta && leaderOf(meta),
-      term: meta?.term ?? 0,
-      votersWanted,
-      voters,
+      tally,
+      lags,
+      ownLag: self && this.#ownLag(stored, self),
       streams: stored.length - systemStreams,
       systemStreams,
       streamsUnknown,
-      servers: members.map(server),
-      leaderless: {
-        count: tally.withoutLeader.count,
-        first: await this.#leaderless(tally.withoutLeader.first, others),
-      },
+      leaderless: { count, first: await this.#leaderless(first, askable(members)) },
       underReplicated: { count: lacking.length, first: lacking.slice(0, namesMax) },
-      // Without a leader, the catalogue may lack the changes that rule out a downgrade.
-      ...((downgrade.blockedBy.length > 0 || (meta && isLed(meta))) && { downgrade }),
     };
   }
 
@@ -288,6 +334,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   #recordStates(): void {
+    this.#recent = undefined;
     const { nodes, clock } = this.#options;
     const members = nodes.members();
     for (const { id, state } of members) {
@@ -296,6 +343,11 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const known = new Set(members.map(({ id }) => id));
     for (const id of this.#states.keys()) if (!known.has(id)) this.#states.delete(id);
   }
+}
+
+/** Suspected and dead members aren't asked: their state is already known, and the caller must not wait for them. */
+function askable(members: readonly Member[]): NodeId[] {
+  return members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
 }
 
 interface LeaderlessGroup {

@@ -210,8 +210,11 @@ export interface StreamNodes {
 
 /** The cluster, as a node sees and changes it. */
 export interface ClusterView extends ClusterChanges {
-  /** @param namesMax Limit on the number of streams in each list of the status. */
-  describe(namesMax: number): Promise<ClusterStatus>;
+  /**
+   * @param namesMax Limit on the number of streams in each list of the status.
+   * @param options.isDiscovery The facts about streams may be a minute old. Those about nodes are current.
+   */
+  describe(namesMax: number, options?: { readonly isDiscovery?: boolean }): Promise<ClusterStatus>;
   /** The voters and the leader of a stream, as the local replica knows them. Without one, the stream's placement. */
   replicasOf(streamId: number): StreamNodes;
   /** Calls `listener` when nodes, voters or leaders change, until the returned function is called. */
@@ -237,3 +240,6 @@ export interface ClusterTokens {
   /** Calls `listener` after changes, until the returned function is called. */
   onChange(listener: () => void): () => void;
 }
+
+/** Every released client discovers the nodes with this `names_max`, and checks a node with 1. */
+export const discoveryNamesMax = 100;

@@ -328,6 +328,25 @@ describe("a cluster of three", () => {
     await fs.rm(folder, { recursive: true });
   });
 
+  test("discovery doesn't walk many streams again, unless a node has changed", { timeout }, async () => {
+    const { monotonicMs } = systemClock;
+    const nowMs = monotonicMs();
+    systemClock.monotonicMs = () => nowMs;
+    using _ = { [Symbol.dispose]: () => void Object.assign(systemClock, { monotonicMs }) };
+    const { cluster } = get("a");
+    const discovered = async () => (await cluster.describe(100, { isDiscovery: true })).streams;
+    const growTo = (count: number) => {
+      for (let id = catalogue.placements.size + 1; id <= count; id++) catalogue.placements.set(id, founders);
+    };
+    assert.equal(await discovered(), 3);
+    growTo(500);
+    assert.equal(await discovered(), 500);
+    growTo(501);
+    assert.deepEqual([await discovered(), (await cluster.describe(10)).streams], [500, 501]);
+    catalogue.become("c", "suspect");
+    assert.equal(await discovered(), 501);
+  });
+
   test("any node reports the voters, and which node leads and holds which stream", { timeout }, async () => {
     for (const asked of founders) {
       // Under load leaders may change once more.

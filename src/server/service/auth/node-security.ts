@@ -85,7 +85,7 @@ export class NodeSecurity {
     const { tokens, permissions, logger } = this.#options;
     if (tokens === undefined || permissions.namesAdministrators) return;
     // This can fail while the node is stopping.
-    const servers = (await cluster.describe(0).catch(() => undefined))?.servers ?? [];
+    const servers = (await cluster.describe(0, { isDiscovery: true }).catch(() => undefined))?.servers ?? [];
     // Don't warn if any node fails to respond, because that node might accept client certificates.
     if (!servers.every(({ health }) => health?.takesClientCertificates === false)) return;
     logger.warn(

@@ -8,7 +8,7 @@ import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { isNodeId } from "../../../model/node-id.ts";
-import type { LeadershipRequest } from "../../../routing/cluster-view.ts";
+import { type ClusterStatus, discoveryNamesMax, type LeadershipRequest } from "../../../routing/cluster-view.ts";
 import { supportedLevels } from "../../../wire/features.ts";
 import {
   type AddVoterRequest,
@@ -76,7 +76,7 @@ export async function getServers(
   request: Pick<GetServersRequest, "namesMax">,
   call: Call,
 ): Promise<GetServersResponse> {
-  return create(GetServersResponseSchema, await statusOf(api, namesMaxOf(request.namesMax), call));
+  return create(GetServersResponseSchema, messageOf(api, await statusOf(api, namesMaxOf(request.namesMax), call)));
 }
 
 /** Yields the status after changes, at most once per `intervalMsMin`, and at least once per requested interval. */
@@ -97,11 +97,19 @@ async function* watchServers(
         waker.wake();
       }),
     );
+    let sent = { text: "", atMs: 0 };
     while (call.ended === undefined) {
       isChanged = false;
-      yield create(WatchServersResponseSchema, await statusOf(api, namesMax, call));
-      const sentAtMs = api.clock.monotonicMs();
-      const dueMs = () => sentAtMs + (isChanged ? intervalMsMin : intervalMs) - api.clock.monotonicMs();
+      const status = await statusOf(api, namesMax, call);
+      const text = JSON.stringify(status);
+      if (text !== sent.text || api.clock.monotonicMs() >= sent.atMs + intervalMs) {
+        yield create(WatchServersResponseSchema, messageOf(api, status));
+        sent = { text, atMs: api.clock.monotonicMs() };
+      }
+      const checkedAtMs = api.clock.monotonicMs();
+      const dueMs = () =>
+        Math.min(sent.atMs + intervalMs, checkedAtMs + (isChanged ? intervalMsMin : intervalMs)) -
+        api.clock.monotonicMs();
       while (call.ended === undefined && !api.drain.isDraining && dueMs() > 0) {
         await sleepAtMost(api.clock, waker, dueMs());
       }
@@ -161,8 +169,12 @@ async function finalizeUpgrade(
   return create(FinalizeUpgradeResponseSchema);
 }
 
-async function statusOf(api: ApiContext, namesMax: number, call: Call) {
-  const status = await call.race(openCluster(api).describe(namesMax));
+function statusOf(api: ApiContext, namesMax: number, call: Call): Promise<ClusterStatus> {
+  const isDiscovery = namesMax === discoveryNamesMax || namesMax === 1;
+  return call.race(openCluster(api).describe(namesMax, { isDiscovery }));
+}
+
+function messageOf(api: ApiContext, status: ClusterStatus) {
   return {
     cluster: clusterMessage(status, api.limits.streamsMax),
     servers: status.servers.map((server) => serverMessage(server, status)),

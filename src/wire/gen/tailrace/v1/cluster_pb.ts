@@ -498,6 +498,7 @@ export const LagSchema: GenMessage<Lag> = /*@__PURE__*/
 export type GetServersRequest = Message<"tailrace.v1.GetServersRequest"> & {
   /**
    * Maximum number of stream names in each list: up to 1,000; 0 means 10.
+   * With 1 or 100, which clients use for discovery, and from 500 streams on, the facts about streams may be a minute old.
    *
    * @generated from field: uint32 names_max = 1;
    */
@@ -546,7 +547,7 @@ export const GetServersResponseSchema: GenMessage<GetServersResponse> = /*@__PUR
  */
 export type WatchServersRequest = Message<"tailrace.v1.WatchServersRequest"> & {
   /**
-   * Maximum number of stream names in each list: up to 1,000; 0 means 10.
+   * As in GetServersRequest.
    *
    * @generated from field: uint32 names_max = 1;
    */

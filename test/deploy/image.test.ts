@@ -159,7 +159,9 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     timeout: 2 * timeout,
   }, async () => {
     const volume = newVolume("memory");
-    const container = image.run({ volume });
+    // By default, the allocator maps more memory in advance than this load may ever need.
+    const command = ["sh", "-c", "MIMALLOC_ARENA_RESERVE=32MiB exec tailrace serve"];
+    const container = image.run({ volume, command });
     const url = await readyUrl(container);
     assert.equal(await append(url, "first"), 200);
     container.mayCrash = true;
@@ -167,7 +169,6 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     const limit = ["--reuid=1000", "--regid=1000", "--clear-groups", "prlimit", `--pid=${initOf(container)}`];
     assert.equal(spawnSync("setpriv", [...limit, "--data=1000000", "--core=0"]).status, 0);
     const large = "x".repeat(1_000_000);
-    // On a busy machine, the memory that the process already has can last longer than `until` waits.
     while (container.ending === undefined)
       await Promise.race([container.ended, Promise.all(Array.from({ length: 64 }, () => append(url, large)))]);
     assert.notEqual(container.ending, 0);

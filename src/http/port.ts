@@ -179,6 +179,9 @@ export interface PortOptions extends Omit<ExchangeOptions, "isStopping"> {
   readonly onTlsFailure?: OnTlsFailure;
 }
 
+/** Limit on the connections from proxies that wait, unread, to enter a full port. */
+const enteringMax = 512;
+
 export class Port {
   readonly #settings: PortSettings;
   readonly #clock: Clock;
@@ -188,6 +191,7 @@ export class Port {
   readonly #http1: http.Server;
   readonly #tls: TlsFront | undefined;
   readonly #connections = new Set<Connection>();
+  readonly #entering: net.Socket[] = [];
   readonly #shares = new ConnectionShares<Connection>();
   readonly #bySocket = new WeakMap<net.Socket, Connection>();
   readonly #waitingHeads: ConnectionBuffers;
@@ -302,6 +306,29 @@ export class Port {
   #accept(socket: net.Socket): void {
     // A client may disconnect at any time. Without a listener, the error would end the process.
     socket.on("error", () => socket.destroy());
+    const isFull = this.#connections.size >= this.#settings.connectionsMax;
+    const mayWait = this.#entering.length < Math.min(enteringMax, this.#settings.connectionsMax);
+    if (!isFull || !mayWait || !this.#isProxy(socket.remoteAddress ?? "")) this.#enter(socket);
+    else if (this.#entering.push(socket) === 1) setImmediate(this.#enterNext);
+  }
+
+  /**
+   * A client that loses a connection may reconnect at once, and so close its next one. Such a storm must not fill the
+   * passes of the event loop.
+   */
+  readonly #enterNext = (): void => {
+    const socket = this.#entering.shift();
+    if (this.#entering.length > 0) setImmediate(this.#enterNext);
+    if (this.#closed !== undefined) socket?.destroy();
+    else if (socket?.destroyed === false) this.#enter(socket);
+  };
+
+  #isProxy(address: string): boolean {
+    const { proxies, proxyProtocolFrom } = this.#options;
+    return proxies?.has(address) === true || proxyProtocolFrom?.has(address) === true;
+  }
+
+  #enter(socket: net.Socket): void {
     const { remoteAddress = "" } = socket;
     if (this.#connections.size >= this.#settings.connectionsMax) {
       this.#options.onRejected();
@@ -336,10 +363,8 @@ export class Port {
 
   /** Closes a connection of the client that has the most, unless the new one is known to come from there too. */
   #makeRoom(address: string): boolean {
-    const { proxies, proxyProtocolFrom } = this.#options;
     const other = this.#shares.dispensable(({ calls, http2 }) => calls === 0 && !http2?.hasCalls);
-    const isProxy = proxies?.has(address) || proxyProtocolFrom?.has(address);
-    if (other === undefined || (other.remoteAddress === address && !isProxy)) return false;
+    if (other === undefined || (other.remoteAddress === address && !this.#isProxy(address))) return false;
     this.#forget(other);
     other.destroy();
     return true;

@@ -30,11 +30,14 @@ export async function readWithinMemory<T>(api: ApiContext, call: Call, sized: Si
   const { responseMemory } = api;
   const { read, patienceMs, boundBytes, bytesOf } = sized;
   await responseMemory.takeForRead(call, boundBytes);
+  // The bound is loose, so a user's large read claims only enough to keep many from beginning together.
+  if (call.isUser && boundBytes > smallMaxBytes) await call.turn(boundBytes / 32, "bulk");
   // A dropped result must not pass through this function, which would keep it alive during the wait.
   const first = await patiently(api, call, sized).then((result) => {
     const bytes = bytesOf(result);
     if (responseMemory.keep(call, bytes)) return { result };
     api.allocated?.(Math.min(bytes, boundBytes));
+    api.turns.caused(call, Math.min(bytes, boundBytes), "bulk");
     return bytes;
   });
   if (typeof first !== "number") return first.result;

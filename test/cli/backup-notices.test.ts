@@ -36,7 +36,7 @@ test("restore and --check say which cluster's backup they take, and restore says
   }
   const { stdout, stderr } = await run("", ["restore", location, newPath(), "--json", "--cluster", first.clusterId]);
   assert.equal(JSON.parse(stdout).name, first.name);
-  assert.match(stderr, /^tailrace: Purge any CDN or caching proxy[^\n]*\n$/);
+  assert.match(stderr, /^tailrace: Repeat the erasures[^\n]*\ntailrace: Purge any CDN or caching proxy[^\n]*\n$/);
 });
 
 test("restore warns that closes may be pushed again, if the backup has consumers", async () => {

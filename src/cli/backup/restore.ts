@@ -38,6 +38,7 @@ interface RestoreOptions extends CheckOptions {
 const pushHint =
   'Any subscriptions are paused until "tailrace push resume". They may then send a close again, with another reason and fewer records: receivers must not overwrite what they have saved';
 const pauseHint = `Retention and expiry are paused for all restored streams, so disks may fill up. ${resumeHint}`;
+const erasureHint = "Repeat the erasures and trims that came after the backup, before clients connect";
 const purgeHint =
   "Purge any CDN or caching proxy in front of the cluster: it may serve the lost records at reused offsets for a year";
 
@@ -83,6 +84,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     ...(policy ? [policyHint(policy)] : []),
     ...(restored.logs.some(({ name }) => name === consumersName) ? [pushHint] : []),
     ...(retentionPaused ? [pauseHint] : []),
+    erasureHint,
     purgeHint,
   ];
   await printResult(options, facts, [...lines, ...hints].join("\n"));

@@ -23,12 +23,16 @@ interface PrefixOptions extends ClientOptions {
 }
 
 const shownNamesMax = 20;
+const listingNoticeMs = 10_000;
 const progressEveryMs = 2_000;
 
 export async function deleteStreamsUnder(pattern: string, options: PrefixOptions): Promise<void> {
   const prefix = prefixOf(pattern);
   exitOnSignals();
-  const total = await withCluster(options.server, (client) => showPlan(client, prefix, options));
+  const slow = `still listing ${prefix}*, which needs a majority of the nodes. Nothing is deleted yet: see "tailrace cluster status"`;
+  const timer = setTimeout(() => notice(slow), listingNoticeMs);
+  const planning = withCluster(options.server, (client) => showPlan(client, prefix, options));
+  const total = await planning.finally(() => clearTimeout(timer));
   if (options.dryRun) return;
   if (total > 0 && !options.yes) await confirm(total);
   await withCluster(options.server, async (client) => {

@@ -42,6 +42,8 @@ export async function benchChats(parent: string, options: Options): Promise<void
     const other = fs.mkdtempSync(path.join(folder, "sources-"));
     await dependenciesAt(options.commit)?.install();
     unpackReleased(other, options.commit);
+    // The AI SDK is a peer dependency.
+    fs.symlinkSync(path.join(repository, "node_modules"), path.join(folder, "node_modules"));
     for (const [name, sources] of Object.entries({ "this checkout": repository, [options.commit]: other })) {
       console.log(`\n${name}, ${options.nodes} nodes. CPU in µs for each token, delays in ms.`);
       await measureVersion(fs.mkdtempSync(path.join(folder, "cluster-")), sources, options);

@@ -1,17 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextPass } from "node:timers/promises";
+import type { Lane } from "../model/turn-lane.ts";
 import { activeMs } from "./active-clients.ts";
-import {
-  type Lane,
-  quantumMs,
-  roundMaxMs,
-  soleQuantumMs,
-  stepEstimateMs,
-  Turns,
-  type TurnTaker,
-  userBurstMs,
-} from "./turns.ts";
+import { quantumMs, roundMaxMs, soleQuantumMs, stepEstimateMs, Turns, type TurnTaker, userBurstMs } from "./turns.ts";
 
 function takerOf(clientName: string, more: Partial<TurnTaker> = {}): TurnTaker {
   const isUser = clientName === "user";

@@ -8,10 +8,12 @@
  *   while other clients are active, a user that has had more than its share of the time sits out rounds.
  * @module
  */
+
 import { nextTick } from "node:process";
 import { setNewest } from "../base/bounded-map.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { Limits } from "../model/limits.ts";
+import type { Lane } from "../model/turn-lane.ts";
 import { ActiveClients } from "./active-clients.ts";
 
 export const quantumMs = 2;
@@ -34,16 +36,6 @@ const usersMax = 20_000;
  */
 export const stepEstimateMs = 0.01;
 const estimateBytesPerMs = 128 << 10;
-
-/** A client has a quantum and a share in each lane, so that its bulk work delays neither its other calls nor its probes. */
-export type Lane = "calls" | "bulk" | "probes";
-
-const smallMaxBytes = 16 << 10;
-
-/** The lane for a step that processes `bytes`. */
-export function laneOf(bytes: number): Lane {
-  return bytes > smallMaxBytes ? "bulk" : "calls";
-}
 
 /** A call, or a request that is being rejected. */
 export interface TurnTaker {

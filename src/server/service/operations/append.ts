@@ -1,5 +1,5 @@
-import { laneOf } from "../../../http/turns.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
+import { laneOf } from "../../../model/turn-lane.ts";
 import { appendAtLeader, withClientField } from "../../../routing/append-messages.ts";
 import type { AppendResult, Stream } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";

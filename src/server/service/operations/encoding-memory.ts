@@ -2,7 +2,7 @@
  * The memory and the time that records take if they are encoded for a response, as JSON for example, and not sent as stored.
  * @module
  */
-import { laneOf } from "../../../http/turns.ts";
+import { laneOf } from "../../../model/turn-lane.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 

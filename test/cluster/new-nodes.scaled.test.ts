@@ -15,7 +15,9 @@ import { storedEnds } from "./support/stored-ends.ts";
 const options = { timeout: 600_000 };
 const names = Array.from({ length: isLong ? 2_000 : 20 }, (_, at) => `s${at}`);
 const callsAtOnce = 50;
-const wanting = (voters: number) => ({ args: ["--voters-wanted", String(voters)] });
+/** A new voter's start includes moving streams to it, a few at a time. */
+const processOptions = () => ({ startMaxMs: 240_000 });
+const wanting = (voters: number) => ({ args: ["--voters-wanted", String(voters)], processOptions });
 
 test("a node that has just become a voter knows the leader, so its requests don't wait for one", options, async () => {
   await withCluster({ nodes: 3, voters: 1 }, async ({ nodes }) => {

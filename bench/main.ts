@@ -38,7 +38,8 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
   --servers standalone,three-nodes, and --data FOLDER, which keeps the filled data folders for later runs.
 - push accepts --seconds N, --loads requests,batches,latency,limited,delayed and --servers standalone,three-nodes.
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
-- chats accepts --loads N,N (chats at once), --nodes N, --idle N, --seconds N and --commit COMMIT.
+- chats accepts --servers checkout,released,redis, --nodes N,N, --loads N,N,most (chats at once), --seconds N,
+  --warm-up SECONDS, --idle N, --commit COMMIT and --install.
 - stored-chats accepts --chats N.
 - fairness accepts --seconds N, --loads WORD,WORD and --servers guide,unlimited.
 - archive accepts --megabytes N.
@@ -78,8 +79,10 @@ const securedOptions = {
 const chatsOptions = () => ({
   ...lifecycleOptions,
   commit: values.commit ?? "5ff75aba",
-  nodes: positive("nodes", values.nodes),
-  loads: (loads ?? ["10", "30", "60"]).map((load) => positive("loads", load)),
+  install: values.install,
+  warmUpS: values["warm-up"] === "0" ? 0 : positive("warm-up", values["warm-up"]),
+  nodes: values.nodes.split(",").map((nodes) => positive("nodes", nodes)),
+  loads: (loads ?? ["10", "30", "most"]).map((load) => (load === "most" ? load : positive("loads", load))),
 });
 const soakOptions = {
   minutes: positive("minutes", values.minutes),
@@ -165,7 +168,8 @@ function readArguments() {
         cycles: { type: "string" },
         streams: { type: "string" },
         idle: { type: "string" },
-        nodes: { type: "string", default: "3" },
+        nodes: { type: "string", default: "1,3,6" },
+        "warm-up": { type: "string", default: "60" },
         data: { type: "string" },
         loads: { type: "string" },
         servers: { type: "string" },

@@ -27,8 +27,7 @@ export async function startRedis(program: FoundProgram, folder: string): Promise
   const system: BulkSystem = {
     name: redis.name,
     process,
-    // Redis answers with an error while it loads its data.
-    ready: () => process.waitUntilReady(() => callOnce(port, protocol, [request("XLEN", "small")])),
+    ready: () => process.waitUntilReady(() => pingRedis(port)),
     smallAppends: () => {
       const append = request("XADD", "small", "*", "v", smallValue);
       return calls(() => append);
@@ -44,6 +43,11 @@ export async function startRedis(program: FoundProgram, folder: string): Promise
   };
   await system.ready();
   return system;
+}
+
+/** Rejects while Redis loads its data. */
+export async function pingRedis(port: number): Promise<void> {
+  await callOnce(port, protocol, [request("XLEN", "small")]);
 }
 
 /** https://redis.io/docs/latest/develop/reference/protocol-spec/ */

@@ -43,16 +43,17 @@ export async function startGuideCluster(options: ClusterOptions & { folder: stri
   await admin.services.streams.setQuota({ quota });
   const backendToken = await sign("service", "app");
   const backend = stack.use(connect(cluster.urls, { token: backendToken }));
+  const metrics = () => Promise.all(cluster.urls.map((url) => Metrics.of(url, { authorization: `Bearer ${token}` })));
   const owned = stack.move();
   return {
     cluster,
     backend,
     backendToken,
     tokenOf: (user: string) => sign("backend", user),
+    metrics,
     /** The sum of a metric over the nodes. */
     async total(metric: string): Promise<number> {
-      const all = await Promise.all(cluster.urls.map((url) => Metrics.of(url, { authorization: `Bearer ${token}` })));
-      return all.reduce((sum, metrics) => sum + metrics.get(metric), 0);
+      return (await metrics()).reduce((sum, each) => sum + each.get(metric), 0);
     },
     [Symbol.asyncDispose]: () => owned.disposeAsync(),
   };

@@ -43,6 +43,11 @@ export class Metrics {
     return value;
   }
 
+  /** The sum of a metric over its labels. */
+  sum(name: string): number {
+    return [...this.#values].reduce((sum, [key, value]) => (key.split("{")[0] === name ? sum + value : sum), 0);
+  }
+
   syncs(purpose: string): number {
     return this.get(`tailrace_log_syncs_total{purpose="${purpose}"}`);
   }

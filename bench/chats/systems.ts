@@ -1,0 +1,112 @@
+/**
+ * The systems that carry the chats.
+ * @module
+ */
+import { spawnSync } from "node:child_process";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { concurrently } from "../../src/base/concurrently.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { type GuideCluster, startGuideCluster } from "../../test/support/guide-cluster.ts";
+import { repository, unpackReleased } from "../../test/support/released.ts";
+import { dependenciesAt } from "../../test/tools/downloads.ts";
+import { host, oneNode, programIn, threeNodes } from "../cluster/setups.ts";
+import { PeerProcess } from "../peers/peer-process.ts";
+import { find, install, installHint } from "../peers/programs.ts";
+import { pingRedis, redis } from "../peers/redis.ts";
+import type { Target } from "./child.ts";
+
+export interface System extends AsyncDisposable {
+  readonly name: string;
+  readonly target: Target;
+  readonly pids: readonly (number | undefined)[];
+  tokenOf(user: string, discovers: boolean): Promise<string>;
+  /** Totals since the start, over all nodes. */
+  counts(): Promise<Record<string, number>>;
+}
+
+interface NodesOptions {
+  /** Undefined for this checkout. */
+  readonly commit?: string;
+  readonly nodes: number;
+  readonly idle: number | undefined;
+}
+
+const idleStreamsPerUser = 20;
+const idleTtlMs = 86_400_000;
+
+export async function startNodes(folder: string, { commit, nodes, idle = 0 }: NodesOptions): Promise<System> {
+  const sources = commit === undefined ? repository : await unpack(folder, commit);
+  const guide = await startGuideCluster({
+    ...(nodes === 1 ? oneNode : { ...threeNodes, nodes }),
+    folder,
+    args: idle > 0 ? ["--streams-max", "200000"] : [],
+    program: programIn(sources),
+    // Version 0.3.0 has no limits for users.
+    limitsUsers: commit !== "5ff75aba",
+  });
+  const { cluster, backend, backendToken } = guide;
+  const names = Array.from({ length: idle }, (_, at) => `users/idle${Math.floor(at / idleStreamsPerUser)}/chats/${at}`);
+  await concurrently(
+    names,
+    64,
+    async (name) => void (await backend.stream(name, { idleTtlMs }).append(new Uint8Array(100))),
+  );
+  await backend.close();
+  return {
+    name: `${commit ?? "This checkout"} on ${nodes} ${nodes === 1 ? "node" : "nodes"}`,
+    target: { kind: "tailrace", sources, urls: [...cluster.urls], token: backendToken },
+    pids: cluster.nodes.map(({ pid }) => pid),
+    tokenOf: async (user, discovers) => (discovers ? backendToken : await guide.tokenOf(user)),
+    counts: () => countsOf(guide),
+    [Symbol.asyncDispose]: guide[Symbol.asyncDispose],
+  };
+}
+
+async function unpack(folder: string, commit: string): Promise<string> {
+  const sources = fs.mkdtempSync(path.join(folder, "sources-"));
+  await dependenciesAt(commit)?.install();
+  unpackReleased(sources, commit);
+  // The AI SDK is a peer dependency.
+  fs.symlinkSync(path.join(repository, "node_modules"), path.join(folder, "node_modules"));
+  return sources;
+}
+
+async function countsOf(guide: GuideCluster): Promise<Record<string, number>> {
+  const all = await guide.metrics();
+  const total = (name: string) => all.reduce((sum, metrics) => sum + metrics.sum(name), 0);
+  return {
+    "API requests": total("tailrace_calls_total"),
+    "peer messages": packetsOn(guide.cluster.nodes.map(({ peerPort }) => peerPort)),
+    batches: total("tailrace_appended_batches_total"),
+    "journal writes": total("tailrace_journal_frames_total"),
+    syncs: total("tailrace_log_syncs_total"),
+  };
+}
+
+/** The packets with data on the connections to these ports. The kernel counts them, at no cost to the nodes. */
+function packetsOn(ports: readonly number[]): number {
+  const filter = ports.map((port) => `sport = :${port}`).join(" or ");
+  const { status, stdout } = spawnSync("ss", ["-Htin", filter], { encoding: "utf8" });
+  if (status !== 0) return Number.NaN;
+  return [...stdout.matchAll(/data_segs_(?:in|out):(\d+)/g)].reduce((sum, [, count]) => sum + Number(count), 0);
+}
+
+/** Redis with its defaults. Undefined if it is missing. */
+export async function startRelay(folder: string, mayInstall: boolean): Promise<System | undefined> {
+  if (mayInstall && !find(redis)) install(redis);
+  const program = find(redis);
+  if (!program) return void console.log(`\nRedis is missing. Add --install, which runs: ${installHint(redis)}`);
+  const [port = 0] = await freePorts(host, 1);
+  const args = ["--bind", host, "--port", `${port}`, "--dir", folder];
+  const server = new PeerProcess(program.path, { args, logFile: path.join(folder, "redis.log") });
+  await server.waitUntilReady(() => pingRedis(port));
+  return {
+    name: `resumable-stream on Redis ${program.version}`,
+    target: { kind: "redis", url: `redis://${host}:${port}` },
+    pids: [server.pid],
+    tokenOf: async () => "",
+    counts: async () => ({}),
+    [Symbol.asyncDispose]: () => server.end("SIGKILL"),
+  };
+}

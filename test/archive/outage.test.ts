@@ -117,8 +117,8 @@ test("leases that wait for the archive use up no deliveries", options, async () 
   const group = { stream: "retried", group: "g" };
   await fill(client, "retried");
   await client.streams.createStream({ name: "dead" });
-  await consumers.setGroup({ ...group, leaseMs: 1_000, deadLetterStream: "dead", deliveriesMax: 2 });
-  const first = await consumers.receiveRecords({ ...group, maxRecords: 1_000, maxBytes: 2 << 20 });
+  await consumers.setGroup({ ...group, leaseMs: 2_000, deadLetterStream: "dead", deliveriesMax: 2 });
+  const first = await consumers.receiveRecords({ ...group, maxRecords: 1_000, maxBytes: 2 << 20, leaseMs: 600_000 });
   const { leaseId } = first;
   await consumers.acknowledgeRecords({ ...group, leaseId, offsets: whole.slice(1).map(BigInt) });
   await consumers.releaseRecords({ ...group, leaseId, offsets: [0n] });
@@ -130,7 +130,7 @@ test("leases that wait for the archive use up no deliveries", options, async () 
   const workers = range(0, 4).map(receive);
   await untilDownloading();
   // Two leases would expire in this time.
-  await delay(2_500);
+  await delay(4_500);
   release();
   const { records, leaseId: lastId } = await Promise.race(workers);
   done.abort();

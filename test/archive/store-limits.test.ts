@@ -1,4 +1,5 @@
 /** A node's store against servers and volumes that are slow, stuck or wrong. */
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -11,6 +12,7 @@ import type { StoreLimits } from "../../src/archive/store-limits.ts";
 import { takeTurn } from "../../src/archive/turns.ts";
 import { UnreadableError } from "../../src/archive/unreadable-error.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { until } from "../support/until.ts";
 
@@ -145,7 +147,7 @@ describe("a shared folder", () => {
       assert.rejects(store.put("late", Buffer.from("a")), /has not answered for 0.5 s/),
       assert.rejects(store.sizeOf("a"), /the limit of 1 waiting calls/),
     ]).finally(release);
-    assert.equal(await store.sizeOf("late"), undefined);
+    assert.equal(await eventually(() => store.sizeOf("late")), undefined);
   });
 
   test("that is stuck is closed at once", async () => {

@@ -1,8 +1,10 @@
 /** Access tokens in a cluster: any node creates, accepts and revokes them. */
+
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
+import { tokensCutOffMaxMs } from "../../src/server/service/auth/access-tokens.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -80,8 +82,8 @@ test("an access token works at once on every node, and is rejected by all nodes 
   const revokedAtMs = performance.now();
   const end = await ended;
   assert.equal(end?.reason, Reason.UNAUTHENTICATED);
-  assert.ok(end.atMs - revokedAtMs < 1_000, `the tail ended after ${end.atMs - revokedAtMs} ms`);
-  for (const node of nodes) assert.equal(await read(node, credential), 401);
+  assert.ok(end.atMs - revokedAtMs < tokensCutOffMaxMs, `the tail ended after ${end.atMs - revokedAtMs} ms`);
+  for (const node of nodes) await until(async () => (await read(node, credential)) === 401);
 
   // An isolated node can't learn of a revocation.
   const { credential: left } = await create(first);

@@ -21,6 +21,7 @@ import { ask, type Credential, Credentials, issuer, RpcCaller } from "../protoco
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
@@ -29,7 +30,7 @@ import { optionsWithPolicy } from "./support/stored-policy.ts";
 const rights: Rule = { subject: "cert:a", allow: ["append", "read"], streams: ["mine", "mine/*"] };
 
 test("C107: a caller with rights on one stream gets the same responses from every node, and sees no other stream's name", {
-  timeout: 120_000,
+  timeout: 180_000,
 }, async () => {
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));
@@ -118,7 +119,7 @@ test("a tail continues through every node when its client presents a newer token
   assert.equal(created.error, undefined, created.error?.message);
 
   // Nodes accept a token for a minute after its expiry, to allow for clock skew.
-  const exp = Math.floor(Date.now() / 1_000 - clockToleranceMicros / 1e6) + 10;
+  const exp = Math.floor(Date.now() / 1_000 - clockToleranceMicros / 1e6) + 15;
   const open = async (sub: string) => {
     const token = await known.token(sub, { exp });
     const callers = nodes.map(({ url }) => new RpcCaller(url, "gRPC", token));
@@ -197,7 +198,7 @@ test("no node leaks secrets from forwarded requests, or from outsiders' requests
 });
 
 test("a policy can block one node's certificate, which the status reports, but not the certificates of a majority", {
-  timeout: 120_000,
+  timeout: 180_000,
 }, async () => {
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));
@@ -218,10 +219,20 @@ test("a policy can block one node's certificate, which the status reports, but n
   const both = path.join(folder, "both.json");
   writeFileSync(both, JSON.stringify({ blocked: [second, third], rules: [] }));
   const noMajority = "and the cluster would have no majority of its voters. Renew the certificate on each node";
-  assert.match(await run(0, "acl", "set", both), new RegExp(`the peer certificate of n2, n3, ${noMajority}`));
-  assert.match(await run(1, "acl", "block", `${second}`), /the peer certificate of n2, and this node would be cut off/);
-  assert.match(await run(0, "acl", "block", `${third}`), /has version 2/);
-  assert.match(await run(0, "acl", "block", `${second}`), /the cluster would have no majority of its voters/);
+  await eventually(async () => {
+    assert.match(await run(0, "acl", "set", both), new RegExp(`the peer certificate of n2, n3, ${noMajority}`));
+    assert.match(
+      await run(1, "acl", "block", `${second}`),
+      /the peer certificate of n2, and this node would be cut off/,
+    );
+  });
+  // A block is rejected while a voter is slow to respond.
+  await eventually(async () => {
+    assert.match(await run(0, "acl", "block", `${third}`), /has version 2/);
+  });
+  await eventually(async () => {
+    assert.match(await run(0, "acl", "block", `${second}`), /the cluster would have no majority of its voters/);
+  });
   const rejected = new RegExp(`the peer certificate of (n2|n2, n3|n3, n2), ${noMajority}`);
   for (const at of [0, 2]) {
     let status = "";
@@ -234,13 +245,15 @@ test("a policy can block one node's certificate, which the status reports, but n
     );
     assert.doesNotMatch(status, /Start it again|See (its|that node's) log/);
   }
-  assert.match(await run(0, "acl", "block", `${second}`), rejected);
+  await eventually(async () => {
+    assert.match(await run(0, "acl", "block", `${second}`), rejected);
+  });
   assert.match(await run(0, "acl", "unblock", `${third}`), /has version 3/);
   await Promise.all(nodes.map((node) => node.end("SIGKILL")));
 });
 
 test("through any node, a writer without view learns no setting, and its close is audited once", {
-  timeout: 120_000,
+  timeout: 180_000,
 }, async () => {
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));

@@ -19,6 +19,7 @@ import { filesIn, run, runOk, valuesOf } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import type { NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { needsRelease, secondReleasedCommit } from "../support/released.ts";
@@ -89,24 +90,30 @@ test("the gate opens once all nodes are upgraded and share one archive, and the 
   await restart(cluster, "c", { args: archiveArgs(shared) });
   await archiveSegments(b, "orders");
   for (const url of [a, b, c]) await untilEvicted(url, "orders");
-  const status = JSON.parse(await runOk(c, ["archive", "status", "--json"]));
-  const bytes = piecesIn(shared).reduce((sum, file) => sum + fs.statSync(file).size, 0);
-  const standings = status.nodes.map(({ id, standing }: Record<string, string>) => `${id} ${standing}`);
-  assert.deepEqual([status.archivedBytes, standings], [bytes, ["a owned", "b owned", "c owned"]]);
+  await eventually(async () => {
+    const status = JSON.parse(await runOk(c, ["archive", "status", "--json"]));
+    const bytes = piecesIn(shared).reduce((sum, file) => sum + fs.statSync(file).size, 0);
+    const standings = status.nodes.map(({ id, standing }: Record<string, string>) => `${id} ${standing}`);
+    assert.deepEqual([status.archivedBytes, standings], [bytes, ["a owned", "b owned", "c owned"]]);
+  });
   await lead({ id: "a", url: a }, "orders");
   assert.match(await runOk(b, ["archive", "check"]), /^orders: \d+ objects verified/);
 
   // Each leader would evict into its own copy.
   fs.cpSync(shared, own, { recursive: true });
   await restart(cluster, "c", { args: archiveArgs(own) });
-  assert.match((await run(a, ["archive", "status"])).stdout, /^problem on c: --archive is .*, but not on all nodes/m);
+  await eventually(async () => {
+    assert.match((await run(a, ["archive", "status"])).stdout, /^problem on c: --archive is .*, but not on all nodes/m);
+  });
   fs.rmSync(path.join(own, "archive/owner"));
   assert.match((await run(c, ["archive", "adopt", "--force"])).stderr, /node c has another location than nodes a, b/);
   assert.equal(fs.existsSync(path.join(own, "archive/owner")), false);
 
   await restart(cluster, "c", { args: [] });
-  assert.match(await (await fetch(`${c}/metrics`)).text(), /^tailrace_archive_lag_seconds\S* \d+$/m);
-  assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, archived records can't be read/);
+  await eventually(async () => {
+    assert.match(await (await fetch(`${c}/metrics`)).text(), /^tailrace_archive_lag_seconds\S* \d+$/m);
+    assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, archived records can't be read/);
+  });
   cluster.node("b").pause();
   const { code, stdout } = await run(a, ["archive", "status"]);
   assert.equal(code, 1);
@@ -135,7 +142,9 @@ test("a majority opens the gate, and a node that returns to its failed claim upl
   await withClient(c, ({ streams }) => streams.updateStream({ name: "later", settings: localRetention }));
   await until(() => cluster.node("c").output.includes("is not the location that this cluster has chosen"));
   assert.deepEqual(piecesIn(own), []);
-  assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, /);
+  await eventually(async () => {
+    assert.match((await run(a, ["cluster", "status"])).stdout, /On node c, /);
+  });
 
   await restart(cluster, "c", { args: archiveArgs(shared) });
   await untilEvicted(c, "later");

@@ -7,6 +7,7 @@ import { archiveArgs, piecesIn, sweeps } from "../support/archived-streams.ts";
 import { fillArchived, run, runOk, valuesOf } from "../support/backups.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { until } from "../support/until.ts";
 
 const folder = temporaryFolder();
@@ -61,5 +62,7 @@ test("a recovered stream that is deleted before any survey leaves its archived r
   fs.renameSync(`${owner}.away`, owner);
   await sweeps(archive);
   assert.deepEqual(piecesIn(archive), stranded);
-  assert.match((await run(url, ["cluster", "status"])).stdout, /the archive has 2 stranded objects/);
+  await eventually(async () => {
+    assert.match((await run(url, ["cluster", "status"])).stdout, /the archive has 2 stranded objects/);
+  });
 });

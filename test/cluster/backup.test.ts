@@ -1,10 +1,12 @@
 /** A backup of a cluster under load, restored to another cluster. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, text } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
+import { patientArgs } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -36,7 +38,7 @@ test("the restored cluster has all records acknowledged before the backup, with 
 }, async () => {
   const data = path.join(folder, "restored");
   let copied: Copied[] = [];
-  await withCluster({ nodes: 3 }, async ({ nodes }) => {
+  await withCluster({ nodes: 3, args: patientArgs }, async ({ nodes }) => {
     await using client = connect(nodes.map(({ url }) => url));
     const acknowledged = new Map(names.map((name) => [name, 0]));
     for (const [name, replicationFactor] of Object.entries(replicationFactors)) {

@@ -71,7 +71,7 @@ test("a repaired only copy outlasts a lifetime that ended while its node was dow
   withCluster({ nodes: 3 }, async (cluster) => {
     const [holder, other] = [cluster.node("a"), cluster.node("b")];
     await lead(other, "_meta");
-    const lifetimeS = 12;
+    const lifetimeS = 18;
     const expiresAt = new Date(Date.now() + lifetimeS * 1000).toISOString();
     const lifetimes = { fixed: { expiresAt }, idle: { idleTtlS: lifetimeS }, intact: { expiresAt } };
     // A stream is placed at the node of its first append.

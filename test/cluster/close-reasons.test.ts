@@ -1,4 +1,5 @@
 /** The reason of a close on every front, at the leader and through a node without a copy. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
@@ -10,6 +11,7 @@ import { runCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
+import { eventually } from "../support/eventually.ts";
 import { until } from "../support/until.ts";
 import { votesIn } from "./support/servers.ts";
 
@@ -168,8 +170,10 @@ test(
     await using restored = await startCluster({ nodes: [{ data }, "b", "c"], voters: 1 });
     const copy = restored.node("b");
     await until(() => votesIn(copy, "kept"));
-    assert.match(await (await fetch(`${copy.url}/v1/cluster`)).text(), /"blockedBy":\[[^\]]*"close_reasons"/);
-    assert.equal(reasonIn(await fetch(`${copy.url}/v1/streams/kept/records`)), "failed");
+    await eventually(async () => {
+      assert.match(await (await fetch(`${copy.url}/v1/cluster`)).text(), /"blockedBy":\[[^\]]*"close_reasons"/);
+      assert.equal(reasonIn(await fetch(`${copy.url}/v1/streams/kept/records`)), "failed");
+    });
     await restored.end("SIGTERM");
     assert.equal(
       JSON.parse(await runOk(url, ["inspect", copy.data, "--stream", "kept", "--json"])).closeReason,

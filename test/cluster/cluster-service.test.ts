@@ -1,4 +1,5 @@
 /** `tailrace cluster` and ClusterService on complete nodes that run in one process, with real ports and disks. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -11,6 +12,7 @@ import { createNode, type TailraceNode } from "../../src/node.ts";
 import type { GetServersResponse, Server } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { ServerHealth, ServerRole, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { runCli } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { until } from "../support/until.ts";
 import { freePorts } from "./support/free-ports.ts";
 
@@ -63,14 +65,18 @@ describe("a cluster of three voters, an observer, and a node that joins later", 
 
   test("every node reports all members, and nothing is wrong", { timeout }, async () => {
     for (const asked of [...founders, "o1"]) {
-      await until(async () => {
+      const { cluster, servers } = await eventually(async () => {
         const { cluster, servers } = await viewAt(asked);
         // An observer may follow another follower without knowing the leader.
         const knowsLeader = cluster?.leader !== "" || asked === "o1";
-        const areWell = servers.every(({ health }) => health === ServerHealth.SERVING);
-        return servers.length === 4 && areWell && knowsLeader && cluster?.leaderless === 0n && cluster.streams === 9n;
+        const areWell = servers.every(
+          ({ health, state }) => health === ServerHealth.SERVING && state === ServerState.ALIVE,
+        );
+        assert.ok(
+          servers.length === 4 && areWell && knowsLeader && cluster?.leaderless === 0n && cluster.streams === 9n,
+        );
+        return { cluster, servers };
       });
-      const { cluster, servers } = await viewAt(asked);
       assert.deepEqual(cluster?.voters, founders);
       assert.match(cluster?.id ?? "", /^[0-9a-f]{32}$/);
       for (const server of servers) {
@@ -197,19 +203,14 @@ describe("a cluster of three voters, an observer, and a node that joins later", 
     watch.abort();
     await watched;
     // Streams that the stopped node led may have no leader for a moment.
-    let latest = await status("n4");
-    await until(
-      async () => {
-        latest = await status("n4");
-        return latest.code === 0;
-      },
-      () => latest.lines.join("\n"),
-    );
-    const { lines } = latest;
-    assert.match(
-      lines.join("\n"),
-      /^warning: Voter n2 is down: (?:left|dead) for \S+ s\. Start it again\. If its disk is lost, start it with an empty/m,
-    );
+    await eventually(async () => {
+      const { code, lines } = await status("n4");
+      assert.equal(code, 0, lines.join("\n"));
+      assert.match(
+        lines.join("\n"),
+        /^warning: Voter n2 is down: (?:left|dead) for \S+ s\. Start it again\. If its disk is lost, start it with an empty/m,
+      );
+    });
   });
 
   test("metrics report groups, leaders, lag and members", { timeout }, async () => {

@@ -23,7 +23,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 import { optionsWithPolicy } from "./support/stored-policy.ts";
 
-const options = { timeout: 60_000 };
+const options = { timeout: 180_000 };
 const { append, appendStream, fence } = LogService.method;
 const records = [{ value: "AA==" }];
 const rules = [

@@ -1,4 +1,5 @@
 /** Copies of a node's data folder that are started next to the original's cluster. */
+
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -8,8 +9,10 @@ import { connectTo } from "../../src/cli/common/connection.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { storePolicy } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
+import { patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { isLong } from "../support/long.ts";
 import { cliCommand, ServerProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -23,7 +26,7 @@ describe("a copy of a node's data folder", () => {
   test("is not admitted after its original is killed, so that no acknowledged record is lost", {
     timeout,
   }, async () => {
-    await withCluster({ nodes: 5, start: 3, voters: 3 }, async (cluster) => {
+    await withCluster({ nodes: 5, start: 3, voters: 3, args: patientArgs }, async (cluster) => {
       const [a, b, c, copy, disguised] = cluster.nodes;
       assert.ok(a && b && c && copy && disguised);
       await append(a, 1);
@@ -48,11 +51,13 @@ describe("a copy of a node's data folder", () => {
       const { message } = (await (await fetch(`${copy.url}/v1/streams`)).json()) as { message: string };
       assert.match(message, /^Cannot serve the request: The data folder \S+ is a copy/);
       await disguised.end("SIGKILL");
-      const status = await runCli(a.url, ["cluster", "status"]);
-      assert.match(
-        status.stdout.toString(),
-        /was started on a copy of the data folder of node b, and stays out of the cluster/,
-      );
+      await eventually(async () => {
+        const status = await runCli(a.url, ["cluster", "status"]);
+        assert.match(
+          status.stdout.toString(),
+          /was started on a copy of the data folder of node b, and stays out of the cluster/,
+        );
+      });
 
       await c.end("SIGKILL");
       await append(a, 64);

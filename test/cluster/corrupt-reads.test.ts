@@ -30,7 +30,7 @@ import {
 /** Without the scrub, the readers are the first to meet the corruption. */
 const cluster = { nodes: 3, args: ["--scrub-bytes-per-s", "none"] };
 const withSharedCluster = shareCluster(cluster);
-const timeout = 120_000;
+const timeout = 240_000;
 const hasStrace = unless(
   spawnSync("strace", ["-qq", "-o", "/dev/null", "true"]).status === 0,
   "strace can't attach here, and nothing else makes a disk fail",

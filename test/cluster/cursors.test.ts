@@ -1,4 +1,5 @@
 /** Cursors in a multi-process cluster: no committed position is lost, whichever node leads `_consumers`. */
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
@@ -8,6 +9,7 @@ import { present } from "../../src/base/assert.ts";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { appendBatch } from "../../src/client/append/append.ts";
 import { toRequestError } from "../../src/client/index.ts";
+import { patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
@@ -19,7 +21,7 @@ const batches = 2;
 const batchRecords = 10_000;
 
 test("no commit is lost when the leader changes, is killed, or all nodes restart", { timeout: 300_000 }, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster({ nodes: 3, args: patientArgs }, async (cluster) => {
     const [first, ...others] = cluster.nodes;
     assert.ok(first);
     await append(first);

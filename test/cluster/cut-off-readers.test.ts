@@ -1,8 +1,10 @@
 /** Each kind of live read on a node that is cut off from its peers continues elsewhere, or learns that it is stale. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { runCli, startCli } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -10,7 +12,8 @@ import { separateHosts, whyNoCuts } from "./support/hosts.ts";
 import { agreed } from "./support/judge.ts";
 
 const options = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout: 200_000 };
-const noticeMaxMs = 20_000;
+/** Readers must notice before a long poll would end by itself. */
+const noticeMaxMs = 30_000;
 const staleNotice = /the node has lost contact with the leader/;
 const name = "cut/s";
 
@@ -101,7 +104,9 @@ test("a node that reaches the cluster's leader tells the readers of a stream wit
         assert.match((await runCli(node.url, ["streams", "describe", name])).stderr, staleNotice);
         const { headers } = await fetch(`${node.url}/v1/streams/${name}`, { method: "HEAD" });
         assert.equal(headers.get("tailrace-stale"), "true");
-        assert.doesNotMatch(await (await fetch(`${node.url}/v1/streams`)).text(), /"stale"/);
+        await eventually(async () => {
+          assert.doesNotMatch(await (await fetch(`${node.url}/v1/streams`)).text(), /"stale"/);
+        });
       }
       await until(() => /may lack records\. Waiting/.test(following.stderr()));
       leader.start();

@@ -1,4 +1,5 @@
 /** `top` and `debug` in a cluster with TLS, tokens and a policy. The tests run in order: the last ones kill nodes. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as http from "node:http";
@@ -25,6 +26,7 @@ import { assertNoSecrets, parseCpuProfile, unpackBundle } from "../support/bundl
 import { runCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 
@@ -248,14 +250,16 @@ test("the log level can be set on all nodes or on one, and each change is audite
 test("top shows the rates of the nodes that it reaches, and GetServers data for the node that it can't reach", {
   timeout,
 }, async () => {
-  const { nodes: rows } = await top(0);
-  const shown = ids.map((id) => rows.find((row) => row.id === id));
-  assert.deepEqual(
-    shown.map((row) => row?.rates !== undefined),
-    [true, true, false],
-  );
-  assert.deepEqual([shown[2]?.state, shown[2]?.holds !== 0], ["alive", true]);
-  assert.match(shown[2]?.error ?? "", /the request reached node/);
+  await eventually(async () => {
+    const { nodes: rows } = await top(0);
+    const shown = ids.map((id) => rows.find((row) => row.id === id));
+    assert.deepEqual(
+      shown.map((row) => row?.rates !== undefined),
+      [true, true, false],
+    );
+    assert.deepEqual([shown[2]?.state, shown[2]?.holds !== 0], ["alive", true]);
+    assert.match(shown[2]?.error ?? "", /the request reached node/);
+  });
 });
 
 test("the stream whose append waited for paused followers is the slowest", { timeout }, async () => {

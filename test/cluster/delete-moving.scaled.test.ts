@@ -1,4 +1,5 @@
 /** A deletion stops its stream's move, so the placement may name only nodes that never get a vote. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { variantsOf } from "../support/long.ts";
@@ -6,6 +7,7 @@ import { useManyStreams } from "../support/many-streams.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { callRpc } from "./support/dormancy.ts";
+import { catalogueLeader } from "./support/servers.ts";
 
 for (const hasDormancy of variantsOf([true, false])) {
   test(
@@ -14,7 +16,7 @@ for (const hasDormancy of variantsOf([true, false])) {
     () =>
       withCluster({ nodes: 4, args: ["--voters-wanted", "4"] }, async (cluster) => {
         if (hasDormancy) await useManyStreams(cluster.urls);
-        const leader = cluster.node((await callRpc(cluster.node("a"), "ClusterService/GetServers", {})).cluster.leader);
+        const leader = cluster.node(await catalogueLeader(cluster.node("a")));
         const [holder = assert.fail()] = cluster.others(leader);
         const names = Array.from({ length: 24 }, (_, at) => `s${at}`);
         for (const name of names)

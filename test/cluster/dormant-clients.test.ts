@@ -12,7 +12,7 @@ import { startPushReceiver } from "../support/push-receiver.ts";
 import { untilMetric } from "./support/dormancy.ts";
 
 const scene = backupScene();
-const options = { timeout: 120_000 };
+const options = { timeout: 240_000 };
 const ids = ["a", "b", "c"];
 /** Each test has streams of its own, so that no earlier test has woken them. */
 const prefixes = ["listed/", "followed/", "pushed/", "open/", "closed/"];

@@ -1,10 +1,12 @@
 /** Dormant streams in clusters of real processes. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { runCli } from "../support/cli.ts";
-import { type Cluster, type NodeSpec, startCluster } from "../support/cluster.ts";
+import { type Cluster, type NodeSpec, patientArgs, startCluster } from "../support/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { until } from "../support/until.ts";
 import { appendValue, callRpc, ledBy, metricAt, untilMetric, valuesAt, voters } from "./support/dormancy.ts";
@@ -15,7 +17,7 @@ const names = Array.from({ length: 12 }, (_, i) => `s${i}`);
 
 /** A cluster whose streams have one record each, except for the stream "empty". */
 async function filled(t: TestContext, more: readonly NodeSpec[] = []): Promise<Cluster> {
-  const cluster = await startCluster({ nodes: [...voters, ...more] });
+  const cluster = await startCluster({ nodes: [...voters, ...more], args: patientArgs });
   t.after(() => cluster.close());
   await useManyStreams(cluster.urls);
   // On a starved machine, many elections at once can outlast the wait for a leader.
@@ -47,10 +49,12 @@ test("after a restart no stream elects a leader until it is used, through any no
   // A count of elections would include those of `_meta`, which a busy machine causes at any time.
   assert.deepEqual(await ledBy(cluster, voters), []);
   assert.equal(await metricAt(cluster.node("a"), "tailrace_groups_dormant"), names.length + 1);
-  assert.equal(await metricAt(cluster.node("a"), "tailrace_groups_leaderless"), 0);
-  const { servers } = await callRpc(cluster.node("a"), "ClusterService/GetServers", {});
-  const leads = servers.map(({ leads = 0 }) => Number(leads));
-  assert.deepEqual(leads.toSorted(), [0, 4, 4, 5], "the next leaders stand in");
+  await eventually(async () => {
+    assert.equal(await metricAt(cluster.node("a"), "tailrace_groups_leaderless"), 0);
+    const { servers } = await callRpc(cluster.node("a"), "ClusterService/GetServers", {});
+    const leads = servers.map(({ leads = 0 }) => Number(leads));
+    assert.deepEqual(leads.toSorted(), [0, 4, 4, 5], "the next leaders stand in");
+  });
   // A node may be ready before it has compared its logs with those of a voter that started later. Until then a read
   // elects a leader, so each try needs a stream of its own.
   const elected: string[] = [];

@@ -8,6 +8,7 @@ import { withClient } from "../../src/cli/common/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
 import type { Cluster } from "../support/cluster.ts";
 import { EventReader } from "../support/events.ts";
+import { eventually } from "../support/eventually.ts";
 import { longTest } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { needsRelease, secondReleasedCommit } from "../support/released.ts";
@@ -45,17 +46,17 @@ test("every node reports a close and renews a stream, with or without a replica"
     }
 
     // Each stream is read at one node only, from its creation on. The unread one has twice the lifetime, and goes first.
-    await rest(cluster.node(1), "PUT", "defaults?prefix=brief/", '{"replicationFactor": 1, "idleTtlS": 3}');
+    await rest(cluster.node(1), "PUT", "defaults?prefix=brief/", '{"replicationFactor": 1, "idleTtlS": 6}');
     let [created, isUnreadGone] = [0, false];
     const keepReading = async (at: number) => {
       const target = `streams/brief/read-at-${at}/records`;
       await rest(cluster.node(at), "POST", target, "a");
-      for (created++; !isUnreadGone; await sleep(100))
+      for (created++; !isUnreadGone; await sleep(300))
         assert.equal((await rest(cluster.node(at), "GET", target)).status, 200);
     };
     const leaveUnread = async () => {
       await until(() => created === all.length);
-      await rest(cluster.node(0), "POST", "streams/brief/unread/records?idle_ttl=6&close=true", "a");
+      await rest(cluster.node(0), "POST", "streams/brief/unread/records?idle_ttl=12&close=true", "a");
       await until(() => isGone(cluster.node(1), "brief/unread"));
       isUnreadGone = true;
     };
@@ -84,14 +85,16 @@ test("closes, sequences and expiry outlast the leader, and a node joins a trimme
     await until(() => isGone(cluster.node(0), "idle"));
     await cluster.add([{ id: "n3" }]);
     await cluster.start(["n3"]);
-    const listed = (await rest(cluster.node(3), "GET", "streams")).streams as { name: string; closed: boolean }[];
-    assert.deepEqual(
-      listed.map(({ name, closed }) => [name, closed]),
-      [
-        ["closed", true],
-        ["sequenced", false],
-      ],
-    );
+    await eventually(async () => {
+      const listed = (await rest(cluster.node(3), "GET", "streams")).streams as { name: string; closed: boolean }[];
+      assert.deepEqual(
+        listed.map(({ name, closed }) => [name, closed]),
+        [
+          ["closed", true],
+          ["sequenced", false],
+        ],
+      );
+    });
   }),
 );
 

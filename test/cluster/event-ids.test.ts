@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { atOffset, connect, readParts, toRequestError } from "../../src/client/index.ts";
 import { appendLines, EventReader, restCall, withoutDigests } from "../support/events.ts";
+import { eventually } from "../support/eventually.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { needsRelease, secondReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -68,9 +69,8 @@ test("every node checks positions, and event ids get digests once all nodes acce
     await open.close();
     await checkReads();
     for (const node of nodes) {
-      await until(async () => hasDigest(await firstEvent(node.url)));
-      const { id } = await firstEvent(node.url);
-      assert.equal(id, `${plain.id}.${digest.toString("hex", 0, 8)}`);
+      const id = `${plain.id}.${digest.toString("hex", 0, 8)}`;
+      await eventually(async () => assert.equal((await firstEvent(node.url)).id, id));
       assert.equal((await firstEvent(node.url, id)).type, "heartbeat");
       assert.equal((await firstEvent(node.url, `${plain.id}.${"0".repeat(16)}`)).data.reason, "REASON_HISTORY_CHANGED");
     }

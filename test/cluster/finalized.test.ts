@@ -8,9 +8,10 @@ import { metaGroup } from "../../src/stream/meta-log.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { ask, askRpc, Credentials, RpcCaller } from "../protocols/support/secured-node.ts";
 import { run, runOk } from "../support/backups.ts";
-import { startCluster } from "../support/cluster.ts";
+import { patientArgs, startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { fourthReleasedCommit, needsRelease, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -26,7 +27,7 @@ const released = releasedProgram(thirdReleasedCommit);
 test("three new nodes lose their leader, and each first use succeeds at once", { timeout }, async () => {
   const known = await Credentials.create(path.join(folder, "certs"));
   const admin = await known.certificate("root", { roles: ["admin"] });
-  await using cluster = await startCluster({ nodes: 3, tls: known.authority });
+  await using cluster = await startCluster({ nodes: 3, tls: known.authority, args: patientArgs });
   let { url } = cluster.node("a");
   const rpc = async (name: string, message: object) => {
     const { status, body } = await askRpc(url, name, message, admin);
@@ -175,10 +176,12 @@ test("a cluster with an older founder is finalized only by the command", withRel
   assert.match((await run(url, finalize)).stderr, /Cannot finalize the upgrade: .* c \(version /);
   assert.match((await run(old.url, finalize)).stderr, /this node runs an older version/);
   await old.restart({ program: cliCommand });
-  assert.match(
-    (await run(url, ["cluster", "status"])).stdout,
-    /^not finalized: .*\n\ndowngrade to 0\.1\.0: possible$/m,
-  );
+  await eventually(async () => {
+    assert.match(
+      (await run(url, ["cluster", "status"])).stdout,
+      /^not finalized: .*\n\ndowngrade to 0\.1\.0: possible$/m,
+    );
+  });
   assert.match(await runOk(url, finalize), /rules out a downgrade/);
   assert.deepEqual(await blockersAt(cluster.node("a")), ["level_1", "level_2"]);
 });

@@ -10,6 +10,7 @@ import { gatedFeatures } from "../../src/wire/features.ts";
 import { ask, askRpc, bearer, type Credential, Credentials } from "../protocols/support/secured-node.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, needsRelease, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -122,19 +123,29 @@ test(
       assert.ok(due.records.length === 1 && Date.now() >= dueMs);
       assert.equal((await rpc(1, "AccessService/SetPolicy", view)).status, 200);
       assert.equal(await isMoved(2, "after"), true);
-      let metrics = "";
+
       for (const at of [0, 1, 2]) {
         const read = { method: "GET", path: "/v1/streams/a/records" };
         await until(async () => (await ask(cluster.node(at).url, read, known.none)).status === 200);
-        metrics += (await ask(cluster.node(at).url, { method: "GET", path: "/metrics" }, admin)).body;
         // At least two of these nodes must forward to the leader of `_consumers`.
         const rights = { allow: ["read", "configure", "append"], streams: ["*"] };
         const { token, accessToken } = await rpc(at, "AccessService/CreateToken", rights);
         assert.equal((await route(at, `g${at}`, bearer(known.none, token))).status, 200);
         assert.equal((await rpc(at, "AccessService/RevokeToken", { id: accessToken.id })).status, 200);
+        // The leader of `_consumers` may learn of the revocation later than this node.
+        for (const { url } of cluster.nodes)
+          await until(async () => (await ask(url, read, bearer(known.none, token))).status === 401);
         assert.equal(await isMoved(at, `g${at}`), false);
       }
-      assert.match(metrics, /cursor="tailrace_0123456789abcdef_…"/);
+      // Only the leader of `_consumers` has this series, and leaders still move after the restarts.
+      const metrics = await eventually(async () => {
+        const pages = await Promise.all(
+          cluster.urls.map((url) => ask(url, { method: "GET", path: "/metrics" }, admin)),
+        );
+        const metrics = pages.map(({ body }) => body).join("");
+        assert.match(metrics, /cursor="tailrace_0123456789abcdef_…"/);
+        return metrics;
+      });
       assert.ok(!metrics.includes(secret));
       const { cluster: status } = await rpc(2, "ClusterService/GetServers", {});
       assert.deepEqual(status.downgrade.blockedBy.slice(-5).sort(), [

@@ -27,6 +27,8 @@ test("no node shows the end of a stream to a caller that may only configure it",
     await rpc(0, "StreamService/CreateStream", { name: "s", settings: { replicationFactor: 1 } });
     await rpc(0, "LogService/Append", { stream: "s", records: [{ value: "AA==" }], expectedOffset: "0" });
     for (const at of [0, 1, 2]) {
+      // After this, the node has applied the policy.
+      await rpc(at, "StreamService/GetStream", { name: "s" });
       const [cursor, group] = [
         { stream: "s", cursor: `c${at}` },
         { stream: "s", group: `g${at}` },

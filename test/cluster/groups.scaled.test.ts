@@ -2,6 +2,7 @@
  * Consumer groups while workers and leaders are killed. Every record is processed, and records with the same key are
  * processed in order, one at a time.
  */
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
@@ -13,6 +14,7 @@ import { appendBatch } from "../../src/client/append/append.ts";
 import { toRequestError } from "../../src/client/index.ts";
 import type { ReceivedRecord } from "../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
+import { patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { isLong, longTest } from "../support/long.ts";
 import { chooseSeed, type Seeded, seeded } from "../support/seeded.ts";
@@ -36,7 +38,7 @@ test("every record is processed in the order of its key, while workers and leade
   timeout: isLong ? 900_000 : 300_000,
 }, async () => {
   const random = seeded(chooseSeed("groups"), 4);
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster({ nodes: 3, args: patientArgs }, async (cluster) => {
     const { nodes } = cluster;
     const producer = { id: randomBytes(16), sequence: 0 };
     const append = async () => {
@@ -207,12 +209,12 @@ class Worker {
 async function workOnce(client: CommandClient, work: Work, random: Seeded, dies: boolean): Promise<void> {
   const signal = dies && random.between(0, 1) === 0 ? AbortSignal.timeout(random.between(1, 50)) : undefined;
   const request = { stream, group, maxRecords: random.between(1, 10), waitMs: 1_000, leaseMs };
+  // The lease begins after the request is sent, however late its response arrives.
+  const endMs = performance.now() + 0.8 * leaseMs;
   const { records, leaseId, streamId } = await client.consumers.receiveRecords(request, {
     timeoutMs: 10_000,
     ...(signal === undefined ? {} : { signal }),
   });
-  // Use only half of the lease, because the response may have been delayed.
-  const endMs = performance.now() + leaseMs / 2;
   const offsets: bigint[] = [];
   const dieAfter = dies ? random.between(0, records.length) : records.length;
   for (const record of records.slice(0, dieAfter)) {

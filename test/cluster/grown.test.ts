@@ -1,4 +1,5 @@
 /** A standalone node becomes the first node of a cluster, with all its streams. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
@@ -8,6 +9,7 @@ import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openDataFolder } from "../../src/log/data-folder.ts";
 import { metaGroup, metaName } from "../../src/stream/meta-log.ts";
+import { patientArgs } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
@@ -44,7 +46,7 @@ test("a node whose catalogue was trimmed grows to a cluster of three, which surv
   timeout: 300_000,
 }, async () => {
   const data = await trimmedFolder();
-  await withCluster({ nodes: [{ data }, "b", "c"], voters: 1 }, async ({ nodes }) => {
+  await withCluster({ nodes: [{ data }, "b", "c"], voters: 1, args: patientArgs }, async ({ nodes }) => {
     const [first, second] = nodes;
     assert.ok(first && second);
     for (const node of nodes) await until(() => votesIn(node, stream));

@@ -34,7 +34,7 @@ test("a stream without a majority is kept while its reader retries", { timeout: 
   const tails: Response[] = [];
   for (let count = 0; names.length < reads.length; count++) {
     const name = `s${count}`;
-    await atHolder.services.streams.createStream({ name, settings: { replicationFactor: 1n, idleTtlS: 5n } });
+    await atHolder.services.streams.createStream({ name, settings: { replicationFactor: 1n, idleTtlS: 8n } });
     tails.push(await fetch(`${asked.url}/v1/stream/${name}?offset=-1&live=sse`));
     await log.append({ stream: name, records: [{}] });
     if (await votesIn(holder, name)) names.push(name);
@@ -43,7 +43,7 @@ test("a stream without a majority is kept while its reader retries", { timeout: 
   const readers = reads.map((pathOf, at) => retry(pathOf(names[at] ?? "")));
   try {
     for (const { body } of tails) await body?.cancel();
-    await streams.createStream({ name: "unread", settings: { idleTtlS: 6n } });
+    await streams.createStream({ name: "unread", settings: { idleTtlS: 9n } });
     await until(async () => (await streams.listStreams({ prefix: "unread" })).streams.length === 0);
     holder.start();
     await holder.ready();

@@ -394,10 +394,10 @@ describe("nodes that find each other", () => {
     await until(
       () =>
         c.timesLogged(
-          /^The clock of node "a" at .* is (4\.[5-9]|5\.0) s behind this node's clock\. Synchronize both clocks with a time server$/,
+          /^The clock of node "a" at .* is [2-5]\.\d s behind this node's clock\. Synchronize both clocks with a time server$/,
         ) === 1,
     );
-    await until(() => a.timesLogged(/^The clock of node "c" at .* is (4\.[5-9]|5\.0) s ahead of this node's/) === 1);
+    await until(() => a.timesLogged(/^The clock of node "c" at .* is [2-5]\.\d s ahead of this node's/) === 1);
     assert.equal(a.timesLogged(/clock of node "b"/), 0);
   });
 

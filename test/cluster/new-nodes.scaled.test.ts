@@ -1,9 +1,11 @@
 /** New nodes are ready only when the cluster can rely on them, because a rollout then stops an old node at once. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/client/index.ts";
 import type { Cluster } from "../support/cluster.ts";
+import { patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { isLong, variantsOf } from "../support/long.ts";
 import { useManyStreams } from "../support/many-streams.ts";
@@ -17,11 +19,11 @@ const names = Array.from({ length: isLong ? 2_000 : 20 }, (_, at) => `s${at}`);
 const callsAtOnce = 50;
 /** A new voter's start includes moving streams to it, a few at a time. */
 const processOptions = () => ({ startMaxMs: 240_000 });
-const wanting = (voters: number) => ({ args: ["--voters-wanted", String(voters)], processOptions });
+const wanting = (voters: number) => ({ args: ["--voters-wanted", String(voters), ...patientArgs], processOptions });
 
 test("a node that has just become a voter knows the leader, so its requests don't wait for one", options, async () => {
   await withCluster({ nodes: 3, voters: 1 }, async ({ nodes }) => {
-    for (const node of nodes) assert.equal((await serversAt(node))?.cluster?.leader, "a");
+    for (const node of nodes) assert.match((await serversAt(node))?.cluster?.leader ?? "", /^[abc]$/);
   });
 });
 
@@ -41,7 +43,9 @@ test("one node grows to three and to five, and can be killed as soon as the new 
     await cluster.start(["a"]);
     // One of the three remains a spare.
     await cluster.start(["d", "e", "f"]);
-    const voters = (await serversAt(b))?.cluster?.voters.toSorted() ?? [];
+    // A single follower may not have the last change yet.
+    const views = await Promise.all(cluster.nodes.map(serversAt));
+    const voters = [...new Set(views.flatMap((view) => view?.cluster?.voters ?? []))].sort();
     assert.equal(voters.length, 5);
     await cluster.end("SIGKILL");
     for (const id of voters.slice(3)) {

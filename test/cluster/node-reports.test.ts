@@ -10,6 +10,7 @@ import { assembleReports } from "../../src/cluster/diagnosis/overview.ts";
 import type { NodeReport } from "../../src/wire/gen/tailrace/v1/debug_pb.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { startNode } from "../support/node-process.ts";
 import { hasReleased, secondReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -98,13 +99,14 @@ test("a node that hangs delays the reports by the limit, and not at all once it 
   const hung = reportOf("b", await reportsAt(cluster.node("watcher").url));
   assert.match(hung?.failure ?? "", /^no response within 1500 ms/);
   assert.deepEqual([hung?.status, hung?.activity, hung?.isRefused], [undefined, undefined, false]);
-  const reports = await reportsWhen((all) => reportOf("b", all)?.failure === "the node is dead");
-  assert.match(findingsIn(reports).join("\n"), /^Voter b is down: dead/m);
+  await eventually(async () => {
+    const reports = await reportsWhen((all) => reportOf("b", all)?.failure === "the node is dead");
+    assert.match(findingsIn(reports).join("\n"), /^Voter b is down: dead/m);
+  });
 });
 
 test("a killed node is reported as refusing, and the others answer without a majority", { timeout }, async () => {
   await cluster.node("old").end("SIGKILL");
-  const reports = await reportsWhen((all) => reportOf("old", all)?.isRefused === true);
-  assert.equal(reportOf("a", reports)?.failure, "");
+  await reportsWhen((all) => reportOf("old", all)?.isRefused === true && reportOf("a", all)?.failure === "");
   await reportsWhen((all) => findingsIn(all).some((what) => what.startsWith("The cluster has no majority: 1 of 3")));
 });

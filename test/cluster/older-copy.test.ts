@@ -1,10 +1,12 @@
 /** A node comes back with an older copy of its data folder, such as a disk snapshot. Then another node dies. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { toRequestError } from "../../src/client/common/errors.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { agreed } from "./support/judge.ts";
@@ -16,7 +18,7 @@ const waitMaxMs = 60_000;
 test("a cluster stays available and loses no record when a node is restored from an older copy", {
   timeout: 240_000,
 }, async () => {
-  await withCluster({ nodes: 3 }, async ({ nodes }) => {
+  await withCluster({ nodes: 3, args: patientArgs }, async ({ nodes }) => {
     const [first, second, restored] = nodes;
     assert.ok(first && second && restored);
     const copy = `${restored.data}-copy`;

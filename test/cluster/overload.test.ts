@@ -1,4 +1,5 @@
 /** A voter that is paused most of the time is overloaded on a machine of any speed. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,18 +8,18 @@ import { http2 } from "../../src/client/http2.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { slotsMin } from "../../src/stream/admission.ts";
 import { runCli } from "../support/cli.ts";
-import { startCluster } from "../support/cluster.ts";
+import { patientArgs, startCluster } from "../support/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
+import { catalogueLeader } from "./support/servers.ts";
 
 test("an overloaded cluster rejects new streams, and finishes those that have begun", {
   timeout: 300_000,
 }, async (t) => {
-  const cluster = await startCluster({ nodes: 3, args: ["--overload-delay-ms", "10"] });
+  const cluster = await startCluster({ nodes: 3, args: ["--overload-delay-ms", "10", ...patientArgs] });
   const headers = { "content-type": "application/json" };
-  const getServers = `${cluster.node(0).url}/tailrace.v1.ClusterService/GetServers`;
-  const servers = await fetch(getServers, { method: "POST", headers, body: "{}" });
-  const leader = cluster.node(JSON.parse(await servers.text()).cluster.leader);
+  const leader = cluster.node(await catalogueLeader(cluster.node("a")));
   const busy = present(cluster.others(leader)[0], "there are three nodes");
   const { url } = present(cluster.others(leader)[1], "there are three nodes");
   const client = connect(leader.url, { http: http2() });
@@ -91,7 +92,9 @@ test("an overloaded cluster rejects new streams, and finishes those that have be
   isLoaded = false;
   const [counts] = await Promise.all([Promise.all(written), starving, ...waiting]);
   for (const [at, answer] of answers.entries()) {
-    const { body } = await call("StreamService/GetStream", { name: answer.name });
-    assert.equal(Number(JSON.parse(body).stream.highWatermark), counts[at]);
+    await eventually(async () => {
+      const { body } = await call("StreamService/GetStream", { name: answer.name });
+      assert.equal(Number(JSON.parse(body).stream.highWatermark), counts[at]);
+    });
   }
 });

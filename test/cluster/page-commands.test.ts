@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { type Server, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
+import { eventually } from "../support/eventually.ts";
 import type { ServerProcess } from "../support/node-process.ts";
 import { host, needsLoopbackHosts, PageShell } from "../support/page-shell.ts";
 import { pushArgs } from "../support/push-node.ts";
@@ -14,6 +15,8 @@ import { until } from "../support/until.ts";
 const options = { ...needsPrograms("curl"), timeout: 300_000, ...needsLoopbackHosts };
 const shell = new PageShell();
 const run = shell.run.bind(shell);
+/** The status fails during an election, and a change of voters is rejected until all of them have responded. */
+const runWhenStable = (...args: Parameters<typeof run>) => eventually(() => run(...args));
 const pushFlags = pushArgs(shell.folder).join(" ");
 const nodes = new Map<string, ServerProcess>();
 const urlOf = (id: string) => `http://${host("abcde".indexOf(id) + 1)}:8400`;
@@ -23,11 +26,14 @@ test("docs/guide/cluster.md: three nodes form a cluster", options, async () => {
   for (const id of "abc") launch(id);
   await untilHealthy();
   shell.sh("echo one | tailrace append orders");
-  run("reference/cluster.md", "tailrace cluster status");
+  await runWhenStable("reference/cluster.md", "tailrace cluster status");
   assert.match(run("reference/cluster.md", "tailrace cluster members"), /^a .*\nb .*\nc /m);
-  run("reference/cluster.md", "tailrace cluster transfer", { NODE: "a" });
+  await runWhenStable("reference/cluster.md", "tailrace cluster transfer", { NODE: "a" });
   assert.match(run("reference/cluster.md", "curl HOST/v1/cluster", { HOST: urlOf("b") }), /"c"/);
-  assert.match(run("reference/upgrades.md", "tailrace cluster status"), /downgrade to 0\.1\.0: not possible, .*\n$/);
+  assert.match(
+    await runWhenStable("reference/upgrades.md", "tailrace cluster status"),
+    /downgrade to 0\.1\.0: not possible, .*\n$/,
+  );
   assert.match(run("reference/upgrades.md", "tailrace cluster finalize"), /rules out a downgrade/);
 });
 
@@ -42,7 +48,7 @@ test("docs/reference/runbook.md and docs/reference/tracing.md: a running cluster
     "archive status",
     "archive check",
   ]) {
-    run("reference/runbook.md", `tailrace ${command}`);
+    await runWhenStable("reference/runbook.md", `tailrace ${command}`);
   }
   run("reference/runbook.md", "tailrace debug profile", { NODE: "b --for 1s" });
   run("reference/tracing.md", "tailrace debug profile --node", { n2: "c", "30s": "1s" });
@@ -57,7 +63,7 @@ test("docs/reference/runbook.md and docs/reference/tracing.md: a running cluster
     await until(() => watcher.output().includes(shown), watcher.output.bind(watcher));
     await watcher.end("SIGKILL");
   }
-  run("reference/runbook.md", "tailrace cluster transfer --from", { NODE: "b" });
+  await runWhenStable("reference/runbook.md", "tailrace cluster transfer --from", { NODE: "b" });
 
   const STREAM = "scratch";
   shell.sh(`tailrace streams create ${STREAM}`);
@@ -105,8 +111,8 @@ test("docs/reference/cluster-recovery.md: a lost host is replaced", options, asy
   await loseDisks("c");
   launch("d");
   await nodes.get("d")?.ready(urlOf("d"));
-  run("reference/cluster-recovery.md", "tailrace cluster remove c");
-  run("reference/cluster-recovery.md", "tailrace cluster add d");
+  await runWhenStable("reference/cluster-recovery.md", "tailrace cluster remove c");
+  await runWhenStable("reference/cluster-recovery.md", "tailrace cluster add d");
   await untilHealthy();
 });
 
@@ -114,8 +120,8 @@ test("docs/reference/cluster-recovery.md: replicas on lost disks are given up", 
   launch("e");
   await nodes.get("e")?.ready(urlOf("e"));
   for (const page of ["reference/cluster.md", "reference/runbook.md"]) {
-    run(page, "tailrace cluster add", { NODE: "e" });
-    run(page, "tailrace cluster remove", { NODE: "e" });
+    await runWhenStable(page, "tailrace cluster add", { NODE: "e" });
+    await runWhenStable(page, "tailrace cluster remove", { NODE: "e" });
   }
   await untilHealthy();
   // One of these streams has its only replica on d.

@@ -1,4 +1,5 @@
 /** A deletion is recorded, but the cluster's leader can't reach the stream's leader to complete it. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startCli } from "../support/cli.ts";
@@ -9,6 +10,7 @@ import { withCluster } from "../support/with-cluster.ts";
 import { callRpc } from "./support/dormancy.ts";
 import { separateHosts, whyNoCuts } from "./support/hosts.ts";
 import { isGone, rest } from "./support/rest-calls.ts";
+import { catalogueLeader } from "./support/servers.ts";
 
 const options = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout: 150_000 };
 const [completes, nameTaken, gone] = [/^503 .*will complete/, /^503 .*still being deleted/, /^404 .*being deleted/];
@@ -44,7 +46,7 @@ async function send(node: ClusterNode, line: string, body?: object): Promise<str
 test("a node that knows of a pending deletion accepts no change, and says that it will complete", options, () =>
   withCluster({ nodes: 3, network: separateHosts }, async (cluster) => {
     await rest(cluster.node("a"), "POST", "streams/other/records", "1");
-    const leader = cluster.node((await callRpc(cluster.node("a"), "ClusterService/GetServers", {})).cluster.leader);
+    const leader = cluster.node(await catalogueLeader(cluster.node("a")));
     const [holder = assert.fail(), third = assert.fail()] = cluster.others(leader);
     // With one replica, the cut can't move the stream's leadership. A stream usually begins at its writer.
     for (const [stream, node] of [

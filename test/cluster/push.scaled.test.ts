@@ -11,12 +11,14 @@ import { toRequestError } from "../../src/client/common/errors.ts";
 import { SubscriptionState } from "../../src/wire/gen/tailrace/v1/push_pb.ts";
 import { backupScene, filesIn, runOk } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { isLong } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { type Pushed, type PushReceiver, startPushReceiver } from "../support/push-receiver.ts";
 import { needsRelease, secondReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
 import { until, waitMaxMs } from "../support/until.ts";
+import { lead } from "./support/servers.ts";
 
 const scene = backupScene();
 const options = { timeout: 300_000 };
@@ -67,6 +69,8 @@ test("while the sender is killed and paused, every record arrives, and first del
     const sender = await leaderOf(cluster.node(healthy).url, "_consumers");
     healthy = ids.find((id) => id !== sender) ?? assert.fail();
     const node = cluster.node(sender);
+    // Otherwise the previous sender, which is back, may take over just before the fault.
+    await lead(node, "_consumers");
     const interrupted = await new Promise<Pushed>((resolve) => {
       interrupt = (request) => {
         if (fault === "kill") void node.end("SIGKILL");
@@ -85,6 +89,18 @@ test("while the sender is killed and paused, every record arrives, and first del
   isWriting = false;
   await Promise.all(writers);
   await until(async () => (await statusAt(cluster.node(healthy).url)).lag === 0n);
+  // The lag doesn't count records of which the sender has yet to hear.
+  for (const name of streams) {
+    const { stream } = await call(cluster.node(healthy).url, (client) => client.streams.getStream({ name }));
+    const offsets = Array.from({ length: Number(stream?.highWatermark) }, (_, offset) => offset);
+    await eventually(() =>
+      assert.deepEqual(
+        offsets.filter((offset) => !has(endpoint, name, offset)),
+        [],
+      ),
+    );
+  }
+  await until(() => endpoint.requests.every((request) => times.has(request)));
 
   const firsts = new Map<string, Pushed>();
   const lastOfKey = new Map<string, { offset: number; answeredMs: number }>();
@@ -109,14 +125,6 @@ test("while the sender is killed and paused, every record arrives, and first del
     firsts.set(`${stream} ${offset}`, request);
     lastOfKey.set(`${stream} ${record.key}`, { offset, answeredMs });
   }
-  for (const name of streams) {
-    const { stream } = await call(cluster.node(healthy).url, (client) => client.streams.getStream({ name }));
-    const offsets = Array.from({ length: Number(stream?.highWatermark) }, (_, offset) => offset);
-    assert.deepEqual(
-      offsets.filter((offset) => !firsts.has(`${name} ${offset}`)),
-      [],
-    );
-  }
   assert.equal(new Set(endpoint.requests.map(({ id }) => id)).size, firsts.size);
   t.diagnostic(`${firsts.size} records, ${endpoint.requests.length - firsts.size} repeats`);
 });
@@ -140,7 +148,7 @@ test(
     await call(url, ({ log }) => log.append({ stream, records: [{}] }));
     await until(() => has(endpoint, stream, 0) && has(endpoint, stream, 1));
 
-    await call(url, ({ log }) => log.append({ stream: "s/idle", records: [{}], settings: { idleTtlS: 2n } }));
+    await call(url, ({ log }) => log.append({ stream: "s/idle", records: [{}], settings: { idleTtlS: 8n } }));
     await until(() => has(endpoint, "s/idle", 0));
     await until(async () => {
       const { streams } = await call(url, (client) => client.streams.listStreams({ prefix: "s/idle" }));

@@ -1,14 +1,17 @@
 /** Quotas on five nodes, of which none holds all streams. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { backUp, run, runOk } from "../support/backups.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
 import { useManyStreams } from "../support/many-streams.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
+import { catalogueLeader } from "./support/servers.ts";
 
 const options = { timeout: 240_000 };
 const folder = temporaryFolder();
@@ -67,12 +70,14 @@ test("a greedy user gets exactly its streams, and its bytes within the overshoot
   assert.equal(names.length, 10);
   await fillGreedily();
   await rpcs.create("users/bo/a", [value]);
-  const { stdout, stderr } = await run(cluster.node(2).url, ["quotas", "usage", "--limit", "1"]);
-  assert.match(stdout + stderr, /^PREFIX.*\nusers\/al\/\* +10 of 10 .*\n.*the largest of 2 prefixes/);
+  await eventually(async () => {
+    const { stdout, stderr } = await run(cluster.node(2).url, ["quotas", "usage", "--limit", "1"]);
+    assert.match(stdout + stderr, /^PREFIX.*\nusers\/al\/\* +10 of 10 .*\n.*the largest of 2 prefixes/);
+  });
 });
 
 test("without the catalogue's leader, the quota holds, and trims and deletions make room", options, async () => {
-  await cluster.node((await rpcs.call("ClusterService/GetServers", {})).cluster.leader).end("SIGKILL");
+  await cluster.node(await catalogueLeader(cluster.node("a"))).end("SIGKILL");
   assert.match((await rpcs.append("users/al/more", ["a"])).message, /quota_max_streams/);
   await rpcs.call("StreamService/DeleteStream", { name: names.pop() });
   for (const name of names) {

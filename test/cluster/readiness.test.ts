@@ -1,4 +1,5 @@
 /** /readyz, as load balancers and rolling restarts use it. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -7,7 +8,7 @@ import { StandardClient } from "../protocols/support/standard-services.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
-import { serversAt } from "./support/servers.ts";
+import { catalogueLeader, serversAt } from "./support/servers.ts";
 
 const timeout = 120_000;
 
@@ -15,7 +16,7 @@ test("a node is ready while its cluster has a leader, and after a restart when i
   timeout,
 }, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
-    const leader = cluster.node((await serversAt(cluster.node("a")))?.cluster?.leader ?? "");
+    const leader = cluster.node(await catalogueLeader(cluster.node("a")));
     const [next, last] = cluster.others(leader);
     assert.ok(next && last);
     await append(next);

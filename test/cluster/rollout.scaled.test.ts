@@ -1,4 +1,5 @@
 /** Nodes restart one after another behind a load balancer, and clients that never retry notice nothing. */
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, test } from "node:test";
@@ -8,6 +9,7 @@ import { TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { isLong } from "../support/long.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
@@ -123,7 +125,9 @@ test("a rollout fails no request, and a piped append goes on", { timeout: 380_00
     assert.deepEqual(failures, []);
     const { code, stderr } = await piped.ended;
     assert.equal(code, 0, stderr);
-    assert.equal(await read(), `first\n${numbers(counts.get("piped") ?? 0)}`);
+    await eventually(async () => {
+      assert.equal(await read(), `first\n${numbers(counts.get("piped") ?? 0)}`);
+    });
     assert.match(cluster.node(0).output, /"stepsMs":\{[^}]*"clients":\d+/);
   });
 });

@@ -102,6 +102,8 @@ describe("any node", () => {
 describe("a follower", () => {
   test("rejects an append that must not be forwarded, and names the leader", { timeout }, async () => {
     await answer(first(0), "LogService/Append", { stream: "refusing", records: records("0") });
+    // The append needed only a majority. After a linearizable read, each node knows the leader.
+    for (const at of nodes.keys()) await valuesAt(first(at), "refusing");
     const leader = await leaderOf("refusing");
     for (const { node, all } of callers) {
       for (const caller of all) {

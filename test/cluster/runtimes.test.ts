@@ -26,7 +26,7 @@ after(() => {
 
 test("nodes on Bun, Node and Deno form one cluster, and any two continue without the third", {
   ...unless(hasDeno, "npm did not install Deno"),
-  timeout: 180_000,
+  timeout: 300_000,
 }, async () => {
   await using cluster = await startCluster({ nodes: onEachRuntime });
   const { nodes } = cluster;
@@ -56,7 +56,7 @@ test("nodes on Bun, Node and Deno form one cluster, and any two continue without
 
 test("nodes on Node and Deno use TLS with each other, and accept access tokens and cookies", {
   ...unless(hasDeno, "npm did not install Deno"),
-  timeout: 180_000,
+  timeout: 300_000,
 }, async () => {
   const authority = await TestAuthority.create(path.join(folder, "certs"));
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));

@@ -105,7 +105,7 @@ test("with a node down, the others forward the largest scope, and renew each tab
   for (const token of [await scoped(["a", "new"], 600), await scoped(["other"])]) {
     await untilServed(voter, "AccessService/GetCaller", {}, token);
   }
-  const caller = new RpcCaller(observer.url, "gRPC", await scoped(["a", "b"], 5));
+  const caller = new RpcCaller(observer.url, "gRPC", await scoped(["a", "b"], 10));
   const tail = (stream: string) => OpenCall.start(caller, LogService.method.tail, { streams: [{ stream }] });
   const [lasting, ending] = await Promise.all([tail("a"), tail("b")]);
   assert.equal((await ending.ended).error?.code, "unauthenticated");

@@ -1,10 +1,12 @@
 /** The background scrub finds corruption that no reader has met. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { forge, framesIn, rewrite } from "../offline/folders.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { JsonRpcs } from "../support/fork-cases.ts";
 import { Metrics } from "../support/metrics.ts";
 import { startNode } from "../support/node-process.ts";
@@ -79,7 +81,9 @@ test("a standalone node reports an altered record and a corrupt frame, and no lo
       names.map((name) => metrics.get(name)),
       [2, 1, 1],
     );
-    assert.match(node.output(), /altered\W+\(id \d+\) is corrupt .* does not match the chain of digests/);
+    await eventually(() => {
+      assert.match(node.output(), /altered\W+\(id \d+\) is corrupt .* does not match the chain of digests/);
+    });
     await assert.rejects(readByRest(url, "altered", "1"), /500: .*does not match the chain of digests/);
   } finally {
     await node.end("SIGKILL");

@@ -19,7 +19,8 @@ import { serversAt } from "./support/servers.ts";
  */
 const names = Array.from({ length: 48 }, (_, i) => `seed-${i}.example:8401`);
 const startMaxMs = 25_000;
-const appendMaxMs = 4_000;
+/** Less than one blocked lookup. */
+const appendMaxMs = 8_000;
 /** How long the test appends while the node keeps trying to resolve the names. */
 const loadMs = 3_000;
 

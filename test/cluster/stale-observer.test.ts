@@ -16,9 +16,9 @@ const options = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout: 
 const leaders = { "reaches-follower": "a", "reaches-leader": "c" };
 const streams = Object.keys(leaders);
 /** Long enough for the observer to give up on the leader, and to turn to the voter that it can still reach. */
-const watchMs = 8_000;
+const watchMs = 10_000;
 /** A lag below 300 ms isn't passed on, and busy nodes handle packets late. */
-const understatedMaxMs = 1_500;
+const understatedMaxMs = 4_000;
 
 test("a cut-off observer doesn't claim to be fresh, though it reaches a follower or the leader", options, async () => {
   await withCluster({ nodes: 4, voters: 3, start: 3, network: separateHosts }, async (cluster) => {

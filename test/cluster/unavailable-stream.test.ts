@@ -1,8 +1,10 @@
 /** A reader of several streams keeps the healthy ones while another has no replica, and learns which one that is. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { startCli } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 
@@ -45,7 +47,9 @@ test("a tail opens without an unavailable stream, names it, and reads it later",
       };
       body?.pipeTo(new WritableStream({ write })).catch(() => {});
       await until(() => events.includes("in s/good"));
-      assert.match(events, /id: -1,.*\ndata: {"stream":"s\/lost","caughtUp":false,"stale":true}/);
+      await eventually(() => {
+        assert.match(events, /id: -1,.*\ndata: {"stream":"s\/lost","caughtUp":false,"stale":true}/);
+      });
       await until(() => command.stderr().includes('"s/lost": no replica can serve the stream'));
 
       holder.start();

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { runCli } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { lead, untilReported } from "./support/servers.ts";
@@ -25,18 +26,22 @@ test("status and metrics report an under-replicated stream, and metrics report a
     await streams.updateStream({ name: "orders", settings: { replicationFactor: 3n } });
     // The status comes from node b, which doesn't lead the stream.
     await lead(a, "orders");
-    assert.match(await status(), /^warning: 1 stream has fewer replicas than it should: orders\. /m);
-    const { underReplicated, underReplicatedStreams } = JSON.parse(await status("--json"));
-    assert.deepEqual([underReplicated, underReplicatedStreams], [1, ["orders"]]);
-    assert.match(await metrics(), /^tailrace_streams_under_replicated 1$/m);
+    await eventually(async () => {
+      assert.match(await status(), /^warning: 1 stream has fewer replicas than it should: orders\. /m);
+      const { underReplicated, underReplicatedStreams } = JSON.parse(await status("--json"));
+      assert.deepEqual([underReplicated, underReplicatedStreams], [1, ["orders"]]);
+      assert.match(await metrics(), /^tailrace_streams_under_replicated 1$/m);
+    });
 
     c.start();
     await c.ready();
     await untilReported(a, "no stream lacks replicas", ({ cluster }) => cluster?.underReplicated === 0n);
-    assert.doesNotMatch(await status(), /fewer replicas/);
-    assert.match(await metrics(), /^tailrace_streams_under_replicated 0$/m);
+    await eventually(async () => {
+      assert.doesNotMatch(await status(), /fewer replicas/);
+      assert.match(await metrics(), /^tailrace_streams_under_replicated 0$/m);
 
-    assert.match(await metrics(), /^tailrace_ready 1$/m);
+      assert.match(await metrics(), /^tailrace_ready 1$/m);
+    });
     a.announceStop();
     await until(async () => /^tailrace_ready 0$/m.test(await metrics()));
   });

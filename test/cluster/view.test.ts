@@ -33,6 +33,7 @@ import type { Requester } from "../../src/stream/types.ts";
 import { type ChosenVoters, noneChosen, type StoredPolicy, type StoredTokens } from "../../src/wire/catalogue.ts";
 import { encodeCheckpoint, encodeVoters } from "../../src/wire/checkpoint.ts";
 import { catalogueOf } from "../support/catalogue-of.ts";
+import { eventually } from "../support/eventually.ts";
 import { until } from "../support/until.ts";
 import { TestNode, temporaryFolder } from "./support/node.ts";
 
@@ -321,6 +322,8 @@ describe("a cluster of three", () => {
     await until(() => [0, 1, 2, 3].every((group) => leaderOf(group) !== undefined));
     await until(() => [1, 2, 3].every((group) => get("a").leads(group)));
     await until(async () => (await viewAt("c")).leaderless.count === 0 && (await viewAt("c")).leader !== undefined);
+    // The leader rejects a change of voters until all of them have responded.
+    await until(() => leaderOf(0)?.node.driver.core.group(0)?.pendingFetches.size === 2);
   });
 
   afterEach(async () => {
@@ -727,10 +730,12 @@ describe("a cluster of three", () => {
     catalogue.placements.set(5, ["d"]);
     assert.equal(await value("tailrace_groups_leaderless"), 1, "no node has stream 5");
     await until(async () => (await value('tailrace_session_round_trip_seconds_count{node="b"}')) > 3);
-    const perHeartbeat =
-      (await value('tailrace_session_round_trip_seconds_sum{node="b"}')) /
-      (await value('tailrace_session_round_trip_seconds_count{node="b"}'));
-    assert.ok(perHeartbeat > 0 && perHeartbeat < 0.2, `${perHeartbeat} s per heartbeat`);
+    await eventually(async () => {
+      const perHeartbeat =
+        (await value('tailrace_session_round_trip_seconds_sum{node="b"}')) /
+        (await value('tailrace_session_round_trip_seconds_count{node="b"}'));
+      assert.ok(perHeartbeat > 0 && perHeartbeat < 0.2, `${perHeartbeat} s per heartbeat`);
+    });
   });
 });
 

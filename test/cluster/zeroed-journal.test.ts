@@ -1,10 +1,12 @@
 /** A journal whose end was overwritten with zeros after a crash. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { runCli } from "../support/cli.ts";
 import type { Cluster } from "../support/cluster.ts";
+import { patientArgs } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { appendLines } from "../support/events.ts";
 import { startNode } from "../support/node-process.ts";
@@ -66,7 +68,7 @@ async function loseEndOfOne(cluster: Cluster): Promise<void> {
 test("with one node down, a node that lost acknowledged records stays out, and the cluster keeps them", {
   timeout,
 }, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster({ nodes: 3, args: patientArgs }, async (cluster) => {
     const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
     await loseEndOfOne(cluster);
     a.start();
@@ -82,7 +84,7 @@ test("with one node down, a node that lost acknowledged records stays out, and t
 });
 
 test("if the number of the newest frame is lost too, both nodes warn", { timeout }, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster({ nodes: 3, args: patientArgs }, async (cluster) => {
     const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
     await loseEndOfOne(cluster);
     fs.rmSync(path.join(a.data, "journal/synced"), { force: true });

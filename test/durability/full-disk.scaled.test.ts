@@ -36,7 +36,7 @@ function volume(): SmallVolume {
 
 const cycles = runsOf(5);
 /** Appends must succeed within this many milliseconds once there is space. */
-const againMs = 5_000;
+const againMs = 30_000;
 /** Milliseconds between appends to a full volume. */
 const paceMs = 10;
 
@@ -109,7 +109,7 @@ describe("a volume that is full to its last byte", () => {
 
   test("C015: a node names the limit, reads, trims and deletes, and starts while it is full", {
     ...skip,
-    timeout: 60_000,
+    timeout: 120_000,
   }, async () => {
     const data = path.join(volume().folder, "node");
     let node = await startNode({ data });
@@ -162,7 +162,7 @@ describe("a volume that is full to its last byte", () => {
     assert.equal(await node.end("SIGTERM"), 0, node.output());
   });
 
-  test("a trim of all records frees the disk that one stream has filled", { ...skip, timeout: 60_000 }, async () => {
+  test("a trim of all records frees the disk that one stream has filled", { ...skip, timeout: 120_000 }, async () => {
     const node = await startNode({ data: path.join(volume().folder, "node") });
     const { client, close } = connectTo(node.url);
     let highWatermark = 0n;

@@ -1,4 +1,5 @@
 /** The /metrics endpoint of a standalone node. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -13,6 +14,7 @@ import { consumerSeriesMax } from "../../src/server/service/metrics/consumer-met
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { smallLog, temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { Metrics } from "../support/metrics.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
@@ -84,7 +86,8 @@ describe("a standalone node", () => {
     assert.deepEqual(await lags(), [`${cursor} 7`, `${group} 9`]);
     await stop();
     await start();
-    assert.deepEqual(await lags(), [`${cursor} 7`, `${group} 9`]);
+    // A scrape waits only a second for the consumers to load.
+    await eventually(async () => assert.deepEqual(await lags(), [`${cursor} 7`, `${group} 9`]));
     await connection.client.consumers.deleteGroup({ stream, group: "mail" });
     await connection.client.streams.trimStream({ name: stream, logStart: 8n });
     assert.deepEqual(await lags(), [`${cursor} 2`]);
@@ -128,9 +131,11 @@ describe("a standalone node", () => {
     await stop();
     await start();
     const isOpen = () => openFiles().some((file) => file.startsWith(`${node.dataFolder}/groups/${streamId}/`));
-    assert.deepEqual(await lines(/^tailrace_cursor_lag/), [
-      'tailrace_cursor_lag_records{stream="dormant",cursor="c"} 5',
-    ]);
+    await eventually(async () => {
+      assert.deepEqual(await lines(/^tailrace_cursor_lag/), [
+        'tailrace_cursor_lag_records{stream="dormant",cursor="c"} 5',
+      ]);
+    });
     assert.equal(isOpen(), false);
     await connection.client.streams.getStream({ name: "dormant" });
     assert.equal(isOpen(), true, "a loaded log has open files");

@@ -1,4 +1,5 @@
 /** The metrics of subscriptions. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, test } from "node:test";
@@ -6,6 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { subscriptionSeriesMax } from "../../src/server/service/metrics/push-metrics.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { startNode } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
@@ -78,7 +80,9 @@ test("each subscription reports its state, its records and its requests, until i
   await api.streams.deleteStream({ name: "orders" });
   await until(async () => isDeepStrictEqual((await seriesOf())["paused"], ["state paused 1", "deleted_records 2"]));
   await api.push.deleteSubscription({ name: "works" });
-  assert.equal((await seriesOf())["works"], undefined);
+  await eventually(async () => {
+    assert.equal((await seriesOf())["works"], undefined);
+  });
 });
 
 test("promtool accepts them", { timeout, ...needsPrometheus }, async () => {

@@ -30,7 +30,7 @@ test("records that are trimmed during a pause, or expire while the node is down,
   await streams.trimStream({ name: stream, logStart: 1n });
   await until(async () => (await status())?.deleted === 1n);
 
-  const seconds = Math.ceil(Date.now() / 1000) + 4;
+  const seconds = Math.ceil(Date.now() / 1000) + 10;
   await streams.createStream({ name: "orders/short", settings: { expiresAt: { seconds: BigInt(seconds) } } });
   await log.append({ stream: "orders/short", records: [{}] });
   await until(async () => (await status())?.lag === 1n);

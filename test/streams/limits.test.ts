@@ -76,6 +76,7 @@ describe("stream_creations_max_per_s", () => {
 
   test("applies per client across protocols, and says when to retry", { timeout }, async () => {
     const byRest = (name: string) => fetch(`${node.url}/v1/streams/${name}/records`, { method: "POST", body: "x" });
+    const beginMs = performance.now();
     const all = await Promise.all(
       Array.from({ length: 20 }, async (_, at) => {
         if (at % 2 === 0) return (await byRest(`rest/${at}`)).status;
@@ -87,7 +88,8 @@ describe("stream_creations_max_per_s", () => {
       }),
     );
     const created = all.filter((status) => status === 200).length;
-    assert.ok(created >= 5 && created < 15, `${created} of 20`);
+    const allowed = 5 + Math.ceil((5 * (performance.now() - beginMs)) / 1_000);
+    assert.ok(created >= 5 && created <= allowed, `${created} of 20`);
     assert.ok(all.every((status) => status === 200 || status === 429));
     const { code, detail } = await rejectionOf(
       (async () => {

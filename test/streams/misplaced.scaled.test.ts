@@ -2,6 +2,7 @@
  * Stream files in the wrong place, as after a restore under a wrong name. Each affected stream reports the problem,
  * serves its intact records, and loses no file. `verify` and `repair` report the same problem.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -12,6 +13,7 @@ import { connectTo } from "../../src/cli/common/connection.ts";
 import { indexFile } from "../../src/log/format/format.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { variantsOf } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 
@@ -158,11 +160,13 @@ describe("misplaced files of streams", () => {
           else {
             assert.ok(appended instanceof ConnectError, name);
             assert.equal(appended.code, Code.DataLoss, name);
-            const reported = output().filter(({ msg }) =>
-              msg.startsWith(`Stream "${name}" (id ${ids.get(name)}) is corrupt`),
-            );
-            assert.equal(reported.length, 1, name);
-            assert.match(reported[0]?.msg ?? "", says);
+            await eventually(() => {
+              const reported = output().filter(({ msg }) =>
+                msg.startsWith(`Stream "${name}" (id ${ids.get(name)}) is corrupt`),
+              );
+              assert.equal(reported.length, 1, name);
+              assert.match(reported[0]?.msg ?? "", says);
+            });
           }
         }
       });

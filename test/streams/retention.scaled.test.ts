@@ -27,7 +27,7 @@ test("a stream written with a wrong clock causes a warning, and its records stil
   const wrongClock = { ...systemClock, nowMicros: () => systemClock.nowMicros() + aheadMicros };
   const folder = await openFolder(node.data, nodeDisk(), wrongClock);
   const streams = await streamsOf(folder, { clock: wrongClock });
-  for (const [name, retentionAgeS] of Object.entries({ aged: 2, kept: 0 })) {
+  for (const [name, retentionAgeS] of Object.entries({ aged: 8, kept: 0 })) {
     const { stream } = await streams.create(name, { retentionAgeS });
     await stream.append(payloadOf("from the future"));
   }
@@ -36,9 +36,9 @@ test("a stream written with a wrong clock causes a warning, and its records stil
   await node.start();
   try {
     await until(() => /Streams .*aged.*kept.* have records with times ahead of this node's clock/.test(node.output()));
+    assert.deepEqual(await node.ends("aged"), [0n, 1n]);
     const { stdout } = await runCli(node.url, ["streams", "describe", "kept"]);
     assert.match(stdout.toString(), /last append .*in the future/);
-    assert.deepEqual(await node.ends("aged"), [0n, 1n]);
     await until(async () => (await node.ends("aged"))[0] === 1n);
     assert.deepEqual(await node.ends("kept"), [0n, 1n]);
   } finally {

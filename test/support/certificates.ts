@@ -163,7 +163,7 @@ export async function makeIntermediate(): Promise<string> {
 /** Makes a GET request on a new connection. @throws {Error} if there is no response. */
 export function getSecurely(url: string, tls: https.AgentOptions): Promise<{ status: number; body: string }> {
   return new Promise((resolve, reject) => {
-    const request = https.get(url, { ...tls, agent: false, timeout: 5_000 }, (answer) => {
+    const request = https.get(url, { ...tls, agent: false, timeout: 30_000 }, (answer) => {
       const chunks: Buffer[] = [];
       answer.on("data", (chunk: Buffer) => chunks.push(chunk));
       answer.on("error", reject);

@@ -21,6 +21,12 @@ const startsAtOnce = 3;
 /** Characters of each node's output that are printed after a failure. */
 const printedMax = 6_000;
 
+/**
+ * Arguments of `serve` for tests whose calls must outlast an election without a retry. On a busy machine, that can take
+ * longer than the default wait.
+ */
+export const patientArgs = ["--leader-max-wait-ms", "30000"];
+
 /** A node's id, or the options in which it differs from the rest of the cluster. */
 export type NodeSpec = string | Partial<NodeOptions>;
 

@@ -28,7 +28,7 @@ import { fronts, routesOf } from "./support/fronts.ts";
 import { checkMatrix, checkOwnerRejected, checkStrangers, type MatrixOptions, policyChange } from "./support/matrix.ts";
 import { operator, policyOf, Scene } from "./support/scene.ts";
 
-const timeout = 300_000;
+const timeout = 480_000;
 const folder = temporaryFolder();
 const known = await Credentials.create(path.join(folder, "certs"));
 const admin = await known.certificate("root", { roles: ["admin"] });

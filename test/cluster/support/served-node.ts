@@ -212,10 +212,9 @@ export class ServedNode {
     return new ServedNode({ id, driver, local, streams, url, folder, network, forward, api, closePort: port.close });
   }
 
-  /** Whether it leads a stream. */
+  /** Whether it leads a stream. A follower may not know a new stream yet. */
   leads(name: string): boolean {
-    const stream = this.local.get(name);
-    return stream.log.replica?.leadership.kind === "here";
+    return this.local.has(name) && this.local.get(name).log.replica?.leadership.kind === "here";
   }
 
   /** Whether it has a stream's log. */

@@ -8,7 +8,7 @@ import { getSecurely, getText } from "../../support/certificates.ts";
 import type { ClusterNode } from "../../support/cluster-node.ts";
 import { until, waitMaxMs } from "../../support/until.ts";
 
-const answerMaxMs = 2_000;
+const answerMaxMs = 10_000;
 const transferMaxMs = 10_000;
 
 /** The cluster as a node knows it. Undefined if the node does not respond. */
@@ -21,6 +21,16 @@ export async function serversAt(node: ClusterNode): Promise<GetServersResponse |
   } finally {
     connection.close();
   }
+}
+
+/** The id of the leader of `_meta`, once this node knows one. */
+export async function catalogueLeader(node: ClusterNode): Promise<string> {
+  let leader = "";
+  await untilReported(node, "the cluster has a leader", ({ cluster }) => {
+    leader = cluster?.leader ?? "";
+    return leader !== "";
+  });
+  return leader;
 }
 
 /** Resolves when a node's cluster status meets a condition. */

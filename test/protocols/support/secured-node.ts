@@ -141,8 +141,8 @@ export async function storePolicy(dataFolder: string, policy: Policy, names: rea
 export const rpcProtocols = ["gRPC", "gRPC-Web", "Connect", "Connect JSON"] as const;
 export type RpcProtocol = (typeof rpcProtocols)[number];
 
-/** Time limit of a call. */
-const callMaxMs = 10_000;
+/** Time limit of a call. It exceeds a node's waits for a leader and for a forwarded request. */
+const callMaxMs = 45_000;
 
 /** Calls any RPC in one protocol, with one credential, on one connection. */
 export class RpcCaller {

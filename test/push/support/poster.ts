@@ -13,7 +13,7 @@ const outbound = new GuardedOutbound({
 const outcomes: (number | string)[] = [];
 for (const url of process.argv.slice(2)) {
   const body = new Uint8Array(url.endsWith("/large") ? 4 << 20 : url.endsWith("/medium") ? 900_000 : 2);
-  const deadlineMs = systemClock.monotonicMs() + (url.endsWith("/silent") ? 500 : 60_000);
+  const deadlineMs = systemClock.monotonicMs() + (url.endsWith("/silent") ? 3_000 : 60_000);
   const outcome = await outbound.post({ url, headers: {}, body, deadlineMs });
   outcomes.push(outcome.kind === "response" ? outcome.status : `${outcome.kind}: ${outcome.why}`);
 }

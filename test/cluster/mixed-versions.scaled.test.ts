@@ -3,6 +3,8 @@
  * never stores a producer's batch twice.
  */
 
+import { isLong } from "../support/long.ts";
+import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import * as path from "node:path";
@@ -95,8 +97,8 @@ test("released and new nodes forward requests to each other, and store each batc
   }
   await readThroughOthers(nodes, { old, current });
   const producers = [...leaders.keys()].flatMap((stream) =>
-    nodes.flatMap(({ url }) =>
-      [...protocols, "AppendStream" as const].map((by) => new ProducerLoad({ stream, url, by })),
+    (isLong ? nodes : [old, current]).flatMap(({ url }) =>
+      [...variantsOf(protocols), "AppendStream" as const].map((by) => new ProducerLoad({ stream, url, by })),
     ),
   );
   const progress = async () => {
@@ -156,9 +158,9 @@ async function readThroughOthers(
   }
   close();
   assert.deepEqual(new Set([...written.values()].map(({ length }) => length)), new Set([1, largeValues.length]));
-  for (const node of nodes) {
+  for (const node of isLong ? nodes : [old, current]) {
     const maxBytes = node === current ? messageMaxBytes : Number.POSITIVE_INFINITY;
-    for (const form of [Form.UNSPECIFIED, Form.PAYLOAD]) {
+    for (const form of variantsOf([Form.UNSPECIFIED, Form.PAYLOAD])) {
       for (const [stream, values] of written) {
         assert.deepEqual(await valuesIn(node.url, { stream, form, maxBytes }), values);
       }
@@ -353,7 +355,7 @@ interface LoadPlace {
 }
 
 /** Pause between the appends of a client. Without it, the clients would saturate the nodes. */
-const appendEveryMs = 25;
+const appendEveryMs = isLong ? 25 : 100;
 
 /** Appends numbered batches at one node, as a producer. */
 class ProducerLoad {

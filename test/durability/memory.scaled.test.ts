@@ -2,6 +2,7 @@
  * A node's memory doesn't depend on how much it stores, or on how far its readers are behind. Each test warms the node
  * up with its load, continues with much more of it, and compares the peaks.
  */
+import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as net from "node:net";
@@ -86,7 +87,7 @@ const wholeReads: Record<string, (url: string) => Promise<Response>> = {
     }),
 };
 
-for (const [name, readWhole] of Object.entries(wholeReads)) {
+for (const [name, readWhole] of variantsOf(Object.entries(wholeReads))) {
   test(`100 readers of 4 MB by ${name} take a fraction of the memory that they read`, options, async () => {
     await serving(async (node, { client }) => {
       await client.streams.createStream({ name: stream });

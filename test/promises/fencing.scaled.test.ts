@@ -3,6 +3,7 @@
  * log must contain only the records of the writer that set the earlier fence.
  */
 
+import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
@@ -102,7 +103,7 @@ async function readLog(caller: Caller, stream: string): Promise<{ fence?: string
 }
 
 describe("two writers that fence each other out", () => {
-  for (const [at, protocol] of protocols.entries()) {
+  for (const [at, protocol] of variantsOf(protocols).entries()) {
     const other = protocols[(at + 1) % protocols.length] ?? protocol;
     test(`never append while the other holds the fence: ${protocol} against ${other}`, {
       timeout: 120_000,

@@ -3,6 +3,7 @@
  * scopes. Only the owner succeeds. The others change nothing, and learn nothing.
  */
 
+import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -75,7 +76,7 @@ test("users are kept apart on one node, and after a restore", { timeout }, async
   await runOk("", ["restore", backups, data, "--node-id", node.id]);
   await node.restart({ data });
   for (const scene of scenes) scene.connect(node);
-  await checkMatrix(scenes, { isOwnerScoped: true });
+  await checkMatrix(variantsOf(scenes), { isOwnerScoped: true });
 });
 
 test("users are kept apart without a majority, through a follower, and through a node without a copy", {
@@ -111,7 +112,7 @@ test("users are kept apart without a majority, through a follower, and through a
   assert.deepEqual(await states(), before);
 
   await avoidLeaders(cluster, scenes, 2);
-  await checkMatrix(scenes);
+  await checkMatrix(variantsOf(scenes));
 
   const single = newScenes();
   for (const { chat } of single)

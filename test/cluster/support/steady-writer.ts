@@ -1,8 +1,10 @@
+import { isLong } from "../../support/long.ts";
 import { randomBytes } from "node:crypto";
 import { pause } from "../../../src/client/common/retry.ts";
 import { until } from "../../support/until.ts";
 
-const appendEveryMs = 25;
+/** Faster writers would take the CPU from a node that starts. */
+const appendEveryMs = isLong ? 25 : 150;
 const appendsPerStep = 10;
 
 /** Appends one record, whose value is the producer's sequence number. */

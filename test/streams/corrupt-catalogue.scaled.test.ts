@@ -1,4 +1,5 @@
 /** A catalogue that can't be read to its end must not pass the later streams off as deleted. */
+import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -15,10 +16,10 @@ for (const [kind, standalone] of [
   ["a standalone node", true],
   ["the only voter", false],
 ] as const) {
-  for (const [change, corrupt] of [
+  for (const [change, corrupt] of variantsOf([
     ["a flipped byte", flipByte],
     ["a truncated segment", fs.truncateSync],
-  ] as const) {
+  ] as const)) {
     test(
       `${kind} with ${change} in its catalogue doesn't start, and a repair keeps its streams`,
       { timeout: 120_000 },

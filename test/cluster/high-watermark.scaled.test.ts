@@ -2,6 +2,7 @@
  * The high watermark that a node reports never decreases, even across restarts. A node that doesn't know the
  * commit index yet waits for a leader, or reports that it is not ready.
  */
+import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
@@ -66,7 +67,7 @@ test("no node reports a lower high watermark after a restart", { timeout: 300_00
       await first.end("SIGKILL");
       first.start();
       await watch.seesAll();
-      for (const signal of ["SIGKILL", "SIGTERM"] as const) {
+      for (const signal of variantsOf(["SIGKILL", "SIGTERM"] as const)) {
         await Promise.all(cluster.nodes.map((node) => node.end(signal)));
         for (const node of [first, ...others]) node.start();
         await watch.seesAll();

@@ -2,6 +2,7 @@
  * A cluster with one node each on Bun, Node and Deno. Each accepts every request, and each may lead. Node and Deno are
  * also tested with TLS and access tokens, which other tests cover on Bun.
  */
+import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -39,7 +40,8 @@ test("nodes on Bun, Node and Deno form one cluster, and any two continue without
     lines.push(`by ${node.id}`);
     await append(node, lines.at(-1) ?? "");
   }
-  for (const killed of nodes) {
+  // Without the first node, which runs on Bun, one of the other runtimes must lead.
+  for (const killed of variantsOf(nodes)) {
     await killed.end("SIGKILL");
     const [one] = nodes.filter((node) => node !== killed);
     assert.ok(one);

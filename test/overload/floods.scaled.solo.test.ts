@@ -1,4 +1,5 @@
 /** One user floods three nodes, with the backend's limits, while another user has a chat. */
+import { isLong } from "../support/long.ts";
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, type Tailrace } from "../../src/client/index.ts";
@@ -28,16 +29,26 @@ after(async () => {
   await guide[Symbol.asyncDispose]();
 });
 
+/** Only `test:long` runs these, because other floods call the same operations. */
+const variants = [
+  "heartbeats of event streams",
+  "cancelled event streams",
+  "event streams on missing names",
+  "compressed requests with a large unknown field",
+  "appends of large records",
+];
+const chosen = Object.entries(floods).filter(([name]) => isLong || !variants.includes(name));
+
 test("each operation that a user may call has a flood", () => {
   const granted = ["view", "contribute", "append", "create", "delete"];
   const callable = clientOperations.filter(
     ({ needs }) => !("operation" in needs) || needs.of === "response" || granted.includes(needs.operation),
   );
-  const flooded = Object.values(floods).flatMap(({ rpcs }) => rpcs);
+  const flooded = chosen.flatMap(([, { rpcs }]) => rpcs);
   assert.deepEqual(new Set(flooded), new Set(callable.map(({ method }) => method.name)));
 });
 
-for (const [name, { status = 200 }] of Object.entries(floods)) {
+for (const [name, { status = 200 }] of chosen) {
   test(`a chat finishes, and no election is held, beside a flood of ${name}`, { timeout }, async () => {
     const { backend, cluster, total } = guide;
     const [elections, waits] = await Promise.all([

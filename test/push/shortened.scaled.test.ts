@@ -1,5 +1,6 @@
 /** No consumer skips the records that reuse the lost offsets of a shortened stream. */
 
+import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -124,10 +125,10 @@ test("a subscription to closes misses nothing in a deleted stream that had lost 
   assert.equal((await status())?.deleted, 1n);
 });
 
-for (const [what, text, end] of [
+for (const [what, text, end] of variantsOf([
   ["a record", values[1], 1n],
   ["the first checkpoint", stream, 0n],
-] as const) {
+] as const)) {
   test(`after repair --alone, a stream that loses ${what} accepts appends`, { timeout }, async () => {
     await using receiver = await startPushReceiver();
     await using cluster = await startCluster({ nodes: 1, standalone: true, args });

@@ -8,13 +8,13 @@ import { accessService } from "./access.ts";
 
 describe("a block of a voter's peer certificate", () => {
   /** The error for a block of "b" at node "a". The third voter, "c", doesn't answer. */
-  async function errorWith(third: { blockedSerialNumber?: string }): Promise<TailraceError> {
+  async function errorWith(third: { blockedSerialNumber?: string }, second = {}): Promise<TailraceError> {
     const servers = [
       { id: "a", isSelf: true, health: { peerSerialNumber: "a1" } },
-      { id: "b", isSelf: false, health: { peerSerialNumber: "b2" } },
+      { id: "b", isSelf: false, health: { peerSerialNumber: "b2" }, ...second },
       { id: "c", isSelf: false, health: undefined, ...third },
     ];
-    const cluster = { describe: async () => ({ voters: ["a", "b", "c"], servers }) };
+    const cluster = { describe: async () => ({ voters: ["a", "b", "c"], servers }), policy: async () => undefined };
     const api = {
       permissions: { require() {} },
       drain: { isDraining: false },
@@ -36,6 +36,11 @@ describe("a block of a voter's peer certificate", () => {
     const { message, todo } = await errorWith({});
     assert.match(message, /certificate of b, and the cluster would have no majority .*, because c did not respond$/);
     assert.match(todo, /^Renew the certificate .*, then block the old one\. Or try again when c can be reached$/);
+  });
+
+  test("is rejected if the voter is too slow to say which certificate it has", async () => {
+    const { message } = await errorWith({ blockedSerialNumber: "c3" }, { health: undefined });
+    assert.match(message, /may be the peer certificate of b, which did not respond/);
   });
 
   test("doesn't wait for a voter that an earlier policy blocks", async () => {

@@ -12,7 +12,7 @@ import { anonymous, isFromJwt, type Subject } from "../../../access/subject.ts";
 import { administratorRole } from "../../../certs/identity.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
-import type { ClusterStatus, ServerStatus } from "../../../routing/cluster-view.ts";
+import type { ServerStatus } from "../../../routing/cluster-view.ts";
 import type { StoredPolicy } from "../../../wire/catalogue.ts";
 import {
   type AccessPolicy,
@@ -63,7 +63,7 @@ async function setPolicy(api: ApiContext, request: SetPolicyRequest, call: Call)
   const policy = { version: toPosition(request.expectedVersion, "expected_version") + 1, text };
   if (call.routing !== "forwarded") {
     checkNotLockedOut(call.caller?.subject ?? anonymous, parsed);
-    if (parsed.blocked !== undefined) checkNodesNotBlocked(await call.race(openCluster(api).describe(0)), parsed);
+    if (parsed.blocked !== undefined) await checkNodesNotBlocked(api, parsed, call);
   }
   call.target = `policy:${policy.version}`;
   await call.race(openCluster(api).propose({ kind: "policySet", policy }, call));
@@ -129,7 +129,8 @@ function checkNotLockedOut(subject: Subject, policy: Policy): void {
  * Rejects a policy that blocks this node's certificate, or blocks so many voters that no majority remains: the cluster
  * would stop, and nobody could undo the block. One block can affect several nodes, if they share a certificate.
  */
-function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy): void {
+async function checkNodesNotBlocked(api: ApiContext, policy: Policy, call: Call): Promise<void> {
+  const { voters, servers } = await call.race(openCluster(api).describe(0));
   const access = new Access(policy);
   const isBlocked = ({ health }: ServerStatus) => access.blocksCertificate(health?.peerSerialNumber ?? "");
   const nodes = servers.filter(({ id, isSelf }) => isSelf || voters.includes(id));
@@ -138,10 +139,19 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
   const left = others.filter(({ health }) => health !== undefined);
   const isMajority = (count: number) => count > voters.length / 2;
   const hasMajority = isMajority(left.length);
-  if (blocked.length === 0 || (hasMajority && !blocked.some(({ isSelf }) => isSelf))) return;
+  if (hasMajority && !blocked.some(({ isSelf }) => isSelf)) return;
   // The voters that did not respond. A voter that an earlier policy blocks is left out: waiting won't bring it back.
   const silent = others.filter(({ health, blockedSerialNumber }) => !health && blockedSerialNumber === undefined);
   const missed = !hasMajority && isMajority(left.length + silent.length) ? silent.map(({ id }) => id).join(", ") : "";
+  if (blocked.length === 0) {
+    if (missed === "") return;
+    const current = await call.race(openCluster(api).policy(call));
+    const earlier = new Set(current && parsePolicy(current.text).blocked);
+    const added = policy.blocked?.find((entry) => entry.startsWith("serial:") && !earlier.has(entry));
+    if (added === undefined) return;
+    const why = `${added} may be the peer certificate of ${missed}, which did not respond`;
+    throw cannotSetPolicy(why, "Try again when a majority of the voters can be reached");
+  }
   const because = missed === "" ? "" : `, because ${missed} did not respond`;
   const effect = hasMajority
     ? "this node would be cut off"

@@ -2,7 +2,7 @@
  * The high watermark that a node reports never decreases, even across restarts. A node that doesn't know the
  * commit index yet waits for a leader, or reports that it is not ready.
  */
-import { variantsOf } from "../support/long.ts";
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
@@ -10,6 +10,7 @@ import { toRequestError } from "../../src/client/common/errors.ts";
 import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import type { Cluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
+import { variantsOf } from "../support/long.ts";
 import { withCluster } from "../support/with-cluster.ts";
 
 const streams = ["a", "b"];

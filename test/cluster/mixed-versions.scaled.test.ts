@@ -3,8 +3,6 @@
  * never stores a producer's batch twice.
  */
 
-import { isLong } from "../support/long.ts";
-import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import * as path from "node:path";
@@ -26,7 +24,7 @@ import { runCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import type { ClusterNode, NodeOptions } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { longTest } from "../support/long.ts";
+import { isLong, longTest, variantsOf } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { needsRelease } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";

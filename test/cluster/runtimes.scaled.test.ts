@@ -2,7 +2,7 @@
  * A cluster with one node each on Bun, Node and Deno. Each accepts every request, and each may lead. Node and Deno are
  * also tested with TLS and access tokens, which other tests cover on Bun.
  */
-import { variantsOf } from "../support/long.ts";
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -13,6 +13,7 @@ import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
+import { variantsOf } from "../support/long.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";

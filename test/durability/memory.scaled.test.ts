@@ -2,7 +2,7 @@
  * A node's memory doesn't depend on how much it stores, or on how far its readers are behind. Each test warms the node
  * up with its load, continues with much more of it, and compares the peaks.
  */
-import { variantsOf } from "../support/long.ts";
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as net from "node:net";
@@ -12,7 +12,7 @@ import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { RecordsWriter } from "../../src/model/records-writer.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { isLong } from "../support/long.ts";
+import { isLong, variantsOf } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 

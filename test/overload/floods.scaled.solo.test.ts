@@ -1,11 +1,12 @@
 /** One user floods three nodes, with the backend's limits, while another user has a chat. */
-import { isLong } from "../support/long.ts";
+
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, type Tailrace } from "../../src/client/index.ts";
 import { clientOperations } from "../../src/server/service/operations/all.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { askInNewChat, type GuideCluster, startGuideCluster } from "../support/guide-cluster.ts";
+import { isLong } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { startFlood } from "./support/flooder.ts";
 import { floods, greedyUser, prepareFloods } from "./support/floods.ts";

@@ -3,7 +3,6 @@
  * log must contain only the records of the writer that set the earlier fence.
  */
 
-import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
@@ -12,7 +11,7 @@ import { controlKinds } from "../../src/wire/control-kinds.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { allCallers, type Caller } from "../protocols/support/callers.ts";
 import { type RealNode, startRealNode } from "../protocols/support/real-node.ts";
-import { runsOf } from "../support/long.ts";
+import { runsOf, variantsOf } from "../support/long.ts";
 
 const takeovers = runsOf(40);
 const inFlight = 4;

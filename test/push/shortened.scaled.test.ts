@@ -1,6 +1,5 @@
 /** No consumer skips the records that reuse the lost offsets of a shortened stream. */
 
-import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -12,6 +11,7 @@ import { runOk } from "../support/backups.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { variantsOf } from "../support/long.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";
 import { needsRelease, thirdReleasedCommit } from "../support/released.ts";

@@ -1,5 +1,5 @@
 /** A catalogue that can't be read to its end must not pass the later streams off as deleted. */
-import { variantsOf } from "../support/long.ts";
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -9,6 +9,7 @@ import { all } from "../client/support/all.ts";
 import { flipByte } from "../cluster/support/spoil.ts";
 import { smallJournal as args, fill, segmentOfMeta } from "../cluster/support/spoil-meta.ts";
 import { runCli } from "../support/cli.ts";
+import { variantsOf } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 

@@ -3,7 +3,6 @@
  * scopes. Only the owner succeeds. The others change nothing, and learn nothing.
  */
 
-import { variantsOf } from "../support/long.ts";
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -17,7 +16,7 @@ import { runOk } from "../support/backups.ts";
 import { type Cluster, type ClusterOptions, startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { longTest } from "../support/long.ts";
+import { longTest, variantsOf } from "../support/long.ts";
 import { cliCommand } from "../support/node-process.ts";
 import { pushArgs } from "../support/push-node.ts";
 import { startPushReceiver } from "../support/push-receiver.ts";

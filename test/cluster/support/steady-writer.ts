@@ -1,6 +1,6 @@
-import { isLong } from "../../support/long.ts";
 import { randomBytes } from "node:crypto";
 import { pause } from "../../../src/client/common/retry.ts";
+import { isLong } from "../../support/long.ts";
 import { until } from "../../support/until.ts";
 
 /** Faster writers would take the CPU from a node that starts. */

@@ -40,6 +40,7 @@ FOLDER, which is removed afterwards. --cluster and --peers are aliases for the p
 - secured accepts --loads decisions,tls,quota,listing,tokens, --users N and --tokens N.
 - chats accepts --servers checkout,released,redis, --nodes N,N, --loads N,N,most (chats at once), --seconds N,
   --warm-up SECONDS, --idle N, --commit COMMIT and --install.
+- chat-faults accepts --loads freeze,cut, each with any of -http2, -six and -nginx appended.
 - stored-chats accepts --chats N.
 - fairness accepts --seconds N, --loads WORD,WORD and --servers guide,unlimited.
 - archive accepts --megabytes N.
@@ -114,6 +115,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
     async (folder) =>
       (await import("./fairness.ts")).benchFairness(folder, { ...peersOptions, seconds: lifecycleOptions.seconds }),
   ],
+  ["chat-faults", async (folder) => (await import("./chat-faults.ts")).benchChatFaults(folder, loads)],
   ["snapshots", (folder) => benchSnapshots(folder, loads)],
   ["soak", (folder) => benchSoak(folder, soakOptions)],
   ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
@@ -133,6 +135,7 @@ const named = words.flatMap((word) => (word === "peers" ? peers : [word]));
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
 const onRequest = [
   "archive",
+  "chat-faults",
   "chats",
   "client",
   "cluster",

@@ -51,6 +51,10 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     broken: context.fault.raise,
     useFeature,
     acceptsCalls: ports.api.acceptsCalls,
+    backlog: {
+      ownMs: () => Math.max(context.loopDelay.standingMs, context.turns.backlogMs),
+      isAtPeer: () => replicating?.probes.isAnyBehind() ?? false,
+    },
     archive: archive?.live,
     time: context.time,
     admission: context.admission,

@@ -81,6 +81,8 @@ const repairPollMs = 50;
 const wakeMaxWaitMs = 2_000;
 /** Until a stream is this old, reads wait for its local copy before they try other nodes. */
 const newCopyMaxWaitMs = 2_000;
+/** A stream with a longer writer timeout may be idle for most of the time. */
+const liveTimeoutMaxS = 60;
 
 /** The latest request for each stream's settings. */
 const fetchedSettings = new WeakMap<
@@ -168,6 +170,11 @@ export class ClusterStream implements ServedStream {
 
   get lagMs(): number | undefined {
     return this.#replica ? this.#local.lagMs : this.#view().lagMs;
+  }
+
+  get isLive(): boolean {
+    const { writerTimeoutS } = this.#local.log.createdSettings;
+    return writerTimeoutS > 0 && writerTimeoutS <= liveTimeoutMaxS;
   }
 
   isStale(): boolean {
@@ -611,7 +618,8 @@ export class ClusterStream implements ServedStream {
    */
   #view(): RemoteView {
     const view =
-      this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id }, this.#local.log);
+      this.#views.get(this.#local) ??
+      new RemoteView(this.#context, { name: this.name, id: this.id }, this.#local.log, this.isLive);
     this.#views.set(this.#local, view);
     const { lastOffsets, replica } = this.#local.log;
     view.advance(replica?.isStuck && replica.isLoaded ? this.#local : lastOffsets);

@@ -22,6 +22,7 @@ import { metaName } from "../stream/meta-log.ts";
 import { nameHasForks, nameReserved, streamNotFound } from "../stream/stream-errors.ts";
 import type {
   CatalogueListener,
+  ClusterContact,
   CreationWishes,
   Forks,
   NamedStream,
@@ -226,6 +227,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     // A complete log of the catalogue may not be applied yet.
     await (this.#local.get(metaName).log.replica?.isIncomplete ? this.caughtUp(requester) : this.#local.caughtUp());
     this.#isListable = true;
+  }
+
+  contact(address: string): Promise<ClusterContact> | undefined {
+    return this.#context.probes?.contact(address);
   }
 
   isStale(): boolean {

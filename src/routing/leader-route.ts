@@ -4,7 +4,7 @@
  *   with a producer sequence. Otherwise its outcome is reported as unknown.
  * - The leader is found through the local replica, through the hint in another node's error, or by trying the nodes
  *   that hold the stream. If this node has no voting replica, it caches the node that last responded, and relies on
- *   gossip to learn when that node is down.
+ *   gossip to learn when that node is down. While that node is silent, it asks the others for a successor.
  * - Every wait ends when there is a new leader, the time limit passes, or this node stops.
  * @module
  */
@@ -23,8 +23,11 @@ import {
 import type { Leadership } from "../replica/types.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
 import type { Requester } from "../stream/types.ts";
+import { PeerService } from "../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { fromPosition } from "../wire/position.ts";
 import { type Contacts, staleAfterMs } from "./contacts.ts";
-import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
+import type { PeerProbes } from "./peer-probes.ts";
+import { callPeer, itself, NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
 import {
   afterUnknownOutcome,
   corruptCopy,
@@ -49,6 +52,7 @@ export interface RouteContext {
   /** How long this node has known no leader of the cluster. */
   readonly leaderlessMs?: () => number;
   readonly contacts?: Contacts;
+  readonly probes?: PeerProbes;
   /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
   /** All nodes of the cluster. */
@@ -97,6 +101,7 @@ export type Failure =
 const askOthersAfterMs = 200;
 /** These attempts take half a second, in which a dormant group usually wakes. */
 const holderAttempts = 6;
+const successorMaxWaitMs = 1_000;
 const backoffMinMs = 10;
 const backoffMaxMs = 200;
 
@@ -383,13 +388,34 @@ export class LeaderRoute {
       if (this.hasLeft(node)) abort.abort();
     });
     const stopWaiting = this.#context.waits.onEnd(() => abort.abort());
+    const leave = async () => {
+      if (await this.#findsSuccessor(node)) abort.abort();
+    };
+    const silence = this.#hasVotingReplica ? undefined : this.#context.probes?.whileSilent(node, leave);
     return {
       signal: abort.signal,
       stop() {
+        silence?.cancel();
         stopListening();
         stopWaiting();
       },
     };
+  }
+
+  /** Whether another node than `silent` leads. A leader that is merely slow keeps its requests. */
+  #findsSuccessor(silent: string): Promise<boolean> {
+    const { peers, probes, waits } = this.#context;
+    const { id } = this.#group;
+    const request = { clusterId: peers.clusterId, group: fromPosition(id) };
+    const options = { requester: itself, timeoutMs: successorMaxWaitMs, signal: waits.ended };
+    const confirm = async (node: string) => {
+      await callPeer(peers, node, PeerService.method.confirm, request, options);
+      this.#remember(node);
+      return true;
+    };
+    const others = otherHolders(this.#context, id).filter((node) => node !== silent && !probes?.isSilent(node));
+    const search = () => Promise.any(others.map(confirm)).catch(() => false);
+    return probes?.shared(`${id} ${silent}`, search) ?? search();
   }
 
   /**

@@ -50,6 +50,7 @@ export class RemoteView {
   readonly #context: RouteContext;
   readonly #stream: StreamRef;
   readonly #log: Losses;
+  readonly #isLive: boolean;
   /** The stream's `losses` at the last response. */
   #losses: number;
   readonly #listeners = new Set<() => void>();
@@ -78,7 +79,9 @@ export class RemoteView {
   /** The result of the last long poll. All readers that follow the stream need these records next. */
   #newest: { readonly startOffset: number; readonly answer: PeerReadResponse; readonly atMs: number } | undefined;
 
-  constructor(context: RouteContext, stream: StreamRef, log: Losses) {
+  /** @param isLive Whether to leave a silent node before gossip reports it. That costs pings, and may restart a slow read. */
+  constructor(context: RouteContext, stream: StreamRef, log: Losses, isLive = false) {
+    this.#isLive = isLive;
     this.#log = log;
     this.#losses = log.losses;
     this.#context = context;
@@ -252,7 +255,7 @@ export class RemoteView {
     ask: (node: string, callOptions: PeerCallOptions) => Promise<T>,
     requester: Requester,
   ): Promise<T> {
-    const { clock, limits, isAlive, onMembers } = this.#context;
+    const { clock, limits, isAlive, onMembers, probes } = this.#context;
     if (requester.routing === "forwarded") throw noHolder(label);
     const holders = otherHolders(this.#context, this.#stream.id);
     let last: unknown = noHolder(label);
@@ -261,13 +264,19 @@ export class RemoteView {
     const { seenOffset } = this;
     /** The ends of the copies that were too short for the request. */
     const shortEnds: number[] = [];
+    const untried = new Set(holders);
     for (const node of this.#inOrder(holders)) {
+      untried.delete(node);
       const timeoutMs = withinDeadline(requester, limits.forwardMaxMs);
       const abort = new AbortController();
       const wasAlive = isAlive(node);
       const stop = onMembers(() => {
         if (wasAlive && isDown(this.#context, this.#stream.id, node)) abort.abort();
       });
+      const leave = async () => {
+        for (const other of untried) if (await probes?.responds(other)) return abort.abort();
+      };
+      const silence = this.#isLive ? probes?.whileSilent(node, leave) : undefined;
       try {
         return await ask(node, { requester, timeoutMs, signal: abort.signal });
       } catch (error) {
@@ -282,6 +291,7 @@ export class RemoteView {
         }
       } finally {
         stop();
+        silence?.cancel();
       }
     }
     if (archiveFailures.length > 0) throw archiveFailures.find(isCorruption) ?? archiveFailures[0];
@@ -296,12 +306,14 @@ export class RemoteView {
 
   /** Yields the best of the remaining nodes. That may change while a request waits for one of them. */
   *#inOrder(holders: readonly string[]): Generator<string, void> {
-    const { isAlive, contacts } = this.#context;
+    const { isAlive, contacts, probes } = this.#context;
     const known = this.#node !== undefined && isAlive(this.#node) ? [this.#node] : [];
     // While a stream moves, the node that it is leaving may have the only complete copy.
     const left = new Set([...known.filter((node) => holders.includes(node)), ...holders, ...known]);
     const rank = (node: string) =>
-      isAlive(node) && !contacts?.isSilent(node) ? (this.#avoidedUntilMs.get(node) ?? 0) : Number.POSITIVE_INFINITY;
+      isAlive(node) && !contacts?.isSilent(node) && !probes?.isSilent(node)
+        ? (this.#avoidedUntilMs.get(node) ?? 0)
+        : Number.POSITIVE_INFINITY;
     while (left.size > 0) {
       const best = [...left].reduce((first, node) => (rank(node) < rank(first) ? node : first));
       left.delete(best);

@@ -45,6 +45,8 @@ export interface ServedStream
   fetchSettings?(maxAgeMs?: number): Promise<Stream["settings"]>;
   /** Whether this node would not learn of new records now. Absent on a standalone node. */
   isStale?(): boolean;
+  /** Whether the next records are expected soon, so that a pause is worth a probe. Absent on a standalone node. */
+  readonly isLive?: boolean;
   /** Serves a request at the stream's leader. @throws {TailraceError} */
   atLeader<T>(request: LeaderRequest<T>): Promise<T>;
   /** Serves a request at a node that has a copy of the stream, preferably at this node. @throws {TailraceError} */

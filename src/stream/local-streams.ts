@@ -63,7 +63,7 @@ import type {
   Streams,
 } from "./types.ts";
 import { Usage, type UsageOptions } from "./usage.ts";
-import { WriterTimeouts } from "./writer-timeouts.ts";
+import { type Backlog, WriterTimeouts } from "./writer-timeouts.ts";
 
 export interface StreamsOptions extends FirstStart {
   readonly logs: Replicas;
@@ -82,6 +82,7 @@ export interface StreamsOptions extends FirstStart {
   readonly useFeature: UseFeature;
   /** Writer timeouts run only while this is true. Default: always. */
   readonly acceptsCalls?: (() => boolean) | undefined;
+  readonly backlog?: Backlog | undefined;
   /** Default: no stream is rejected for overload. */
   readonly admission?: Admission;
   /** Default: `clock`, as on a standalone node. */
@@ -154,7 +155,7 @@ export class LocalStreams implements Streams<LocalStream> {
     this.#options = options;
     this.#meta = meta;
     this.#renewals = renewals;
-    this.#writers = new WriterTimeouts(clock, failed, options.acceptsCalls);
+    this.#writers = new WriterTimeouts(clock, failed, options.acceptsCalls, options.backlog);
     this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
     const streams = () => this.#byName.values();
     const defaultsOf = (name: string) => this.#settingsOf(name, {});

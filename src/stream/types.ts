@@ -402,6 +402,8 @@ export interface Streams<S = Stream> {
   listable(requester?: Requester): Promise<void>;
   /** Whether this node would not learn of new or deleted streams now. Absent on a standalone node. */
   isStale?(): boolean;
+  /** Checks the other nodes for a client that has called `address`. Absent on a standalone node. */
+  contact?(address: string): Promise<ClusterContact> | undefined;
   /** Absent settings get the defaults of the prefix or the node. Idempotent for equal settings. Throws `stream_exists`. */
   create(
     name: string,
@@ -468,3 +470,6 @@ export type CatalogueListener = (events: readonly CatalogueEvent[]) => void;
  *   of them may be missing. Nobody may change them.
  */
 export type Watcher = (committed?: readonly StoredBatch[]) => void;
+
+/** As `ClusterContact` in access.proto. */
+export type ClusterContact = "good" | "cut_off" | "peer_silent";

@@ -5,7 +5,7 @@ import { ManualClock } from "../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { payloadOf, type StreamsTestOptions, streamsOf } from "../../test/support/streams.ts";
 import type { Clock } from "../host/clock.ts";
-import { writerGraceMs } from "./writer-timeouts.ts";
+import { excusedMaxMs, writerGraceMs } from "./writer-timeouts.ts";
 
 async function start(folder = new MemoryFolder(), options: StreamsTestOptions = {}) {
   const manual = new ManualClock();
@@ -96,6 +96,19 @@ test("the timeout doesn't run while the node rejects calls", async () => {
   await pass(30_000);
   accepts = true;
   await closesAfter(writerGraceMs - 200);
+});
+
+test("the time that this node is behind is no silence", async () => {
+  let delayMs = 500;
+  const { pass, closesAfter } = await start(undefined, { backlog: { ownMs: () => delayMs, isAtPeer: () => false } });
+  await pass(30_000);
+  delayMs = 0;
+  await closesAfter(writerGraceMs - 200);
+});
+
+test("a peer that is behind postpones the close, but not for ever", async () => {
+  const { closesAfter } = await start(undefined, { backlog: { ownMs: () => 0, isAtPeer: () => true } });
+  await closesAfter(1_500 + excusedMaxMs + writerGraceMs);
 });
 
 test("repeated stalls don't restart a long timeout", async () => {

@@ -2,7 +2,7 @@
  * Closes the streams whose writers have gone silent.
  * - Only a stream's leader counts silence, in memory and by the monotonic clock. Each term starts afresh.
  * - Time counts only while a writer could have been heard: this node runs and accepts calls, a majority confirms the
- *   leader, and no append is pending.
+ *   leader, no append is pending, and neither this node nor one that may forward to it is behind.
  * - Every replica of an open stream asks for a leader, so the stream ends even if no client calls.
  * - One timer serves all streams, and runs only while one is open.
  * @module
@@ -24,10 +24,25 @@ const confirmMaxMs = 4_000;
 /** The part of each tick that may go into finding out which streams are open. */
 const loadingMaxMs = 40;
 
+/** A node is behind if its calls wait this long. A call takes many such waits. */
+export const behindMinMs = 100;
+/** Limit on the part of one silence that is put down to a backlog. A link between two nodes may stay broken. */
+export const excusedMaxMs = 120_000;
+
+/** Where a writer's calls may be waiting. */
+export interface Backlog {
+  /** How long calls wait for this node's thread. */
+  ownMs(): number;
+  /** Whether another node is behind or silent. Asking costs pings. */
+  isAtPeer(): boolean;
+}
+
 interface Watch {
   /** The term in which this node counts. */
   term: number | undefined;
   silentMs: number;
+  /** The time since the last sign that a backlog has kept from counting. */
+  excusedMs: number;
   /** The value of `silentMs` at the last confirmation of the leader. */
   confirmedMs: number;
   /** The writer was heard since the last tick. */
@@ -43,6 +58,9 @@ export class WriterTimeouts {
   readonly #clock: Clock;
   readonly #failed: (error: unknown) => void;
   readonly #acceptsCalls: () => boolean;
+  readonly #backlog: Backlog | undefined;
+  /** Found out at most once in a tick. */
+  #behind: { here?: boolean; atPeer?: boolean } = {};
   readonly #watches = new Map<StreamLog, Watch>();
   /** Logs that may be open. After a start these are many, and the last ones are the most likely. */
   readonly #unloaded: StreamLog[] = [];
@@ -51,7 +69,8 @@ export class WriterTimeouts {
   #isStopped = false;
 
   /** @param failed Receives the errors of work that no caller awaits. */
-  constructor(clock: Clock, failed: (error: unknown) => void, acceptsCalls = () => true) {
+  constructor(clock: Clock, failed: (error: unknown) => void, acceptsCalls = () => true, backlog?: Backlog) {
+    this.#backlog = backlog;
     this.#acceptsCalls = acceptsCalls;
     this.#clock = clock;
     this.#failed = failed;
@@ -98,7 +117,16 @@ export class WriterTimeouts {
     if (log.settings.writerTimeoutS === 0 || log.isDraft || log.isClosed) return undefined;
     let watch = this.#watches.get(log);
     if (watch === undefined) {
-      watch = { term: undefined, silentMs: 0, confirmedMs: 0, hasSign: true, pending: 0, graceUntilMs: 0, createdAtMs };
+      watch = {
+        term: undefined,
+        silentMs: 0,
+        excusedMs: 0,
+        confirmedMs: 0,
+        hasSign: true,
+        pending: 0,
+        graceUntilMs: 0,
+        createdAtMs,
+      };
       this.#watches.set(log, watch);
       this.#schedule();
     }
@@ -110,6 +138,7 @@ export class WriterTimeouts {
     const sinceMs = this.#clock.monotonicMs();
     this.#timer = this.#clock.after(tickMs, () => {
       const elapsedMs = this.#clock.monotonicMs() - sinceMs;
+      this.#behind = {};
       for (const [log, watch] of this.#watches) this.#tick(log, watch, elapsedMs);
       if (!this.#isLoading) void this.#loadSome();
       this.#timer = undefined;
@@ -151,12 +180,27 @@ export class WriterTimeouts {
     if (!this.#acceptsCalls()) this.#afterOutage(watch);
     else if (watch.hasSign) {
       watch.hasSign = false;
-      watch.silentMs = watch.confirmedMs = 0;
+      watch.silentMs = watch.confirmedMs = watch.excusedMs = 0;
+    } else if (this.#isExcused(log, watch)) {
+      watch.excusedMs += elapsedMs;
+      // Keep-alives that have timed out in a long backlog are repeated only after a pause.
+      if (watch.excusedMs >= stallMinMs) this.#afterOutage(watch);
     } else if (watch.pending === 0) {
       watch.silentMs += Math.min(elapsedMs, 2 * tickMs);
       const confirmMs = Math.min(timeoutMsOf(log) / 2, confirmMaxMs);
       if (this.#isDue(log, watch) || watch.silentMs >= watch.confirmedMs + confirmMs) void this.#check(log, watch);
     }
+  }
+
+  #isExcused(log: StreamLog, { silentMs, excusedMs }: Watch): boolean {
+    if (this.#backlog === undefined || excusedMs >= excusedMaxMs) return false;
+    this.#behind.here ??= this.#backlog.ownMs() >= behindMinMs;
+    // rule backlog-is-no-silence: the writer's calls may be waiting for their turn
+    if (this.#behind.here) return true;
+    // Keep-alives come sooner, so a healthy writer causes no pings.
+    if (silentMs <= timeoutMsOf(log) / 2) return false;
+    this.#behind.atPeer ??= this.#backlog.isAtPeer();
+    return this.#behind.atPeer;
   }
 
   #beginTerm(watch: Watch, term: number): void {

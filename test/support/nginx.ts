@@ -36,8 +36,7 @@ export async function startGrpcNginx(upstream: string): Promise<Nginx> {
 }
 
 /** @param serversAt The configuration of its servers, which listen on this port. */
-export async function runNginx(serversAt: (port: number) => string): Promise<Nginx> {
-  const folder = temporaryFolder();
+export async function runNginx(serversAt: (port: number) => string, folder = temporaryFolder()): Promise<Nginx> {
   const [port = 0] = await freePorts("127.0.0.1", 1);
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
     (name) => `${name}_temp_path "${folder}/${name}";`,

@@ -8,6 +8,7 @@ import { StandaloneReplicas } from "../../src/replica/standalone.ts";
 import type { AgreedClock } from "../../src/stream/agreed-clock.ts";
 import { type LocalStreams, openStreams } from "../../src/stream/local-streams.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
+import type { Backlog } from "../../src/stream/writer-timeouts.ts";
 import type { UseFeature } from "../../src/wire/features.ts";
 
 /** Absent options have their defaults. Retention runs by itself only if an interval is given. */
@@ -20,6 +21,7 @@ export interface StreamsTestOptions {
   readonly retentionIntervalMs?: number;
   /** Default: the replicas of a standalone node. */
   readonly logs?: Replicas;
+  readonly backlog?: Backlog;
   readonly acceptsCalls?: () => boolean;
   readonly useFeature?: UseFeature;
   readonly nearLimit?: (usedBytes: number, maxBytes: number) => void;
@@ -35,6 +37,7 @@ export async function streamsOf(folder: DataFolder, options: StreamsTestOptions 
     createOnAppend: options.createOnAppend ?? true,
     clock: options.clock ?? systemClock,
     retentionIntervalMs: options.retentionIntervalMs ?? 2 ** 31 - 1,
+    backlog: options.backlog,
     acceptsCalls: options.acceptsCalls,
     useFeature:
       options.useFeature ??

@@ -5,14 +5,14 @@
  *   configured addresses, and the nodes there forward them.
  * - A client reads its own appends, whichever node answers.
  * - A call is retried only if it is idempotent, if it never reached a node, or if it is an append that stored nothing.
- * - Calls leave a node that says that it is stale, unless there is no better one.
+ * - Calls leave a node that says that it is stale, or that is silent (see `silent-nodes.ts`), unless there is no better one.
  * - An idle client stops discovery and checks, so it doesn't keep its process alive.
  * - In Cloudflare Workers, no work outlives a request (see `sharing.ts`). There, a call starts one round of discovery when
  *   that is due, and any round or check may be dropped midway.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { Code, type Transport } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
 import { Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import {
@@ -22,20 +22,21 @@ import {
   type TailRequest,
   type TailResponse,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { createClient, once, resumed, type TailraceClient } from "../common/client.ts";
+import { createClient, type NodeClient, once, resumed } from "../common/client.ts";
 import {
   type FirstContact,
   isCopyFailure,
   isMismatch,
   marksOf,
-  type RequestError,
+  RequestError,
   stalenessOf,
   toRequestError,
 } from "../common/errors.ts";
 import { pause, stallMinMs, unref } from "../common/retry.ts";
 import { isWorkerd, type SharedAbort } from "../common/sharing.ts";
 import type { PickedCall, Picker, ReachableNode } from "./picker.ts";
-import { checkMaxMs, type FoundNode, identityAt, type Resolver } from "./resolver.ts";
+import { checkMaxMs, type FoundNode, identityAt, isPage, type Resolver } from "./resolver.ts";
+import { SilentNodes, stoppedResponding } from "./silent-nodes.ts";
 
 export interface ClusterTransportOptions {
   /** The configured addresses, at least one. */
@@ -99,7 +100,7 @@ class Node implements ReachableNode {
   readonly url: string;
   readonly isConfigured: boolean;
   transport: Transport;
-  readonly client: TailraceClient;
+  readonly client: NodeClient;
   found: FoundNode | undefined;
   /** No call has failed since the last response. */
   isUp = true;
@@ -176,6 +177,24 @@ export class ClusterTransport implements Transport {
   /** Resolves when the first discovery and its checks have finished or failed. */
   readonly #discovered: Promise<void>;
   #onDiscovered = () => {};
+  /** Whether an address may stand for several nodes. */
+  #mayBeCluster = isPage();
+  /** The requests of a Worker can't share a timer. */
+  readonly #silent = isWorkerd
+    ? undefined
+    : new SilentNodes<Node>({
+        othersOf: (node) => {
+          // One node may have two addresses.
+          const isOther = ({ isFresh, isConfigured }: Node) => isFresh && (isConfigured || this.#mayBeCluster);
+          const others = this.#untried(new Set([node])).filter(isOther);
+          return others.length > 0 || this.#mayBeCluster ? others : undefined;
+        },
+        leave: (node) => {
+          node.isUp = false;
+          node.staleUntilMs = Date.now() + staleMs;
+          node.avoidUntilMs = Date.now() + avoidMs;
+        },
+      });
 
   constructor(options: ClusterTransportOptions) {
     this.#options = options;
@@ -193,18 +212,26 @@ export class ClusterTransport implements Transport {
     // "configured", other nodes are only a fallback, which must be known before the first node fails.
     if (!isIdle && (this.#calls++ > 0 || this.#options.picker === "configured")) this.#maintain();
     let staleness: RequestError | undefined;
-    const send = () =>
-      this.#send(method.name, input, signal, async (node, message) => {
+    const route = (request: typeof input, onTry?: (node: Node, abort: () => void) => void) =>
+      this.#send(method.name, request, signal, async (node, message) => {
         const call = this.#enter(node, signal, isIdle);
+        let dropped: RequestError | undefined;
+        onTry?.(node, () => {
+          dropped = new RequestError("aborted", Code.Canceled, "another try has taken over");
+          call.abort();
+        });
         try {
           const response = await node.transport.unary(method, call.signal, timeoutMs, header, message, contextValues);
           this.#hadContact = true;
           staleness = this.#whyLeave(node, response.message);
           return response;
+        } catch (error) {
+          throw dropped ?? error;
         } finally {
           call.leave();
         }
       });
+    const send = () => this.#silent?.unary(method.name, input, route) ?? route(input);
     const response = await send();
     if (staleness === undefined) return response;
     // Only reads can be stale, so the call is safe to repeat.
@@ -222,7 +249,8 @@ export class ClusterTransport implements Transport {
       const failed = (error: unknown) =>
         this.#failed(node, toRequestError(error, signal), method.name === "AppendStream");
       try {
-        const response = await node.transport.stream(method, call.signal, timeoutMs, header, messages, contextValues);
+        const opening = node.transport.stream(method, call.signal, timeoutMs, header, messages, contextValues);
+        const response = await ((method.name === "Tail" && this.#silent?.tail(node, opening, call.abort)) || opening);
         this.#hadContact = true;
         const check = this.#stalenessCheck(node, request);
         return { ...response, message: watched(response.message, check, failed, end) };
@@ -450,9 +478,9 @@ export class ClusterTransport implements Transport {
     node: Node,
     callerSignal: AbortSignal | undefined,
     isIdle = false,
-  ): { signal: AbortSignal; leave: () => void } {
+  ): { signal: AbortSignal; leave: () => void; abort: () => void } {
     const call = new AbortController();
-    if (isWorkerd) return { signal: callerSignal ?? call.signal, leave: () => {} };
+    if (isWorkerd) return { signal: callerSignal ?? call.signal, leave: () => {}, abort: () => {} };
     // Avoid AbortSignal.any(): a long-lived signal shared by all calls to a node would keep every call in memory.
     const abort = () => call.abort(callerSignal?.reason);
     callerSignal?.addEventListener("abort", abort);
@@ -469,7 +497,7 @@ export class ClusterTransport implements Transport {
       this.#idleTimer = setTimeout(() => this.#background?.abort(), idleMs);
       unref(this.#idleTimer);
     };
-    return { signal: call.signal, leave };
+    return { signal: call.signal, leave, abort: () => call.abort(stoppedResponding(node)) };
   }
 
   /** Starts discovery and checks, if they are due. */
@@ -506,6 +534,7 @@ export class ClusterTransport implements Transport {
     try {
       for await (const nodes of this.#options.resolver(anyNode.client, signal)) {
         this.#resolveAtMs = Date.now() + resolveAgainMs;
+        this.#mayBeCluster ||= nodes.length !== 1;
         void this.#updateNodes(nodes)
           .catch(() => {})
           .then(onDiscovered);
@@ -514,6 +543,7 @@ export class ClusterTransport implements Transport {
     } catch (error) {
       const failure = toRequestError(error, signal);
       if (this.#failed(anyNode, failure)) void this.#check(anyNode);
+      this.#mayBeCluster ||= failure.reason === "DENIED";
       // The caller is not allowed to list the nodes, so don't retry soon.
       if (failure.kind === "refused") this.#resolveAtMs = Date.now() + resolveAgainMs;
       onDiscovered();
@@ -574,7 +604,7 @@ export class ClusterTransport implements Transport {
         // proxy that doesn't forward this particular request.
         if ((error as RequestError).code === Code.DeadlineExceeded) {
           node.transport = this.#options.transportOf(node.url);
-          const why = new ConnectError(`${node.url} has stopped responding`, Code.Canceled);
+          const why = stoppedResponding(node);
           if (Date.now() < beginMs + maxMs + stallMinMs) for (const call of node.calls) call.abort(why);
         }
       }

@@ -28,7 +28,7 @@ import { isWorkerd } from "../common/sharing.ts";
 import type { Token } from "../common/token.ts";
 import { parseEnd, parseError } from "./error-json.ts";
 import { isPage } from "./resolver.ts";
-import { pastStaleConnections, readWhileAlive } from "./stale-connections.ts";
+import { aged, pastStaleConnections, readWhileAlive } from "./stale-connections.ts";
 import type { Tokens } from "./tokens.ts";
 
 export interface FetchTransportOptions {
@@ -150,13 +150,9 @@ export function createFetchTransport({ baseUrl, tokens, post = postByFetch }: Fe
   };
 }
 
-/** The copy of a producer's first batch is a retry: a stream that has forgotten the producer must not store it again. */
 function agedBody(method: DescMethod, input: Partial<AppendRequest>, ageMs: number): PostRequest["body"] | undefined {
-  const { producer } = input;
-  if (ageMs === 0 || !producer || producer.sequence) return undefined;
-  const retryAgeMs = Math.min((producer.retryAgeMs ?? 0) + ageMs, 2 ** 32 - 1);
-  const aged: Record<string, unknown> = { ...input, producer: { ...producer, retryAgeMs } };
-  return joinBytes(serialized(method.input, aged));
+  const copy: Record<string, unknown> = aged(input, ageMs);
+  return copy === input ? undefined : joinBytes(serialized(method.input, copy));
 }
 
 /**

@@ -9,7 +9,15 @@
  */
 import { Code, ConnectError } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
-import { hasTooManyOpen, isAboutRecords, marked, SilenceError, toRequestError } from "../common/errors.ts";
+import type { AppendRequest } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import {
+  hasTooManyOpen,
+  isAboutRecords,
+  marked,
+  type RequestError,
+  SilenceError,
+  toRequestError,
+} from "../common/errors.ts";
 import { silenceMaxMs, stallMinMs } from "../common/retry.ts";
 import { isWorkerd } from "../common/sharing.ts";
 import { isPage } from "./resolver.ts";
@@ -100,12 +108,8 @@ export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
         winner ??= request;
         pool.freezes = Math.max(freezes, pool.freezes);
       } catch (error) {
-        const failure = toRequestError(error);
-        const isTransient = !failure.detail || failure.isPassing || failure.isThrottled || hasTooManyOpen(failure);
-        if (request.signal.aborted || (isCopy && isTransient)) return;
-        // The error of one copy doesn't show that no other copy was stored.
-        const isUnknown = isCopied && producer && !isAboutRecords(failure);
-        reject(isUnknown ? new ConnectError(`the outcome is unknown: ${failure.message}`, Code.Unavailable) : error);
+        if (request.signal.aborted || (isCopy && isWorthIgnoring(toRequestError(error)))) return;
+        reject(isCopied && producer ? afterCopy(error) : error);
       }
     };
     const probe = async ({ signal }: AbortController) => {
@@ -146,6 +150,26 @@ export function pastStaleConnections<T>(call: WatchedCall<T>): Promise<T> {
     clearInterval(timer);
     for (const request of requests.keys()) if (request !== winner) request.abort();
   });
+}
+
+/** The copy of a producer's first batch is a retry: a stream that has forgotten the producer must not store it again. */
+export function aged<Input extends object>(input: Input, ageMs: number): Input {
+  const { producer }: Partial<AppendRequest> = input;
+  if (ageMs === 0 || !producer || producer.sequence) return input;
+  const retryAgeMs = Math.min((producer.retryAgeMs ?? 0) + Math.abs(ageMs), 2 ** 32 - 1);
+  return { ...input, producer: { ...producer, retryAgeMs } };
+}
+
+/** Whether the original may still succeed after its copy has failed in this way. */
+export function isWorthIgnoring(failure: RequestError): boolean {
+  return !failure.detail || failure.isPassing || failure.isThrottled || hasTooManyOpen(failure);
+}
+
+/** The error of an append that was copied. The failure of one try doesn't show that no other was stored. */
+export function afterCopy(error: unknown): unknown {
+  const failure = toRequestError(error);
+  if (isAboutRecords(failure)) return error;
+  return new ConnectError(`the outcome is unknown: ${failure.message}`, Code.Unavailable);
 }
 
 /** Reads a body for as long as its bytes keep arriving. */

@@ -20,6 +20,7 @@ import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
 import { sharedLimits } from "../../replica/replica.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
+import { PeerProbes } from "../../routing/peer-probes.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { logRaftEvents } from "../event-log.ts";
 import { LagLog } from "../lag-log.ts";
@@ -35,6 +36,7 @@ export interface Replicating extends Joined {
   readonly logs: ClusterReplicas;
   readonly watch: ReplicationWatch;
   readonly streamGuard: StreamGuard | undefined;
+  readonly probes: PeerProbes;
   readonly isFull: () => boolean;
 }
 
@@ -110,7 +112,17 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   const catalogueGuard = catalogueGuardOf(joined, driver);
   const streamGuard = streamGuardOf(joined, driver);
   const logs: ClusterReplicas = replicasOf(joined, driver, watch, streamGuard);
-  const replicating = { ...joined, driver, sessions: network.sessions, logs, watch, streamGuard, isFull };
+  const probes = new PeerProbes({
+    clock: systemClock,
+    ping: (peer) => joined.others.ask(peer, (transport) => askLoopDelay(transport, peer)),
+    peers: () =>
+      membership
+        .members()
+        .filter(({ isSelf, state }) => !isSelf && state !== "left")
+        .map(({ id, state }) => ({ id, mayBeUp: state !== "dead" })),
+    apiUrl: () => membership.members().find(({ isSelf }) => isSelf)?.apiUrl,
+  });
+  const replicating = { ...joined, probes, driver, sessions: network.sessions, logs, watch, streamGuard, isFull };
   current.reach(replicating);
   if (catalogueGuard) {
     options.progress("checking that this node is still the only voter of its cluster");

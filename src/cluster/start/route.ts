@@ -81,6 +81,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     local: streams,
     peers: forward,
     contacts,
+    probes: replicating.probes,
     clock: systemClock,
     limits,
     createOnAppend,

@@ -33,6 +33,12 @@ export const lifecycle: Mutants = {
       fails: `${directed} > time without a majority`,
     },
     {
+      broken: "a backlog counts as the writer's silence",
+      rule: "backlog-is-no-silence",
+      instead: "",
+      fails: `${writers} > the time that this node is behind`,
+    },
+    {
       broken: "writer timeouts: a stall counts as silence",
       rule: "stall-is-no-silence",
       instead: "",

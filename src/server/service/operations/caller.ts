@@ -8,6 +8,7 @@ import { anonymousCaller } from "../../../access/caller.ts";
 import { isClusterOperation } from "../../../access/operations.ts";
 import { anonymous } from "../../../access/subject.ts";
 import {
+  ClusterContact,
   type GetCallerRequest,
   type GetCallerResponse,
   GetCallerResponseSchema,
@@ -15,9 +16,26 @@ import {
 import { fromMicros } from "../../../wire/timestamp.ts";
 import { policyUnknown } from "../auth/caller-errors.ts";
 import type { Call } from "../call/call.ts";
-import type { ApiContext } from "../context.ts";
+import { type ApiContext, openStreams } from "../context.ts";
 
-export function getCaller({ callers, permissions }: ApiContext, _: GetCallerRequest, call: Call): GetCallerResponse {
+const contacts = {
+  good: ClusterContact.GOOD,
+  cut_off: ClusterContact.CUT_OFF,
+  peer_silent: ClusterContact.PEER_SILENT,
+};
+
+export async function getCaller(
+  api: ApiContext,
+  { probedUrl }: GetCallerRequest,
+  call: Call,
+): Promise<GetCallerResponse> {
+  const response = describeCaller(api, call);
+  const checking = probedUrl === "" ? undefined : openStreams(api).contact?.(probedUrl);
+  if (checking) response.clusterContact = contacts[await call.race(checking)];
+  return response;
+}
+
+function describeCaller({ callers, permissions }: ApiContext, call: Call): GetCallerResponse {
   if (permissions.knowledge === "none") throw policyUnknown(permissions.isOnCopy);
   call.authorize();
   const { isOpen } = callers;

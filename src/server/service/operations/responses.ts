@@ -80,7 +80,8 @@ const endReasons = {
 export function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
   switch (frame.kind) {
     case "heartbeat": {
-      const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest, unchecked, stale } = frame.heartbeat;
+      const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest, unchecked, stale, live } =
+        frame.heartbeat;
       const value = {
         streamId: fromPosition(streamId),
         nextOffset: fromPosition(nextOffset),
@@ -90,6 +91,7 @@ export function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailRes
         digest,
         unchecked,
         stale,
+        live,
       };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
     }

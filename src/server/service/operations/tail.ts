@@ -107,6 +107,8 @@ export interface TailHeartbeat {
   readonly unchecked?: true | undefined;
   /** See `ServedStream.isStale`. */
   readonly stale?: true | undefined;
+  /** See `ServedStream.isLive`. */
+  readonly live?: boolean;
 }
 
 /** How long a client should wait before it reconnects. */
@@ -460,6 +462,7 @@ class FollowedStream implements FeedReader {
       digest: this.#digest,
       unchecked: this.#unchecked,
       stale,
+      ...(this.stream.isLive && { live: true }),
     };
     this.#unchecked = undefined;
     return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });

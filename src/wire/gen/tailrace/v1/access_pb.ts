@@ -4,17 +4,17 @@
 // @generated from file tailrace/v1/access.proto (package tailrace.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
-import type { Message } from "@bufbuild/protobuf";
+import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file tailrace/v1/access.proto.
  */
 export const file_tailrace_v1_access: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9hY2Nlc3MucHJvdG8SC3RhaWxyYWNlLnYxIi0KDEFjY2Vzc1BvbGljeRIPCgd2ZXJzaW9uGAEgASgEEgwKBGpzb24YAiABKAkiEgoQR2V0UG9saWN5UmVxdWVzdCI+ChFHZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiPAoQU2V0UG9saWN5UmVxdWVzdBIOCgZwb2xpY3kYASABKAkSGAoQZXhwZWN0ZWRfdmVyc2lvbhgCIAEoBCI+ChFTZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiogEKEkNoZWNrQWNjZXNzUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEg0KBXJvbGVzGAIgAygJEhEKCW9wZXJhdGlvbhgDIAEoCRIOCgZzdHJlYW0YBCABKAkSFQoNc2VyaWFsX251bWJlchgFIAEoCRIiCgZjbGFpbXMYBiADKAsyEi50YWlscmFjZS52MS5DbGFpbRIOCgZzY29wZWQYByABKAgiJAoFQ2xhaW0SDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJnChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSCwoDd2h5GAIgASgJEhEKBHJ1bGUYAyABKA1IAIgBARIWCg5wb2xpY3lfdmVyc2lvbhgEIAEoBEIHCgVfcnVsZSK1AQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDQoFYWxsb3cYAiADKAkSDwoHc3RyZWFtcxgDIAMoCRIPCgdjcmVhdG9yGAQgASgJEisKB2NyZWF0ZWQYBSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKB2V4cGlyZXMYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB2Jsb2NrZWQYByABKAkiSgoSQ3JlYXRlVG9rZW5SZXF1ZXN0Eg0KBWFsbG93GAEgAygJEg8KB3N0cmVhbXMYAiADKAkSFAoMZXhwaXJlc19pbl9zGAMgASgNIlQKE0NyZWF0ZVRva2VuUmVzcG9uc2USDQoFdG9rZW4YASABKAkSLgoMYWNjZXNzX3Rva2VuGAIgASgLMhgudGFpbHJhY2UudjEuQWNjZXNzVG9rZW4iEwoRTGlzdFRva2Vuc1JlcXVlc3QiPgoSTGlzdFRva2Vuc1Jlc3BvbnNlEigKBnRva2VucxgBIAMoCzIYLnRhaWxyYWNlLnYxLkFjY2Vzc1Rva2VuIiAKElJldm9rZVRva2VuUmVxdWVzdBIKCgJpZBgBIAEoCSIVChNSZXZva2VUb2tlblJlc3BvbnNlIhIKEEdldENhbGxlclJlcXVlc3QilQIKEUdldENhbGxlclJlc3BvbnNlEg8KB3N1YmplY3QYASABKAkSDQoFcm9sZXMYAiADKAkSKwoHZXhwaXJlcxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoLcGVybWlzc2lvbnMYBCADKAsyFy50YWlscmFjZS52MS5QZXJtaXNzaW9uEhQKDHVucmVzdHJpY3RlZBgFIAEoCBIZChFtYXlfY3JlYXRlX3Rva2VucxgGIAEoCBIcChRhY2NlcHRzX2NlcnRpZmljYXRlcxgHIAEoCBIWCg5hY2NlcHRzX3Rva2VucxgIIAEoCBIeChZwZXJtaXNzaW9uc19pbmNvbXBsZXRlGAkgASgIIjAKClBlcm1pc3Npb24SEQoJb3BlcmF0aW9uGAEgASgJEg8KB3N0cmVhbXMYAiADKAkyzAQKDUFjY2Vzc1NlcnZpY2USTwoJR2V0UG9saWN5Eh0udGFpbHJhY2UudjEuR2V0UG9saWN5UmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFBvbGljeVJlc3BvbnNlIgOQAgESSgoJU2V0UG9saWN5Eh0udGFpbHJhY2UudjEuU2V0UG9saWN5UmVxdWVzdBoeLnRhaWxyYWNlLnYxLlNldFBvbGljeVJlc3BvbnNlElUKC0NoZWNrQWNjZXNzEh8udGFpbHJhY2UudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAudGFpbHJhY2UudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZSIDkAIBElAKC0NyZWF0ZVRva2VuEh8udGFpbHJhY2UudjEuQ3JlYXRlVG9rZW5SZXF1ZXN0GiAudGFpbHJhY2UudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJSCgpMaXN0VG9rZW5zEh4udGFpbHJhY2UudjEuTGlzdFRva2Vuc1JlcXVlc3QaHy50YWlscmFjZS52MS5MaXN0VG9rZW5zUmVzcG9uc2UiA5ACARJQCgtSZXZva2VUb2tlbhIfLnRhaWxyYWNlLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLnRhaWxyYWNlLnYxLlJldm9rZVRva2VuUmVzcG9uc2USTwoJR2V0Q2FsbGVyEh0udGFpbHJhY2UudjEuR2V0Q2FsbGVyUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldENhbGxlclJlc3BvbnNlIgOQAgFCOAoPY29tLnRhaWxyYWNlLnYxQgtBY2Nlc3NQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9hY2Nlc3MucHJvdG8SC3RhaWxyYWNlLnYxIi0KDEFjY2Vzc1BvbGljeRIPCgd2ZXJzaW9uGAEgASgEEgwKBGpzb24YAiABKAkiEgoQR2V0UG9saWN5UmVxdWVzdCI+ChFHZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiPAoQU2V0UG9saWN5UmVxdWVzdBIOCgZwb2xpY3kYASABKAkSGAoQZXhwZWN0ZWRfdmVyc2lvbhgCIAEoBCI+ChFTZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiogEKEkNoZWNrQWNjZXNzUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEg0KBXJvbGVzGAIgAygJEhEKCW9wZXJhdGlvbhgDIAEoCRIOCgZzdHJlYW0YBCABKAkSFQoNc2VyaWFsX251bWJlchgFIAEoCRIiCgZjbGFpbXMYBiADKAsyEi50YWlscmFjZS52MS5DbGFpbRIOCgZzY29wZWQYByABKAgiJAoFQ2xhaW0SDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJnChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSCwoDd2h5GAIgASgJEhEKBHJ1bGUYAyABKA1IAIgBARIWCg5wb2xpY3lfdmVyc2lvbhgEIAEoBEIHCgVfcnVsZSK1AQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDQoFYWxsb3cYAiADKAkSDwoHc3RyZWFtcxgDIAMoCRIPCgdjcmVhdG9yGAQgASgJEisKB2NyZWF0ZWQYBSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKB2V4cGlyZXMYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB2Jsb2NrZWQYByABKAkiSgoSQ3JlYXRlVG9rZW5SZXF1ZXN0Eg0KBWFsbG93GAEgAygJEg8KB3N0cmVhbXMYAiADKAkSFAoMZXhwaXJlc19pbl9zGAMgASgNIlQKE0NyZWF0ZVRva2VuUmVzcG9uc2USDQoFdG9rZW4YASABKAkSLgoMYWNjZXNzX3Rva2VuGAIgASgLMhgudGFpbHJhY2UudjEuQWNjZXNzVG9rZW4iEwoRTGlzdFRva2Vuc1JlcXVlc3QiPgoSTGlzdFRva2Vuc1Jlc3BvbnNlEigKBnRva2VucxgBIAMoCzIYLnRhaWxyYWNlLnYxLkFjY2Vzc1Rva2VuIiAKElJldm9rZVRva2VuUmVxdWVzdBIKCgJpZBgBIAEoCSIVChNSZXZva2VUb2tlblJlc3BvbnNlIiYKEEdldENhbGxlclJlcXVlc3QSEgoKcHJvYmVkX3VybBgBIAEoCSLkAgoRR2V0Q2FsbGVyUmVzcG9uc2USDwoHc3ViamVjdBgBIAEoCRINCgVyb2xlcxgCIAMoCRIrCgdleHBpcmVzGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIsCgtwZXJtaXNzaW9ucxgEIAMoCzIXLnRhaWxyYWNlLnYxLlBlcm1pc3Npb24SFAoMdW5yZXN0cmljdGVkGAUgASgIEhkKEW1heV9jcmVhdGVfdG9rZW5zGAYgASgIEhwKFGFjY2VwdHNfY2VydGlmaWNhdGVzGAcgASgIEhYKDmFjY2VwdHNfdG9rZW5zGAggASgIEh4KFnBlcm1pc3Npb25zX2luY29tcGxldGUYCSABKAgSOQoPY2x1c3Rlcl9jb250YWN0GAogASgOMhsudGFpbHJhY2UudjEuQ2x1c3RlckNvbnRhY3RIAIgBAUISChBfY2x1c3Rlcl9jb250YWN0IjAKClBlcm1pc3Npb24SEQoJb3BlcmF0aW9uGAEgASgJEg8KB3N0cmVhbXMYAiADKAkqiQEKDkNsdXN0ZXJDb250YWN0Eh8KG0NMVVNURVJfQ09OVEFDVF9VTlNQRUNJRklFRBAAEhgKFENMVVNURVJfQ09OVEFDVF9HT09EEAESGwoXQ0xVU1RFUl9DT05UQUNUX0NVVF9PRkYQAhIfChtDTFVTVEVSX0NPTlRBQ1RfUEVFUl9TSUxFTlQQAzLMBAoNQWNjZXNzU2VydmljZRJPCglHZXRQb2xpY3kSHS50YWlscmFjZS52MS5HZXRQb2xpY3lSZXF1ZXN0Gh4udGFpbHJhY2UudjEuR2V0UG9saWN5UmVzcG9uc2UiA5ACARJKCglTZXRQb2xpY3kSHS50YWlscmFjZS52MS5TZXRQb2xpY3lSZXF1ZXN0Gh4udGFpbHJhY2UudjEuU2V0UG9saWN5UmVzcG9uc2USVQoLQ2hlY2tBY2Nlc3MSHy50YWlscmFjZS52MS5DaGVja0FjY2Vzc1JlcXVlc3QaIC50YWlscmFjZS52MS5DaGVja0FjY2Vzc1Jlc3BvbnNlIgOQAgESUAoLQ3JlYXRlVG9rZW4SHy50YWlscmFjZS52MS5DcmVhdGVUb2tlblJlcXVlc3QaIC50YWlscmFjZS52MS5DcmVhdGVUb2tlblJlc3BvbnNlElIKCkxpc3RUb2tlbnMSHi50YWlscmFjZS52MS5MaXN0VG9rZW5zUmVxdWVzdBofLnRhaWxyYWNlLnYxLkxpc3RUb2tlbnNSZXNwb25zZSIDkAIBElAKC1Jldm9rZVRva2VuEh8udGFpbHJhY2UudjEuUmV2b2tlVG9rZW5SZXF1ZXN0GiAudGFpbHJhY2UudjEuUmV2b2tlVG9rZW5SZXNwb25zZRJPCglHZXRDYWxsZXISHS50YWlscmFjZS52MS5HZXRDYWxsZXJSZXF1ZXN0Gh4udGFpbHJhY2UudjEuR2V0Q2FsbGVyUmVzcG9uc2UiA5ACAUI4Cg9jb20udGFpbHJhY2UudjFCC0FjY2Vzc1Byb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
 
 /**
  * The access policy.
@@ -469,6 +469,12 @@ export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__P
  * @generated from message tailrace.v1.GetCallerRequest
  */
 export type GetCallerRequest = Message<"tailrace.v1.GetCallerRequest"> & {
+  /**
+   * The base URL of this request. Asks for `cluster_contact`, which can take a second.
+   *
+   * @generated from field: string probed_url = 1;
+   */
+  probedUrl: string;
 };
 
 /**
@@ -547,6 +553,13 @@ export type GetCallerResponse = Message<"tailrace.v1.GetCallerResponse"> & {
    * @generated from field: bool permissions_incomplete = 9;
    */
   permissionsIncomplete: boolean;
+
+  /**
+   * Only in a cluster, and with `probed_url`.
+   *
+   * @generated from field: optional tailrace.v1.ClusterContact cluster_contact = 10;
+   */
+  clusterContact?: ClusterContact | undefined;
 };
 
 /**
@@ -584,6 +597,54 @@ export type Permission = Message<"tailrace.v1.Permission"> & {
  */
 export const PermissionSchema: GenMessage<Permission> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_access, 17);
+
+/**
+ * Whether the other nodes respond to a node right now. A hint for a client whose calls are overdue.
+ *
+ * @generated from enum tailrace.v1.ClusterContact
+ */
+export const ClusterContact = {
+  /**
+   * Not known.
+   *
+   * @generated from enum value: CLUSTER_CONTACT_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * Keep waiting.
+   *
+   * @generated from enum value: CLUSTER_CONTACT_GOOD = 1;
+   */
+  GOOD: 1,
+
+  /**
+   * Most don't respond. Try another node.
+   *
+   * @generated from enum value: CLUSTER_CONTACT_CUT_OFF = 2;
+   */
+  CUT_OFF: 2,
+
+  /**
+   * Another node is silent, and `probed_url` may be a load balancer that still sends calls there.
+   *
+   * @generated from enum value: CLUSTER_CONTACT_PEER_SILENT = 3;
+   */
+  PEER_SILENT: 3,
+} as const;
+
+/**
+ * Whether the other nodes respond to a node right now. A hint for a client whose calls are overdue.
+ *
+ * @generated from enum tailrace.v1.ClusterContact
+ */
+export type ClusterContact = (typeof ClusterContact)[keyof typeof ClusterContact] | UnknownEnum;
+
+/**
+ * Describes the enum tailrace.v1.ClusterContact.
+ */
+export const ClusterContactSchema: GenEnum<ClusterContact> = /*@__PURE__*/
+  enumDesc(file_tailrace_v1_access, 0);
 
 /**
  * Reads and changes the cluster's access policy, and issues access tokens. Any node serves these calls.

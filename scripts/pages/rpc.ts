@@ -61,6 +61,8 @@ function permissionOf(method: DescMethod): string {
       return `\`${needs.operation}\``;
     case "response":
       return `\`${needs.operation}\`, filtered`;
+    case "parts":
+      return `\`${needs.operation}\` on each stream`;
     case "request":
       return [needs, ...(needs.also ?? [])]
         .map(({ operation, field }) => `\`${operation}\` on \`${field}\``)

@@ -18,6 +18,7 @@ import { type StreamOptions, settingsOf } from "./settings.ts";
 import { PageStream, type StreamContext } from "./stream.ts";
 import { ClusterTransport } from "./transport/cluster-transport.ts";
 import { type Connection, observed } from "./transport/connection.ts";
+import { withDetours } from "./transport/detour.ts";
 import { createFetchTransport } from "./transport/fetch-transport.ts";
 import { nearest, type Picker } from "./transport/picker.ts";
 import { clusterNodes, isPage, type Resolver } from "./transport/resolver.ts";
@@ -95,7 +96,11 @@ export class PageClient {
     this.#tokens = tokens;
     this.#pipeline = options.transport === undefined ? http?.pipeline : undefined;
     const {
-      transport = (baseUrl: string) => http?.transportTo(baseUrl, tokens) ?? createFetchTransport({ baseUrl, tokens }),
+      transport = (baseUrl: string) =>
+        withDetours(
+          http?.transportTo(baseUrl, tokens) ?? createFetchTransport({ baseUrl, tokens }),
+          (context) => tokens?.of(context).token,
+        ),
     } = options;
     const addresses = [address].flat().map(String);
     const wrong = addresses.find((each) => !isHttp(each));

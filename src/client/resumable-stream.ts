@@ -4,8 +4,12 @@
  * - The first record is an empty string. The caller that appends it is the producer.
  * @module
  */
+
 import { encodeName } from "../model/name-segment.ts";
 import { streamNameMaxBytes } from "../model/stream-name.ts";
+import { joinable } from "./append/joined-appends.ts";
+import { nextTick, usesTicks } from "./append/ticks.ts";
+import type { WriteOptions } from "./append/writer.ts";
 import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs, hashOf, readableOf } from "./common/adapters.ts";
 import { json } from "./common/codec.ts";
 import { isDeletion, toRequestError } from "./common/errors.ts";
@@ -73,7 +77,7 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
     await createWithinQuota(stream, idleTtlMs);
     const streamId = await claim(stream);
     if (streamId === undefined) return (await resumeExistingStream(id, skipCharacters)) ?? null;
-    const writable = stream.writable({ batchIntervalMs: options.batchIntervalMs });
+    const writable = stream.writable(usesTicks(options) ? atTicks() : { batchIntervalMs: options.batchIntervalMs });
     try {
       const writing = makeStream()
         .pipeThrough(splitter())
@@ -92,6 +96,14 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
     return await resumableStream(id, makeStream);
   };
   return { resumableStream, resumeExistingStream, createNewResumableStream, hasExistingStream };
+}
+
+/** The chunks are opaque. The first token follows those that start a message, a step and a text. */
+const promptBatches = 4;
+
+function atTicks(): WriteOptions {
+  let batches = 0;
+  return { contextValues: joinable(), pace: () => (batches++ < promptBatches ? undefined : nextTick()) };
 }
 
 /** Applications often create a context for each request. */

@@ -33,8 +33,9 @@ const notIntegers = [ScalarType.STRING, ScalarType.BYTES, ScalarType.BOOL, Scala
 export type UnknownNames = "ignore" | "reject";
 
 /** Methods that only read accept unknown names, so that newer clients can read from older nodes. */
-export function unknownNamesOf({ idempotency, methodKind }: DescMethod): UnknownNames {
-  const isRead = idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS || methodKind === "server_streaming";
+export function unknownNamesOf({ idempotency, methodKind, name }: DescMethod): UnknownNames {
+  const isWatch = methodKind === "server_streaming" && name !== "AppendMany";
+  const isRead = idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS || isWatch;
   return isRead ? "ignore" : "reject";
 }
 

@@ -13,6 +13,9 @@ export interface AppendReceipt {
   readonly digest: Uint8Array;
 }
 
+const resultsTag = 0x0a;
+const resultIndexTag = 0x08;
+const resultAppendedTag = 0x12;
 const appendedTag = 0x0a;
 const streamIdTag = 0x08;
 const startOffsetTag = 0x10;
@@ -47,6 +50,16 @@ export function encodeAppendStreamResponse(appended: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(startBytes + appended.length);
   writeField(appendedTag, appended.length, bytes, 0);
   bytes.set(appended, startBytes);
+  return bytes;
+}
+
+/** A serialized AppendManyResponse with one result. @param appended A serialized AppendResponse. */
+export function encodeAppendResult(index: number, appended: Uint8Array): Uint8Array {
+  const length = 2 + varintBytes(index) + varintBytes(appended.length) + appended.length;
+  const bytes = new Uint8Array(1 + varintBytes(length) + length);
+  let at = writeField(resultsTag, length, bytes, 0);
+  at = writeField(resultIndexTag, index, bytes, at);
+  bytes.set(appended, writeField(resultAppendedTag, appended.length, bytes, at));
   return bytes;
 }
 

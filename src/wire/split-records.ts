@@ -45,6 +45,22 @@ export function* splitRecords(request: Uint8Array): Steps<SplitRequest> {
   return { records, rest };
 }
 
+/**
+ * The first `max` serialized messages in field 1, as views.
+ * @throws {TailraceError} `invalid_field` if the bytes are not a protobuf message.
+ */
+export function firstFields(request: Uint8Array, max: number): Uint8Array[] {
+  const messages = [];
+  for (let at = 0; at < request.length && messages.length < max; ) {
+    const next = skipField(request, at, request.length);
+    const tagEnd = varintEnd(request, at, next);
+    if (varint32(request, at, tagEnd) === recordsTag)
+      messages.push(request.subarray(varintEnd(request, tagEnd, next), next));
+    at = next;
+  }
+  return messages;
+}
+
 /** Skips up to `stepFields` fields, of which all or none are records. */
 function runEnd(request: Uint8Array, start: number): number {
   const end = request.length;

@@ -139,7 +139,7 @@ test("a forwarded request without a caller has no rights", async () => {
   });
   for (const [rpc, method] of allRpcs) {
     const needs = rpcRequirements.get(rpc);
-    if (needs?.of !== "request" && needs?.of !== "cluster") continue;
+    if (needs?.of !== "request" && needs?.of !== "parts" && needs?.of !== "cluster") continue;
     const { error } = await caller.call(method, requestOn(rpc, "mine"));
     assert.deepEqual([rpc, error?.code], [rpc, "unauthenticated"], error?.message);
   }

@@ -35,7 +35,7 @@ import {
   startSecuredNode,
 } from "./support/secured-node.ts";
 
-const appends = ["/tailrace.v1.LogService/Append", "/tailrace.v1.LogService/AppendStream"];
+const appends = ["", "Stream", "Many"].map((kind) => `/tailrace.v1.LogService/Append${kind}`);
 
 /** A request to each REST route, by the route's name. */
 const restRequests: Readonly<Record<string, (stream: string) => RestRequest>> = {
@@ -400,7 +400,7 @@ describe("a caller without rights on a stream can't tell whether it exists", () 
     test(`over ${protocol}`, async () => {
       const caller = new RpcCaller(node.url, protocol, await known.certificate("guest"));
       for (const [rpc, method] of allRpcs) {
-        if (rpcRequirements.get(rpc)?.of !== "request") continue;
+        if (!["request", "parts"].includes(rpcRequirements.get(rpc)?.of ?? "")) continue;
         const answers = [];
         for (const stream of ["secret/known", "secret/other", "_meta", "_none"]) {
           const { error } = await caller.call(method, requestOn(rpc, stream));

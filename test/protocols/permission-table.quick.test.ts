@@ -43,6 +43,7 @@ test("the table in docs/reference/rpc.md has the permissions that the operations
   const expected = [...rpcRequirements].map(([path, requirement]) => {
     if (requirement.of === "caller" || requirement.of === "identity") return [path, undefined, undefined];
     if (requirement.of === "subscription") return [path, requirement.operation, " on its streams"];
+    if (requirement.of === "parts") return [path, requirement.operation, " on each stream"];
     if (requirement.of === "response") return [path, requirement.operation, ", filtered"];
     return [path, requirement.operation, "field" in requirement ? ` on \`${requirement.field}\`` : undefined];
   });

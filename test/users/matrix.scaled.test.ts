@@ -140,7 +140,7 @@ longTest(
     const older = cluster.node("b");
     const excuses: MatrixOptions["excuses"] = ({ code, text }, { rpc, isScoped }) => {
       // The older node lacks some RPCs and fields.
-      if (code === "unimplemented") return /Quota|Stranded|Finalize|KeepAlive|Snapshot/.test(rpc);
+      if (code === "unimplemented") return /Quota|Stranded|Finalize|KeepAlive|Snapshot|AppendMany/.test(rpc);
       if (rpc.endsWith("Snapshot") && /\/v1\/snapshots|SNAPSHOT_NOT_FOUND/.test(text)) return code === "not_found";
       if (rpc === "KeepAlive" && text.includes("/v1/keep-alive")) return code === "not_found";
       if (text.includes("Invalid order")) return true;

@@ -4,18 +4,19 @@
  */
 
 import type { UIMessageChunk } from "ai";
+import { joinable } from "../append/joined-appends.ts";
 import { keepAlive, keepAliveAfterMs } from "../append/keep-alive.ts";
+import { usesTicks } from "../append/ticks.ts";
 import { createWithinQuota, defaultIdleTtlMs, defaultWriterTimeoutMs } from "../common/adapters.ts";
 import { text } from "../common/codec.ts";
 import { isDeletion, toRequestError } from "../common/errors.ts";
 import { either, pause } from "../common/retry.ts";
-import { isWorkerd } from "../common/sharing.ts";
 import type { PageStream } from "../stream.ts";
 import { ChatError, tooLarge } from "./chat-error.ts";
 import { isTransient } from "./chunks.ts";
 import { split } from "./pieces.ts";
 import { defaultChatMaxBytes, type StoredChat } from "./stored-chat.ts";
-import { TokenJoiner } from "./ticks.ts";
+import { TokenJoiner } from "./token-joiner.ts";
 import { bytesOf } from "./values.ts";
 
 export type Chunks = ReadableStream<UIMessageChunk>;
@@ -81,7 +82,9 @@ export class AnswerWriter {
   /** Resolves when the answer is done, stopped or deleted. */
   async write(answer: (signal: AbortSignal) => Chunks | PromiseLike<Chunks>, options: WriteOptions): Promise<void> {
     const maxBytes = Math.max(this.#chat.options.chatMaxBytes ?? 0, defaultChatMaxBytes);
-    const writable = this.#stream.writable({ batchIntervalMs: this.#options.batchIntervalMs });
+    const { batchIntervalMs } = this.#options;
+    const joins = usesTicks(this.#options);
+    const writable = this.#stream.writable(joins ? { contextValues: joinable() } : { batchIntervalMs });
     const writer = writable.getWriter();
     const failed = new AbortController();
     const fail = (error: unknown) => failed.abort(error);
@@ -100,8 +103,6 @@ export class AnswerWriter {
       await Promise.all(parts.map((part) => writer.write(part === chunk ? json : JSON.stringify(part))));
     };
     const joiner = new TokenJoiner((chunk) => write(chunk).catch(fail));
-    // The requests of a Worker can't share a timer, and its writer waits longer anyway.
-    const joins = this.#options.batchIntervalMs === undefined && !isWorkerd;
     try {
       for await (const chunk of withMessageId(chunksUntil(ended, await answer(model.signal)), options)) {
         await (joins ? joiner.add(chunk) : write(chunk).catch(fail));

@@ -6,7 +6,7 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
-import { type CallOptions, Code } from "@connectrpc/connect";
+import { type CallOptions, Code, type ContextValues } from "@connectrpc/connect";
 import type { GivenCloseReason } from "../../model/close-reason.ts";
 import { unlessDone } from "../../wire/close-reason.ts";
 import { ErrorDetailSchema, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -74,6 +74,8 @@ export interface AppendOptions {
   readonly sentAtMs?: number | undefined;
   /** Awaited before a retry, in place of the pause, if no try so far can have stored the batch. May throw to give up. */
   readonly whileUnstored?: ((pause: Promise<void>, why: RequestError) => Promise<void>) | undefined;
+  /** Passed to the transport, unless an earlier try may have stored the batch. @internal */
+  readonly contextValues?: ContextValues | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -106,7 +108,7 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
 
 async function sendBatch(client: TailraceClient, options: AppendOptions): Promise<AppendResponse> {
   const { stream, payload, producer, expectedOffset, fence, streamId, signal = new AbortController().signal } = options;
-  const { writerSequence, close = false } = options;
+  const { writerSequence, close = false, contextValues } = options;
   const triesMax = producer === undefined ? 1 : (options.triesMax ?? defaultTriesMax);
   const callOptions = producer === undefined ? { signal } : { signal, timeoutMs: tryMaxMs };
   const request = {
@@ -126,7 +128,8 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
   const firstTryAtMs = options.sentAtMs ?? Date.now();
   const send = () => {
     const identity = producer && producerMessage(producer, producer.sequence, mayBeStored ? firstTryAtMs : undefined);
-    return client.log.append({ ...request, producer: identity }, callOptions);
+    const call = contextValues && !mayBeStored ? { ...callOptions, contextValues } : callOptions;
+    return client.log.append({ ...request, producer: identity }, call);
   };
   const delayAfter = retryDelays(triesMax);
   for (;;) {

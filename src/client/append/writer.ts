@@ -5,7 +5,7 @@
  *   stream was deleted.
  * @module
  */
-import { Code } from "@connectrpc/connect";
+import { Code, type ContextValues } from "@connectrpc/connect";
 import { joinBytes } from "../../base/bytes.ts";
 import type { TailraceClient } from "../common/client.ts";
 import type { Codec } from "../common/codec.ts";
@@ -36,6 +36,10 @@ export interface WriteOptions extends RecordFields, Fenced {
    * grows by half a second with each batch, to fit the subrequests of the free plan.
    */
   readonly batchIntervalMs?: number | undefined;
+  /** Passed to the transport with each batch after the first. @internal */
+  readonly contextValues?: ContextValues | undefined;
+  /** Awaited before a batch, unless the writer is full or ends. @internal */
+  readonly pace?: (() => Promise<void> | undefined) | undefined;
 }
 
 export interface StreamWriter<In> extends WritableStream<In> {
@@ -149,6 +153,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
 
   const sendBatch = async () => {
     if (Date.now() < nextBatchAtMs) await pause(nextBatchAtMs - Date.now(), hurry.signal);
+    if (options.pace && !hurry.signal.aborted) await options.pace();
     defaultIntervalMs = Math.min(defaultIntervalMs + intervalStepMs, intervalMaxMs);
     const { batchIntervalMs = defaultIntervalMs } = options;
     nextBatchAtMs = batchIntervalMs && Date.now() + batchIntervalMs;
@@ -158,9 +163,10 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     const payload = joinBytes(batch);
     hasSentClose = close;
     const request = { stream, payload, producer, close, settings, streamId, expectedOffset, triesMax: patientTriesMax };
+    const contextValues = stored > 0 ? options.contextValues : undefined;
     const { signal, stop } = closed.listen();
     try {
-      ({ streamId } = await appendBatch(client, { ...request, fence, signal }).finally(stop));
+      ({ streamId } = await appendBatch(client, { ...request, fence, signal, contextValues }).finally(stop));
     } catch (error) {
       const failure = toRequestError(error);
       if (close && batch.length > 0 && deniedCodes.includes(failure.code) && failure.nothingWritten) {

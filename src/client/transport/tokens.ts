@@ -3,6 +3,7 @@
  * a token of its own, so that tokens with narrow scopes don't displace each other.
  * @module
  */
+
 import type { DescMethod } from "@bufbuild/protobuf";
 import { type ContextValues, createContextValues, type Transport } from "@connectrpc/connect";
 import { RecentValues } from "../../base/recent-values.ts";
@@ -10,6 +11,7 @@ import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { once, resumed } from "../common/client.ts";
 import { toRequestError } from "../common/errors.ts";
 import { Token, type TokenRequest, type TokenSource } from "../common/token.ts";
+import { detourKey } from "./detour.ts";
 
 /** Limit on the streams and prefixes with a token of their own. An evicted token costs one more denial. */
 const tokensMax = 2_000;
@@ -81,13 +83,13 @@ export class Tokens {
   wrap(transport: Transport, fixed?: TokenRequest): Transport {
     if (typeof this.#source !== "function") return transport;
     return {
-      unary: (method, signal, timeoutMs, header, input) => {
+      unary: (method, signal, timeoutMs, header, input, given) => {
         const request = fixed ?? requestOf(method, input);
         const isFirstPage = method.name === "ListStreams" && !Reflect.get(input, "pageToken");
         // A cached scope lacks the streams that the user has joined since.
         if (!fixed && isFirstPage && this.for(request).hasScope) this.#add(request);
         const { response, again } = this.#call(request, (context) =>
-          transport.unary(method, signal, timeoutMs, header, input, context),
+          transport.unary(method, signal, timeoutMs, header, input, context.set(detourKey, given?.get(detourKey))),
         );
         return response.catch(again);
       },

@@ -55,6 +55,7 @@ function runDeclared(api: ApiContext, operation: Declared, input: unknown, call:
       // Anonymous callers own nothing, whatever the policy says.
       if (call.caller?.subject.name === anonymous.name) throw noCredential(api.permissions.checkedCredentials);
       return runHere(api, operation, input, call);
+    case "parts":
     case "admission":
     case "identity":
     case "address":

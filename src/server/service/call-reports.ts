@@ -72,7 +72,9 @@ export class CallReports {
     const peer = call.routing === "forwarded" ? call.channel.header(forwardedHeader) : undefined;
     const why = failure && whyOf(failure);
     span?.set({
-      ...(protocol === "rest" || protocol === "durable_streams" ? undefined : rpcSystems[protocol]),
+      ...(protocol === "rest" || protocol === "durable_streams" || protocol === "part"
+        ? undefined
+        : rpcSystems[protocol]),
       "rpc.method": rpc,
       "client.address": address || undefined,
       "tailrace.protocol": protocol,

@@ -74,6 +74,8 @@ export type Needs<I, O> =
     }
   /** Any caller is served, and the response's list omits the streams on which the caller lacks the permission. */
   | { readonly of: "response"; readonly operation: StreamOperation; readonly field: TextField<Item<O>> }
+  /** The request consists of other requests, and each of those needs the permission. */
+  | { readonly of: "parts"; readonly operation: StreamOperation }
   | SubscriptionNeeds
   | CallerNeeds;
 

@@ -152,6 +152,33 @@ export class Pipeline {
   }
 
   /**
+   * Serves one of the requests that a call contains. It is limited, authorized and reported like a call of its own.
+   * Resolves with the error if it fails.
+   */
+  async runPart<I, O>(operation: Operation<I, O>, decode: () => I, whole: Call<Arrival>): Promise<O | ConnectError> {
+    const { clients, clock } = this.#api;
+    const call = this.#newCall(operation, whole.channel, whole.caller);
+    const detach = call.attachTo(whole);
+    const startMs = clock.monotonicMs();
+    let release: (() => void) | undefined;
+    let outcome: Outcome = "ok";
+    this.#reports.begin(call);
+    try {
+      if (call.ended !== undefined) throw call.ended;
+      release = clients.admitPart(call);
+      call.authorize();
+      return await this.run(operation, decode(), call);
+    } catch (error) {
+      outcome = this.#mapError(error, call.context);
+      return outcome;
+    } finally {
+      detach();
+      release?.();
+      this.#report(operation, call, "part", outcome, clock.monotonicMs() - startMs);
+    }
+  }
+
+  /**
    * Authorizes a call that will run an operation on one stream many times, before its input arrives. The call then ends
    * as soon as its caller loses the permission.
    */

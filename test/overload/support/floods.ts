@@ -128,6 +128,12 @@ export const floods: Readonly<Record<string, Flood>> = {
   "pipelined appends": each(["AppendStream"], 150, (loop) => [
     streaming("LogService/AppendStream", Array(200).fill({ stream: listed(loop), records: [{ value: "MQ==" }] })),
   ]),
+  "joined appends": same(["AppendMany"], 30, () =>
+    [
+      times(250, (at) => ({ stream: listed(at), records: [{ value: "MQ==" }] })),
+      times(4, (at) => ({ stream: listed(at), records: Array(10_000).fill({}) })),
+    ].map((appends) => streaming("LogService/AppendMany", [{ appends }])),
+  ),
   "appends of tiny records": same(["Append"], 16, () => [
     unary("LogService/Append", { stream: `${home}dense`, records: Array(denseRecords).fill({ value: "MQ==" }) }),
     { path: `/v1/stream/${home}dense`, headers: json, body: denseArray() },

@@ -37,7 +37,7 @@ type Requirement =
       readonly also?: readonly { readonly operation: StreamOperation }[];
     }
   | {
-      readonly of: "subscription";
+      readonly of: "subscription" | "parts";
       readonly operation: StreamOperation;
       readonly also?: readonly { readonly operation: StreamOperation }[];
     }
@@ -87,6 +87,7 @@ export const pageOperations: ReadonlyMap<string, ClusterOperation | "everybody">
 /** The smallest request that names `stream` where the RPC expects it. */
 export function requestOn(rpc: string, stream: string): JsonObject {
   const requirement = rpcRequirements.get(rpc);
+  if (requirement?.of === "parts") return { appends: [{ stream }] };
   if (requirement?.of !== "request") return {};
   const names = requirement.field.split(".");
   let message = allRpcs.get(rpc)?.input;

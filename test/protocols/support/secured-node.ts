@@ -2,22 +2,25 @@
  * A node with certificates, tokens and an access policy, and callers with each kind of credential.
  * @module
  */
+
 import * as fs from "node:fs";
 import * as https from "node:https";
 import * as path from "node:path";
 import type { SecureContextOptions } from "node:tls";
-import { type DescMethod, fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
+import { type DescMethod, fromJson, isMessage, type JsonObject, toJson } from "@bufbuild/protobuf";
 import { ConnectError, type Transport } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from "@connectrpc/connect-node";
 import type { JWTPayload } from "jose";
 import { JwtVerifier } from "../../../src/access/jwt.ts";
 import { formatPolicy, type Policy } from "../../../src/access/policy.ts";
+import { errorOf } from "../../../src/client/append/joined-appends.ts";
 import { type Clock, systemClock } from "../../../src/host/clock.ts";
 import { lookupToConnect } from "../../../src/host/name-lookup.ts";
 import { OpenCalls } from "../../../src/server/service/auth/open-calls.ts";
 import { Permissions } from "../../../src/server/service/auth/permissions.ts";
 import { ErrorDetailSchema } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
+import { AppendManyResponseSchema } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { type CertificateFiles, TestAuthority } from "../../support/certificates.ts";
 import { openFolder } from "../../support/data-folder.ts";
 import { Http2Session } from "../../support/http2-session.ts";
@@ -172,7 +175,7 @@ export class RpcCaller {
     }
   }
 
-  /** Yields all responses. @throws {ConnectError} */
+  /** Yields all responses. @throws {ConnectError} Also for one of the appends of an AppendMany. */
   async *answers(
     method: DescMethod,
     requests: Iterable<JsonObject> | AsyncIterable<JsonObject>,
@@ -193,7 +196,11 @@ export class RpcCaller {
       } else {
         const common = [abort.signal, timeoutMs, headers] as const;
         const { message } = await this.#transport.stream({ ...method, methodKind }, ...common, messages());
-        for await (const answer of message) yield asObject(toJson(method.output, answer));
+        for await (const answer of message) {
+          const failed = isMessage(answer, AppendManyResponseSchema) && answer.results.find(({ code }) => code !== 0);
+          if (failed) throw errorOf(failed);
+          yield asObject(toJson(method.output, answer));
+        }
       }
     } finally {
       abort.abort();

@@ -51,6 +51,7 @@ export function userCases(scene: Scene, own: string): Case[] {
     ["Watch", "view", {}, lists],
     ["Append", "contribute", { stream, records }, { changes: "chat" }],
     ["Append", "create", { stream: `${chats}first`, records }, { changes: "streams" }],
+    ["AppendMany", "contribute", { appends: [{ stream, records }] }, { changes: "chat" }],
     ["AppendStream", "contribute", { stream, records }, { changes: "chat" }],
     ["CreateStream", "create", { name: `${chats}new` }, { changes: "streams" }],
     ["ForkStream", "read", { name: `${own}fork`, source: stream }, { changes: "streams" }],

@@ -1,5 +1,5 @@
 /**
- * Builds the connect-es handlers of an operation. Most operations take and return their RPC's messages. The four that
+ * Builds the connect-es handlers of an operation. Most operations take and return their RPC's messages. Those that
  * carry records are converted here.
  * @module
  */
@@ -11,8 +11,14 @@ import { assert, present } from "../../../base/assert.ts";
 import { compressions, compressionsWithin } from "../../../protocol/compression.ts";
 import { jsonTextDecoder } from "../../../protocol/json-text.ts";
 import { queryIn } from "../../../protocol/protocols.ts";
-import type { ReadRequest, ReadResponse, TailRequest } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import type {
+  AppendManyRequest,
+  ReadRequest,
+  ReadResponse,
+  TailRequest,
+} from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import {
+  AppendManyResponseSchema,
   AppendRequestSchema,
   AppendResponseSchema,
   AppendStreamRequestSchema,
@@ -22,6 +28,7 @@ import { type Record, RecordsSchema } from "../../../wire/gen/tailrace/v1/record
 import { appendMethod, appendStreamMethod, undecodedRecords } from "../../../wire/undecoded-records.ts";
 import type { Call } from "../../service/call/call.ts";
 import type { RpcOperation } from "../../service/operation.ts";
+import { requestMaxAppends } from "../../service/operations/append-many.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { AppendCommand } from "../../service/operations/requests.ts";
 import { appendCommand, jsonMaxRecords, readQuery, tailQuery } from "../../service/operations/requests.ts";
@@ -31,6 +38,8 @@ import { cacheControl } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { encodeInTurns } from "../in-turns.ts";
 import { type CallHandler, callKey } from "./adapter.ts";
+import { serveAppends } from "./append-results.ts";
+import { decodeAppend } from "./hot-handlers.ts";
 import { binaryReadResponse, jsonReadResponse, responseEncoder } from "./read-response.ts";
 import { actualRequest, RequestMessages } from "./request-messages.ts";
 import { tailSender } from "./tail-sender.ts";
@@ -155,6 +164,16 @@ function recordConversion(api: FrontContext, operation: RpcOperation, encoding: 
         async *run(requests: AsyncIterable<Message>, call) {
           for await (const receipt of await pipeline.run(logService.appendStream, commandsOf(requests), call)) {
             yield create(AppendStreamResponseSchema, { appended: appendResponse(receipt) });
+          }
+        },
+      };
+    case logService.appendMany:
+      return {
+        method,
+        async *run({ appends }: AppendManyRequest, call) {
+          const requests = appends.slice(0, requestMaxAppends + 1).map((each) => toBinary(AppendRequestSchema, each));
+          for await (const response of serveAppends(api, requests.map(decodeAppend), call)) {
+            yield fromBinary(AppendManyResponseSchema, response);
           }
         },
       };

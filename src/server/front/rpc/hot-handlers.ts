@@ -1,5 +1,5 @@
 /**
- * Decodes and encodes the hot path of Append, AppendStream, Read and Tail. They work on serialized messages: records are never
+ * Decodes and encodes the hot path of the appends, Read and Tail. They work on serialized messages: records are never
  * decoded or encoded. The calls that each short-lived stream makes take this path too.
  * @module
  */
@@ -11,7 +11,7 @@ import { atOnce, type Steps, stepBytes } from "../../../base/steps.ts";
 import { errorMessageOf } from "../../../base/thrown.ts";
 import { decodeBinary } from "../../../protocol/binary-steps.ts";
 import type { HeldBody } from "../../../protocol/body-memory.ts";
-import { envelopedChunks, type Serialized } from "../../../protocol/framing.ts";
+import { enveloped, envelopedChunks, type Serialized } from "../../../protocol/framing.ts";
 import { checkFields } from "../../../protocol/request-fields.ts";
 import type { AppendOptions, BatchSlice } from "../../../stream/types.ts";
 import { encodeAppendStreamResponse } from "../../../wire/append-response.ts";
@@ -21,10 +21,11 @@ import {
   ReadRequestSchema,
   TailRequestSchema,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import { malformedRequest, splitRecords } from "../../../wire/split-records.ts";
+import { firstFields, malformedRequest, splitRecords } from "../../../wire/split-records.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import { encodedOnce } from "../../service/feeds.ts";
 import type { RpcOperation } from "../../service/operation.ts";
+import { requestMaxAppends } from "../../service/operations/append-many.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import { appendResponseBytes, readResponseParts, tailResponseParts } from "../../service/operations/responses.ts";
@@ -33,6 +34,7 @@ import type { TailFrame } from "../../service/operations/tail.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { writeChunks } from "../frame-writing.ts";
 import { decodeInTurns } from "../in-turns.ts";
+import { serveAppends } from "./append-results.ts";
 
 /** Serves a call on serialized messages. */
 export type HotHandler =
@@ -59,6 +61,15 @@ export function hotHandlers(api: FrontContext): ReadonlyMap<Endpoint, HotHandler
     async *serve(requests, call) {
       for await (const receipt of await pipeline.run(logService.appendStream, commandsOf(api, call, requests), call)) {
         yield encodeAppendStreamResponse(appendResponseBytes(receipt));
+      }
+    },
+  };
+  const appendMany: HotHandler = {
+    kind: "server_streaming",
+    async serve(request, call) {
+      const appends = firstFields(request, requestMaxAppends + 1).map(decodeAppend);
+      for await (const response of serveAppends(api, appends, call)) {
+        await writeChunks(call, [enveloped(response)]);
       }
     },
   };
@@ -94,6 +105,7 @@ export function hotHandlers(api: FrontContext): ReadonlyMap<Endpoint, HotHandler
   return new Map<Endpoint, HotHandler>([
     [logService.append, append],
     [logService.appendStream, appendStream],
+    [logService.appendMany, appendMany],
     [logService.read, read],
     [logService.tail, tail],
     [streamService.createStream, onMessages(api, streamService.createStream)],

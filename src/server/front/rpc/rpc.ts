@@ -16,12 +16,13 @@ import { Fate } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import type { RpcOperation } from "../../service/operation.ts";
 import { clientOperations, peerOperations } from "../../service/operations/all.ts";
+import { appendManyMaxBytes } from "../../service/operations/append-many.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import { noStore, varyByEncoding } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { Cors } from "../cors.ts";
-import { type AdapterContext, serveByConnect } from "./adapter.ts";
+import { serveByConnect } from "./adapter.ts";
 import { type ConnectHandlers, connectHandlers } from "./connect-handlers.ts";
 import { healthOperations } from "./health.ts";
 import { type HotHandler, hotHandlers } from "./hot-handlers.ts";
@@ -42,7 +43,7 @@ interface Rpc {
   readonly handlers: ConnectHandlers;
   readonly hot: HotHandler | undefined;
   /** Has the limits of this RPC. */
-  readonly context: AdapterContext;
+  readonly context: FrontContext;
   /** Whether it belongs to the standard gRPC health or reflection service. */
   readonly isStandard: boolean;
 }
@@ -57,14 +58,16 @@ const unknownRpc: Endpoint = { name: "unknown", needs: { of: "admission" }, isQu
 
 export function createRpcFront(api: FrontContext): RpcFront {
   const hot = hotHandlers(api);
-  const standardContext: AdapterContext = {
+  const limitedTo = (requestMaxBytes: number): FrontContext => ({
     ...api,
-    limits: { ...api.limits, requestMaxBytes: standardRequestMaxBytes },
-    mapError: (error, context) => api.mapError(error, { ...context, requestMaxBytes: standardRequestMaxBytes }),
-  };
+    limits: { ...api.limits, requestMaxBytes },
+    mapError: (error, context) => api.mapError(error, { ...context, requestMaxBytes }),
+  });
+  const contextOf = (operation: RpcOperation) =>
+    operation === logService.appendMany ? limitedTo(Math.min(appendManyMaxBytes, api.limits.requestMaxBytes)) : api;
   const entries = (operations: readonly RpcOperation[], isStandard = false) =>
     operations.map((operation): [string, Rpc] => {
-      const context = isStandard ? standardContext : api;
+      const context = isStandard ? limitedTo(standardRequestMaxBytes) : contextOf(operation);
       const handlers = connectHandlers(api, operation, context.limits.requestMaxBytes);
       return [pathOf(operation.method), { operation, handlers, hot: hot.get(operation), context, isStandard }];
     });
@@ -97,7 +100,7 @@ export function createRpcFront(api: FrontContext): RpcFront {
           } catch (error) {
             return Promise.reject(error);
           }
-          return rpc.hot && hotIn ? serveHot(api, call, hotIn, rpc.hot) : serveOther(call, rpc);
+          return rpc.hot && hotIn ? serveHot(rpc.context, call, hotIn, rpc.hot) : serveOther(call, rpc);
         },
         fail(call, failure) {
           addIdHeaders(api, call);

@@ -141,6 +141,16 @@ export class ClientLimits {
   }
 
   /**
+   * Counts a part of a call like a call of its own, until the returned function is called.
+   * @throws {TailraceError} `limit`.
+   */
+  admitPart({ channel: { client } }: Call): (() => void) | undefined {
+    const release = client && this.#count(client, callBytes);
+    if (release instanceof TailraceError) throw release;
+    return release;
+  }
+
+  /**
    * Counts a request within an open call.
    * @throws {TailraceError} `limit`.
    */
@@ -196,19 +206,25 @@ export class ClientLimits {
         ? this.#byAddress(channel.clientAddress)
         : this.#byName(name, this.#callers.hasUserLimits(subject));
     channel.usesConnection(client.name);
+    const release = this.#count(client, callBytes + channel.headBytes);
+    if (release instanceof TailraceError) return release;
+    channel.client = client;
+    channel.whenClosed(release);
+    return undefined;
+  }
+
+  /** Returns the function that ends the call's count, or the error. */
+  #count(client: ClientUsage, bytes: number): (() => void) | TailraceError {
     if (this.#isReached(client.applied.calls, client.calls)) return this.#error(client.applied.calls, retryAfterMs);
     const waitMs = client.requests.take(1, this.#clock.monotonicMs());
     if (waitMs > 0) return this.#error(client.applied.requests, waitMs);
-    const bytes = callBytes + channel.headBytes;
     if (!this.#hasMemory(client, bytes)) return this.#noMemory();
     client.calls++;
     this.#hold(client, bytes);
-    channel.client = client;
-    channel.whenClosed(() => {
+    return () => {
       client.calls--;
       this.#hold(client, -bytes);
-    });
-    return undefined;
+    };
   }
 
   #hold(client: ClientUsage, bytes: number): void {

@@ -196,6 +196,13 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
     }
   }
 
+  /** Makes this call a part of another one, whose memory, deadline and end it shares. Returns a function that detaches it. */
+  attachTo(whole: Call): () => void {
+    this.body = whole.body;
+    this.#leftMs = whole.#leftMs;
+    return whole.onEnd((reason) => this.end(reason));
+  }
+
   /** Ends the call early, unless it has ended already. */
   end(why: "deadline" | "canceled" | Error): void {
     this.#deadline?.cancel();
@@ -245,7 +252,7 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
    * doesn't end the wait, so use this only for work that continues after the client has disconnected.
    */
   raceDeadline<T>(work: Promise<T>): Promise<T> {
-    return this.#deadline === undefined && this.#ended === undefined ? work : this.race(work);
+    return this.#leftMs === undefined && this.#ended === undefined ? work : this.race(work);
   }
 
   /**

@@ -6,7 +6,7 @@ export interface Endpoint {
   readonly name: string;
   readonly needs:
     | { readonly of: "request"; readonly operation: Operation; readonly field: string; readonly verb?: string }
-    | { readonly of: "cluster" | "response" | "subscription"; readonly operation: Operation }
+    | { readonly of: "cluster" | "response" | "parts" | "subscription"; readonly operation: Operation }
     | CallerNeeds;
   /** Whether a call lasts for as long as its client wants. Its duration then says nothing about the node. */
   readonly isStream?: boolean;
@@ -34,7 +34,7 @@ export interface CallerNeeds {
 
 /** False for probes, pages, and calls about the cluster or the caller. */
 export function isAboutStreams({ needs }: Endpoint): boolean {
-  return needs.of === "request" || needs.of === "response" || needs.of === "subscription";
+  return needs.of === "request" || needs.of === "response" || needs.of === "parts" || needs.of === "subscription";
 }
 
 /** True for health checks, and the other endpoints that need no credential. */

@@ -5,7 +5,8 @@ import type { AppendedRange } from "../../../wire/append-response.ts";
 import type { Call } from "../call/call.ts";
 
 /** Values of the label `protocol`. */
-export type Protocol = RpcProtocol | "rest" | "durable_streams";
+/** A `part` is one of the appends in an AppendMany. */
+export type Protocol = RpcProtocol | "rest" | "durable_streams" | "part";
 
 /** The port's open calls and connections, read at each scrape, and their limits. */
 export interface OpenCounts {

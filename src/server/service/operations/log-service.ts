@@ -12,6 +12,7 @@ import { fromPosition } from "../../../wire/position.ts";
 import type { Endpoint } from "../call/endpoint.ts";
 import { operation } from "../operation.ts";
 import { append } from "./append.ts";
+import { appendMany } from "./append-many.ts";
 import { appendStream } from "./append-stream.ts";
 import type { ReadOutput } from "./read.ts";
 import { read } from "./read.ts";
@@ -32,6 +33,10 @@ export const logService = {
       needs: appending,
       run: appendStream,
     }),
+    isAppend: true,
+  },
+  appendMany: {
+    ...operation(method.appendMany, { needs: { of: "parts", operation: "contribute" }, run: appendMany }),
     isAppend: true,
   },
   read: operation<ReadQuery, ReadOutput>(method.read, {

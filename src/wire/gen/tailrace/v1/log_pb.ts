@@ -18,7 +18,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/log.proto.
  */
 export const file_tailrace_v1_log: GenFile = /*@__PURE__*/
-  fileDesc("ChV0YWlscmFjZS92MS9sb2cucHJvdG8SC3RhaWxyYWNlLnYxIvMDCg1BcHBlbmRSZXF1ZXN0EiQKB3JlY29yZHMYASADKAsyEy50YWlscmFjZS52MS5SZWNvcmQSDgoGc3RyZWFtGAIgASgJEg0KBWJhdGNoGAMgASgMEiEKBWNvZGVjGAQgASgOMhIudGFpbHJhY2UudjEuQ29kZWMSJwoIcHJvZHVjZXIYBSABKAsyFS50YWlscmFjZS52MS5Qcm9kdWNlchIcCg9leHBlY3RlZF9vZmZzZXQYBiABKARIAIgBARISCgVmZW5jZRgHIAEoDEgBiAEBEhYKCXN0cmVhbV9pZBgIIAEoBEgCiAEBEiUKB3JvdXRpbmcYCSABKA4yFC50YWlscmFjZS52MS5Sb3V0aW5nEg0KBWNsb3NlGAogASgIEhwKD3dyaXRlcl9zZXF1ZW5jZRgLIAEoDEgDiAEBEi0KCHNldHRpbmdzGAwgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSMwoMY2xvc2VfcmVhc29uGA0gASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IBIgBAUISChBfZXhwZWN0ZWRfb2Zmc2V0QggKBl9mZW5jZUIMCgpfc3RyZWFtX2lkQhIKEF93cml0ZXJfc2VxdWVuY2VCDwoNX2Nsb3NlX3JlYXNvbiJpCghQcm9kdWNlchIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBIUCgxyZXRyeV9hZ2VfbXMYBCABKA0SGgoSd2FudF9sYXN0X3NlcXVlbmNlGAUgASgIIu8CCg5BcHBlbmRSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSGQoMc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGAoLbmV4dF9vZmZzZXQYAyABKARIAYgBARISCgVpbmRleBgEIAEoBEgCiAEBEi8KC2FwcGVuZF90aW1lGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIOCgZkaWdlc3QYBiABKAwSEQoJZHVwbGljYXRlGAcgASgIEg4KBmNsb3NlZBgIIAEoCBIaCg1sYXN0X3NlcXVlbmNlGAkgASgESAOIAQESMwoMY2xvc2VfcmVhc29uGAogASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IBIgBAUIPCg1fc3RhcnRfb2Zmc2V0Qg4KDF9uZXh0X29mZnNldEIICgZfaW5kZXhCEAoOX2xhc3Rfc2VxdWVuY2VCDwoNX2Nsb3NlX3JlYXNvbiL5AwoTQXBwZW5kU3RyZWFtUmVxdWVzdBIkCgdyZWNvcmRzGAEgAygLMhMudGFpbHJhY2UudjEuUmVjb3JkEg4KBnN0cmVhbRgCIAEoCRINCgViYXRjaBgDIAEoDBIhCgVjb2RlYxgEIAEoDjISLnRhaWxyYWNlLnYxLkNvZGVjEicKCHByb2R1Y2VyGAUgASgLMhUudGFpbHJhY2UudjEuUHJvZHVjZXISHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgESACIAQESEgoFZmVuY2UYByABKAxIAYgBARIWCglzdHJlYW1faWQYCCABKARIAogBARIlCgdyb3V0aW5nGAkgASgOMhQudGFpbHJhY2UudjEuUm91dGluZxINCgVjbG9zZRgKIAEoCBIcCg93cml0ZXJfc2VxdWVuY2UYCyABKAxIA4gBARItCghzZXR0aW5ncxgMIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEjMKDGNsb3NlX3JlYXNvbhgNIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSASIAQFCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2VCDAoKX3N0cmVhbV9pZEISChBfd3JpdGVyX3NlcXVlbmNlQg8KDV9jbG9zZV9yZWFzb24iRQoUQXBwZW5kU3RyZWFtUmVzcG9uc2USLQoIYXBwZW5kZWQYASABKAsyGy50YWlscmFjZS52MS5BcHBlbmRSZXNwb25zZSKRAQoIUG9zaXRpb24SEAoGb2Zmc2V0GAEgASgESAASMQoLYXBwZW5kX3RpbWUYAiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wSAASEgoIZWFybGllc3QYAyABKAhIABIQCgZsYXRlc3QYBCABKAhIABIUCgpiZWZvcmVfZW5kGAUgASgESABCBAoCYXQiqAMKC1JlYWRSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIkCgVzdGFydBgCIAEoCzIVLnRhaWxyYWNlLnYxLlBvc2l0aW9uEhMKC21heF9yZWNvcmRzGAMgASgNEhEKCW1heF9ieXRlcxgEIAEoDRIPCgd3YWl0X21zGAUgASgNEh8KBGZvcm0YBiABKA4yES50YWlscmFjZS52MS5Gb3JtEhYKCXN0cmVhbV9pZBgHIAEoBEgAiAEBEhcKCmVuZF9vZmZzZXQYCCABKARIAYgBARItCgtjb25zaXN0ZW5jeRgJIAEoDjIYLnRhaWxyYWNlLnYxLkNvbnNpc3RlbmN5EhwKD2F0X2xlYXN0X29mZnNldBgKIAEoBEgCiAEBEhgKC3N0YXJ0X2luZGV4GAsgASgESAOIAQESHAoPcHJldmlvdXNfZGlnZXN0GAwgASgMSASIAQFCDAoKX3N0cmVhbV9pZEINCgtfZW5kX29mZnNldEISChBfYXRfbGVhc3Rfb2Zmc2V0Qg4KDF9zdGFydF9pbmRleEISChBfcHJldmlvdXNfZGlnZXN0IuACCgxSZWFkUmVzcG9uc2USIwoHYmF0Y2hlcxgBIAMoCzISLnRhaWxyYWNlLnYxLkJhdGNoEhEKCXN0cmVhbV9pZBgCIAEoBBITCgtuZXh0X29mZnNldBgDIAEoBBIRCglsb2dfc3RhcnQYBCABKAQSFgoOaGlnaF93YXRlcm1hcmsYBSABKAQSEwoGbGFnX21zGAYgASgNSACIAQESEwoGZGlnZXN0GAcgASgMSAGIAQESDgoGY2xvc2VkGAggASgIEhIKBXN0YWxlGAkgASgISAKIAQESMwoMY2xvc2VfcmVhc29uGAogASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IA4gBARIWCgl1bmNoZWNrZWQYCyABKAhIBIgBAUIJCgdfbGFnX21zQgkKB19kaWdlc3RCCAoGX3N0YWxlQg8KDV9jbG9zZV9yZWFzb25CDAoKX3VuY2hlY2tlZCKRAQoLVGFpbFJlcXVlc3QSJwoHc3RyZWFtcxgBIAMoCzIWLnRhaWxyYWNlLnYxLlRhaWxTdGFydBIfCgRmb3JtGAIgASgOMhEudGFpbHJhY2UudjEuRm9ybRIRCgltYXhfYnl0ZXMYAyABKA0SFAoMaGVhcnRiZWF0X21zGAQgASgNEg8KB3Bhc3NpdmUYBSABKAgi2gEKCVRhaWxTdGFydBIOCgZzdHJlYW0YASABKAkSJAoFc3RhcnQYAiABKAsyFS50YWlscmFjZS52MS5Qb3NpdGlvbhIWCglzdHJlYW1faWQYAyABKARIAIgBARIXCgplbmRfb2Zmc2V0GAQgASgESAGIAQESHAoPcHJldmlvdXNfZGlnZXN0GAUgASgMSAKIAQESFwoPd2FpdF9mb3Jfc3RyZWFtGAYgASgIQgwKCl9zdHJlYW1faWRCDQoLX2VuZF9vZmZzZXRCEgoQX3ByZXZpb3VzX2RpZ2VzdCK/AQoMVGFpbFJlc3BvbnNlEg4KBnN0cmVhbRgBIAEoDRIjCgViYXRjaBgCIAEoCzISLnRhaWxyYWNlLnYxLkJhdGNoSAASKwoJaGVhcnRiZWF0GAMgASgLMhYudGFpbHJhY2UudjEuSGVhcnRiZWF0SAASIwoDZW5kGAQgASgLMhQudGFpbHJhY2UudjEuVGFpbEVuZEgAEh8KA2dhcBgFIAEoCzIQLnRhaWxyYWNlLnYxLkdhcEgAQgcKBWZyYW1lIvEBCglIZWFydGJlYXQSEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAMgASgEEhEKCWNhdWdodF91cBgEIAEoCBIRCglsb2dfc3RhcnQYBSABKAQSEwoGZGlnZXN0GAYgASgMSACIAQESEgoFc3RhbGUYByABKAhIAYgBARIWCgl1bmNoZWNrZWQYCCABKAhIAogBARIRCgRsaXZlGAkgASgISAOIAQFCCQoHX2RpZ2VzdEIICgZfc3RhbGVCDAoKX3VuY2hlY2tlZEIHCgVfbGl2ZSIwCgNHYXASFAoMc3RhcnRfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEIt0BCgdUYWlsRW5kEioKBnJlYXNvbhgBIAEoDjIaLnRhaWxyYWNlLnYxLlRhaWxFbmRSZWFzb24SCwoDYWxsGAIgASgIEhgKC25leHRfb2Zmc2V0GAMgASgESACIAQESEQoJcmV0cnlfdXJsGAQgASgJEhYKDnJldHJ5X2FmdGVyX21zGAUgASgNEjMKDGNsb3NlX3JlYXNvbhgGIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSAGIAQFCDgoMX25leHRfb2Zmc2V0Qg8KDV9jbG9zZV9yZWFzb24iUwoMRmVuY2VSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgV0b2tlbhgCIAEoDBIWCglzdHJlYW1faWQYAyABKARIAIgBAUIMCgpfc3RyZWFtX2lkIjcKDUZlbmNlUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEKjYKB1JvdXRpbmcSFwoTUk9VVElOR19VTlNQRUNJRklFRBAAEhIKDlJPVVRJTkdfUkVGVVNFEAEqPwoERm9ybRIUChBGT1JNX1VOU1BFQ0lGSUVEEAASEAoMRk9STV9QQVlMT0FEEAESDwoLRk9STV9TVE9SRUQQAipICgtDb25zaXN0ZW5jeRIbChdDT05TSVNURU5DWV9VTlNQRUNJRklFRBAAEhwKGENPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABKqkBCg1UYWlsRW5kUmVhc29uEh8KG1RBSUxfRU5EX1JFQVNPTl9VTlNQRUNJRklFRBAAEh0KGVRBSUxfRU5EX1JFQVNPTl9SRUNPTk5FQ1QQARIfChtUQUlMX0VORF9SRUFTT05fUkVBQ0hFRF9FTkQQAhIbChdUQUlMX0VORF9SRUFTT05fREVMRVRFRBADEhoKFlRBSUxfRU5EX1JFQVNPTl9DTE9TRUQQBDLpAgoKTG9nU2VydmljZRJBCgZBcHBlbmQSGi50YWlscmFjZS52MS5BcHBlbmRSZXF1ZXN0GhsudGFpbHJhY2UudjEuQXBwZW5kUmVzcG9uc2USVwoMQXBwZW5kU3RyZWFtEiAudGFpbHJhY2UudjEuQXBwZW5kU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkFwcGVuZFN0cmVhbVJlc3BvbnNlKAEwARJACgRSZWFkEhgudGFpbHJhY2UudjEuUmVhZFJlcXVlc3QaGS50YWlscmFjZS52MS5SZWFkUmVzcG9uc2UiA5ACARI9CgRUYWlsEhgudGFpbHJhY2UudjEuVGFpbFJlcXVlc3QaGS50YWlscmFjZS52MS5UYWlsUmVzcG9uc2UwARI+CgVGZW5jZRIZLnRhaWxyYWNlLnYxLkZlbmNlUmVxdWVzdBoaLnRhaWxyYWNlLnYxLkZlbmNlUmVzcG9uc2VCNQoPY29tLnRhaWxyYWNlLnYxQghMb2dQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_record, file_tailrace_v1_stream]);
+  fileDesc("ChV0YWlscmFjZS92MS9sb2cucHJvdG8SC3RhaWxyYWNlLnYxIvMDCg1BcHBlbmRSZXF1ZXN0EiQKB3JlY29yZHMYASADKAsyEy50YWlscmFjZS52MS5SZWNvcmQSDgoGc3RyZWFtGAIgASgJEg0KBWJhdGNoGAMgASgMEiEKBWNvZGVjGAQgASgOMhIudGFpbHJhY2UudjEuQ29kZWMSJwoIcHJvZHVjZXIYBSABKAsyFS50YWlscmFjZS52MS5Qcm9kdWNlchIcCg9leHBlY3RlZF9vZmZzZXQYBiABKARIAIgBARISCgVmZW5jZRgHIAEoDEgBiAEBEhYKCXN0cmVhbV9pZBgIIAEoBEgCiAEBEiUKB3JvdXRpbmcYCSABKA4yFC50YWlscmFjZS52MS5Sb3V0aW5nEg0KBWNsb3NlGAogASgIEhwKD3dyaXRlcl9zZXF1ZW5jZRgLIAEoDEgDiAEBEi0KCHNldHRpbmdzGAwgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSMwoMY2xvc2VfcmVhc29uGA0gASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IBIgBAUISChBfZXhwZWN0ZWRfb2Zmc2V0QggKBl9mZW5jZUIMCgpfc3RyZWFtX2lkQhIKEF93cml0ZXJfc2VxdWVuY2VCDwoNX2Nsb3NlX3JlYXNvbiJpCghQcm9kdWNlchIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBIUCgxyZXRyeV9hZ2VfbXMYBCABKA0SGgoSd2FudF9sYXN0X3NlcXVlbmNlGAUgASgIIu8CCg5BcHBlbmRSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSGQoMc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGAoLbmV4dF9vZmZzZXQYAyABKARIAYgBARISCgVpbmRleBgEIAEoBEgCiAEBEi8KC2FwcGVuZF90aW1lGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIOCgZkaWdlc3QYBiABKAwSEQoJZHVwbGljYXRlGAcgASgIEg4KBmNsb3NlZBgIIAEoCBIaCg1sYXN0X3NlcXVlbmNlGAkgASgESAOIAQESMwoMY2xvc2VfcmVhc29uGAogASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IBIgBAUIPCg1fc3RhcnRfb2Zmc2V0Qg4KDF9uZXh0X29mZnNldEIICgZfaW5kZXhCEAoOX2xhc3Rfc2VxdWVuY2VCDwoNX2Nsb3NlX3JlYXNvbiL5AwoTQXBwZW5kU3RyZWFtUmVxdWVzdBIkCgdyZWNvcmRzGAEgAygLMhMudGFpbHJhY2UudjEuUmVjb3JkEg4KBnN0cmVhbRgCIAEoCRINCgViYXRjaBgDIAEoDBIhCgVjb2RlYxgEIAEoDjISLnRhaWxyYWNlLnYxLkNvZGVjEicKCHByb2R1Y2VyGAUgASgLMhUudGFpbHJhY2UudjEuUHJvZHVjZXISHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgESACIAQESEgoFZmVuY2UYByABKAxIAYgBARIWCglzdHJlYW1faWQYCCABKARIAogBARIlCgdyb3V0aW5nGAkgASgOMhQudGFpbHJhY2UudjEuUm91dGluZxINCgVjbG9zZRgKIAEoCBIcCg93cml0ZXJfc2VxdWVuY2UYCyABKAxIA4gBARItCghzZXR0aW5ncxgMIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEjMKDGNsb3NlX3JlYXNvbhgNIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSASIAQFCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2VCDAoKX3N0cmVhbV9pZEISChBfd3JpdGVyX3NlcXVlbmNlQg8KDV9jbG9zZV9yZWFzb24iRQoUQXBwZW5kU3RyZWFtUmVzcG9uc2USLQoIYXBwZW5kZWQYASABKAsyGy50YWlscmFjZS52MS5BcHBlbmRSZXNwb25zZSJAChFBcHBlbmRNYW55UmVxdWVzdBIrCgdhcHBlbmRzGAEgAygLMhoudGFpbHJhY2UudjEuQXBwZW5kUmVxdWVzdCJAChJBcHBlbmRNYW55UmVzcG9uc2USKgoHcmVzdWx0cxgBIAMoCzIZLnRhaWxyYWNlLnYxLkFwcGVuZFJlc3VsdCJ8CgxBcHBlbmRSZXN1bHQSDgoGYXBwZW5kGAEgASgNEi0KCGFwcGVuZGVkGAIgASgLMhsudGFpbHJhY2UudjEuQXBwZW5kUmVzcG9uc2USDAoEY29kZRgDIAEoDRIPCgdtZXNzYWdlGAQgASgJEg4KBmRldGFpbBgFIAEoDCKRAQoIUG9zaXRpb24SEAoGb2Zmc2V0GAEgASgESAASMQoLYXBwZW5kX3RpbWUYAiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wSAASEgoIZWFybGllc3QYAyABKAhIABIQCgZsYXRlc3QYBCABKAhIABIUCgpiZWZvcmVfZW5kGAUgASgESABCBAoCYXQiqAMKC1JlYWRSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIkCgVzdGFydBgCIAEoCzIVLnRhaWxyYWNlLnYxLlBvc2l0aW9uEhMKC21heF9yZWNvcmRzGAMgASgNEhEKCW1heF9ieXRlcxgEIAEoDRIPCgd3YWl0X21zGAUgASgNEh8KBGZvcm0YBiABKA4yES50YWlscmFjZS52MS5Gb3JtEhYKCXN0cmVhbV9pZBgHIAEoBEgAiAEBEhcKCmVuZF9vZmZzZXQYCCABKARIAYgBARItCgtjb25zaXN0ZW5jeRgJIAEoDjIYLnRhaWxyYWNlLnYxLkNvbnNpc3RlbmN5EhwKD2F0X2xlYXN0X29mZnNldBgKIAEoBEgCiAEBEhgKC3N0YXJ0X2luZGV4GAsgASgESAOIAQESHAoPcHJldmlvdXNfZGlnZXN0GAwgASgMSASIAQFCDAoKX3N0cmVhbV9pZEINCgtfZW5kX29mZnNldEISChBfYXRfbGVhc3Rfb2Zmc2V0Qg4KDF9zdGFydF9pbmRleEISChBfcHJldmlvdXNfZGlnZXN0IuACCgxSZWFkUmVzcG9uc2USIwoHYmF0Y2hlcxgBIAMoCzISLnRhaWxyYWNlLnYxLkJhdGNoEhEKCXN0cmVhbV9pZBgCIAEoBBITCgtuZXh0X29mZnNldBgDIAEoBBIRCglsb2dfc3RhcnQYBCABKAQSFgoOaGlnaF93YXRlcm1hcmsYBSABKAQSEwoGbGFnX21zGAYgASgNSACIAQESEwoGZGlnZXN0GAcgASgMSAGIAQESDgoGY2xvc2VkGAggASgIEhIKBXN0YWxlGAkgASgISAKIAQESMwoMY2xvc2VfcmVhc29uGAogASgOMhgudGFpbHJhY2UudjEuQ2xvc2VSZWFzb25IA4gBARIWCgl1bmNoZWNrZWQYCyABKAhIBIgBAUIJCgdfbGFnX21zQgkKB19kaWdlc3RCCAoGX3N0YWxlQg8KDV9jbG9zZV9yZWFzb25CDAoKX3VuY2hlY2tlZCKRAQoLVGFpbFJlcXVlc3QSJwoHc3RyZWFtcxgBIAMoCzIWLnRhaWxyYWNlLnYxLlRhaWxTdGFydBIfCgRmb3JtGAIgASgOMhEudGFpbHJhY2UudjEuRm9ybRIRCgltYXhfYnl0ZXMYAyABKA0SFAoMaGVhcnRiZWF0X21zGAQgASgNEg8KB3Bhc3NpdmUYBSABKAgi2gEKCVRhaWxTdGFydBIOCgZzdHJlYW0YASABKAkSJAoFc3RhcnQYAiABKAsyFS50YWlscmFjZS52MS5Qb3NpdGlvbhIWCglzdHJlYW1faWQYAyABKARIAIgBARIXCgplbmRfb2Zmc2V0GAQgASgESAGIAQESHAoPcHJldmlvdXNfZGlnZXN0GAUgASgMSAKIAQESFwoPd2FpdF9mb3Jfc3RyZWFtGAYgASgIQgwKCl9zdHJlYW1faWRCDQoLX2VuZF9vZmZzZXRCEgoQX3ByZXZpb3VzX2RpZ2VzdCK/AQoMVGFpbFJlc3BvbnNlEg4KBnN0cmVhbRgBIAEoDRIjCgViYXRjaBgCIAEoCzISLnRhaWxyYWNlLnYxLkJhdGNoSAASKwoJaGVhcnRiZWF0GAMgASgLMhYudGFpbHJhY2UudjEuSGVhcnRiZWF0SAASIwoDZW5kGAQgASgLMhQudGFpbHJhY2UudjEuVGFpbEVuZEgAEh8KA2dhcBgFIAEoCzIQLnRhaWxyYWNlLnYxLkdhcEgAQgcKBWZyYW1lIvEBCglIZWFydGJlYXQSEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAMgASgEEhEKCWNhdWdodF91cBgEIAEoCBIRCglsb2dfc3RhcnQYBSABKAQSEwoGZGlnZXN0GAYgASgMSACIAQESEgoFc3RhbGUYByABKAhIAYgBARIWCgl1bmNoZWNrZWQYCCABKAhIAogBARIRCgRsaXZlGAkgASgISAOIAQFCCQoHX2RpZ2VzdEIICgZfc3RhbGVCDAoKX3VuY2hlY2tlZEIHCgVfbGl2ZSIwCgNHYXASFAoMc3RhcnRfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEIt0BCgdUYWlsRW5kEioKBnJlYXNvbhgBIAEoDjIaLnRhaWxyYWNlLnYxLlRhaWxFbmRSZWFzb24SCwoDYWxsGAIgASgIEhgKC25leHRfb2Zmc2V0GAMgASgESACIAQESEQoJcmV0cnlfdXJsGAQgASgJEhYKDnJldHJ5X2FmdGVyX21zGAUgASgNEjMKDGNsb3NlX3JlYXNvbhgGIAEoDjIYLnRhaWxyYWNlLnYxLkNsb3NlUmVhc29uSAGIAQFCDgoMX25leHRfb2Zmc2V0Qg8KDV9jbG9zZV9yZWFzb24iUwoMRmVuY2VSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgV0b2tlbhgCIAEoDBIWCglzdHJlYW1faWQYAyABKARIAIgBAUIMCgpfc3RyZWFtX2lkIjcKDUZlbmNlUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEKjYKB1JvdXRpbmcSFwoTUk9VVElOR19VTlNQRUNJRklFRBAAEhIKDlJPVVRJTkdfUkVGVVNFEAEqPwoERm9ybRIUChBGT1JNX1VOU1BFQ0lGSUVEEAASEAoMRk9STV9QQVlMT0FEEAESDwoLRk9STV9TVE9SRUQQAipICgtDb25zaXN0ZW5jeRIbChdDT05TSVNURU5DWV9VTlNQRUNJRklFRBAAEhwKGENPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABKqkBCg1UYWlsRW5kUmVhc29uEh8KG1RBSUxfRU5EX1JFQVNPTl9VTlNQRUNJRklFRBAAEh0KGVRBSUxfRU5EX1JFQVNPTl9SRUNPTk5FQ1QQARIfChtUQUlMX0VORF9SRUFTT05fUkVBQ0hFRF9FTkQQAhIbChdUQUlMX0VORF9SRUFTT05fREVMRVRFRBADEhoKFlRBSUxfRU5EX1JFQVNPTl9DTE9TRUQQBDK6AwoKTG9nU2VydmljZRJBCgZBcHBlbmQSGi50YWlscmFjZS52MS5BcHBlbmRSZXF1ZXN0GhsudGFpbHJhY2UudjEuQXBwZW5kUmVzcG9uc2USVwoMQXBwZW5kU3RyZWFtEiAudGFpbHJhY2UudjEuQXBwZW5kU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkFwcGVuZFN0cmVhbVJlc3BvbnNlKAEwARJPCgpBcHBlbmRNYW55Eh4udGFpbHJhY2UudjEuQXBwZW5kTWFueVJlcXVlc3QaHy50YWlscmFjZS52MS5BcHBlbmRNYW55UmVzcG9uc2UwARJACgRSZWFkEhgudGFpbHJhY2UudjEuUmVhZFJlcXVlc3QaGS50YWlscmFjZS52MS5SZWFkUmVzcG9uc2UiA5ACARI9CgRUYWlsEhgudGFpbHJhY2UudjEuVGFpbFJlcXVlc3QaGS50YWlscmFjZS52MS5UYWlsUmVzcG9uc2UwARI+CgVGZW5jZRIZLnRhaWxyYWNlLnYxLkZlbmNlUmVxdWVzdBoaLnRhaWxyYWNlLnYxLkZlbmNlUmVzcG9uc2VCNQoPY29tLnRhaWxyYWNlLnYxQghMb2dQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_record, file_tailrace_v1_stream]);
 
 /**
  * One batch to append. Set exactly one of `records` and `batch`, or neither with `close`.
@@ -410,6 +410,97 @@ export const AppendStreamResponseSchema: GenMessage<AppendStreamResponse> = /*@_
   messageDesc(file_tailrace_v1_log, 4);
 
 /**
+ * At most 128 KiB. Larger batches gain nothing by sharing a request.
+ *
+ * @generated from message tailrace.v1.AppendManyRequest
+ */
+export type AppendManyRequest = Message<"tailrace.v1.AppendManyRequest"> & {
+  /**
+   * 1 to 250 appends (`request_max_appends`).
+   *
+   * @generated from field: repeated tailrace.v1.AppendRequest appends = 1;
+   */
+  appends: AppendRequest[];
+};
+
+/**
+ * Describes the message tailrace.v1.AppendManyRequest.
+ * Use `create(AppendManyRequestSchema)` to create a new message.
+ */
+export const AppendManyRequestSchema: GenMessage<AppendManyRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_log, 5);
+
+/**
+ * The results that have become known since the last response.
+ *
+ * @generated from message tailrace.v1.AppendManyResponse
+ */
+export type AppendManyResponse = Message<"tailrace.v1.AppendManyResponse"> & {
+  /**
+   * In no particular order.
+   *
+   * @generated from field: repeated tailrace.v1.AppendResult results = 1;
+   */
+  results: AppendResult[];
+};
+
+/**
+ * Describes the message tailrace.v1.AppendManyResponse.
+ * Use `create(AppendManyResponseSchema)` to create a new message.
+ */
+export const AppendManyResponseSchema: GenMessage<AppendManyResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_log, 6);
+
+/**
+ * The outcome of one append of an AppendMany call.
+ *
+ * @generated from message tailrace.v1.AppendResult
+ */
+export type AppendResult = Message<"tailrace.v1.AppendResult"> & {
+  /**
+   * Index of the append in AppendManyRequest.appends, from 0.
+   *
+   * @generated from field: uint32 append = 1;
+   */
+  append: number;
+
+  /**
+   * Absent if the append has failed.
+   *
+   * @generated from field: tailrace.v1.AppendResponse appended = 2;
+   */
+  appended?: AppendResponse | undefined;
+
+  /**
+   * The gRPC status code of a failure.
+   *
+   * @generated from field: uint32 code = 3;
+   */
+  code: number;
+
+  /**
+   * The message of a failure.
+   *
+   * @generated from field: string message = 4;
+   */
+  message: string;
+
+  /**
+   * The serialized ErrorDetail of a failure.
+   *
+   * @generated from field: bytes detail = 5;
+   */
+  detail: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.v1.AppendResult.
+ * Use `create(AppendResultSchema)` to create a new message.
+ */
+export const AppendResultSchema: GenMessage<AppendResult> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_log, 7);
+
+/**
  * Where to start reading.
  *
  * @generated from message tailrace.v1.Position
@@ -470,7 +561,7 @@ export type Position = Message<"tailrace.v1.Position"> & {
  * Use `create(PositionSchema)` to create a new message.
  */
 export const PositionSchema: GenMessage<Position> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 5);
+  messageDesc(file_tailrace_v1_log, 8);
 
 /**
  * Asks for committed records of one stream.
@@ -579,7 +670,7 @@ export type ReadRequest = Message<"tailrace.v1.ReadRequest"> & {
  * Use `create(ReadRequestSchema)` to create a new message.
  */
 export const ReadRequestSchema: GenMessage<ReadRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 6);
+  messageDesc(file_tailrace_v1_log, 9);
 
 /**
  * Committed records of one stream, in order and without a gap.
@@ -676,7 +767,7 @@ export type ReadResponse = Message<"tailrace.v1.ReadResponse"> & {
  * Use `create(ReadResponseSchema)` to create a new message.
  */
 export const ReadResponseSchema: GenMessage<ReadResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 7);
+  messageDesc(file_tailrace_v1_log, 10);
 
 /**
  * The streams to follow: at most 100 (`tail_max_streams`), each once.
@@ -727,7 +818,7 @@ export type TailRequest = Message<"tailrace.v1.TailRequest"> & {
  * Use `create(TailRequestSchema)` to create a new message.
  */
 export const TailRequestSchema: GenMessage<TailRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 8);
+  messageDesc(file_tailrace_v1_log, 11);
 
 /**
  * One stream to follow.
@@ -785,7 +876,7 @@ export type TailStart = Message<"tailrace.v1.TailStart"> & {
  * Use `create(TailStartSchema)` to create a new message.
  */
 export const TailStartSchema: GenMessage<TailStart> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 9);
+  messageDesc(file_tailrace_v1_log, 12);
 
 /**
  * One frame of a tail. The frames of one stream are in order; frames of different streams are interleaved.
@@ -846,7 +937,7 @@ export type TailResponse = Message<"tailrace.v1.TailResponse"> & {
  * Use `create(TailResponseSchema)` to create a new message.
  */
 export const TailResponseSchema: GenMessage<TailResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 10);
+  messageDesc(file_tailrace_v1_log, 13);
 
 /**
  * The current positions of a stream.
@@ -923,7 +1014,7 @@ export type Heartbeat = Message<"tailrace.v1.Heartbeat"> & {
  * Use `create(HeartbeatSchema)` to create a new message.
  */
 export const HeartbeatSchema: GenMessage<Heartbeat> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 11);
+  messageDesc(file_tailrace_v1_log, 14);
 
 /**
  * A range of deleted records that the tail skips.
@@ -951,7 +1042,7 @@ export type Gap = Message<"tailrace.v1.Gap"> & {
  * Use `create(GapSchema)` to create a new message.
  */
 export const GapSchema: GenMessage<Gap> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 12);
+  messageDesc(file_tailrace_v1_log, 15);
 
 /**
  * The last frame.
@@ -1007,7 +1098,7 @@ export type TailEnd = Message<"tailrace.v1.TailEnd"> & {
  * Use `create(TailEndSchema)` to create a new message.
  */
 export const TailEndSchema: GenMessage<TailEnd> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 13);
+  messageDesc(file_tailrace_v1_log, 16);
 
 /**
  * Parameters of Fence.
@@ -1043,7 +1134,7 @@ export type FenceRequest = Message<"tailrace.v1.FenceRequest"> & {
  * Use `create(FenceRequestSchema)` to create a new message.
  */
 export const FenceRequestSchema: GenMessage<FenceRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 14);
+  messageDesc(file_tailrace_v1_log, 17);
 
 /**
  * Result of Fence. The token is in effect.
@@ -1071,7 +1162,7 @@ export type FenceResponse = Message<"tailrace.v1.FenceResponse"> & {
  * Use `create(FenceResponseSchema)` to create a new message.
  */
 export const FenceResponseSchema: GenMessage<FenceResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_log, 15);
+  messageDesc(file_tailrace_v1_log, 18);
 
 /**
  * How a node handles a request for a stream that it does not lead.
@@ -1269,6 +1360,18 @@ export const LogService: GenService<{
     methodKind: "bidi_streaming";
     input: typeof AppendStreamRequestSchema;
     output: typeof AppendStreamResponseSchema;
+  },
+  /**
+   * Makes independent appends, usually to different streams, which then share writes, syncs and messages. Each is
+   * authorized, limited and routed like a call of Append, in no particular order. Each gets one result as soon as that
+   * is known. If the call fails, its ErrorDetail.fate applies to the appends without a result.
+   *
+   * @generated from rpc tailrace.v1.LogService.AppendMany
+   */
+  appendMany: {
+    methodKind: "server_streaming";
+    input: typeof AppendManyRequestSchema;
+    output: typeof AppendManyResponseSchema;
   },
   /**
    * Reads committed records once. It has no side effects, so Connect clients can call it with GET.

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { UIMessageChunk } from "ai";
-import { TokenJoiner } from "./ticks.ts";
+import { TokenJoiner } from "./token-joiner.ts";
 
 const delta = (text: string, id = "t") => ({ type: "text-delta", id, delta: text }) as const;
 
@@ -34,12 +34,18 @@ test("any other chunk goes at once, after the waiting tokens", () => {
   const others: UIMessageChunk[] = [
     { type: "text-end", id: "t" },
     { type: "reasoning-delta", id: "t", delta: "r" },
-    delta("d", "another part"),
-    { ...delta("d"), providerMetadata: { provider: { signature: "s" } } },
   ];
   for (const other of others) {
     assert.deepEqual(answerOf([delta("a"), delta("b"), delta("c"), other]).written, [delta("a"), delta("bc"), other]);
   }
+});
+
+test("tokens of other parts, or with other metadata, wait too, but stay apart", async () => {
+  const signed = (text: string) => ({ ...delta(text), providerMetadata: { provider: { item: "i" } } });
+  const { written, nextWrite } = answerOf([delta("a"), delta("b", "other"), delta("c"), signed("d"), signed("e")]);
+  assert.deepEqual(written, [delta("a")]);
+  await nextWrite;
+  assert.deepEqual(written, [delta("a"), delta("b", "other"), delta("c"), signed("de")]);
 });
 
 test("a long text doesn't wait for the tick", () => {

@@ -51,11 +51,22 @@ export class PeerProbes {
   /** @param address The URL that a client has called. If it is not this node's own, it may lead to other nodes too. */
   async contact(address: string): Promise<ClusterContact> {
     const { peers, apiUrl } = this.#options;
-    const states = await Promise.all(peers().map(({ id }) => this.#check(id)));
+    const isOwn = address === apiUrl();
+    const checks = peers().map(({ id }) => this.#check(id));
+    const states: (PeerState | undefined)[] = [];
+    const respondingCount = () => states.filter((state) => state === "responds" || state === "behind").length;
+    await new Promise((resolve) => {
+      const count = (state: PeerState | undefined) => {
+        states.push(state);
+        // The other peers can't change the result.
+        if (isOwn && 2 * respondingCount() >= checks.length) resolve(undefined);
+      };
+      void Promise.all(checks.map((check) => check.then(count))).then(resolve);
+    });
     const silent = states.filter((state) => state === "silent").length;
-    const responding = states.filter((state) => state === "responds" || state === "behind").length;
+    const responding = respondingCount();
     if (silent > responding || (responding === 0 && states.length > 0)) return "cut_off";
-    return silent > 0 && address !== apiUrl() ? "peer_silent" : "good";
+    return silent > 0 && !isOwn ? "peer_silent" : "good";
   }
 
   /** Whether calls for this node may be waiting in another one. Starts the pings, so call it repeatedly. */

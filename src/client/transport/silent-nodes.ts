@@ -244,11 +244,11 @@ export class SilentNodes<Node extends ProbedNode> {
     state.isInquiring = true;
     for (let ticks = 0; ticks * tickMs < inquiryMaxMs && !ended.signal.aborted && waits().length > 0; ) {
       // The node gets one more tick, in case both have waited for the same thing.
-      const hasWaited = isOtherFine;
-      const target = ticks && others.length > 0 ? others[ticks - 1] : node;
-      if (ticks++ < probesMax && target && !isOtherFine) void probe(target);
+      const hasWaited = isOtherFine && (ticks + 1) * tickMs >= Math.max(probeMinMs, usualFactor * state.usualMs);
+      const target = (ticks && others[(ticks - 1) % others.length]) || node;
+      if (ticks++ < probesMax && !isOtherFine) void probe(target);
       await pause(tickMs, ended.signal, true);
-      if (ended.signal.aborted || !(isCutOff ? isOtherFine : hasWaited && ticks * tickMs >= probeMinMs)) continue;
+      if (ended.signal.aborted || !(isCutOff ? isOtherFine : hasWaited)) continue;
       this.#options.leave(node);
       for (const wait of waits()) wait.move();
       break;

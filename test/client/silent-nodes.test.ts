@@ -1,0 +1,97 @@
+/** The client against fake nodes whose calls never time out. So only the client's probes can get a call past one. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
+import { connect } from "../../src/client/index.ts";
+import { AccessService, ClusterContact } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
+import { type AppendRequest, LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { until } from "../support/until.ts";
+
+const options = { timeout: 60_000 };
+const producer = { id: new Uint8Array(16).fill(1) };
+const { GOOD, CUT_OFF, PEER_SILENT } = ClusterContact;
+
+/** Appends wait until the test answers them. @param contacts By node. A frozen node answers no probe. */
+function start(contacts: Record<string, ClusterContact | "frozen">) {
+  const probed: string[] = [];
+  const appends: { node: string; request: AppendRequest; signal: AbortSignal; answer: () => void }[] = [];
+  const hang = (signal: AbortSignal) =>
+    new Promise<never>((_, reject) =>
+      signal.addEventListener("abort", () => reject(new ConnectError("aborted", Code.Canceled))),
+    );
+  const transport = (url: string) =>
+    createRouterTransport((router) => {
+      const node = new URL(url).hostname;
+      router.service(AccessService, {
+        getCaller(_, { signal }) {
+          probed.push(node);
+          const clusterContact = contacts[node];
+          return clusterContact === "frozen" ? hang(signal) : { clusterContact };
+        },
+      });
+      router.service(LogService, {
+        append: (request, { signal }) =>
+          new Promise((resolve) => appends.push({ node, request, signal, answer: () => resolve({ nextOffset: 1n }) })),
+        async *tail({ streams }, { signal }) {
+          yield { frame: { case: "heartbeat", value: { live: streams[0]?.stream === "live" } } };
+          await hang(signal);
+        },
+      });
+    });
+  async function* resolver() {
+    yield [];
+  }
+  const urls = Object.keys(contacts).map((node) => `http://${node}`);
+  const client = connect(urls, { transport, resolver, picker: "configured" });
+  const { log } = client.services;
+  const tail = async (stream: string, signal = new AbortController().signal) => {
+    for await (const _ of log.tail({ streams: [{ stream }] }, { signal }));
+  };
+  return { log, tail, probed, appends, [Symbol.asyncDispose]: () => client.close() };
+}
+
+test("only an append with a producer leaves a frozen node, and its first try may still win", options, async () => {
+  await using nodes = start({ a: "frozen", b: GOOD });
+  const calls = [nodes.log.append({ stream: "safe", producer }), nodes.log.append({ stream: "unsafe" })];
+  await until(() => nodes.appends.length > 2);
+  for (const { answer } of nodes.appends.slice(0, 2)) answer();
+  await Promise.all(calls);
+  const tries = nodes.appends.map(({ node, request }) => `${node} ${request.stream}`);
+  assert.deepEqual(tries.sort(), ["a safe", "a unsafe", "b safe"]);
+  assert.ok(nodes.appends[2]?.request.producer?.retryAgeMs);
+  await until(() => nodes.appends[2]?.signal.aborted === true);
+});
+
+test("a live tail leaves a node that is cut off, and an idle one sends no probe", options, async () => {
+  await using idle = start({ a: GOOD, b: GOOD });
+  await using live = start({ a: CUT_OFF, b: GOOD });
+  const stop = new AbortController();
+  const stopped = assert.rejects(idle.tail("idle", stop.signal));
+  await assert.rejects(live.tail("live"));
+  assert.deepEqual(idle.probed, []);
+  stop.abort();
+  await stopped;
+});
+
+test("slow calls share their probes, and stay if their node is fine or no other is", options, async () => {
+  await using slow = start({ a: GOOD, b: GOOD });
+  await using stalled = start({ a: "frozen", b: "frozen" });
+  const calls = [slow, stalled].flatMap(({ log }) =>
+    Array.from({ length: 20 }, () => log.append({ stream: "s", producer })),
+  );
+  await until(() => slow.probed.length >= 2 && stalled.probed.length >= 4);
+  for (const { appends, probed } of [slow, stalled]) {
+    assert.equal(appends.length, 20);
+    assert.ok(probed.length < 10);
+    for (const { answer } of appends) answer();
+  }
+  await Promise.all(calls);
+});
+
+test("an overdue call is sent to a load balancer again while a node behind it is silent", options, async () => {
+  await using nodes = start({ balancer: PEER_SILENT });
+  const call = nodes.log.append({ stream: "s", producer });
+  await until(() => nodes.appends.length > 1);
+  for (const { answer } of nodes.appends.slice(1)) answer();
+  await call;
+});

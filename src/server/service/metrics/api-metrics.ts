@@ -37,7 +37,8 @@ export class ApiMetrics {
 
   constructor(registry: Registry, open: OpenCounts) {
     const { counter, counters, gauge, histograms } = scrapedMetrics(registry);
-    const callsHelp = "Completed calls by RPC or route, protocol and Connect code";
+    const callsHelp =
+      "Completed calls by RPC or route, protocol and Connect code. Each append of an AppendMany has the protocol part";
     counters("tailrace_calls_total", callsHelp, ["rpc", "protocol", "code"], () =>
       [...this.#calls.values()].flat().map(({ labels, count }) => [labels, count]),
     );

@@ -13,19 +13,25 @@ import { tokensPerS } from "./chats/tokens.ts";
 import { chosen } from "./chosen.ts";
 import { cpuS, residentBytes } from "./cluster/usage.ts";
 import { machineFacts } from "./peers/machine.ts";
+import type { Measurement, Unit } from "./peers/report.ts";
+import { ourSystem, record } from "./peers.ts";
 
 interface Options {
   readonly servers: readonly string[] | undefined;
   readonly commit: string;
   readonly install: boolean;
   readonly nodes: readonly number[];
-  /** The numbers of chats at once. "most" searches on from the loads before it. */
-  readonly loads: readonly (number | "most")[];
+  readonly loads: readonly Load[] | undefined;
+  readonly json: string | undefined;
   readonly seconds: number;
   readonly warmUpS: number;
   /** If set, the cluster gets this many idle streams, and each load also runs with pages that discover the nodes. */
   readonly idle: number | undefined;
 }
+
+/** The number of chats at once. "most" searches on from the loads before it. */
+type Load = number | "most";
+type Figure = readonly [work: string, value: number, unit: Unit];
 
 interface Processes {
   readonly system: System;
@@ -35,6 +41,7 @@ interface Processes {
 
 /** The length of most answers, so that questions are spread evenly. */
 const rampMs = 5_000;
+const lightChats = 10;
 const usualChats = 30;
 const p99MaxMs = 250;
 /** A page that waits for its first token gets no others, which would hide an overload. */
@@ -42,25 +49,54 @@ const rateMin = 0.9;
 const searchPrecision = 1.2;
 
 export async function benchChats(parent: string, options: Options): Promise<void> {
-  const { commit, idle } = options;
-  const starts: Record<string, ((folder: string) => Promise<System | undefined>)[]> = {
-    checkout: options.nodes.map((nodes) => (folder) => startNodes(folder, { nodes, idle })),
-    released: options.nodes.map((nodes) => (folder) => startNodes(folder, { nodes, idle, commit })),
-    redis: [(folder) => startRelay(folder, options.install)],
-  };
-  for (const [fact, value] of Object.entries(await machineFacts(parent, 1))) console.log(`${fact}: ${value}`);
-  for (const start of chosen("servers", starts, options.servers).flat()) {
+  const { commit, idle, json } = options;
+  const onNodes = (side: string, version: { commit?: string }) =>
+    options.nodes.map((nodes) => ({
+      side,
+      nodes,
+      start: (folder: string) => startNodes(folder, { nodes, idle, ...version }),
+    }));
+  const starts: Record<string, { side: string; nodes: number; start(folder: string): Promise<System | undefined> }[]> =
+    {
+      checkout: onNodes("tailrace", {}),
+      released: onNodes("previous release", { commit }),
+      redis: [{ side: "Redis relay", nodes: 3, start: (folder) => startRelay(folder, options.install) }],
+    };
+  const machine = await machineFacts(parent, 1);
+  for (const [fact, value] of Object.entries(machine)) console.log(`${fact}: ${value}`);
+  const systems = new Map([["tailrace", ourSystem()]]);
+  const measured = new Map<string, Measurement>();
+  // The sides of a comparison run one after the other.
+  const runs = chosen("servers", starts, options.servers)
+    .flat()
+    .sort((a, b) => a.nodes - b.nodes);
+  for (const { side, nodes, start } of runs) {
     const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
     try {
       await using system = await start(folder);
-      if (system) await measureSystem(system, options);
+      if (!system) continue;
+      const version = system.target.kind === "redis" ? system.name : `commit ${commit}`;
+      if (!systems.has(side)) systems.set(side, { name: side, version, settings: "defaults" });
+      const loads = options.loads ?? (nodes === 3 ? [lightChats, usualChats, "most" as const] : [lightChats]);
+      for await (const [figure, value, unit] of measureSystem(system, loads, options)) {
+        const work = `${nodes} ${nodes === 1 ? "node" : "nodes"}, ${figure}`;
+        const sides = [...(measured.get(work)?.sides ?? []), { name: side, figures: [value] }];
+        measured.set(work, { work, unit, sides });
+      }
     } finally {
       fs.rmSync(folder, { recursive: true });
     }
   }
+  const command = `npm run bench -- chats --warm-up ${options.warmUpS} --seconds ${options.seconds}`;
+  const report = { command, machine, systems: [...systems.values()], measurements: [...measured.values()] };
+  if (json !== undefined) record(json, "chats", report);
 }
 
-async function measureSystem(system: System, { loads, seconds, warmUpS, idle }: Options): Promise<void> {
+async function* measureSystem(
+  system: System,
+  loads: readonly Load[],
+  { seconds, warmUpS, idle }: Options,
+): AsyncGenerator<Figure> {
   console.log(`\n${system.name}, after a warm-up of ${warmUpS} s`);
   await using backend = await startChild("backend.ts", system.target);
   // Real pages don't share Bun's limit of 256 requests at once.
@@ -70,10 +106,11 @@ async function measureSystem(system: System, { loads, seconds, warmUpS, idle }: 
   let carried = 0;
   let tooMany = Number.POSITIVE_INFINITY;
   const run = async (chats: number) => {
-    const { lines, isCarried } = await measure(processes, { chats, seconds });
+    const { lines, figures, isCarried } = await measure(processes, { chats, seconds });
     console.log(`${chats} chats: ${lines}`);
     if (isCarried) carried = Math.max(carried, chats);
     else tooMany = Math.min(tooMany, chats);
+    return figures;
   };
   for (const chats of loads) {
     if (chats === "most") {
@@ -81,9 +118,10 @@ async function measureSystem(system: System, { loads, seconds, warmUpS, idle }: 
         await run(Number.isFinite(tooMany) ? Math.round((carried + tooMany) / 2) : 2 * carried || usualChats);
       }
       console.log(`Most chats with a p99 below ${p99MaxMs} ms: ${carried}. ${tooMany} were too many.`);
+      yield [`most chats at once with 99 % of tokens within ${p99MaxMs} ms`, carried, ""];
       continue;
     }
-    await run(chats);
+    yield* await run(chats);
     if (idle === undefined || system.target.kind === "redis") continue;
     const { lines } = await measure(processes, { chats, seconds, discovers: true });
     console.log(`${chats} chats that discover: ${lines}`);
@@ -111,13 +149,16 @@ async function measure(
     sample(endMs),
   ]);
   const perToken = (total: number, earlier = Number.NaN) => (total - earlier) / result.arrived;
-  const [ofBackend, ofPages, ...nodes] = after.cpu.map((total, at) =>
+  const [ofBackend = Number.NaN, ofPages, ...nodes] = after.cpu.map((total, at) =>
     Math.round(1e6 * perToken(total, before.cpu[at])),
   );
-  const ofNodes = `nodes ${nodes.reduce((sum, micros) => sum + micros)} (${nodes.toSorted((a, b) => b - a).join(" ")})`;
-  const counts = Object.entries(after.counts ?? {}).map(
-    ([name, total]) => `${name} ${perToken(total, before.counts?.[name]).toFixed(3)}`,
-  );
+  const ofAll = nodes.reduce((sum, micros) => sum + micros);
+  const ofNodes = `nodes ${ofAll} (${nodes.toSorted((a, b) => b - a).join(" ")})`;
+  const steps = Object.entries(after.counts ?? {}).map(([name, total]) => ({
+    name,
+    count: perToken(total, before.counts?.[name]),
+  }));
+  const counts = steps.map(({ name, count }) => `${name} ${count.toFixed(3)}`);
   const rate = result.arrived / (chats * tokensPerS * seconds);
   const failures = Object.entries(result.failures);
   for (const [error, count] of failures) console.log(`FAILED at ${chats} chats, ${count} times: ${error}`);
@@ -128,5 +169,18 @@ async function measure(
     ...(counts.length > 0 ? [`for a token: ${counts.join(", ")}`] : []),
     `memory of the largest node, MiB: ${Math.round(Math.max(...system.pids.map(residentBytes)) / 2 ** 20)}`,
   ];
-  return { lines: lines.join("\n  "), isCarried: failures.length === 0 && result.p99Ms < p99MaxMs && rate >= rateMin };
+  const figures: Figure[] = [
+    [`${chats} chats: servers' CPU for a token`, ofAll, "µs"],
+    [`${chats} chats: the busiest one's`, Math.max(...nodes), "µs"],
+    [`${chats} chats: the backend's`, ofBackend, "µs"],
+    [`${chats} chats: from the question to the first token`, result.firstTokenMs, "ms"],
+    [`${chats} chats: from the model to the page, median`, result.p50Ms, "ms"],
+    [`${chats} chats: 99th percentile`, result.p99Ms, "ms"],
+    ...steps.map(({ name, count }): Figure => [`${chats} chats, steps of 100 tokens: ${name}`, 100 * count, ""]),
+  ];
+  return {
+    lines: lines.join("\n  "),
+    figures,
+    isCarried: failures.length === 0 && result.p99Ms < p99MaxMs && rate >= rateMin,
+  };
 }

@@ -83,7 +83,8 @@ const chatsOptions = () => ({
   install: values.install,
   warmUpS: values["warm-up"] === "0" ? 0 : positive("warm-up", values["warm-up"]),
   nodes: values.nodes.split(",").map((nodes) => positive("nodes", nodes)),
-  loads: (loads ?? ["10", "30", "most"]).map((load) => (load === "most" ? load : positive("loads", load))),
+  json: values.json,
+  loads: loads?.map((load) => (load === "most" ? load : positive("loads", load))),
 });
 const soakOptions = {
   minutes: positive("minutes", values.minutes),

@@ -74,7 +74,7 @@ export async function benchPeers(parent: string, name: string, group: Group, opt
       command: `npm run bench -- --peers ${name} --rounds ${options.rounds} --seconds ${options.seconds}${choices}`,
       machine,
       systems: [
-        tailraceItself(),
+        ourSystem(),
         ...Object.values(programs).flatMap((program) =>
           program ? [{ name: program.name, version: program.version, settings: program.settings }] : [],
         ),
@@ -88,7 +88,7 @@ export async function benchPeers(parent: string, name: string, group: Group, opt
   }
 }
 
-function record(file: string, group: string, report: Report): void {
+export function record(file: string, group: string, report: Report): void {
   const earlier: Reports = fs.existsSync(file) ? JSON.parse(fs.readFileSync(file, "utf8")) : {};
   fs.writeFileSync(file, jsonOf({ ...earlier, [group]: report }));
 }
@@ -108,7 +108,7 @@ function present(program: Program, options: PeersOptions): FoundProgram | undefi
   return find(program);
 }
 
-function tailraceItself(): Report["systems"][number] {
+export function ourSystem(): Report["systems"][number] {
   const git = (...args: string[]) => spawnSync("git", args, { encoding: "utf8" }).stdout?.trim();
   // Only the sources count, because an earlier group of the same run has changed the figures.
   const commit = (git("describe", "--always") || "unknown") + (git("status", "--porcelain", "src") ? "-dirty" : "");

@@ -1,4 +1,4 @@
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 
 /** A source of random bytes. Tests and simulators use a seeded one. */
 export interface Random {
@@ -10,5 +10,5 @@ export const systemRandom: Random = { bytes: (count) => new Uint8Array(randomByt
 
 /** A random number from 0 up to, but not including, 1. */
 export function randomFraction(): number {
-  return new DataView(systemRandom.bytes(4).buffer).getUint32(0) / 2 ** 32;
+  return randomInt(2 ** 32) / 2 ** 32;
 }

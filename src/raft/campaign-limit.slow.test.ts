@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { present } from "../base/assert.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import { SimRandom } from "../sim/random.ts";
 import { Timeline } from "../sim/timeline.ts";
 import type { Effect } from "./effects.ts";
@@ -25,6 +26,8 @@ const digest = new Uint8Array(32);
 /** Three nodes. Each handles one message at a time. */
 class World {
   readonly timeline = new Timeline();
+  /** Each timer of a waiting group draws a random number. */
+  draws = 0;
   readonly #groups: number;
   readonly #random = new SimRandom(1);
   readonly #nodes = new Map<NodeId, RaftNode>();
@@ -35,8 +38,12 @@ class World {
   constructor(campaigningMaxGroups: number, groups: number, groupsWithoutMajority = 0) {
     this.#groups = groups;
     const settings = { ...lanSettings, campaigningMaxGroups };
+    const random = () => {
+      this.draws += 1;
+      return this.#random.fraction();
+    };
     for (const id of nodeIds) {
-      this.#nodes.set(id, new RaftNode({ settings, random: () => this.#random.fraction() }));
+      this.#nodes.set(id, new RaftNode({ settings, random }));
       for (let group = 1; group <= groups; group++) {
         this.timeline.after(this.#random.fraction() * openMaxMs, () => this.#open(id, group, nodeIds));
       }
@@ -55,6 +62,18 @@ class World {
       if (replicas.some(({ role, pendingFetches }) => role.kind === "leader" && pendingFetches.size > 0)) led += 1;
     }
     return led;
+  }
+
+  isLed(group: number): boolean {
+    return [...this.#nodes.values()].some((node) => node.group(group)?.role.kind === "leader");
+  }
+
+  openCatalogue(): void {
+    for (const id of nodeIds) this.#open(id, metaGroup, nodeIds);
+  }
+
+  requestLeader(group: number): void {
+    this.#step("a", { kind: "group", group, input: { kind: "leaderNeeded" } });
   }
 
   runUntil(atMs: number): void {
@@ -160,4 +179,37 @@ test("groups without a majority don't delay the elections of others", { timeout:
   const world = new World(lanSettings.campaigningMaxGroups, 100, groupsWithoutMajority);
   world.runUntil(3_000);
   assert.equal(world.led, 100);
+});
+
+test("streams with a request get their leaders before thousands of idle ones", { timeout: 60_000 }, () => {
+  const world = new World(lanSettings.campaigningMaxGroups, 6_000);
+  const used = Array.from({ length: 30 }, (_, at) => at + 1);
+  for (let atMs = 2_500; atMs <= 7_500; atMs += 1_000) {
+    world.runUntil(atMs);
+    for (const group of used) if (!world.isLed(group)) world.requestLeader(group);
+  }
+  assert.deepEqual(
+    used.filter((group) => !world.isLed(group)),
+    [],
+  );
+  assert.ok(world.led < 3_000);
+});
+
+test("the catalogue doesn't wait for the elections of streams", () => {
+  const world = new World(1, 0, 300);
+  world.runUntil(2_000);
+  world.openCatalogue();
+  world.runUntil(4_000);
+  assert.ok(world.isLed(metaGroup));
+});
+
+test("the work for waiting campaigns doesn't grow with their number", { timeout: 60_000 }, () => {
+  const [few = 0, many = 0] = [3_000, 12_000].map((waiting) => {
+    const world = new World(lanSettings.campaigningMaxGroups, 0, waiting);
+    world.runUntil(3_000);
+    world.draws = 0;
+    world.runUntil(5_000);
+    return world.draws;
+  });
+  assert.ok(many < 1.5 * few, `${few} and ${many} timers`);
 });

@@ -36,12 +36,14 @@ export function awaitsResponse(g: Group, context: StepContext): boolean {
   return isUnanswered(upstream) && context.upstreams.heardAtMs(upstream.node) !== undefined;
 }
 
-/** Notes that something waits for a leader. A parked replica campaigns at the end of this step. */
+/** Notes that something waits for a leader. A replica that is parked, or waits for its turn, campaigns in this step. */
 export function needLeader(g: Group, context: StepContext): void {
-  if (!isOnDemand(g, context)) return;
   const { nowMs, settings } = context;
-  g.activeAtMs = nowMs;
+  const { role } = g;
   g.neededUntilMs = nowMs + needTimeouts * settings.electionMaxMs;
+  if (role.kind === "follower" && role.campaignAtMs === role.turnAtMs) role.campaignAtMs = nowMs;
+  if (!isOnDemand(g, context)) return;
+  g.activeAtMs = nowMs;
   unpark(g, nowMs);
 }
 

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { metaGroup } from "../model/stream-name.ts";
 import { isOnDemand, needLeader, unpark } from "./dormancy.ts";
 import type { RaftEvent } from "./effects.ts";
 import { fetchFrom, findLeader } from "./follower.ts";
@@ -22,6 +23,10 @@ type VoteResponse = Extract<RaftCall, { kind: "voted" }>;
  * stops blocking other groups' campaigns. Responses that arrive later are still valid.
  */
 const responseHeartbeats = 5;
+/** This share of `campaigningMaxGroups` is kept for groups whose leader a request waits for. */
+const neededShare = 0.25;
+/** Idle groups that wait for that limit try again one by one, at this interval. */
+const turnMs = 1;
 
 /**
  * Whether a replica may campaign: it is in the latest or the last committed set of voters, and its log reaches the
@@ -47,17 +52,24 @@ export function campaign(g: Group, context: StepContext): void {
 }
 
 /**
- * Campaigns, or waits briefly if too many groups of this node are campaigning. The limit also applies to retries of a
+ * Campaigns, or waits if too many groups of this node are campaigning. The limit also applies to retries of a
  * failed campaign. Otherwise groups without a majority could block the others.
  */
 export function tryCampaign(g: Group, context: StepContext): void {
-  if (context.mayStartCampaign) {
+  const { nowMs } = context;
+  const { electionMinMs, campaigningMaxGroups } = context.settings;
+  // rule needed-groups-campaign-first: otherwise a request would wait for the elections of thousands of idle streams
+  const isNeeded = nowMs < g.neededUntilMs;
+  const reserved = isNeeded ? 0 : Math.floor(neededShare * campaigningMaxGroups);
+  if (g.group === metaGroup || context.campaignCount + reserved < campaigningMaxGroups) {
     campaign(g, context);
     return;
   }
-  const { electionMinMs } = context.settings;
-  const campaignAtMs = context.nowMs + between(context, electionMinMs / 4, electionMinMs / 2);
-  g.role = { kind: "follower", upstream: upstreamOf(g), campaignAtMs };
+  const soonMs = nowMs + between(context, electionMinMs / 4, electionMinMs / 2);
+  // rule idle-groups-take-turns: otherwise their timers alone could keep a slow node too busy to finish any election
+  if (!isNeeded) context.lastTurnAtMs = Math.max(context.lastTurnAtMs, nowMs) + turnMs;
+  const turnAtMs = isNeeded ? nowMs : context.lastTurnAtMs;
+  g.role = { kind: "follower", upstream: upstreamOf(g), campaignAtMs: Math.max(soonMs, turnAtMs), turnAtMs };
 }
 
 /** Gives up the campaign because this replica is no longer eligible, and looks for a leader instead. */

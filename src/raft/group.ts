@@ -142,6 +142,8 @@ export type Role =
       upstream: Upstream | undefined;
       /** The time at which the replica requests pre-votes, unless it has found a leader by then. */
       campaignAtMs: number;
+      /** Equals `campaignAtMs` while the campaign waits only for those of other idle groups. */
+      readonly turnAtMs?: number;
     }
   | {
       readonly kind: "prospective";

@@ -43,6 +43,7 @@ export class RaftNode implements NodeContext {
   readonly random: () => number;
   readonly isDormant: (group: number) => boolean;
   hasDormancy = false;
+  lastTurnAtMs = 0;
   observers: readonly NodeId[] = [];
   readonly upstreams = new UpstreamSessions(this);
   readonly followers = new FollowerSessions(this);
@@ -116,8 +117,8 @@ export class RaftNode implements NodeContext {
 
   // StepContext
 
-  get mayStartCampaign(): boolean {
-    return this.#campaigning.size < this.settings.campaigningMaxGroups;
+  get campaignCount(): number {
+    return this.#campaigning.size;
   }
 
   diskHangs(): void {

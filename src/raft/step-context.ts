@@ -24,8 +24,10 @@ export interface StepContext {
   readonly random: () => number;
   readonly upstreams: Upstreams;
   readonly followers: Followers;
-  /** Whether the limit `campaigningMaxGroups` allows another campaign. */
-  readonly mayStartCampaign: boolean;
+  /** The number of groups that count toward `campaigningMaxGroups`. */
+  readonly campaignCount: number;
+  /** When the last of the idle groups that wait for that limit tries again. */
+  lastTurnAtMs: number;
   /** Whether groups may be dormant. */
   readonly hasDormancy: boolean;
   /** The other live nodes that observe every group. */

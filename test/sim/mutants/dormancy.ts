@@ -3,6 +3,7 @@ import type { Mutants } from "./runner.ts";
 const scenes = "test/sim/dormancy.quick.test.ts";
 const replica = "src/replica/dormancy.test.ts";
 const sweep = "src/placement/sweep.test.ts";
+const campaigns = "src/raft/campaign-limit.slow.test.ts";
 const streams = "src/stream/dormant-streams.test.ts";
 
 /** Mutants of dormant groups. Each breaks one rule. */
@@ -21,6 +22,20 @@ export const dormancy: Mutants = {
       rule: "retention-wakes-when-due",
       instead: "",
       fails: `${streams} > retention wakes`,
+    },
+
+    // Idle groups that are awake.
+    {
+      broken: "a request waits for the elections of idle streams",
+      rule: "needed-groups-campaign-first",
+      instead: "const isNeeded = false;",
+      fails: `${campaigns} > streams with a request`,
+    },
+    {
+      broken: "all waiting campaigns try again several times a second",
+      rule: "idle-groups-take-turns",
+      instead: "",
+      fails: `${campaigns} > the work for waiting campaigns`,
     },
 
     // Sleep.

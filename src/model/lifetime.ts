@@ -61,8 +61,13 @@ export function renewalNeed(lifetime: Lifetime, nowMicros: number | undefined): 
   if (idleTtlS === 0) return "none";
   if (nowMicros === undefined || renewedMicros === 0) return "now";
   const ageMicros = nowMicros - renewedMicros;
-  if (ageMicros <= idleTtlS * 5e4) return "none";
+  if (nowMicros <= renewalDueMicros(lifetime)) return "none";
   return ageMicros <= idleTtlS * 1e5 + transitMicros / 2 ? "soon" : "now";
+}
+
+/** Up to this time, a use needs no renewal. */
+export function renewalDueMicros({ idleTtlS, renewedMicros }: Lifetime): number {
+  return renewedMicros + idleTtlS * 5e4;
 }
 
 /**

@@ -218,3 +218,31 @@ test("a renewal from a time when the clocks were a day ahead doesn't keep its st
   leader.agreedAheadMicros = -100e6;
   await leader.expiresAfter(10_000);
 });
+
+test("a stream with an open tail is not visited until its renewal is due", async () => {
+  const { catalogue, clock, renewals, changes } = new Leader({ idleTtlS: 1_000 });
+  renewals.hold(id);
+  await clock.pass(1_000);
+  let visits = 0;
+  const find = catalogue.stream.bind(catalogue);
+  catalogue.stream = (id) => {
+    visits += 1;
+    return find(id);
+  };
+  await clock.pass(48_000);
+  assert.equal(visits, 0);
+  await clock.pass(2_000);
+  assert.deepEqual(changes, ["created", "renewed"]);
+});
+
+test("an open tail keeps its stream after the clocks are set back", async () => {
+  const leader = new Leader();
+  leader.renewals.hold(id);
+  await leader.clock.pass(1_000);
+  leader.agreedAheadMicros = -dayMicros;
+  leader.commit({ kind: "renewed", ids: [id], nowMicros: 0 });
+  await leader.clock.pass(2_000);
+  leader.changes.length = 0;
+  await leader.clock.pass(1_000);
+  assert.ok(leader.changes.includes("renewed"));
+});

@@ -8,10 +8,11 @@
  * @module
  */
 
+import { Deadlines } from "../base/deadlines.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
-import { renewalNeed } from "../model/lifetime.ts";
+import { renewalDueMicros, renewalNeed } from "../model/lifetime.ts";
 import type { AgreedClock } from "./agreed-clock.ts";
 import type { MetaLog } from "./meta-log.ts";
 import { explainNoSpace, notRenewed, streamExpired } from "./stream-errors.ts";
@@ -49,6 +50,9 @@ export class StreamRenewals {
   #sending: ReadonlySet<number> | undefined;
   /** The number of calls that wait for each stream. */
   readonly #held = new Map<number, number>();
+  /** The agreed time at which each held stream may need its next renewal. */
+  readonly #heldUntil = new Deadlines();
+  #checkedMicros = 0;
   /** The holds that end by themselves. */
   readonly #lasting = new Map<number, { readonly release: () => void; readonly endMs: number }>();
   /** In the order of their arrival. The limits on calls and request bodies bound them. */
@@ -82,11 +86,13 @@ export class StreamRenewals {
   hold(id: number): () => void {
     if (!this.#options.meta.catalogue.stream(id)?.lifetime?.idleTtlS) return () => {};
     this.#held.set(id, (this.#held.get(id) ?? 0) + 1);
+    this.#heldUntil.set(id, 0);
     this.#schedule();
     return () => {
       const left = (this.#held.get(id) ?? 1) - 1;
       if (left === 0) this.#held.delete(id);
       else this.#held.set(id, left);
+      if (left === 0) this.#heldUntil.set(id, Number.POSITIVE_INFINITY);
     };
   }
 
@@ -150,10 +156,26 @@ export class StreamRenewals {
         this.#lasting.delete(id);
         release();
       }
-      for (const id of this.#held.keys()) this.use(id);
+      if (this.#held.size > 0) this.#useHeld();
       void this.#report();
       if (this.#held.size > 0) this.#schedule();
     });
+  }
+
+  #useHeld(): void {
+    const { meta, time } = this.#options;
+    const nowMicros = time.now()?.latestMicros ?? 0;
+    // After the clocks were set back, the leader replaces the times of renewals with earlier ones.
+    const isUnsure = nowMicros === 0 || nowMicros < this.#checkedMicros;
+    this.#checkedMicros = nowMicros;
+    const due = isUnsure ? [...this.#held.keys()] : [];
+    for (let id = this.#heldUntil.takeDue(nowMicros); id !== undefined; id = this.#heldUntil.takeDue(nowMicros))
+      due.push(id);
+    for (const id of due) {
+      this.use(id);
+      const lifetime = meta.catalogue.stream(id)?.lifetime;
+      if (lifetime) this.#heldUntil.set(id, lifetime.renewedMicros > nowMicros ? 0 : renewalDueMicros(lifetime));
+    }
   }
 
   /** Sends one report at a time. Never rejects. */

@@ -4,6 +4,7 @@ import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import type { MetaChange } from "../catalogue/change.ts";
 import type { Member } from "../model/member.ts";
+import { builtInSettings, type VersionedSettings } from "../model/stream-settings.ts";
 import { MetaLeader } from "./meta-leader.ts";
 
 /** The leader of a catalogue with unmarked streams that are all on the same nodes. */
@@ -30,11 +31,12 @@ function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
     role: { kind: "leader" },
     log: { end: catalogue.end, voters: voters.map((node) => `${node}/disk/0`), votersAreCommitted: true },
   });
+  const answers: VersionedSettings[] = [];
   const options = {
     driver: { core: { group: (id: number) => (id === 0 ? meta() : undefined) } } as never,
     clock,
     membership: { members, onChange: () => () => {} },
-    settingsOf: () => Promise.reject(new Error(`poll ${++seen.polls}`)),
+    settingsOf: async () => answers.shift() ?? Promise.reject(new Error(`poll ${++seen.polls}`)),
   };
   const leader = new MetaLeader(
     {
@@ -58,7 +60,7 @@ function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
       await clock.pass(500);
     }
   };
-  return { leader, catalogue, voters, seen, rounds, apply };
+  return { leader, catalogue, voters, seen, rounds, apply, answers };
 }
 
 describe("the leader of _meta", () => {
@@ -82,7 +84,22 @@ describe("the leader of _meta", () => {
       apply({ kind: "deleted", id });
       await rounds(1);
     }
-    assert.equal(seen.visits, 5);
+    assert.equal(seen.visits, 1);
+  });
+
+  test("visits no other stream when a poll finds the factor that a placement already has", async () => {
+    const { seen, rounds, apply, answers } = leaderOf(100, ["a", "b", "c"]);
+    await rounds(12);
+    seen.visits = 0;
+    for (const [replicationFactor, visits] of [
+      [3, 0],
+      [1, 2],
+    ] as const) {
+      answers.push({ ...builtInSettings, version: 1, replicationFactor });
+      apply({ kind: "factorMarked", id: replicationFactor });
+      await rounds(3);
+      assert.equal(seen.visits, visits);
+    }
   });
 
   test("leaves new streams at their writer's node until the voters change", async () => {

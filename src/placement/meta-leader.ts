@@ -50,7 +50,7 @@ const placementsMax = 500;
  */
 const balanceForMs = 5_000;
 /** While streams come and go, placements are checked after a pause of this much for each stream. */
-const pausePerStreamMs = 0.1;
+const pausePerStreamMs = 0.5;
 /** Placements are checked at least this often, because the nodes of a stream without a placement change unnoticed. */
 const checkEveryMs = 60_000;
 /** While the voters stay the same, their replica counts may differ by this much, because streams come and go. */
@@ -95,7 +95,11 @@ export class MetaLeader {
   constructor(options: MetaLeaderOptions, failed: (what: string, error: unknown) => void) {
     this.#options = options;
     this.#failed = failed;
-    this.#factors = new ReplicationFactors({ clock: options.clock, ask: (stream) => this.#settingsOf(stream) });
+    this.#factors = new ReplicationFactors({
+      clock: options.clock,
+      ask: (stream) => this.#settingsOf(stream),
+      replicaCount: (factor) => this.#replicaCount(factor),
+    });
   }
 
   /** Called once per round of the reconciler, on every node. */
@@ -234,9 +238,12 @@ export class MetaLeader {
    */
   #settingsOf(stored: StoredStream): Promise<VersionedSettings> {
     const { driver, settingsOf } = this.#options;
-    const voters = new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf)).size;
-    const held = nodesOf(stored, this.#options.driver).length;
-    return settingsOf(stored, ({ replicationFactor }) => replicaCount(replicationFactor, voters) !== held);
+    const held = nodesOf(stored, driver).length;
+    return settingsOf(stored, ({ replicationFactor }) => this.#replicaCount(replicationFactor) !== held);
+  }
+
+  #replicaCount(factor: number): number {
+    return replicaCount(factor, new Set(this.#options.driver.core.group(metaGroup)?.log.voters.map(nodeOf)).size);
   }
 }
 
@@ -244,5 +251,6 @@ function isDue(check: Check, last: Check | undefined): boolean {
   if (last === undefined || check.catalogue !== last.catalogue || check.cluster !== last.cluster) return true;
   if (check.factorsVersion !== last.factorsVersion) return true;
   const hasChanged = check.placementsVersion !== last.placementsVersion;
-  return check.atMs - last.atMs >= (hasChanged ? pausePerStreamMs * check.catalogue.size : checkEveryMs);
+  const pausedMs = check.atMs - last.atMs;
+  return pausedMs >= checkEveryMs || (hasChanged && pausedMs >= pausePerStreamMs * check.catalogue.size);
 }

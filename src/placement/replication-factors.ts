@@ -18,6 +18,8 @@ export interface ReplicationFactorsOptions {
   readonly clock: Clock;
   /** Fetches a stream's current settings. */
   readonly ask: (stream: StoredStream) => Promise<VersionedSettings>;
+  /** The number of replicas that a factor asks for. Default: unknown. */
+  readonly replicaCount?: (factor: number) => number;
 }
 
 /** Maximum number of concurrent requests. */
@@ -117,7 +119,7 @@ export class ReplicationFactors {
   }
 
   async #ask(stream: StoredStream, polled: Polled): Promise<void> {
-    const { ask, clock } = this.#options;
+    const { ask, clock, replicaCount } = this.#options;
     this.#asking += 1;
     // After an error, the stream has no leader or was deleted. If it still exists, it is polled again.
     const settings = await ask(stream).catch(() => undefined);
@@ -129,7 +131,13 @@ export class ReplicationFactors {
       this.version += 1;
     }
     if (settings !== undefined && settings.version >= (polled.settings?.version ?? 0)) {
-      if (settings.replicationFactor !== polled.settings?.replicationFactor) this.version += 1;
+      const { replicationFactor } = settings;
+      const placed = this.#catalogue?.nodesOf(stream.id).length;
+      // Each new stream is polled, and a new version makes the leader check the placements of all streams.
+      const isExpected = polled.settings
+        ? replicationFactor === polled.settings.replicationFactor
+        : replicaCount?.(replicationFactor) === placed;
+      if (!isExpected) this.version += 1;
       polled.settings = settings;
     }
     this.#due.set(stream.id, clock.monotonicMs() + Math.min(polled.pauseMs, settings ? pauseMaxMs : retryMaxMs));

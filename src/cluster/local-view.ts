@@ -4,6 +4,7 @@
  * @module
  */
 
+import { sleep } from "../base/sleep.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import type { DormantSweep } from "../placement/sweep.ts";
@@ -75,6 +76,8 @@ interface Census
 const reuseMsPerStream = 1;
 const reuseMaxMs = 60_000;
 const reusedMinStreams = 500;
+/** Streams that are visited without a pause. */
+const sliceStreams = 1_000;
 
 export class LocalView extends ClusterAdmin implements ClusterView {
   readonly tokens: ClusterTokens;
@@ -186,18 +189,21 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   }
 
   async #census(namesMax: number): Promise<Census> {
-    const { driver, streams, nodes, clock, sweep } = this.#options;
+    const { driver, nodes, clock, sweep } = this.#options;
     const { folder, node, disk } = driver.options;
     const meta = driver.core.group(metaGroup);
-    const stored = [...streams.catalogue.streams()].filter(({ isDeleting }) => !isDeleting);
-    const systemStreams = stored.filter(({ creation }) => isSystemName(creation.name)).length;
+    const counts = { streams: 0, systemStreams: 0 };
+    /** The streams in which a node may lag. */
+    const stored: StoredStream[] = [];
     // The commit index is stored lazily, so a restart can take the catalogue back to an earlier state.
     const streamsUnknown = meta?.commitIsCurrent !== true;
     const members = nodes.members();
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const tally = new Tally(namesMax, (id) => up.has(id));
     if (meta && !isLed(meta)) tally.leaderless(metaGroup, metaName, meta.log.voters);
-    for (const stream of stored) {
+    await this.#visitStreams((stream) => {
+      counts[isSystemName(stream.creation.name) ? "systemStreams" : "streams"] += 1;
+      if (!driver.hasDormancy || driver.core.group(stream.id) || sweep.lacks(stream)) stored.push(stream);
       const replica = driver.group(stream.id);
       const closed = replica ? undefined : folder.log(stream.id);
       if (isResting(replica)) {
@@ -209,7 +215,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
         // The log would have been rebuilt if the stream had a majority. No other node may have a copy to report that.
         tally.addResting(stream, driver.votersOf(closed, replicaId(node, disk, closed.generation)));
       } else tally.add(stream, driver.core.group(stream.id));
-    }
+    });
     const [lags, lacking] = await Promise.all([lagsOf(this.#led(stored), clock), this.underReplicated()]);
     const self = members.find(({ isSelf }) => isSelf);
     const { count, first } = tally.withoutLeader;
@@ -217,8 +223,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       tally,
       lags,
       ownLag: self && this.#ownLag(stored, self),
-      streams: stored.length - systemStreams,
-      systemStreams,
+      ...counts,
       streamsUnknown,
       leaderless: { count, first: await this.#leaderless(first, askable(members)) },
       underReplicated: { count: lacking.length, first: lacking.slice(0, namesMax) },
@@ -227,24 +232,35 @@ export class LocalView extends ClusterAdmin implements ClusterView {
 
   /** Names of the streams that this node leads, and that have fewer replicas than they should. */
   async underReplicated(): Promise<readonly string[]> {
-    const { driver, streams, clock, sweep } = this.#options;
+    const { driver, clock, sweep } = this.#options;
     const voters = nodesOf(driver.core.group(metaGroup)?.log.voters ?? []).length;
     const awake: StoredStream[] = [];
     const lacking: string[] = [];
-    for (const stream of streams.catalogue.streams()) {
-      if (stream.isDeleting) continue;
+    await this.#visitStreams((stream) => {
       const replica = driver.group(stream.id);
+      if (replica === undefined) return;
       if (!isResting(replica)) awake.push(stream);
       // The placement stands for the replication factor, which only loading the stream would tell.
       else if (replica.voters.length < Math.min(stream.nodes.length, voters)) {
         if (sweep.nextLeader(replica.voters, stream.nodes) === driver.options.node) lacking.push(stream.creation.name);
       }
-    }
+    });
     return [...(await underReplicated(this.#held(awake), voters, clock)), ...lacking];
   }
 
-  onChange(listener: () => void): () => void {
-    const stops = [this.#options.nodes.onChange(listener), this.#options.watch.onChange(listener)];
+  /** Skips the streams that are being deleted. */
+  async #visitStreams(visit: (stream: StoredStream) => void): Promise<void> {
+    const { streams, clock } = this.#options;
+    let visited = 0;
+    for (const stream of streams.catalogue.streams()) {
+      if (!stream.isDeleting) visit(stream);
+      if (++visited % sliceStreams === 0) await sleep(clock, 0);
+    }
+  }
+
+  onChange(listener: () => void, { isDiscovery = false } = {}): () => void {
+    const { nodes, watch } = this.#options;
+    const stops = [nodes.onChange(listener), isDiscovery ? watch.onSuccession(listener) : watch.onChange(listener)];
     return () => {
       for (const stop of stops) stop();
     };

@@ -36,12 +36,13 @@ export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
       const meta = metricsOf(driver, metaGroup, metaName);
       if (meta) yield meta;
       const labelOf = streamLabels(streams.catalogue.facts);
-      for (const { id, creation, nodes } of streams.catalogue.streams()) {
-        const found = metricsOf(driver, id, labelOf(creation.name));
+      for (const id of Array.from(driver.core.groups(), ({ group }) => group).sort((a, b) => a - b)) {
+        const stored = streams.catalogue.stream(id);
+        const found = stored && metricsOf(driver, id, labelOf(stored.creation.name));
         if (!found) continue;
         const replica = driver.group(id);
         yield isResting(replica)
-          ? { ...found, hasLeader: sweep.nextLeader(replica.voters, nodes) !== undefined }
+          ? { ...found, hasLeader: sweep.nextLeader(replica.voters, stored.nodes) !== undefined }
           : found;
       }
     },

@@ -5,6 +5,7 @@
  */
 
 import { Listeners } from "../base/listeners.ts";
+import { metaGroup } from "../model/stream-name.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { Hello, Input } from "../raft/inputs.ts";
 import type { FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
@@ -58,6 +59,7 @@ export class ReplicationWatch {
   /** For each group whose leadership is being transferred to this node: the term of the resulting election. */
   readonly #transfers = new Map<number, number>();
   readonly #listeners = new Listeners();
+  readonly #successionListeners = new Listeners();
 
   constructor(options: ReplicationWatchOptions) {
     this.#options = options;
@@ -66,6 +68,11 @@ export class ReplicationWatch {
   /** Calls `listener` when a group's leader or voters change, until the returned function is called. */
   onChange(listener: () => void): () => void {
     return this.#listeners.add(listener);
+  }
+
+  /** Like `onChange`, but only for `_meta` and for replaced leaders: not when streams come, go, wake or sleep. */
+  onSuccession(listener: () => void): () => void {
+    return this.#successionListeners.add(listener);
   }
 
   /** Called after each step of the driver. */
@@ -80,7 +87,7 @@ export class ReplicationWatch {
   }
 
   #onEvent({ event, group, term }: Extract<Effect, { kind: "event" }>): void {
-    if (event.startsWith("stepped down") || event.startsWith("stopped")) this.#listeners.call();
+    if (event.startsWith("stepped down") || event.startsWith("stopped")) this.#changed(group);
     switch (event) {
       case "started an election":
         this.elections += 1;
@@ -107,7 +114,7 @@ export class ReplicationWatch {
         return;
       case "lost its leader":
       case "changed voters":
-        this.#listeners.call();
+        this.#changed(group);
         return;
       // The next election wakes the group, and is no sign of a fault.
       case "needs no leader":
@@ -126,9 +133,15 @@ export class ReplicationWatch {
   /** Counts the leader only once per term, because the "follows" event can occur many times in a term. */
   #onLeader(group: number, term: number): void {
     if (term <= (this.#terms.get(group) ?? -1)) return;
+    const isSuccession = this.#terms.has(group);
     this.#terms.set(group, term);
     this.leaders += 1;
+    this.#changed(group, isSuccession);
+  }
+
+  #changed(group: number, isSuccession = false): void {
     this.#listeners.call();
+    if (isSuccession || group === metaGroup) this.#successionListeners.call();
   }
 
   #onSent({ from }: Hello, messages: readonly LeaderMessage[]): void {

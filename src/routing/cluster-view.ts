@@ -217,8 +217,11 @@ export interface ClusterView extends ClusterChanges {
   describe(namesMax: number, options?: { readonly isDiscovery?: boolean }): Promise<ClusterStatus>;
   /** The voters and the leader of a stream, as the local replica knows them. Without one, the stream's placement. */
   replicasOf(streamId: number): StreamNodes;
-  /** Calls `listener` when nodes, voters or leaders change, until the returned function is called. */
-  onChange(listener: () => void): () => void;
+  /**
+   * Calls `listener` when nodes, voters or leaders change, until the returned function is called.
+   * @param options.isDiscovery Leaves out the changes of streams, unless a leader is replaced.
+   */
+  onChange(listener: () => void, options?: { readonly isDiscovery?: boolean }): () => void;
   /** Returns the access policy, including all changes made before the call. Undefined until a policy is set. */
   policy(requester: Requester): Promise<StoredPolicy | undefined>;
   readonly tokens: ClusterTokens;

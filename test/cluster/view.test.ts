@@ -350,6 +350,33 @@ describe("a cluster of three", () => {
     assert.equal(await discovered(), 501);
   });
 
+  test("discovery hears of a replaced leader, but not of a new stream", { timeout }, () => {
+    const { cluster, watch } = get("a");
+    const calls = { status: 0, discovery: 0 };
+    cluster.onChange(() => calls.status++);
+    cluster.onChange(() => calls.discovery++, { isDiscovery: true });
+    const follow = (term: number) =>
+      watch.stepped({ kind: "tick" }, [{ kind: "event", event: "follows", group: 9, term }]);
+    follow(1);
+    assert.deepEqual(calls, { status: 1, discovery: 0 });
+    follow(2);
+    assert.deepEqual(calls, { status: 2, discovery: 1 });
+  });
+
+  test("a status of many streams lets other work run", { timeout }, async () => {
+    for (let id = 4; id <= 3_000; id++) catalogue.placements.set(id, founders);
+    const { cluster, node } = get("a");
+    const find = node.driver.group.bind(node.driver);
+    const visited = new Set<number>();
+    node.driver.group = (id) => {
+      visited.add(id);
+      return find(id);
+    };
+    const status = cluster.describe(10);
+    assert.ok(visited.size <= 1_000, `${visited.size} streams at once`);
+    assert.equal((await status).streams, 3_000);
+  });
+
   test("any node reports the voters, and which node leads and holds which stream", { timeout }, async () => {
     for (const asked of founders) {
       // Under load leaders may change once more.

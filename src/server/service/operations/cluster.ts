@@ -91,12 +91,11 @@ async function* watchServers(
     const namesMax = namesMaxOf(request.namesMax);
     const intervalMs = intervalMsOf(request.intervalMs);
     let isChanged = false;
-    stops.push(
-      openCluster(api).onChange(() => {
-        isChanged = true;
-        waker.wake();
-      }),
-    );
+    const changed = () => {
+      isChanged = true;
+      waker.wake();
+    };
+    stops.push(openCluster(api).onChange(changed, purposeOf(namesMax)));
     let sent = { text: "", atMs: 0 };
     while (call.ended === undefined) {
       isChanged = false;
@@ -170,8 +169,12 @@ async function finalizeUpgrade(
 }
 
 function statusOf(api: ApiContext, namesMax: number, call: Call): Promise<ClusterStatus> {
-  const isDiscovery = namesMax === discoveryNamesMax || namesMax === 1;
-  return call.race(openCluster(api).describe(namesMax, { isDiscovery }));
+  return call.race(openCluster(api).describe(namesMax, purposeOf(namesMax)));
+}
+
+/** Nothing else in the requests of released clients shows that they only look for nodes. */
+function purposeOf(namesMax: number): { isDiscovery: boolean } {
+  return { isDiscovery: namesMax === discoveryNamesMax || namesMax === 1 };
 }
 
 function messageOf(api: ApiContext, status: ClusterStatus) {

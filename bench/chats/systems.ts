@@ -74,9 +74,9 @@ async function unpack(folder: string, commit: string): Promise<string> {
 
 async function countsOf(guide: GuideCluster): Promise<Record<string, number>> {
   const all = await guide.metrics();
-  const total = (name: string) => all.reduce((sum, metrics) => sum + metrics.sum(name), 0);
+  const total = (name: string, label?: string) => all.reduce((sum, metrics) => sum + metrics.sum(name, label), 0);
   return {
-    "API requests": total("tailrace_calls_total"),
+    "API requests": total("tailrace_calls_total") - total("tailrace_calls_total", 'protocol="part"'),
     "peer messages": packetsOn(guide.cluster.nodes.map(({ peerPort }) => peerPort)),
     batches: total("tailrace_appended_batches_total"),
     "journal writes": total("tailrace_journal_frames_total"),

@@ -43,9 +43,10 @@ export class Metrics {
     return value;
   }
 
-  /** The sum of a metric over its labels. */
-  sum(name: string): number {
-    return [...this.#values].reduce((sum, [key, value]) => (key.split("{")[0] === name ? sum + value : sum), 0);
+  /** The sum of a metric's series, or of those with a label such as `code="ok"`. */
+  sum(name: string, label = ""): number {
+    const series = [...this.#values].filter(([key]) => key.split("{")[0] === name && key.includes(label));
+    return series.reduce((sum, [, value]) => sum + value, 0);
   }
 
   syncs(purpose: string): number {

@@ -18,6 +18,11 @@ const lateCompilers = {
   BUN_JSC_thresholdForOptimizeAfterLongWarmUp: "30000",
   BUN_JSC_thresholdForOptimizeSoon: "30000",
 };
+/**
+ * Bun's periodic garbage collections take a quarter of the CPU time of a node that has little to do. With a larger first
+ * heap, most commands end before any collection.
+ */
+const rareCollections = { BUN_GC_TIMER_DISABLE: "1", BUN_JSC_largeHeapSize: String(64 << 20) };
 /** How the report says that a test or hook has exceeded the default time limit, or its own. */
 const timeoutPattern = /<failure type="(Timeout)?Error" message="test timed out( after \d+ms)?"/g;
 
@@ -79,8 +84,7 @@ async function runJob(job, { reports, isLong, wrapper }) {
   const timeoutMs = isLong ? longFileTimeoutMs : fileTimeoutMs;
   // Simulations repeat their code, so they gain from the compilers.
   const compilers = isDeterministic(file) ? {} : lateCompilers;
-  // Bun's periodic garbage collections take a quarter of the CPU time of a node that has little to do.
-  const env = isLong || job.some(measuresMemory) ? {} : { BUN_GC_TIMER_DISABLE: "1", ...compilers };
+  const env = isLong || job.some(measuresMemory) ? {} : { ...rareCollections, ...compilers };
   const { status, output, seconds } = await run(command, args, { timeoutMs, env });
   const xml = await readFile(junit, "utf8").catch(() => "");
   const [, head = ""] = /<testsuites ([^>]*)>/.exec(xml) ?? [];

@@ -37,7 +37,7 @@ describe("a page", ifChromium, () => {
       assert.deepEqual(missed, []);
 
       const stream = "killed";
-      await connect(urls).services.streams.createStream({ name: stream });
+      await connect(urls).stream(stream).create();
       const started = `(${startWorkers})(tailrace, ${JSON.stringify(urls)}, ${JSON.stringify(stream)})`;
       const workers = await page.evaluateHandle<Workers>(started);
       const appended = async () => await workers.evaluate((all) => all.appended);

@@ -86,7 +86,7 @@ describe("WebKit", webkit.needs, () => {
     const frames = await run(`${holdChunksBack}
       const [stream, frames] = [tailrace.stream("burst", { codec }), []];
       await stream.create();
-      for await (const { frame } of tailrace.services.log.tail({ streams: [{ stream: "burst" }] })) {
+      for await (const { frame } of tailrace.services.log.tail({ streams: [{ stream: "burst" }], heartbeatMs: 20000 })) {
         const count = frames.push(frame.case);
         if (count === 1) for (const value of "abcdefgh") await stream.append(value);
         if (count === 1) await stream.describe();

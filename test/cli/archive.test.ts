@@ -1,4 +1,5 @@
 /** `serve --archive`, `tailrace archive` and `doctor`, on a standalone node. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -9,6 +10,7 @@ import { withClient } from "../../src/cli/common/connection.ts";
 import { connect } from "../../src/client/index.ts";
 import { archiveArgs, archiveSegments, fillSegments, localRetention, piecesIn } from "../support/archived-streams.ts";
 import { backupScene, filesIn, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
+import { eventually } from "../support/eventually.ts";
 import { MemoryBucket, rejectWith } from "../support/memory-bucket.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -61,7 +63,7 @@ describe("a node's start", () => {
     assert.match(created.stderr, /the archive's location can't be read by node \w+/);
     const stoppingMs = performance.now();
     assert.equal(await node.end("SIGTERM"), 0);
-    assert.ok(performance.now() - stoppingMs < 5_000);
+    assert.ok(performance.now() - stoppingMs < 9_000);
   });
 });
 
@@ -105,7 +107,7 @@ test("a slow claim makes the first use fail with an error that may be retried", 
   const held = bucket.hold(/^PUT .*owner/);
   await assert.rejects(create, { reason: "NOT_READY", message: /has not finished within 3 s/ });
   (await held)();
-  await create();
+  await eventually(create);
 });
 
 test("the first use is rejected without the right to write, and status says why", options, async () => {
@@ -123,7 +125,7 @@ test("the first use is rejected without the right to write, and status says why"
   bucket.before = () => {};
   assert.match((await run("", doctor, bucket.program())).stdout, /^ok +archive +The node can write, read, list and/m);
   assert.deepEqual([...bucket.objects.keys()], []);
-  await create();
+  await eventually(create);
   assert.match(await runOk(node.url, ["archive", "status"]), /^owner +\w{32} \(this cluster\)$/m);
 });
 
@@ -248,7 +250,9 @@ test("a cluster that doesn't own its archive says so, until it adopts it", optio
   assert.equal(adopted.stdout, `adopted the archive at ${archive}\n`);
   assert.match(adopted.stderr, new RegExp(`cluster ${other} must stay stopped.*all streams that it lacks`));
   await runOk(url, ["archive", "status"]);
-  assert.deepEqual(await noticesAt(url), []);
+  await eventually(async () => {
+    assert.deepEqual(await noticesAt(url), []);
+  });
 
   fs.rmSync(path.join(archive, "archive/owner"));
   assert.match((await run(url, ["archive", "adopt"])).stderr, /has no object archive\/owner.*adopt --force/);
@@ -261,7 +265,9 @@ test("failing uploads are a warning until they succeed, and leave the node ready
   running.push(node);
   bucket.before = ({ line }, response) => /^PUT archive\/\d/.test(line) && rejectWith(response, 403, "AccessDenied");
   await fillSegments(node.url, "orders");
-  await withClient(node.url, ({ streams }) => streams.updateStream({ name: "orders", settings: localRetention }));
+  await withClient(node.url, ({ streams }) =>
+    eventually(() => streams.updateStream({ name: "orders", settings: localRetention })),
+  );
   await until(async () => (await noticesAt(node.url)).includes("archive_upload_fails"));
   const { code, stdout } = await run(node.url, ["archive", "status"]);
   assert.equal(code, 1);

@@ -25,10 +25,11 @@ import {
 import { startCli } from "../support/cli.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
 import { needsRelease, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
-const { newPath, start, startWithArchive, releasedProgram } = backupScene();
+const { newPath, start, startWithArchive } = backupScene();
 
 const stoppedOriginal = once(async () => {
   const archive = newPath();

@@ -7,9 +7,10 @@ import { connect, text } from "../../src/client/index.ts";
 import { backUp, backupScene, fill, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
 import { startNode } from "../support/node-process.ts";
 import { needsRelease, releasedCommit, secondReleasedCommit } from "../support/released.ts";
+import { releasedProgram } from "../support/released-program.ts";
 import { until } from "../support/until.ts";
 
-const { newPath, start, restored, releasedProgram, running } = backupScene();
+const { newPath, start, restored, running } = backupScene();
 const needsReleased = needsRelease();
 
 test("a backup of chosen streams says so, and displaces no backup of all", async () => {

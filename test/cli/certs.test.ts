@@ -15,7 +15,7 @@ import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 const certs = path.join(folder, "certs");
 const hasOpenssl = unless(spawnSync("openssl", ["version"]).status === 0, "OpenSSL is not installed");

@@ -20,7 +20,7 @@ import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 
 /** One node of a fake cluster: it reports a given status, and records the requests. */

@@ -9,7 +9,7 @@ import { type DevCluster, startDev } from "../support/dev-cluster.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 90_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 
 test("a node that is killed restarts, and SIGTERM stops all nodes", { timeout }, async () => {

@@ -1,4 +1,5 @@
 /** `tailrace doctor` on machines with one fault each. */
+
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -11,11 +12,12 @@ import { SmallVolume } from "../durability/support/small-volume.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { cliCommand, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const nowhere = "http://127.0.0.1:1";
 const folder = temporaryFolder();
 const anyPort = ["--listen", "127.0.0.1:0"];
@@ -276,10 +278,13 @@ describe("seeds", () => {
       args: [...inCluster, ...(await flagsOf(ours, "a"))],
     });
     const seed = /"peerAddress":"([^"]+)"/.exec(node.output())?.[1] ?? "";
-    const report: Report = await withSeeds(seed, ...(await flagsOf(ours, "b")));
-    assert.match(report.of("seeds"), /^ok: /);
-    assert.match(report.of("certificates"), /^ok: /);
-    assert.match(report.of("clock"), /^ok: .*which matches the seeds/);
+    // A seed that stalls looks unreachable.
+    await eventually(async () => {
+      const report: Report = await withSeeds(seed, ...(await flagsOf(ours, "b")));
+      assert.match(report.of("seeds"), /^ok: /);
+      assert.match(report.of("certificates"), /^ok: /);
+      assert.match(report.of("clock"), /^ok: .*which matches the seeds/);
+    });
     assert.match((await withSeeds(seed, ...(await flagsOf(theirs, "b")))).of("seeds"), /^warning: Cannot reach/);
     const both = await withSeeds(`${seed},${new URL(node.url).host}`);
     assert.match(both.of("seeds"), /^warning: .*\nwarning: .*status 200.*not its --listen port/);

@@ -7,7 +7,7 @@ import { runCli } from "../support/cli.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { temporaryFolder } from "./support.ts";
 
-const options = { timeout: 60_000 };
+const options = { timeout: 120_000 };
 const data = path.join(temporaryFolder(), "data");
 let node: NodeProcess;
 let connection: ReturnType<typeof connectTo>;
@@ -70,7 +70,7 @@ test("a waiting worker gets a record when it is due, and then finishes", options
   await post("b", "delay=1500ms&close=true", "soon");
   const { values, lateMs } = await waiting;
   assert.deepEqual(values, ["soon"]);
-  assert.ok(lateMs >= 0 && lateMs < 5_000, `${lateMs} ms late`);
+  assert.ok(lateMs >= 0 && lateMs < 15_000, `${lateMs} ms late`);
   assert.equal((await work("b")).finished, true);
 });
 

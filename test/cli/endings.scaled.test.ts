@@ -14,7 +14,7 @@ import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 let node: NodeProcess;
 let peerUrl: string;

@@ -112,12 +112,19 @@ for (const what of ["closes", "hangs"]) {
     tunnel.close();
     for (const socket of sockets) what === "closes" ? socket.destroy() : socket.unpipe();
     const seen = updates().length;
-    await until(() => updates().length > seen + 2);
+    const hasAllRates = (update: string) =>
+      JSON.parse(update).nodes.filter(({ rates }: { rates?: object }) => rates).length === 3;
+    await until(
+      () =>
+        updates()
+          .slice(seen + 2)
+          .some(hasAllRates),
+      top.stderr,
+    );
     top.kill("SIGINT");
     const { stderr } = await top.ended;
     for (const socket of sockets) socket.destroy();
-    const withRates = JSON.parse(updates()[seen + 2] ?? "").nodes.filter(({ rates }: { rates?: object }) => rates);
-    assert.deepEqual([stderr, withRates.length], ["", 3]);
+    assert.equal(stderr, "");
   });
 }
 

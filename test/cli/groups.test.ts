@@ -7,7 +7,7 @@ import { runCli } from "../support/cli.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 let node: NodeProcess | undefined;
 

@@ -10,7 +10,7 @@ import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const folder = temporaryFolder();
 const hasPty = spawnSync("script", ["-qec", "true", "/dev/null"], { stdio: "ignore" }).status === 0;

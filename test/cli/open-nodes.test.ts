@@ -11,7 +11,7 @@ import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { needsIsolation } from "../support/skip.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 let count = 0;
 

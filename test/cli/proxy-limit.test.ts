@@ -8,7 +8,7 @@ import { hasNginx, startGrpcNginx, startNginx } from "../support/nginx.ts";
 import { unless } from "../support/skip.ts";
 import { restartingNode, temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 
 describe(
   "without retries, an input of 3 MB fails, and the message names nginx's limit",

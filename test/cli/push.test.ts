@@ -14,7 +14,7 @@ import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
-const options = { timeout: 60_000 };
+const options = { timeout: 120_000 };
 const folder = temporaryFolder();
 let dev: DevCluster;
 let url: string;

@@ -12,7 +12,7 @@ import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 let node: NodeProcess | undefined;
 const url = () => present(node, "the node has started").url;

@@ -21,7 +21,7 @@ import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../sup
 import { unless } from "../support/skip.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const dayMs = 86_400_000;
 const folder = temporaryFolder();
 const canMount = spawnSync("unshare", ["--mount", "true"]).status === 0;

@@ -11,7 +11,7 @@ import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 const hasPty = spawnSync("script", ["-qec", "true", "/dev/null"], { stdio: "ignore" }).status === 0;
 const hasStrace = spawnSync("strace", ["-qq", "-o", "/dev/null", "true"], { stdio: "ignore" }).status === 0;
@@ -52,7 +52,7 @@ describe("a node that starts and stops", () => {
     const node = await startNode({ data: path.join(folder, "busy") });
     const writer = startCli(node.url, ["append", "s", "--retries", "0"]);
     await writer.write(Buffer.from("a\n"));
-    await until(async () => (await runCli(node.url, ["read", "s"])).code === 0);
+    await until(async () => (await runCli(node.url, ["read", "s"])).stdout.length > 0);
     const reader = startCli(node.url, ["read", "s", "--follow"]);
     await until(() => reader.stdoutBytes() > 0);
     assert.equal(await node.end("SIGINT"), 0);

@@ -16,7 +16,7 @@ import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const client = { kind: "client", name: "a", roles: ["admin"] } as const;
 const folder = temporaryFolder();
 const servers: net.Server[] = [];

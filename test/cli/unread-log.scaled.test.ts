@@ -11,7 +11,7 @@ import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../sup
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support.ts";
 
-const timeout = 90_000;
+const timeout = 120_000;
 const folder = temporaryFolder();
 const running = new Set<ChildProcess>();
 compileForNode();

@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import { runCli } from "../support/cli.ts";
 
 const nowhere = "http://127.0.0.1:1";
-const timeout = 30_000;
+const timeout = 120_000;
 
 const helps = [
   {

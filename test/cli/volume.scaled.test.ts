@@ -12,7 +12,7 @@ import { cliCommand, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
 
-const timeout = 60_000;
+const timeout = 120_000;
 const nowhere = "http://127.0.0.1:1";
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-volumes-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));

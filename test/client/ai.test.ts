@@ -185,7 +185,7 @@ test("a model's error fails the answer, and only an error chunk's text reaches t
 });
 
 test("the answer of a backend that has gone is abandoned", async () => {
-  const { ask, chat, backend } = application({ writerTimeoutMs: 2_000 });
+  const { ask, chat, backend } = application({ writerTimeoutMs: 5_000 });
   const { model, ended } = await ask("q", "a");
   await backend.close({ timeoutMs: 0 });
   await ended;
@@ -395,7 +395,7 @@ test("listing chats renews their answers, but reads none of their records, which
   model.close();
   await ended;
   const name = (await admin.list(`${prefix}answers/`)).streams[0]?.name ?? "";
-  const settings = { idleTtlS: 3n };
+  const settings = { idleTtlS: 6n };
   await admin.stream(name).delete();
   await admin.services.streams.createStream({ name, settings });
   await admin.stream(name).append(new TextEncoder().encode("{}"), { close: true });

@@ -1,4 +1,5 @@
 /** The client in a function: from a cold start, and in a process that is frozen between calls. */
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as net from "node:net";
@@ -9,6 +10,7 @@ import { connect, text } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startDev } from "../support/dev-cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { ServerProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, programsOf, removeCompiled } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
@@ -159,12 +161,16 @@ test("from a cold start, an append takes one request, at any node and to a new s
   try {
     for (const [at, url] of [node.url, ...cluster.urls].entries()) {
       // At least two nodes of the cluster don't lead the shared stream.
-      for (const stream of ["cold/shared", `cold/${at}`]) {
-        using proxy = await startProxy(url);
-        const { program = [] } = programs[at % programs.length] ?? {};
-        await using lambda = await startFunction(program, proxy.url, "fetch", stream);
-        assert.match(await lambda.call("cold"), /^\d$/);
-        assert.deepEqual(proxy.calls(), ["Append"]);
+      for (const isNew of [false, true]) {
+        // An election costs a retry.
+        await eventually(async () => {
+          const stream = `cold/${isNew ? crypto.randomUUID() : "shared"}`;
+          using proxy = await startProxy(url);
+          const { program = [] } = programs[at % programs.length] ?? {};
+          await using lambda = await startFunction(program, proxy.url, "fetch", stream);
+          assert.match(await lambda.call("cold"), /^\d+$/);
+          assert.deepEqual(proxy.calls(), ["Append"]);
+        });
       }
     }
   } finally {

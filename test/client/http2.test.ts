@@ -65,7 +65,7 @@ test("a call that reaches no node had no effect, and its error says why", async 
 test("a program ends soon after it has aborted its appends to a node that is down", async () => {
   const program = new ServerProcess(runtimeCommand("./support/aborting-client", import.meta.url));
   // Without the abort, an append would be retried for a minute.
-  const lateMs = performance.now() + 25_000;
+  const lateMs = performance.now() + 45_000;
   assert.deepEqual([await program.ended, program.output()], [0, "4 rejected\n"]);
   assert.ok(performance.now() < lateMs);
 });
@@ -77,8 +77,9 @@ test("a program ends when its calls have ended, and not before, on each runtime"
   const running = programs.flatMap(({ program }) =>
     ["http2", "grpc"].map((protocol) => new ServerProcess([...program, node.url, protocol])),
   );
+  await until(() => running.every((program) => program.output() !== "" || program.ending !== undefined));
   // Idle connections are closed after 30 s.
-  const lateMs = performance.now() + 25_000;
+  const lateMs = performance.now() + 15_000;
   for (const program of running) assert.deepEqual([await program.ended, program.output()], [0, "done\n"]);
   assert.ok(performance.now() < lateMs);
 });

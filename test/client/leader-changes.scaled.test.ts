@@ -1,9 +1,11 @@
 /** One client of many streams, whose leaders are moved and killed. */
+
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, json, type Tailrace } from "../../src/client/index.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { isLong } from "../support/long.ts";
 import { until } from "../support/until.ts";
 import { callsOf } from "./support/calls.ts";
@@ -44,7 +46,7 @@ describe("a client of a cluster", () => {
     };
     await untilProgress();
     for (let round = 0; round < (isLong ? 20 : 1); round++) {
-      await tailrace.services.cluster.transferLeadership({ what: { case: "spread", value: true } });
+      await eventually(() => tailrace.services.cluster.transferLeadership({ what: { case: "spread", value: true } }));
       await untilProgress();
       const leader = await cluster.leaderOf(`many/${round}`);
       await leader.end("SIGKILL");

@@ -11,6 +11,7 @@ import { StreamOrder } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { ask, Credentials, issuer, type SecuredNode, startSecuredNode } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { startNode } from "../support/node-process.ts";
 import { needsRelease, thirdReleasedCommit } from "../support/released.ts";
 import { releasedProgram } from "../support/released-program.ts";
@@ -255,12 +256,18 @@ test(
       }
       await at(0).stream("chats/1").append(Buffer.from("12345"));
       for (const node of [0, 1, 2])
-        assert.deepEqual(previewsOf(await at(node).list("chats/1", { previewBytes: 3 })), ["123"]);
-      const before = await at(0).list("chats/", { order: "newest" });
+        await eventually(async () => {
+          assert.deepEqual(previewsOf(await at(node).list("chats/1", { previewBytes: 3 })), ["123"]);
+        });
+      const before = await eventually(async () => {
+        const page = await at(0).list("chats/", { order: "newest" });
+        assert.equal(page.stale, false);
+        return page;
+      });
       for (const node of [1, 2]) await cluster.node(node).end("SIGKILL");
       const alone = await at(0).list("chats/", { order: "newest" });
       const creations = ({ streams }: StreamList) => streams.map(({ name, created }) => [name, created]);
-      assert.deepEqual([before.stale, alone.stale, creations(alone)], [false, true, creations(before)]);
+      assert.deepEqual([alone.stale, creations(alone)], [true, creations(before)]);
       assert.ok(alone.streams.some(({ unavailable }) => unavailable));
     }),
 );

@@ -5,6 +5,7 @@ import { connect } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, programsOf, removeCompiled } from "../support/runtimes.ts";
+import { waitMaxMs } from "../support/until.ts";
 
 const source = "test/client/support/rereading-client.ts";
 const data = temporaryFolder();
@@ -31,5 +32,5 @@ test("a tail on Node can still be aborted after a garbage collection", { timeout
   const reader = "test/client/support/collected-reader.ts";
   compileForNode(reader);
   const [command = "", ...args] = programsOf(reader).find(({ runtime }) => runtime === "node")?.program ?? [];
-  assert.equal(String(execFileSync(command, ["--expose-gc", ...args, node.url], { timeout: 30_000 })), "ended\n");
+  assert.equal(String(execFileSync(command, ["--expose-gc", ...args, node.url], { timeout: waitMaxMs })), "ended\n");
 });

@@ -1,10 +1,12 @@
 /** Following all streams whose names begin with a prefix. */
+
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, RequestError, type Tailrace, text } from "../../src/client/index.ts";
 import { PrefixFollower } from "../../src/client/read/prefix-follower.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
+import { eventually } from "../support/eventually.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { runtimeCommand } from "../support/runtime.ts";
 import { until } from "../support/until.ts";
@@ -119,8 +121,10 @@ test("many streams share one tail, and each record comes once", { timeout }, asy
   await until(isRead("a"));
   await Promise.all(names.map((name) => append(name, "b")));
   await until(isRead("ab"));
-  const open = /^tailrace_tails (\d+)/m.exec(await (await fetch(`${node.url}/metrics`)).text())?.[1];
-  assert.equal(open, "1");
+  await eventually(async () => {
+    const open = /^tailrace_tails (\d+)/m.exec(await (await fetch(`${node.url}/metrics`)).text())?.[1];
+    assert.equal(open, "1");
+  });
   await Promise.all(names.map((name) => append(name, "c")));
   await until(isRead("abc"));
   await stop();

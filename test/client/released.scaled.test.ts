@@ -1,4 +1,5 @@
 /** Programs that were written for a released client work unchanged. */
+
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -14,6 +15,7 @@ import {
   secondReleasedCommit,
   unpackReleased,
 } from "../support/released.ts";
+import { waitMaxMs } from "../support/until.ts";
 
 const program = path.join("test", "client", "support", "released-program.ts");
 
@@ -36,7 +38,7 @@ for (const commit of isLong ? [secondReleasedCommit, fourthReleasedCommit] : [fo
       fs.copyFileSync(path.join(repository, program), path.join(released, program));
     });
 
-    test("has no export, option or member that the current client lacks", { timeout: 120_000 }, () => {
+    test("has no export, option or member that the current client lacks", { timeout: 300_000 }, () => {
       const current = entriesOf(repository);
       const exported = [...entriesOf(released)].map(([entry, file], at) => {
         const now = current.get(entry) ?? assert.fail(`the package has lost the entry ${entry}`);
@@ -74,13 +76,13 @@ for (const commit of isLong ? [secondReleasedCommit, fourthReleasedCommit] : [fo
       assert.deepEqual([signal, stderr, errors], [null, "", []], stdout);
     });
 
-    test("and the current client give a program the same results", { timeout: 60_000 }, async () => {
+    test("and the current client give a program the same results", { timeout: 300_000 }, async () => {
       const node = await startNode({ data: path.join(released, "data") });
       try {
         const outputWith = (sources: string, prefix: string) =>
           execFileSync(process.execPath, [path.join(sources, program), node.url, prefix], {
             encoding: "utf8",
-            timeout: 25_000,
+            timeout: waitMaxMs,
           });
         const expected = outputWith(released, "old/");
         assert.match(expected, /^services: .*STREAM_NOT_FOUND/m);

@@ -115,7 +115,7 @@ test("a producer that fails or dies ends its readers with an error", async () =>
     waitUntil: null,
     keyPrefix: "my:app",
     tailrace,
-    writerTimeoutMs: 2_000,
+    writerTimeoutMs: 6_000,
   });
   await dying.resumableStream("dying", () => new ReadableStream());
   const resumed = await context.resumeExistingStream("dying");

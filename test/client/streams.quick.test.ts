@@ -1,9 +1,11 @@
 /** Streams as an application uses them, through a node. */
+
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { bytes, connect, json, RequestError, type StoredRecord, type Stream, text } from "../../src/client/index.ts";
 import { type Clock, systemClock } from "../../src/host/clock.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
+import { until } from "../support/until.ts";
 
 interface Order {
   readonly id: number;
@@ -144,7 +146,12 @@ test("a reader that follows gets new records, until it is aborted or its client 
 test("reading starts at the given position", async () => {
   await using tailrace = connect(node.url);
   const stream = tailrace.stream("from", { codec: text });
-  for (const value of ["a", "b", "c"]) await stream.append(value);
+  for (const value of ["a", "b", "c"]) {
+    await stream.append(value);
+    // A Date can't tell two appends of one millisecond apart.
+    const appendedMs = Date.now();
+    await until(() => Date.now() > appendedMs + 1);
+  }
   const [, second] = await all(stream.read());
   const from = async (start: NonNullable<Parameters<typeof stream.read>[0]>["from"]) =>
     (await all(stream.read({ from: start }))).map(({ value }) => value).join("");

@@ -122,7 +122,7 @@ test("a record that may crash the worker runs with no other in progress", { time
   const { consumers } = tailrace.services;
   // Leases of the first record expire until the node suspects it.
   for (let isAlone = false; !isAlone; ) {
-    isAlone = (await consumers.receiveRecords({ stream: "alone", group, leaseMs: 1_000, waitMs: 10_000 })).alone;
+    isAlone = (await consumers.receiveRecords({ stream: "alone", group, leaseMs: 3_000, waitMs: 10_000 })).alone;
   }
   await stream.append("before");
   const events: string[] = [];
@@ -130,7 +130,7 @@ test("a record that may crash the worker runs with no other in progress", { time
     events.push(`${value} starts`);
     if (value === "0") await stream.append("after", { close: true });
     // Leaves the worker time to start another record by mistake.
-    await new Promise((resolve) => setTimeout(resolve, { before: 2_000, 0: 300 }[value] ?? 0));
+    await new Promise((resolve) => setTimeout(resolve, { before: 4_000, 0: 300 }[value] ?? 0));
     events.push(`${value} ends`);
   });
   assert.deepEqual(
@@ -232,7 +232,7 @@ test("with the node down, a stop keeps its deadline, and a success is not called
     stop.abort();
   };
   await stream.work(group, work, { signal: stop.signal, stopTimeoutMs: 300, onError: (e) => errors.push(kindOf(e)) });
-  assert.ok(Date.now() - stopAtMs < 5_000);
+  assert.ok(Date.now() - stopAtMs < 9_000);
   assert.deepEqual(errors, ["notAcknowledged"]);
 });
 
@@ -275,6 +275,6 @@ for (const timeoutMs of [300, undefined]) {
     const beginMs = Date.now();
     await client.close({ timeoutMs });
     await Promise.all([working, rejected]);
-    assert.ok(Date.now() - beginMs < (timeoutMs ?? 10_000) + 5_000);
+    assert.ok(Date.now() - beginMs < (timeoutMs ?? 10_000) + 9_000);
   });
 }

@@ -21,7 +21,7 @@ after(async () => {
 
 const timeout = 120_000;
 const group = "billing";
-const leaseMs = 2_000;
+const leaseMs = 6_000;
 
 async function streamOf(name: string, records: number, keys = records) {
   const stream = tailrace.stream(name, { codec: text });
@@ -94,7 +94,7 @@ test("a record stays with its worker as long as the function runs, and then the 
       group,
       async ({ signal }) => {
         worked.push(name);
-        await new Promise((resolve) => setTimeout(resolve, 2 * leaseMs));
+        await new Promise((resolve) => setTimeout(resolve, leaseMs + 2_000));
         stop.abort();
         assert.ok(!signal.aborted);
       },

@@ -1,4 +1,5 @@
 /** Writers and their timeouts on three nodes: the client, REST, the command line and workerd. */
+
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { after, before, test } from "node:test";
@@ -8,11 +9,13 @@ import { startCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
-import { until } from "../support/until.ts";
+import { until, waitMaxMs } from "../support/until.ts";
 import { bundleWorker, startWorker } from "../support/workerd.ts";
 import type { Answer } from "./support/counted-worker.ts";
 
-const options = { timeout: isLong ? 240_000 : 90_000 };
+const options = { timeout: 240_000 };
+/** Beside other files, a writer may stall for seconds. */
+const timeoutS = isLong ? 3 : 10;
 let cluster: Cluster;
 let tailrace: Tailrace;
 let url: string;
@@ -20,7 +23,7 @@ before(async () => {
   cluster = await startCluster({ nodes: 3 });
   url = cluster.node(0).url;
   tailrace = connect(cluster.urls);
-  await tailrace.services.streams.setDefaults({ prefix: "timed/", settings: { writerTimeoutS: 3n } });
+  await tailrace.services.streams.setDefaults({ prefix: "timed/", settings: { writerTimeoutS: BigInt(timeoutS) } });
 }, options);
 after(async () => {
   await tailrace.close();
@@ -45,19 +48,19 @@ test(
     const writers = [
       watched,
       streamOf("timed/plain").writable(),
-      streamOf("own", { writerTimeoutMs: 3_000 }).writable(),
+      streamOf("own", { writerTimeoutMs: timeoutS * 1_000 }).writable(),
     ];
     const names = ["timed/watched", "timed/plain", "own", "piped"];
-    const cli = startCli(url, ["append", "piped", "--writer-timeout", "3s", "--close"]);
+    const cli = startCli(url, ["append", "piped", "--writer-timeout", `${timeoutS}s`, "--close"]);
     for (const name of names) await reaches(name, 0);
-    assert.ok((await post("streams/silent/records?writer_timeout=5s", "a")).ok);
+    assert.ok((await post(`streams/silent/records?writer_timeout=${timeoutS + 2}s`, "a")).ok);
     assert.ok((await post("forks?source=silent&name=fork")).ok);
     const script = `const { connect } = await import("${new URL("../../src/client/index.ts", import.meta.url)}");
     const writable = connect("${url}").stream("timed/exited").writable();
     writable.signal.throwIfAborted();
     await writable.getWriter().write(new Uint8Array(1));
     setTimeout(() => {}, 1_000);`;
-    await promisify(execFile)(process.execPath, ["-e", script], { timeout: 20_000 });
+    await promisify(execFile)(process.execPath, ["-e", script], { timeout: waitMaxMs });
     await reaches("timed/exited", 1, "abandoned");
     await reaches("silent", 1, "abandoned");
     await cli.write(Buffer.from("a\n"));
@@ -82,7 +85,7 @@ test("the signal reports a close and a deletion through every node, with or with
   for (const writer of writers) await writer.getWriter().write("a");
   for (const name of names) await reaches(name, 3);
   const kept = await post("keep-alive?stream=timed/closed&wait_ms=30000");
-  assert.equal((await kept.json()).writerTimeoutS, 3);
+  assert.equal((await kept.json()).writerTimeoutS, timeoutS);
   for (const name of names)
     await (name.endsWith("closed") ? streamOf(name).close({ reason: "stopped" }) : streamOf(name).delete());
   await until(() => signals.every(({ aborted }) => aborted));

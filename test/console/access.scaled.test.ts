@@ -133,7 +133,7 @@ describe("access in the console", ifChromium, () => {
       await button(page, "Append").click();
       await draft.fill("my draft");
       await expire();
-      await signIn(page, await secured.jwt("ana", { exp: Math.ceil(Date.now() / 1_000) + 7 }));
+      await signIn(page, await secured.jwt("ana", { exp: Math.ceil(Date.now() / 1_000) + 12 }));
       await page.getByText("Your token has expired").waitFor();
       await signIn(page, await secured.jwt("ana"));
       await button(page, "Append the record").click();
@@ -169,7 +169,7 @@ describe("access in the console", ifChromium, () => {
       await secured.admin(AccessService).revokeToken({ id: revoked.id });
       await page.getByRole("alert").getByText("the access token was revoked").waitFor();
       await checkLooks(page, "sign-in-revoked");
-      await signIn(page, (await accessToken(8)).token);
+      await signIn(page, (await accessToken(12)).token);
       await page.getByRole("alert").getByText("Your token has expired").waitFor();
       await checkLooks(page, "sign-in-expired");
       await signIn(page, await secured.jwt("ana"));

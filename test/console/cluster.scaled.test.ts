@@ -1,4 +1,5 @@
 /** The cluster view. The tests run in order: the last ones kill nodes. */
+
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -6,6 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { Browser, Locator, Page } from "playwright-core";
 import { withClient } from "../../src/cli/common/connection.ts";
+import { connect } from "../../src/client/index.ts";
 import type { Finding } from "../../src/cluster/diagnosis/findings.ts";
 import { enveloped } from "../../src/protocol/framing.ts";
 import { type Server, ServerHealth, ServerRole, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
@@ -14,6 +16,7 @@ import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { runCli } from "../support/cli.ts";
 import { type Cluster, startCluster } from "../support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { checkLooks, markup, rowsOf, withConsole } from "./support/console.ts";
@@ -26,7 +29,7 @@ const card = (page: Page, id: string) => page.getByRole("listitem", { name: `Nod
 const fact = (within: Page | Locator, name: string) => within.locator(`dt:text-is("${name}") + dd`);
 const shows = (locator: Locator, text: string | RegExp) => locator.filter({ hasText: text }).waitFor();
 
-describe("the cluster view", options, () => {
+describe("the cluster view", ifChromium, () => {
   before(async () => {
     browser = await launchChromium();
   });
@@ -88,10 +91,9 @@ describe("the cluster view", options, () => {
         id === "watcher" ? { id, region, role: "observer" as const } : { id, region },
       );
       cluster = await startCluster({ nodes, folder });
-      await withClient(cluster.node("a").url, async ({ log, consumers }) => {
-        for (const stream of streams) await log.append({ stream, records: [{ value: Buffer.from("1") }] });
-        await consumers.commitCursor({ stream: "orders/eu", cursor: "billing", offset: 0n });
-      });
+      await using client = connect(cluster.node("a").url);
+      for (const name of streams) await client.stream(name).append(Buffer.from("1"));
+      await client.stream("orders/eu").cursor("billing").commit(0);
     }, options);
     after(() => cluster?.close());
 
@@ -104,16 +106,22 @@ describe("the cluster view", options, () => {
         }
         await shows(card(page, "watcher"), /observer.*this node.*Holds7/);
         await shows(fact(page, "Streams"), "6 + 1 system");
-        await shows(card(page, await leader()), "leader");
+        await shownLeader(page);
 
-        const id = (await selves()).find(({ leadsStreams }) => leadsStreams.includes("clicks"))?.id ?? "";
+        const id = await nodeThat(({ leadsStreams }) => leadsStreams.includes("clicks"));
         await card(page, id).getByRole("link").press("Enter");
         await page.reload();
         await shows(fact(page, "API address"), cluster.node(id).url);
         await shows(fact(page, "Memory"), /\d MB/);
         await shows(fact(page, "CPU"), /\d%/);
         await checkLooks(page, "cluster-node");
-        await page.getByRole("region", { name: "Streams that it leads" }).getByRole("link", { name: "clicks" }).click();
+        // The leadership may have moved by now.
+        await eventually(async () => {
+          const leader = await nodeThat(({ leadsStreams }) => leadsStreams.includes("clicks"));
+          await page.goto(`${cluster.node("watcher").url}/console/#/cluster/${leader}`);
+          const led = page.getByRole("region", { name: "Streams that it leads" });
+          await led.getByRole("link", { name: "clicks" }).click({ timeout: 10_000 });
+        });
         assert.equal(new URL(page.url()).hash, "#/streams/clicks");
       });
     });
@@ -134,11 +142,11 @@ describe("the cluster view", options, () => {
           await until(async () => (await isNearLoad(fact(chart, "In"))) && isNearLoad(fact(page, "Records/s in")));
           await shows(fact(page.getByRole("region", { name: "Bytes a second" }), "In"), /^(9|10|11)\d\.\d kB$/);
           await shows(fact(page, "Append latency"), /\d ms/);
-          assert.ok((await rowsOf(page, "Slowest streams")).some(([stream]) => stream === "clicks"));
+          await until(async () => (await rowsOf(page, "Slowest streams")).some(([stream]) => stream === "clicks"));
           const consumer = page.getByRole("link", { name: "billing" });
           assert.equal(await consumer.getAttribute("href"), "#/streams/orders/eu?tab=consumers");
           await checkLooks(page, "cluster-load");
-          assert.ok(await hasColour(chart, "--accent"), "the line has the colour of the light theme");
+          await until(() => hasColour(chart, "--accent"));
           await page.emulateMedia({ colorScheme: "dark" });
           await page.locator("html[data-theme=dark]").waitFor();
           await until(() => hasColour(chart, "--accent"));
@@ -159,12 +167,10 @@ describe("the cluster view", options, () => {
     test("follows nodes that die and return, with the findings of `cluster status`", options, async () => {
       await open(async (page) => {
         await shows(fact(page, "Health"), "Healthy");
-        const first = await leader();
+        const first = await shownLeader(page);
         await cluster.node(first).end("SIGKILL");
         await shows(card(page, first), /voter.*dead for [\d.]+ s/);
-        await until(async () => ![first, ""].includes(await leader()));
-        const second = await leader();
-        await shows(card(page, second), "leader");
+        const second = await shownLeader(page);
         await shows(fact(page, "Nodes up"), "3 of 4");
         await hasFindingsOfStatus(page, `Warning: Voter ${first} is down`);
         await checkLooks(page, "cluster-dead");
@@ -255,8 +261,17 @@ describe("the cluster view", options, () => {
       return reports.flatMap(({ status }) => status?.servers.filter(({ isSelf }) => isSelf) ?? []);
     }
 
-    async function leader(): Promise<string> {
-      return (await selves()).find(({ isLeader }) => isLeader)?.id ?? "";
+    function nodeThat(holds: (node: Server) => boolean): Promise<string> {
+      return eventually(async () => (await selves()).find(holds)?.id ?? assert.fail(`no node has ${holds}`));
+    }
+
+    /** Waits until the page marks the cluster's leader, and returns its id. */
+    function shownLeader(page: Page): Promise<string> {
+      return eventually(async () => {
+        const id = await nodeThat(({ isLeader }) => isLeader);
+        assert.match((await card(page, id).textContent()) ?? "", /leader/i);
+        return id;
+      });
     }
 
     async function hasFindingsOfStatus(page: Page, start: string): Promise<void> {
@@ -282,16 +297,15 @@ describe("the cluster view", options, () => {
 const loadPerS = 500;
 
 /** Appends `loadPerS` records of 100 bytes a second, and catches up after a delay. */
-function load(url: string, stream: string, signal: AbortSignal): Promise<void> {
-  return withClient(url, async ({ log }) => {
-    const startMs = performance.now();
-    for (let sent = 0; !signal.aborted; ) {
-      await new Promise((resolve) => setTimeout(resolve, 40));
-      const due = Math.floor(((performance.now() - startMs) * loadPerS) / 1000);
-      await log.append({ stream, records: Array.from({ length: due - sent }, () => ({ value: Buffer.alloc(100) })) });
-      sent = due;
-    }
-  });
+async function load(url: string, stream: string, signal: AbortSignal): Promise<void> {
+  await using client = connect(url);
+  const startMs = performance.now();
+  for (let sent = 0; !signal.aborted; ) {
+    await new Promise((resolve) => setTimeout(resolve, 100));
+    const due = Math.floor(((performance.now() - startMs) * loadPerS) / 1000);
+    await client.stream(stream).appendAll(Array.from({ length: due - sent }, () => ({ value: Buffer.alloc(100) })));
+    sent = due;
+  }
 }
 
 /** Whether a pixel of the chart has this colour of the current theme. */

@@ -204,11 +204,15 @@ describe("the console's consumers", ifChromium, () => {
       // The polls rest, so only the move itself can notice what happens next.
       await page.clock.install();
       await page.waitForResponse("**/GetCursor");
-      await page.clock.pauseAt(Date.now() + 1_000);
+      // A running clock could pass the time of the pause before the command arrives.
+      const now = new Date();
+      await page.clock.setFixedTime(now);
+      await page.clock.pauseAt(now);
       await api.consumers.deleteCursor({ stream, cursor: "audit" });
       await button(page, "Move cursor").click();
       await page.getByRole("alert").getByText("it was deleted").waitFor();
       assert.equal(await offsetOf(stream, "audit"), undefined);
+      await page.clock.setSystemTime(new Date());
       await page.clock.resume();
       await button(page, "Cancel").click();
 

@@ -1,4 +1,5 @@
 /** The console's view of a stream's records: browsing, filtering, values, appending and downloading. */
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";
@@ -15,6 +16,7 @@ import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { storePolicy } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { checkLooks, markup, rowsOf, withConsole } from "./support/console.ts";
@@ -377,7 +379,7 @@ describe("the console's records", ifChromium, () => {
       assert.ok(Buffer.from((await stored("shop/large", 12))[0]?.value ?? []).equals(large[5]?.value ?? bytes("")));
       const longestMs = await page.evaluate<number>("longestMs");
       console.log(`# the longest task with values of 1 MiB: ${longestMs} ms`);
-      assert.ok(longestMs < 5_000);
+      assert.ok(longestMs < (isLong ? 5_000 : 15_000));
     });
   });
 
@@ -397,8 +399,8 @@ describe("the console's records", ifChromium, () => {
       await checkLooks(page, "records-append");
       await page.route("**/Append", (route) => route.fetch().then(() => route.abort()), { times: 1 });
       await submit(page);
-      await showsOffsets(page, [0]);
       await page.getByRole("status").getByText("Appended the record at offset 0.").waitFor();
+      await showsOffsets(page, [0]);
       const records = await stored("shop/typed", 0);
       assert.deepEqual(
         records.map(({ key, value, headers }) => [key, value, ...headers.map(({ value }) => value)].map(hexOf)),

@@ -1,4 +1,5 @@
 /** The tree of streams and the page of one stream, in Chromium. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { after, before, describe, test } from "node:test";
@@ -14,6 +15,7 @@ import { startAuditedNode } from "../protocols/support/audited-node.ts";
 import { Credentials, issuer } from "../protocols/support/secured-node.ts";
 import { archiveArgs, archiveSegments, fillSegments } from "../support/archived-streams.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
@@ -100,7 +102,7 @@ describe("the console's streams", ifChromium, () => {
       await page.keyboard.press("Enter");
       await expectSoon(() => namesOf(page), ["de", "fr"]);
       assert.equal(new URL(page.url()).hash, "#/streams?prefix=orders/eu/");
-      assert.equal(await page.evaluate("document.activeElement.className"), "card");
+      await expectSoon(() => page.evaluate("document.activeElement.className"), "card");
       await page.goBack();
       await page.reload();
       await expectSoon(below, ["orders/ 3 streams", "eu/ 2 streams", "de", "fr", "us"]);
@@ -147,6 +149,7 @@ describe("the console's streams", ifChromium, () => {
     open("?prefix=made/", async (page) => {
       await button(page, "Create stream").press("Enter");
       const dialog = page.getByRole("dialog");
+      await dialog.waitFor();
       await page.keyboard.press("End");
       await page.keyboard.type("one");
       for (const text of ["application/json", "1", "7", "1.5 GB", "", "30 min"]) {
@@ -351,14 +354,17 @@ describe("the console's streams", ifChromium, () => {
     });
   });
 
-  test("with 10,000 streams, the page loads and shows only a few hundred names", { timeout: 300_000 }, async () => {
+  test("with many streams, the page loads and shows only a few hundred names", { timeout: 300_000 }, async () => {
     const { streams } = client.services;
     const others = (await streams.listStreams({ pageSize: 1_000 })).streams;
     await Promise.all(others.map(({ name }) => streams.deleteStream({ name })));
     const number = (at: number, digits: number) => String(at).padStart(digits, "0");
-    const names = Array.from({ length: 5_000 }, (_, at) => [
+    const [prefixes, each] = isLong ? [50, 100] : [25, 30];
+    const half = prefixes * each;
+    const last = number(half - 1, 4);
+    const names = Array.from({ length: half }, (_, at) => [
       `flat-${number(at, 4)}`,
-      `a/${number(at % 50, 2)}/${number(at, 4)}`,
+      `a/${number(at % prefixes, 2)}/${number(at, 4)}`,
     ]).flat();
     const createSome = async () => {
       for (let name = names.pop(); name !== undefined; name = names.pop()) await streams.createStream({ name });
@@ -374,7 +380,7 @@ describe("the console's streams", ifChromium, () => {
         const shown = await namesOf(page);
         return [shown.length, shown[0], shown.at(-1)];
       };
-      await expectSoon(ends, [100, "a/ 5,000 streams", "flat-0098"]);
+      await expectSoon(ends, [100, `a/ ${half.toLocaleString("en")} streams`, "flat-0098"]);
       await link(page, "Next page").click();
       await expectSoon(ends, [100, "flat-0099", "flat-0198"]);
       await link(page, "Previous page").click();
@@ -383,12 +389,12 @@ describe("the console's streams", ifChromium, () => {
       // `a/` and the last seven prefixes are open.
       await expectSoon(() => page.getByRole("button", { expanded: true }).count(), 8);
       await link(page, "0008").waitFor();
-      assert.equal((await namesOf(page)).length, 100 + 8 * 21);
-      await link(page, "Show all 100 streams").last().click();
-      await expectSoon(ends, [100, "0008", "4958"]);
+      await expectSoon(async () => (await namesOf(page)).length, 100 + 8 * 21);
+      await link(page, `Show all ${each} streams`).last().click();
+      await expectSoon(ends, [each, "0008", number(half - prefixes + 8, 4)]);
       await link(page, "Streams").click();
-      await page.getByRole("searchbox").fill("4999");
-      await expectSoon(() => namesOf(page), ["a/49/4999", "flat-4999"]);
+      await page.getByRole("searchbox").fill(last);
+      await expectSoon(() => namesOf(page), [`a/${prefixes - 1}/${last}`, `flat-${last}`]);
       assert.ok(sizes.length > 0 && Math.max(...sizes) < 20_000, `responses of ${sizes} bytes`);
     });
   });

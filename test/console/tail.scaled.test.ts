@@ -61,6 +61,7 @@ describe("the console's live tail", ifChromium, () => {
       await showsOffsets(page, range(4, 0));
 
       await page.getByRole("link", { name: "Record 3" }).click();
+      await page.getByRole("link", { name: "Close the record" }).waitFor();
       await append("paused", 1_000);
       await page.getByText("Paused: 1,000 new records").waitFor();
       assert.deepEqual(await offsetsOf(page), range(4, 0));

@@ -257,7 +257,7 @@ test("events keep the spaces and empty lines of a text", options, async () => {
 
 test("every kind of read renews a TTL, and HEAD doesn't", options, async () => {
   const reads = ["offset=now", "offset=-1", "offset=-1&live=long-poll", "offset=-1&live=sse"];
-  const create = (name: string) => send("PUT", name, { ...plain, "stream-ttl": "2", "stream-closed": "true" }, "a");
+  const create = (name: string) => send("PUT", name, { ...plain, "stream-ttl": "5", "stream-closed": "true" }, "a");
   for (const at of reads.keys()) await create(`renewed/${at}`);
   await create("renewed/not");
   const readAll = () =>

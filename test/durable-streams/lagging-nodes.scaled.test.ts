@@ -1,10 +1,12 @@
 /** Through any node, a client reads what it has written, and never sees an offset go back. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { switchedHosts, whyNoSlowLinks } from "../cluster/support/hosts.ts";
 import { agreed } from "../cluster/support/judge.ts";
 import { lead } from "../cluster/support/servers.ts";
+import { patientArgs } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
 import { runsOf } from "../support/long.ts";
 import { unless } from "../support/skip.ts";
@@ -17,7 +19,7 @@ const rounds = runsOf(3);
 const text = { "content-type": "text/plain" };
 
 test("a follower and an observer that lag answer with everything that was acknowledged", options, async () => {
-  await withCluster({ nodes: 4, voters: 3, start: 3, network: switchedHosts }, async (cluster) => {
+  await withCluster({ nodes: 4, voters: 3, start: 3, network: switchedHosts, args: patientArgs }, async (cluster) => {
     const [leader, follower, observer] = [cluster.node("a"), cluster.node("c"), cluster.node("d")];
     const lagging = [follower, observer];
     let written = "first.";

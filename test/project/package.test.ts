@@ -23,7 +23,7 @@ const hasBusybox = unless(spawnSync("busybox", ["true"]).status === 0, "BusyBox 
 const hasTasks = unless(fs.existsSync("/proc/self/task"), "only Linux lists the threads of a process");
 
 /** Generous, because packing runs the build. */
-const timeout = 240_000;
+const timeout = 480_000;
 
 describe("the published package", needs(downloads.npmPackages), () => {
   test("is packed, and installed as the README says", { timeout }, () => {
@@ -79,14 +79,14 @@ describe("the published package", needs(downloads.npmPackages), () => {
     );
   });
 
-  test("starts where env has no options (BusyBox)", { ...hasBusybox, timeout: 60_000 }, () => {
+  test("starts where env has no options (BusyBox)", { ...hasBusybox, timeout }, () => {
     // The kernel passes everything after the interpreter as one argument.
     const [, interpreter, argument = ""] = /^#!(\S+) (.*)\n/.exec(fs.readFileSync(program, "utf8")) ?? [];
     assert.equal(interpreter, "/usr/bin/env");
     assert.equal(run("busybox", ["env", argument, program, "--version"], folder), `${manifest.version}\n`);
   });
 
-  test("has 16 threads for files, by default", { ...hasTasks, timeout: 60_000 }, async () => {
+  test("has 16 threads for files, by default", { ...hasTasks, timeout }, async () => {
     const threads = async (wrapper: readonly string[]) => {
       const node = await startNode({ data: path.join(folder, "threads"), program: [...wrapper, program] });
       const count = fs.readdirSync(`/proc/${node.pid}/task`).length;
@@ -97,19 +97,19 @@ describe("the published package", needs(downloads.npmPackages), () => {
     assert.equal(unset - (await threads(["env", "UV_THREADPOOL_SIZE=6"])), 10);
   });
 
-  test("prints its version and its commands", { timeout: 60_000 }, () => {
+  test("prints its version and its commands", { timeout }, () => {
     assert.equal(run(program, ["--version"], folder), `${manifest.version}\n`);
     const help = run(program, ["--help"], folder);
     for (const command of ["serve", "append", "read", "streams"]) assert.match(help, new RegExp(`^ +${command} `, "m"));
   });
 
-  test("reports a usage error in one line", { timeout: 60_000 }, () => {
+  test("reports a usage error in one line", { timeout }, () => {
     const { status, stderr } = spawned(program, ["append", "--no-such-flag"], folder);
     assert.equal(status, 2);
     assert.match(stderr, /^tailrace: .*--no-such-flag.*\n$/);
   });
 
-  test("has types for the library and the client", { timeout: 60_000 }, () => {
+  test("has types for the library and the client", { timeout }, () => {
     fs.writeFileSync(
       path.join(folder, "user.ts"),
       `import { createNode } from "tailrace";
@@ -147,11 +147,11 @@ describe("the published package", needs(downloads.npmPackages), () => {
     assert.equal(run("node", [path.join(folder, "library.js")], cwd), "one teapot\n\n[]\n");
   });
 
-  test("serves the console, appends and reads", { timeout: 60_000 }, async () => {
+  test("serves the console, appends and reads", { timeout }, async () => {
     await assertServes(program, path.join(folder, "data"));
   });
 
-  test("ignores a .env file of the current folder", { timeout: 60_000 }, async () => {
+  test("ignores a .env file of the current folder", { timeout }, async () => {
     // This invalid value would prevent the start.
     fs.writeFileSync(path.join(folder, ".env"), "TAILRACE_SHUTDOWN_GRACE=read-from-env-file\n");
     const there = ["sh", "-c", 'cd "$0" && exec "$@"', folder, program];
@@ -159,7 +159,7 @@ describe("the published package", needs(downloads.npmPackages), () => {
     assert.equal(await node.end("SIGTERM"), 0, node.output());
   });
 
-  test("loads as a library", { timeout: 60_000 }, () => {
+  test("loads as a library", { timeout }, () => {
     const script = `
       const { createNode } = await import("tailrace");
       const { createClient } = await import("tailrace/client");

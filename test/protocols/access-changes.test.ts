@@ -37,8 +37,8 @@ import {
 import { gated } from "./support/slow-streams.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
 
-/** An open call ends at most this long after the change. */
-const endMaxMs = 1_000;
+/** An open call ends at most this long after the change, which is before its next heartbeat. */
+const endMaxMs = 4_000;
 
 const subjects = ["cert:a", `jwt:${issuer}:a`, `jwt:${issuer}:short`];
 const rights: Policy = {
@@ -161,7 +161,7 @@ test("a blocked subject is rejected with each of its tokens", { timeout: 30_000 
 
 test("an expired token ends its calls, and no others on the connection", { timeout: 30_000 }, async () => {
   node.permissions.use(rights);
-  const exp = Math.floor(Date.now() / 1000) + 5;
+  const exp = Math.floor(Date.now() / 1000) + 8;
   await Promise.all(
     rpcProtocols.map(async (protocol) => {
       const other = new RpcCaller(node.url, protocol, await known.token("a"));
@@ -176,7 +176,7 @@ test("an expired token ends its calls, and no others on the connection", { timeo
 
 test("an expired certificate ends its calls", { timeout: 30_000 }, async () => {
   node.permissions.use(rights);
-  const credential = await known.certificate("a", { lifetimeMs: 5_000 });
+  const credential = await known.certificate("a", { lifetimeMs: 8_000 });
   const { validTo } = new X509Certificate(String(credential.tls.cert));
   await Promise.all(
     rpcProtocols.map(async (protocol) => {

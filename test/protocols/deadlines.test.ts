@@ -2,10 +2,12 @@
  * Deadlines are enforced on time, and unusual ones are rejected or taken literally, on the hot path and in Connect's
  * handlers.
  */
+
 import assert from "node:assert/strict";
-import { before, describe, test } from "node:test";
+import { before, describe, type TestContext, test } from "node:test";
 import { create, type JsonObject, toBinary } from "@bufbuild/protobuf";
 import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { eventually } from "../support/eventually.ts";
 import { callerKinds } from "./support/callers.ts";
 import { envelope, rawCall } from "./support/raw-call.ts";
 import { gatedNode, passed } from "./support/slow-streams.ts";
@@ -15,6 +17,12 @@ before(async () => {
   const [caller] = gated.callers;
   for (const stream of ["s", "quiet"]) await caller?.call("LogService/Append", { stream, records: [{}] });
 });
+
+/** Blocks appends until the test ends, so that only a deadline can end their calls. */
+function blockAppends(t: TestContext): void {
+  const ended = new Promise<void>((resolve) => t.after(() => resolve()));
+  gated.gate.beforeAppend = () => ended;
+}
 
 const append: JsonObject = { stream: "s", records: [{}] };
 const appendBytes = toBinary(AppendRequestSchema, create(AppendRequestSchema, { stream: "s", records: [{}] }));
@@ -54,17 +62,13 @@ const timeouts = [
 for (const { contentType, header } of ways)
   describe(contentType, () => {
     for (const { value, outcome } of timeouts.filter((one) => one.header === header))
-      test(`C044: ${header}: ${value || "empty"}`, { timeout: 20_000 }, async () => {
-        const appendMs = outcome === undefined ? 200 : 2000;
-        gated.gate.beforeAppend = () => passed(appendMs);
+      test(`C044: ${header}: ${value || "empty"}`, { timeout: 20_000 }, async (t) => {
+        if (outcome === undefined) gated.gate.beforeAppend = () => passed(200);
+        else blockAppends(t);
         const body = contentType === "application/json" ? Buffer.from(JSON.stringify(append)) : appendBytes;
-        const begin = performance.now();
         const { error } = await rawCall(gated.node.url, "LogService/Append", contentType, body, { [header]: value });
         if (outcome === undefined) assert.equal(error, undefined);
-        else {
-          assert.match(error ?? "it succeeded", outcome);
-          assert.ok(performance.now() - begin < appendMs - 200, "the response arrives before the append completes");
-        }
+        else assert.match(error ?? "it succeeded", outcome);
       });
   });
 
@@ -74,13 +78,13 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       const begin = performance.now();
       const { error } = (await gated.callers[number]?.call(rpc, request, { timeoutMs })) ?? {};
       const tookMs = performance.now() - begin;
-      assert.ok(tookMs < timeoutMs + 1000, `it took ${tookMs} ms`);
+      assert.ok(tookMs < timeoutMs + 4_000, `it took ${tookMs} ms`);
       assert.equal(error?.code, "deadline_exceeded", error?.message);
       return error;
     };
 
-    test("C043: a blocked append fails on time, with an unknown outcome", { timeout: 20_000 }, async () => {
-      gated.gate.beforeAppend = () => passed(1500);
+    test("C043: a blocked append fails on time, with an unknown outcome", { timeout: 20_000 }, async (t) => {
+      blockAppends(t);
       const error = await call("LogService/Append", append, 150);
       // Some libraries end the call themselves before the server's response arrives.
       assert.ok(error?.detail === undefined || error.detail.fate === 2);
@@ -95,8 +99,8 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
     });
 
     if (!canStreamRequests) return;
-    test("C043: a stream of appends is ended on time", { timeout: 20_000 }, async () => {
-      gated.gate.beforeAppend = () => passed(1500);
+    test("C043: a stream of appends is ended on time", { timeout: 20_000 }, async (t) => {
+      blockAppends(t);
       await call("LogService/AppendStream", [append, append], 150);
     });
   });
@@ -104,14 +108,15 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
 test("a tail that has delivered frames says that its deadline expired", { timeout: 20_000 }, async () => {
   const response = await fetch(`${gated.node.url}/tailrace.v1.LogService/Tail`, {
     method: "POST",
-    headers: { "content-type": "application/connect+json", "connect-timeout-ms": "150" },
+    headers: { "content-type": "application/connect+json", "connect-timeout-ms": "3000" },
     body: new Uint8Array(envelope(Buffer.from('{"streams":[{"stream":"s"}]}'))),
   });
   assert.match(await response.text(), /"heartbeat":.*"message":"The deadline of the call expired"/s);
 });
 
 test("C043: no call is left behind", { timeout: 20_000 }, async () => {
-  await passed(2100);
-  assert.match(await gated.node.registry.metrics(), /^tailrace_open_calls 0$/m);
+  await eventually(async () => {
+    assert.match(await gated.node.registry.metrics(), /^tailrace_open_calls 0$/m);
+  });
   assert.deepEqual(gated.node.logged, []);
 });

@@ -190,7 +190,7 @@ describe("a lifetime", () => {
   });
 
   test("deletes the stream with its cursors and groups, and frees its name", options, async () => {
-    const expiresAt = new Date(Date.now() + 3_000);
+    const expiresAt = new Date(Date.now() + 8_000);
     const stream = client.stream("e/fixed", { codec: text, expiresAt });
     const { streamId } = await stream.append("a");
     await stream.cursor("c").commit(1);
@@ -211,14 +211,14 @@ describe("a lifetime", () => {
     options,
     async () => {
       const names = ["read", "tailed", "described", "copied", "followed/1"];
-      for (const name of names) await append(`i/${name}`, "idle_ttl=2s", "a");
+      for (const name of names) await append(`i/${name}`, "idle_ttl=5s", "a");
       const stop = new AbortController();
       const readers = [
         valuesOf(client.stream("i/tailed").read({ follow: true, signal: stop.signal })),
         valuesOf(client.follow("i/followed/", { signal: stop.signal })),
       ];
       let isOver = false;
-      const witness = outlive(4).then(() => (isOver = true));
+      const witness = outlive(10).then(() => (isOver = true));
       await until(async () => {
         await rest("GET", "streams/i/read/records");
         await rest("GET", "streams/i/described");

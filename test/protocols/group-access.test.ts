@@ -160,14 +160,14 @@ describe("a dead-letter route", { timeout: 30_000 }, () => {
   }
 
   test("outlives the token that set it", { timeout: 30_000 }, async () => {
-    const { credential, expired } = await tokenOfAna(3);
+    const { credential, expired } = await tokenOfAna(6);
     assert.equal((await route(credential)).status, 200);
     await expired();
     assert.deepEqual(await outcome(), moved);
   });
 
   test("stays stopped after a revoked token would have expired", { timeout: 30_000 }, async () => {
-    const { credential, id, expired } = await tokenOfAna(4);
+    const { credential, id, expired } = await tokenOfAna(7);
     assert.equal((await route(credential)).status, 200);
     assert.equal((await route(ana)).status, 200);
     assert.equal((await rpc("AccessService/RevokeToken", { id }, ana)).status, 200);

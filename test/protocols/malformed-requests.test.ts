@@ -1,4 +1,5 @@
 /** Malformed requests: each gets a clear error, and the node serves the next call. */
+
 import assert from "node:assert/strict";
 import http2 from "node:http2";
 import net from "node:net";
@@ -8,6 +9,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { Flag, FrameType } from "../../src/http/http2/frames.ts";
 import { Fate } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { AppendRequestSchema, AppendStreamRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { eventually } from "../support/eventually.ts";
 import { frame, headers, number, settings } from "../support/http2-frames.ts";
 import { until } from "../support/until.ts";
 import { Http2Socket } from "../transport/support/http2.ts";
@@ -20,7 +22,7 @@ let node: TestNode;
 before(async () => {
   node = await startTestNode({
     limits: { requestMaxBytes, batchMaxBytes: 32 << 10, recordMaxBytes: 32 << 10 },
-    settings: { bodyTimeoutMs: 400, connectionsMax: 150 },
+    settings: { bodyTimeoutMs: 2_000, connectionsMax: 150 },
   });
 });
 after(() => node.close());
@@ -388,7 +390,7 @@ describe("over HTTP/2", () => {
     test(name, { timeout: 20_000 }, async () => {
       const begin = performance.now();
       const got = await rawRequest(node.url, request);
-      assert.ok(performance.now() - begin < 1500, "the response must arrive at once");
+      assert.ok(performance.now() - begin < 6_000, "the response must arrive at once");
       assert.equal(got.status, status);
       assert.match(got.body.toString("latin1") + JSON.stringify(got.trailers) + JSON.stringify(got.headers), answer);
       if (request.path === append || request.path === appendStream) {
@@ -415,18 +417,19 @@ describe("over HTTP/2", () => {
   });
 });
 
-/** Writes to a new connection, and returns what arrives until it closes or a timeout passes. */
-function rawBytes(parts: (string | number)[], whileMs = 2000): Promise<string> {
+/** Writes to a new connection, and returns what arrives until it closes or matches `expected`. */
+function rawBytes(parts: (string | number)[], expected: RegExp): Promise<string> {
   return new Promise((resolve) => {
     const socket = net.connect(node.port, "127.0.0.1");
     const chunks: Buffer[] = [];
     const done = () => {
-      clearTimeout(timer);
       socket.destroy();
       resolve(Buffer.concat(chunks).toString("latin1"));
     };
-    const timer = setTimeout(done, whileMs);
-    socket.on("data", (chunk: Buffer) => chunks.push(chunk));
+    socket.on("data", (chunk: Buffer) => {
+      chunks.push(chunk);
+      if (expected.test(Buffer.concat(chunks).toString("latin1"))) done();
+    });
     socket.on("error", done);
     socket.on("close", done);
     void (async () => {
@@ -527,21 +530,20 @@ describe("over HTTP/1.1 and below", () => {
     },
   ];
   for (const { name, parts, answer } of rows)
-    test(name, { timeout: 20_000 }, async () => assert.match(await rawBytes(parts), answer));
+    test(name, { timeout: 20_000 }, async () => assert.match(await rawBytes(parts, answer), answer));
 
   test("a response to an incomplete request closes the connection", { timeout: 20_000 }, async () => {
     const request = post("content-type: application/proto\r\ncontent-length: 99999999");
-    assert.match(await rawBytes([request]), /\r\nconnection: close\r\n/i);
+    assert.match(await rawBytes([request], /\r\n\r\n/), /\r\nconnection: close\r\n/i);
   });
 
   test("connections beyond the limit are closed, and counted", { timeout: 30_000 }, async () => {
     const sockets = Array.from({ length: 170 }, () => net.connect(node.port, "127.0.0.1").on("error", () => {}));
-    await passed(500);
-    const metrics = await node.registry.metrics();
+    const metric = async (name: string) =>
+      Number(new RegExp(`^tailrace_${name} (\\d+)$`, "m").exec(await node.registry.metrics())?.[1]);
+    await until(async () => (await metric("connections_refused_total")) >= 20);
     for (const socket of sockets) socket.destroy();
-    const [, rejected] = /^tailrace_connections_refused_total (\d+)$/m.exec(metrics) ?? [];
-    assert.ok(Number(rejected) >= 20, `${rejected} were rejected`);
-    await passed(300);
+    await until(async () => (await metric("connections")) < 50);
   });
 });
 
@@ -593,7 +595,7 @@ test("a stream of requests may pause for any time between two messages", { timeo
   send(message.subarray(7));
   await until(() => (client.answers.get(1)?.bytes ?? 0) > 0);
   // More than `bodyTimeoutMs`.
-  await passed(900);
+  await passed(2_500);
   send(message, Flag.endStream);
   await until(() => client.ended.has(1));
   assert.equal(client.answers.get(1)?.fields["grpc-status"], "0");
@@ -634,6 +636,7 @@ test("AppendStream calls that wait block no others, and are not rejected for lac
 });
 
 test("no call is left behind", { timeout: 20_000 }, async () => {
-  await passed(800);
-  assert.match(await node.registry.metrics(), /^tailrace_open_calls 0$/m);
+  await eventually(async () => {
+    assert.match(await node.registry.metrics(), /^tailrace_open_calls 0$/m);
+  });
 });

@@ -1,4 +1,5 @@
 /** ListStreams as a tree of prefixes and as a search, and the replicas of streams. */
+
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
@@ -9,6 +10,7 @@ import type { Streams } from "../../src/stream/types.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { rest } from "../cluster/support/rest-calls.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "../support/with-cluster.ts";
 import { Credentials, RpcCaller, type SecuredNode, startSecuredNode } from "./support/secured-node.ts";
@@ -145,11 +147,15 @@ test("a node without a replica names a stream's voters and leader, and the voter
     const replicasAt = async (at: number, name: string) =>
       (await rest(cluster.node(at), "GET", `streams/${name}`)).replicas;
     await until(async () => (await replicasAt(0, "three")).leader !== "");
-    assert.deepEqual((await replicasAt(0, "three")).voters, ["n0", "n1", "n2"]);
+    await eventually(async () => {
+      assert.deepEqual((await replicasAt(0, "three")).voters, ["n0", "n1", "n2"]);
+    });
     const { leader } = await replicasAt(0, "a/one");
     const holder = Number(leader.slice(1));
     const other = (holder + 1) % 3;
-    assert.deepEqual(await replicasAt(other, "a/one"), { voters: [leader], leader });
+    await eventually(async () => {
+      assert.deepEqual(await replicasAt(other, "a/one"), { voters: [leader], leader });
+    });
 
     const list = async (request: JsonObject) => {
       const headers = { "content-type": "application/json" };
@@ -157,7 +163,9 @@ test("a node without a replica names a stream's voters and leader, and the voter
       return JSON.parse(await (await fetch(url, { method: "POST", headers, body: JSON.stringify(request) })).text());
     };
     assert.deepEqual((await list({ fold: true })).prefixes, [{ prefix: "a/", streams: "1" }]);
-    assert.deepEqual((await list({ nameContains: "ONE" })).streams[0].replicas, { voters: [leader], leader });
+    await eventually(async () => {
+      assert.deepEqual((await list({ nameContains: "ONE" })).streams[0].replicas, { voters: [leader], leader });
+    });
 
     await cluster.node(holder).end("SIGKILL");
     const [{ state, replicas }] = (await list({ prefix: "a/" })).streams;

@@ -144,7 +144,7 @@ test("a watch shows what the caller may read, and ends when the caller loses a p
   permissions.use({ ...reading("mine/*"), blocked: ["cert:a"] });
   assert.match((await unaffected.ended).error?.message ?? "", /blocks "cert:a"/);
 
-  const expiring = await known.token("a", { exp: Math.ceil(Date.now() / 1000) + 3 });
+  const expiring = await known.token("a", { exp: Math.ceil(Date.now() / 1000) + 6 });
   const { ended } = await watch(callerOf(url, "gRPC", expiring), {});
   assert.equal((await ended).error?.code, "unauthenticated");
 });

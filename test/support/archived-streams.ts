@@ -2,11 +2,13 @@
  * Helpers for the tests of the archive's commands and gate.
  * @module
  */
+
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { filesIn } from "./backups.ts";
+import { eventually } from "./eventually.ts";
 import { until } from "./until.ts";
 
 /** Arguments of `serve` for an archive that acts within seconds. */
@@ -25,7 +27,11 @@ export async function fillSegments(url: string, name: string, records = 14): Pro
 
 /** Gives a stream of `fillSegments` a local retention, and waits until it has left the node's disk as far as it will. */
 export async function archiveSegments(url: string, name: string): Promise<void> {
-  await withClient(url, ({ streams }) => streams.updateStream({ name, settings: localRetention }));
+  await withClient(url, async ({ streams }) => {
+    // The first use of an archive must be retried if its claim is slow.
+    await eventually(() => streams.updateStream({ name, settings: localRetention }));
+    await until(async () => ((await streams.getStream({ name })).stream?.archive?.endOffset ?? 0n) >= 12n);
+  });
   await untilEvicted(url, name);
 }
 

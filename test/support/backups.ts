@@ -2,6 +2,7 @@
  * Helpers for the tests of `tailrace backup` and `tailrace restore`.
  * @module
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -9,8 +10,8 @@ import { after, afterEach, beforeEach } from "node:test";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { runCli } from "./cli.ts";
 import { temporaryFolder } from "./data-folder.ts";
+import { eventually } from "./eventually.ts";
 import { cliCommand, type NodeProcess, type ServerProcess, startNode } from "./node-process.ts";
-import { repository, unpackReleased } from "./released.ts";
 import { until } from "./until.ts";
 
 /** Folders and nodes for the calling file. A node ends with the test that started it, or else with the file. */
@@ -53,15 +54,7 @@ export function backupScene() {
     return Object.assign(node, { data, client });
   }
 
-  /** The command line of a released version. */
-  function releasedProgram(commit: string): string[] {
-    const sources = newPath();
-    fs.mkdirSync(sources);
-    unpackReleased(sources, commit);
-    return [path.join(repository, "node_modules/.bin/bun"), path.join(sources, "src/cli/main.ts")];
-  }
-
-  return { newPath, start, startWithArchive, restored, releasedProgram, running };
+  return { newPath, start, startWithArchive, restored, running };
 }
 
 export function filesIn(folder: string): string[] {
@@ -120,7 +113,8 @@ export async function fillArchived(client: Tailrace, name: string, records: numb
 }
 
 export async function archiveAll({ services: { streams } }: Tailrace, name: string): Promise<void> {
-  await streams.updateStream({ name, settings: { localRetentionBytes: 1n << 20n } });
+  // The first use of an archive must be retried if its claim is slow.
+  await eventually(() => streams.updateStream({ name, settings: { localRetentionBytes: 1n << 20n } }));
   await until(async () => {
     const { archive, highWatermark = 0n } = (await streams.getStream({ name })).stream ?? {};
     return archive !== undefined && archive.localStart >= highWatermark - 7n && archive.endOffset >= highWatermark - 3n;

@@ -10,7 +10,7 @@ import { getSecurely } from "./certificates.ts";
 import { runtimeCommand } from "./runtime.ts";
 import { pauseInWait, unmetConditions } from "./until.ts";
 
-const defaultStartMaxMs = 60_000;
+const defaultStartMaxMs = 120_000;
 /** Limit for the retained output, in characters. The newest is kept. */
 const outputMax = 1_000_000;
 const crashSignals = ["SIGABRT", "SIGBUS", "SIGILL", "SIGSEGV", "SIGTRAP"];
@@ -34,7 +34,7 @@ export interface ServerProcessOptions {
   readonly env?: NodeJS.ProcessEnv;
   /** The signal that the process gets if it still runs when the tests end. Default: SIGKILL. */
   readonly lastSignal?: "SIGKILL" | "SIGTERM";
-  /** The time limit of `until` and `ready`. Default: a minute. */
+  /** The time limit of `until` and `ready`. Default: two minutes. */
   readonly startMaxMs?: number;
   /** The pause between their checks. By default it grows with the wait. */
   readonly pollMs?: number;
@@ -213,6 +213,8 @@ export async function startNode(options: NodeProcessOptions): Promise<NodeProces
     const address = /https?:\/\/(?:\[[0-9a-f:]+\]|[\w.-]+):[1-9]\d*(?![\d/])/;
     const url = await node.until("it listened", () => address.exec(node.output())?.[0]);
     await (prints === undefined ? node.ready(url, ca) : node.untilPrinted(prints));
+    // The log of the start may arrive after the response.
+    if (prints === undefined && program === cliCommand) await node.untilPrinted("Ready at");
     return Object.assign(node, { url });
   } catch (error) {
     await node.end("SIGKILL");

@@ -2,10 +2,12 @@
  * Runs our programs, such as the command line, on each runtime. Bun and Deno run the sources, and Node runs a bundle.
  * @module
  */
+
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
+import { isLong } from "./long.ts";
 import { cliCommand } from "./node-process.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -37,6 +39,9 @@ const cli = "src/cli/main.ts";
 export const runtimePrograms = programsOf(cli).map((each) =>
   each.runtime === "bun" ? { ...each, program: cliCommand } : each,
 );
+
+/** For a scaled file that starts many nodes. Deno starts slowly, so it runs only in the long tier. */
+export const scaledPrograms = runtimePrograms.filter(({ runtime }) => isLong || runtime !== "deno");
 
 /** Bundles the program for Node, which is ten times as fast as compiling it. `removeCompiled` deletes it. */
 export function compileForNode(source = cli, outdir = compiled): void {

@@ -8,8 +8,6 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "./data-folder.ts";
 
-const bundling = "npx bun build page.ts --target=browser --minify --outfile=page.js";
-
 const root = fileURLToPath(new URL("../../", import.meta.url));
 
 /** Creates a folder in which `tailrace/client` can be imported. */
@@ -40,7 +38,7 @@ export function linkPackages(folder: string, names: readonly string[], from = ro
 /** Bundles the code of a page in the application's folder. Returns the script. */
 export function bundlePage(folder: string, code: string): string {
   fs.writeFileSync(path.join(folder, "page.ts"), code);
-  const [command = "", ...args] = bundling.split(" ");
-  execFileSync(command, args, { cwd: folder });
+  const args = ["build", "page.ts", "--target=browser", "--minify", "--outfile=page.js"];
+  execFileSync(path.join(root, "node_modules/.bin/bun"), args, { cwd: folder });
   return fs.readFileSync(path.join(folder, "page.js"), "utf8");
 }

@@ -22,8 +22,9 @@ export interface WorkerOptions {
 }
 
 export function bundleWorker(source: URL): string {
-  const args = ["bun", "build", fileURLToPath(source), "--target=browser"];
-  return execFileSync("npx", args, { maxBuffer: 64 << 20, encoding: "utf8" });
+  const bun = fileURLToPath(new URL("../../node_modules/.bin/bun", import.meta.url));
+  const args = ["build", fileURLToPath(source), "--target=browser"];
+  return execFileSync(bun, args, { maxBuffer: 64 << 20, encoding: "utf8" });
 }
 
 export async function startWorker(options: WorkerOptions): Promise<ServerProcess & { readonly url: string }> {

@@ -2,12 +2,14 @@
  * Web pages in Chromium.
  * @module
  */
+
 import { spawnSync } from "node:child_process";
 import * as http from "node:http";
 import type { AddressInfo } from "node:net";
 import { type Browser, chromium, type Page } from "playwright-core";
 import { isLong } from "../../support/long.ts";
 import { unless } from "../../support/skip.ts";
+import { waitMaxMs } from "../../support/until.ts";
 import { bundlePage, createWebApp } from "../../support/web-app.ts";
 
 /** The headless shell is Chromium without its user interface, and opens a page with a quarter of the CPU time. */
@@ -44,6 +46,7 @@ export async function startPages(options: { script?: string; token?: () => strin
   const browser = await launchChromium();
   // The browser doesn't know the authority of the nodes' certificates.
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
+  context.setDefaultTimeout(waitMaxMs);
   const pages: Pages = {
     script,
     origin: `http://${hosts[0]}:${port}`,

@@ -15,6 +15,8 @@ if (mode === "block") {
   const send = fetch;
   globalThis.fetch = ((...call: Parameters<typeof fetch>) => sleep(0).then(() => send(...call))) as typeof fetch;
 }
+// These modes must never lose a lease, even on a busy machine.
+const [jobMs, leaseMs] = mode === "block" || mode === "microtask" ? [1_200, 8_000] : [500, 2_000];
 const tailrace = connect(url);
 await tailrace.stream(stream, { codec: text }).work(
   "billing",
@@ -25,10 +27,10 @@ await tailrace.stream(stream, { codec: text }).work(
     } else {
       if (mode === "microtask") await Promise.resolve();
       if (mode === "timer") await sleep(20);
-      block(500);
+      block(jobMs);
     }
     console.log(`done ${value}`);
   },
-  { leaseMs: { crash: 1_000, crowded: 30_000 }[mode] ?? 2_000, onError: (error) => console.log(`${error}`) },
+  { leaseMs: { crash: 3_000, crowded: 30_000 }[mode] ?? leaseMs, onError: (error) => console.log(`${error}`) },
 );
 await tailrace.close();

@@ -2,11 +2,13 @@
  * The console in Chromium.
  * @module
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { createRequire } from "node:module";
 import type { AxeResults } from "axe-core";
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
+import { eventually } from "../../support/eventually.ts";
 import { isLong } from "../../support/long.ts";
 import { waitMaxMs } from "../../support/until.ts";
 
@@ -36,7 +38,7 @@ export async function withConsole(
 ): Promise<void> {
   // The browser doesn't know the authority of the nodes' certificates.
   const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: desktop, ...options });
-  context.setDefaultTimeout(waitMaxMs / 3);
+  context.setDefaultTimeout(waitMaxMs);
   const page = await context.newPage();
   const faults: string[] = [];
   page.on("pageerror", (error) => faults.push(error.stack ?? error.message));
@@ -98,8 +100,11 @@ export async function checkLooks(page: Page, name: string): Promise<void> {
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
     await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
     if (folder !== undefined) await page.screenshot({ path: `${folder}/${name}-${suffix}.png`, fullPage: true });
-    const width = await page.evaluate(() => document.documentElement.scrollWidth);
-    assert.ok(width <= viewport.width, `${name} is ${width} pixels wide on a screen of ${viewport.width}`);
+    // Charts follow a new size a frame later.
+    await eventually(async () => {
+      const width = await page.evaluate(() => document.documentElement.scrollWidth);
+      assert.ok(width <= viewport.width, `${name} is ${width} pixels wide on a screen of ${viewport.width}`);
+    });
     if (!isLong && suffix !== chosen) continue;
     const { violations } = await page.evaluate<AxeResults>("axe.run({ resultTypes: ['violations'], preload: false })");
     const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");

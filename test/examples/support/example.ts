@@ -104,7 +104,8 @@ export function testExample({ language, folder, download, variables, program, wo
 
     test("appends each line once, and tails without a gap, while leaders are stopped", options, async () => {
       let lines = 1;
-      await appendByHttp(urls()[0], "line 0");
+      await using tailrace = connect(urls());
+      await tailrace.stream(stream, { codec: text }).append("line 0");
       const leader = await leaderOf(urls());
       const others = urls().filter((url) => url !== leader);
       const linesMax = lines + 3 * linesPerLeader;

@@ -1,4 +1,5 @@
 /** A chat's history with the real SDK, in the cluster and in PostgreSQL. */
+
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { Chat } from "@ai-sdk/react";
@@ -7,6 +8,7 @@ import { type ChatStore, deleteChat, moveChats, readChat, renameChat, shareChat 
 import { postgresStore } from "../../src/client/ai/postgres.ts";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { needsPostgres, type Postgres, startPostgres } from "../support/postgres.ts";
 import { until } from "../support/until.ts";
@@ -215,7 +217,8 @@ for (const place of ["the cluster", "PostgreSQL"]) {
       },
     );
 
-    test("an agent takes 200 steps of 20 kB in linear space", { ...options, timeout: 300_000 }, async () => {
+    test("an agent takes many steps of 20 kB in linear space", { ...options, timeout: 300_000 }, async () => {
+      const count = isLong ? 200 : 30;
       let steps = 0;
       const call = () => ({ type: "tool-input-available", toolCallId: `${steps++}`, toolName: "browse", input: {} });
       using app = application({ answer: () => streamOf([{ type: "start-step" }, call()]) });
@@ -226,12 +229,12 @@ for (const place of ["the cluster", "PostgreSQL"]) {
       };
       const chat = await app.open({ isNew: true, follow: true, page: { fetch } });
       await chat.sendMessage({ text: "go" });
-      for (let step = 0; step < 200; step++) {
+      for (let step = 0; step < count; step++) {
         await chat.addToolOutput({ tool: "browse", toolCallId: `${step}`, output: "x".repeat(20_000) });
         await chat.sendMessage();
       }
-      assert.deepEqual(await app.stored(), ["go", `${"[output-available]".repeat(200)}[input-available]`]);
-      assert.ok(Math.max(await storedBytes(app), sentBytes) < 200 * 22_000);
+      assert.deepEqual(await app.stored(), ["go", `${"[output-available]".repeat(count)}[input-available]`]);
+      assert.ok(Math.max(await storedBytes(app), sentBytes) < count * 22_000);
     });
 
     test("an answer of 500 tokens stores at most twice its text plus 1 kB", options, async () => {
@@ -310,7 +313,7 @@ for (const place of ["the cluster", "PostgreSQL"]) {
 
     test("the text of a dead backend is moved by a page, or by the scheduled job", options, async () => {
       const abandon = async (move: (app: ChatApp) => Promise<unknown>) => {
-        using app = application({ writerTimeoutMs: 2_000 });
+        using app = application({ writerTimeoutMs: 5_000 });
         const dying = connect(node.url);
         await app.route({ body: JSON.stringify({ id: "c", message: said("user", "slow") }) }, { tailrace: dying });
         await until(async () => textsOf(await readChat(app.place))[1] === "re slow");

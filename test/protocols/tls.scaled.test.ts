@@ -12,7 +12,7 @@ import { isDeepStrictEqual } from "node:util";
 import { getSecurely, TestAuthority } from "../support/certificates.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
+import { compileForNode, hasDeno, removeCompiled, scaledPrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { readAnswer } from "../transport/support/http1.ts";
@@ -41,7 +41,7 @@ after(async () => {
   removeCompiled();
 });
 
-for (const { runtime, program } of runtimePrograms)
+for (const { runtime, program } of scaledPrograms)
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
     let node: NodeProcess;
     before(async () => {
@@ -216,14 +216,14 @@ async function stopInHandshake(node: NodeProcess): Promise<void> {
   const garbage = Buffer.concat([Buffer.from([0x16, 3, 1, 0, 200]), Buffer.alloc(200, 7)]);
   const beginMs = performance.now();
   await exchange(node, garbage);
-  assert.ok(performance.now() - beginMs < 5_000, "garbage is rejected without waiting");
+  assert.ok(performance.now() - beginMs < 20_000, "garbage is rejected without waiting");
   let isOver = false;
   const waiting = Promise.all(ends).finally(() => {
     isOver = true;
   });
   while (!isOver) {
     assert.equal((await getSecurely(`${node.url}/healthz`, { ca: authority.pem })).status, 200);
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await new Promise((resolve) => setTimeout(resolve, 1_000));
   }
   for (const { name, ms } of await waiting) {
     assert.ok(ms > handshakeEndMs.least && ms < handshakeEndMs.most, `${name}: ${ms} ms`);

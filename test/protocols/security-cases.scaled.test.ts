@@ -13,7 +13,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { frame } from "../support/http2-frames.ts";
 import { encodePart, KeyServer, signingKey } from "../support/key-server.ts";
 import { startNode } from "../support/node-process.ts";
-import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
+import { compileForNode, hasDeno, removeCompiled, scaledPrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { Http2Socket } from "../transport/support/http2.ts";
@@ -95,7 +95,7 @@ describe("C105: a request with large headers is rejected, and others on its conn
   before(() => compileForNode());
   after(removeCompiled);
 
-  for (const { runtime, program } of runtimePrograms) {
+  for (const { runtime, program } of scaledPrograms) {
     test(`on ${runtime}`, {
       timeout: 60_000,
       ...unless(runtime !== "deno" || hasDeno, "npm did not install Deno"),

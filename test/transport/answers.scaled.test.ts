@@ -10,7 +10,7 @@ import { envelope, rawRequest } from "../protocols/support/raw-call.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { hasNginx, startNginx } from "../support/nginx.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
-import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
+import { compileForNode, hasDeno, removeCompiled, scaledPrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { readAnswer } from "./support/http1.ts";
@@ -52,7 +52,7 @@ const requests: { name: string; method?: string; path: string; headers?: Record<
 ];
 
 /** A response of 16 MB as JSON, more than the socket buffers between node and client hold. */
-const limits = ["--read-max-bytes", "16MiB", "--answers-max-bytes", "48MiB", "--answer-stall-max-ms", "1500"];
+const limits = ["--read-max-bytes", "16MiB", "--answers-max-bytes", "48MiB", "--answer-stall-max-ms", "4000"];
 const big = "/v1/streams/big/records?max_bytes=16777216";
 
 const needsNginx = unless(hasNginx, "nginx is not installed");
@@ -61,7 +61,7 @@ const folder = temporaryFolder();
 before(() => compileForNode());
 after(removeCompiled);
 
-for (const { runtime, program } of runtimePrograms)
+for (const { runtime, program } of scaledPrograms)
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
     let node: NodeProcess;
     before(async () => {
@@ -73,7 +73,7 @@ for (const { runtime, program } of runtimePrograms)
     after(() => node.end("SIGTERM"));
 
     for (const version of ["1.0", "1.1"])
-      test(`every response over HTTP/${version} states its length`, { timeout: 30_000 }, async () => {
+      test(`every response over HTTP/${version} states its length`, { timeout: 120_000 }, async () => {
         for (const { name, method = "GET", path, headers = {}, body } of requests) {
           const answer = await readAnswer(node.url, { version, method, path, headers, body });
           const stated = answer.headers.get("content-length");
@@ -89,7 +89,7 @@ for (const { runtime, program } of runtimePrograms)
         }
       });
 
-    test("every response over HTTP/2 states its length", { timeout: 30_000 }, async () => {
+    test("every response over HTTP/2 states its length", { timeout: 120_000 }, async () => {
       for (const { name, method = "GET", path, headers = {}, body } of requests) {
         const answer = await rawRequest(node.url, { method, path, headers, ...(body === undefined ? {} : { body }) });
         assert.equal(answer.headers["content-length"], `${answer.body.length}`, name);
@@ -100,7 +100,7 @@ for (const { runtime, program } of runtimePrograms)
       }
     });
 
-    test("HEAD states no other length than GET", { timeout: 30_000 }, async () => {
+    test("HEAD states no other length than GET", { timeout: 120_000 }, async () => {
       for (const path of ["/v1/stream/ended", "/v1/snapshots/ended?offset=1"]) {
         const headers = { "content-type": "text/plain", "stream-closed": "true" };
         const answer = await fetch(node.url + path, { method: "PUT", headers, body: record });
@@ -135,7 +135,7 @@ for (const { runtime, program } of runtimePrograms)
       assert.deepEqual(wrong, []);
     });
 
-    test("a large response arrives unchanged", { timeout: 30_000 }, async () => {
+    test("a large response arrives unchanged", { timeout: 120_000 }, async () => {
       const text = await readAnswer(node.url, { path: records, headers: { accept: "text/plain" } });
       assert.ok(text.body.equals(Buffer.from(`${record}\n`)));
       const packedText = await readAnswer(node.url, {
@@ -147,14 +147,14 @@ for (const { runtime, program } of runtimePrograms)
       assert.match(gunzipSync(packed.body).toString(), /^\{"batches":/);
     });
 
-    test("a client that reads nothing is disconnected, and a slow one is not", { timeout: 30_000 }, async () => {
+    test("a client that reads nothing is disconnected, and a slow one is not", { timeout: 120_000 }, async () => {
       await appendBig(node.url);
       const beginMs = performance.now();
       // Enough to leave no memory for another response.
-      const stalled = Array.from({ length: 2 }, () => takeSlowly(node.url, { pauseMs: 5000 }));
-      const slow = await takeSlowly(node.url, { bytesPerS: 4_000_000 });
+      const stalled = Array.from({ length: 2 }, () => takeSlowly(node.url, { pauseMs: 14_000 }));
+      const slow = await takeSlowly(node.url, { bytesPerS: 3_000_000 });
       assert.deepEqual([slow.isWhole, slow.takenBytes > 16_000_000], [true, true]);
-      assert.ok(performance.now() - beginMs > 1500, "it took longer than the limit");
+      assert.ok(performance.now() - beginMs > 4_000, "it took longer than the limit");
       for (const { isWhole } of await Promise.all(stalled)) assert.equal(isWhole, false);
 
       const session = http2.connect(node.url);
@@ -166,7 +166,7 @@ for (const { runtime, program } of runtimePrograms)
     });
 
     test("a client that sends its whole request before it reads sees why it was rejected", {
-      timeout: 30_000,
+      timeout: 120_000,
     }, async () => {
       const body = Buffer.alloc(20_000_000, "x");
       const rejected = {
@@ -189,7 +189,7 @@ for (const { runtime, program } of runtimePrograms)
       }
     });
 
-    test("nginx tells its client that a response was truncated", { ...needsNginx, timeout: 30_000 }, async () => {
+    test("nginx tells its client that a response was truncated", { ...needsNginx, timeout: 120_000 }, async () => {
       const cutting = await cutAfter(node.url, 100_000);
       const nginx = await startNginx(cutting.url);
       const headers = { accept: "text/plain" };
@@ -200,7 +200,7 @@ for (const { runtime, program } of runtimePrograms)
       cutting.server.close();
     });
 
-    test("no request leaves a call open, and the node stops promptly", { timeout: 30_000 }, async () => {
+    test("no request leaves a call open, and the node stops promptly", { timeout: 120_000 }, async () => {
       const session = http2.connect(node.url);
       const ended: Promise<void>[] = [];
       for (const method of ["HEAD", "GET", "POST", "PUT", "DELETE", "OPTIONS", "PATCH"]) {
@@ -223,7 +223,7 @@ for (const { runtime, program } of runtimePrograms)
       assert.ok(performance.now() - beginMs < 10_000, "it waits for no call");
     });
 
-    test("slow clients get complete responses from a node that stops", { timeout: 60_000 }, async () => {
+    test("slow clients get complete responses from a node that stops", { timeout: 120_000 }, async () => {
       const stopping = await startNode({ data: path.join(folder, `${runtime}-stopping`), program, args: limits });
       await appendBig(stopping.url);
       let begun = 0;

@@ -12,7 +12,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { keySetText, signingKey } from "../support/key-server.ts";
 import { startNode } from "../support/node-process.ts";
 import { type OpensslRequest, opensslCertificate, pemOf, withOpenssl } from "../support/openssl.ts";
-import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
+import { compileForNode, hasDeno, removeCompiled, scaledPrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import {
@@ -66,7 +66,7 @@ async function dataWithPolicy(folder: string): Promise<string> {
   return data;
 }
 
-for (const { runtime, program } of runtimePrograms) {
+for (const { runtime, program } of scaledPrograms) {
   const options = { ...withOpenssl, ...unless(runtime !== "deno" || hasDeno, "Deno is not installed"), timeout };
 
   test(`on ${runtime}, trust in a root narrows to one of its intermediate authorities`, options, async () => {

@@ -65,6 +65,15 @@ describe("a request for a leader", () => {
     }
   });
 
+  test("stays at the first voter of a new stream while the votes are slow", async () => {
+    const { group, answers, lead, pass } = setUp(["here", "b", "c"]);
+    Object.assign(group.replica ?? {}, { isNew: true });
+    const response = lead({ repeats: false, here: say("here") });
+    await pass(250);
+    group.lead();
+    assert.deepEqual([await response, answers.asked], ["here", []]);
+  });
+
   test("waits for the next leader if the leader's log is corrupt, unless that is the only replica", async () => {
     const corrupt = fail(new TailraceError("damaged", { what: "Cannot append", why: "bit rot", todo: "Repair it" }));
     const replicated = setUp(["a", "b", "c"]);

@@ -99,6 +99,8 @@ export type Failure =
 
 /** A follower that learns of no leader within this time tries the other nodes. */
 const askOthersAfterMs = 200;
+/** The first voter of a new group waits longer: unless its election times out, no other node can lead. */
+const firstElectionMaxMs = 1_500;
 /** These attempts take half a second, in which a dormant group usually wakes. */
 const holderAttempts = 6;
 const successorMaxWaitMs = 1_000;
@@ -295,7 +297,7 @@ export class LeaderRoute {
 
   /** The node to ask next; undefined if no node is found in time. */
   async #find(endMs: number, attempt: number, repeats: boolean): Promise<string | undefined> {
-    const { clock, isAlive, waits } = this.#context;
+    const { clock, holders, isAlive, peers, waits } = this.#context;
     const { replica } = this.#group;
     replica?.requestLeader();
     const leftMs = () => Math.max(endMs - clock.monotonicMs(), 0);
@@ -304,7 +306,9 @@ export class LeaderRoute {
     const found = likely() ?? this.#remembered;
     if (found !== undefined) return found;
     if (this.#hasVotingReplica) {
-      await waits.until(() => likely() !== undefined, this.onLeadership, Math.min(leftMs(), askOthersAfterMs));
+      const isFirstVoter = attempt === 0 && replica?.isNew && holders(this.#group.id)[0] === peers.self;
+      const maxMs = isFirstVoter ? firstElectionMaxMs : askOthersAfterMs;
+      await waits.until(() => likely() !== undefined, this.onLeadership, Math.min(leftMs(), maxMs));
     }
     const known = likely();
     if (known !== undefined || waits.isEnded) return known;

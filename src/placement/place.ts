@@ -4,6 +4,10 @@
  */
 import type { NodeId } from "../raft/types.ts";
 import { type Candidates, countInRegion, isAlive, type Load, lowestRanked, replicaCount } from "./candidates.ts";
+import { ringMinReplicas, ringOf } from "./ring.ts";
+
+/** A node that is one step further from the leader becomes its follower only if it holds this many replicas fewer. */
+const replicasPerStep = 12;
 
 export interface PlaceRequest extends Candidates {
   /** The replication factor, or 0 for the default. It is capped at the number of voters. */
@@ -14,8 +18,8 @@ export interface PlaceRequest extends Candidates {
 
 /**
  * Returns the nodes of a new group, with its preferred leader first: by default the live node that leads fewest. Each
- * further node comes from the region that has the fewest replicas of this group. Ties go to the node that holds the
- * fewest replicas overall. Dead nodes are chosen last. They get their replica when they come back.
+ * further node comes from the region that has the fewest replicas of this group. Ties go to the leader's neighbours
+ * (`ring.ts`), and to nodes with few replicas. Dead nodes are chosen last. They get their replica when they come back.
  */
 export function place(request: PlaceRequest, chosenLeader?: NodeId): readonly NodeId[] {
   const { factor, voters, load } = request;
@@ -25,8 +29,11 @@ export function place(request: PlaceRequest, chosenLeader?: NodeId): readonly No
     chosenLeader ?? lowestRanked(voters, (node) => [isAlive(request, node) ? 0 : 1, leaders(node), replicas(node)]);
   if (leader === undefined) return [];
   const nodes = [leader];
+  const distance = ringOf(request);
+  // rule follow-neighbours: otherwise each node would replicate with all others, in small messages
+  const stepCost = replicas(leader) < ringMinReplicas ? 0 : replicasPerStep;
   while (nodes.length < replicaCount(factor, voters.length)) {
-    const next = nextReplica(request, nodes, replicas);
+    const next = nextReplica(request, nodes, (node) => [replicas(node) + stepCost * distance(leader, node)]);
     if (next === undefined) break;
     nodes.push(next);
   }
@@ -51,16 +58,17 @@ export function loadsOf(
 /**
  * The best node for one more replica of a group that is placed on `nodes`. Undefined if every voter already has a
  * replica.
+ * @param rank Decides between nodes that are equally safe.
  */
 export function nextReplica(
   cluster: Candidates,
   nodes: readonly NodeId[],
-  replicas: (node: NodeId) => number,
+  rank: (node: NodeId) => readonly number[],
 ): NodeId | undefined {
   const others = cluster.voters.filter((node) => !nodes.includes(node));
   return lowestRanked(others, (node) => [
     isAlive(cluster, node) ? 0 : 1,
     countInRegion(cluster, nodes, node),
-    replicas(node),
+    ...rank(node),
   ]);
 }

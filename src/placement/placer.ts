@@ -46,8 +46,10 @@ export class Placer {
     const live = voters.filter((node) => isAlive(request, node));
     const meanRate = live.reduce((sum, node) => sum + this.#rateOf(node), 0) / live.length;
     const replicas = (node: NodeId) => load.get(node)?.replicas ?? 0;
-    const replicasMax = Math.min(...live.map(replicas)) + extraReplicasMax;
     const local = live.filter((node) => regions?.get(node) === regions?.get(writerAt));
+    // If each region gets one replica, the nodes of a small region hold more, whichever node leads.
+    const isOnePerRegion = even.length === new Set(live.map((node) => regions?.get(node))).size;
+    const replicasMax = Math.min(...(isOnePerRegion ? local : live).map(replicas)) + extraReplicasMax;
     const leads = (node: NodeId) => load.get(node)?.leaders ?? 0;
     const meanLeads = local.reduce((sum, node) => sum + leads(node), 0) / local.length;
     const fitting = local.filter(

@@ -10,12 +10,19 @@
  * 4. Balance the preferred leaders of the groups that change anyway. Other groups keep their preferred leaders, because
  *    an operator may have chosen them. `evenLeaders` balances all groups, after a node has come up or on request.
  *
+ * Of the moves that serve a step equally, those to a neighbour of the leader come first (`ring.ts`). No replica moves
+ * for that reason alone.
+ *
  * A voter that is down keeps its replicas but gets no new ones. To replace it, an operator removes it.
  * @module
  */
 import type { NodeId } from "../raft/types.ts";
 import { type Candidates, countInRegion, isAlive, lowestRanked, replicaCount } from "./candidates.ts";
 import { nextReplica } from "./place.ts";
+import { type Distance, ringMinReplicas, ringOf } from "./ring.ts";
+
+/** The search for a move widens in these steps. Each is a limit on the distance of a new pair of leader and follower. */
+const reaches = [1, 2, Number.POSITIVE_INFINITY];
 
 /** A group and its placement. */
 export interface PlacedGroup {
@@ -75,6 +82,7 @@ interface Pair {
 /** The planned placements. */
 class Plan {
   readonly #cluster: Candidates;
+  readonly #distance: Distance;
   /** The groups that may change. */
   readonly #groups: Planned[] = [];
   readonly #changed: Planned[] = [];
@@ -84,7 +92,7 @@ class Plan {
   readonly #replicas: Map<NodeId, number>;
   readonly #leaders: Map<NodeId, number>;
   /**
-   * For each move, keyed `"from to"`, the index in `#groups` at which the search resumes. No earlier group can make
+   * For each move, keyed `"from to reach"`, the index in `#groups` at which the search resumes. No earlier group can make
    * that move.
    */
   readonly #searchedUpTo = new Map<string, number>();
@@ -110,6 +118,7 @@ class Plan {
       if (count <= changesMax) this.#groups.push({ group, nodes, isChanged: false });
     }
     for (const [nodes, counts] of kinds) for (const count of counts.values()) this.#count(nodes, count);
+    this.#distance = Math.max(...this.#replicas.values()) < ringMinReplicas ? () => 0 : ringOf(cluster);
   }
 
   changes(): readonly PlacedGroup[] {
@@ -171,7 +180,10 @@ class Plan {
       nodes.splice(0, nodes.length, ...nodes.filter((node) => node !== dropped));
     }
     while (nodes.length < wanted) {
-      const next = nextReplica(cluster, nodes, (node) => countOf(this.#replicas, node));
+      const next = nextReplica(cluster, nodes, (node) => [
+        countOf(this.#replicas, node),
+        this.#distance(nodes[0] ?? node, node),
+      ]);
       if (next === undefined) break;
       nodes.push(next);
     }
@@ -213,19 +225,24 @@ class Plan {
 
   #replicaMove(slack: number): { planned: Planned; pair: Pair } | undefined {
     for (const pair of uneven(this.#live, this.#replicas, slack)) {
-      const planned = this.#movable(pair);
-      if (planned) return { planned, pair };
+      for (const reach of reaches) {
+        const planned = this.#movable(pair, reach);
+        if (planned) return { planned, pair };
+      }
     }
     return undefined;
   }
 
   /** Finds a group whose replica on `from` could move to `to`. Groups that didn't fit before are skipped. */
-  #movable(pair: Pair): Planned | undefined {
+  #movable(pair: Pair, reach: number): Planned | undefined {
     const { from, to } = pair;
-    const fits = (found: Planned) =>
-      found.nodes.includes(from) && !found.nodes.includes(to) && this.#mayReplace(found.nodes, pair);
+    const fits = ({ nodes }: Planned) =>
+      nodes.includes(from) &&
+      !nodes.includes(to) &&
+      this.#mayReplace(nodes, pair) &&
+      (nodes[0] === from ? nodes.slice(1) : nodes.slice(0, 1)).every((peer) => this.#distance(peer, to) <= reach);
     if (this.#changesLeft === 0) return this.#changed.find(fits);
-    const key = `${from} ${to}`;
+    const key = `${from} ${to} ${reach}`;
     for (let at = this.#searchedUpTo.get(key) ?? 0; at < this.#groups.length; at++) {
       const found = this.#groups[at];
       if (found === undefined || !fits(found)) continue;

@@ -16,8 +16,10 @@ import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import type { Member } from "../../model/member.ts";
+import { loadsOf } from "../../placement/place.ts";
 import { Placer } from "../../placement/placer.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
+import { ringMinReplicas } from "../../placement/ring.ts";
 import { lanSettings, type NodeId, nodeOf, type RaftSettings, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { ClusterReplicas } from "../../replica/cluster-replicas.ts";
 import { hexOf } from "../../replica/core-batch.ts";
@@ -229,7 +231,11 @@ export class CatalogueNode {
           const request = {
             factor: replicationFactor,
             voters: voters.map(({ id }) => id),
-            load: streams.catalogue.placement.loads,
+            // As in a cluster that has many streams besides the few of a run.
+            load: loadsOf(
+              Array(ringMinReplicas).fill({ nodes: voters.map(({ id }) => id) }),
+              streams.catalogue.placement.loads,
+            ),
           };
           return placer.place(request, writerAt, clock.monotonicMs());
         }

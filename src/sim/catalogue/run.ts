@@ -1,7 +1,7 @@
 /**
  * One run of the catalogue simulator. In each episode a stream is created and deleted, and some nodes crash right
  * after the deletion. They restart with an outdated catalogue, often without reaching its leader. The run checks that:
- * - a new stream's first voter is on its writer's node;
+ * - a new stream's first voter is on its writer's node, and the others are its neighbours;
  * - no append is acknowledged that began after the stream's deletion was acknowledged;
  * - after all faults have ended, the other streams accept appends, and no node has a log of a deleted stream.
  * @module
@@ -106,9 +106,15 @@ class Run {
       const stored =
         known ?? (await streams.create(name, { replicationFactor }, undefined, { writerAt })).stream.log.stored;
       id = stored.id;
-      const first = decodeCheckpoint(createdStateBytes(stored.creation)).voters[0]?.nodeId;
+      const [first, ...others] = decodeCheckpoint(createdStateBytes(stored.creation)).voters.map(
+        ({ nodeId }) => nodeId,
+      );
       if (!known && first !== writerAt)
         this.#world.fail(new Broken(`stream ${id} begins at ${first}, away from its writer`));
+      const ring = this.#world.nodes.map((node) => node.id);
+      const at = ring.indexOf(first ?? "");
+      const far = others.find((node) => node !== ring.at(at - 1) && node !== ring[(at + 1) % ring.length]);
+      if (!known && far) this.#world.fail(new Broken(`stream ${id} has a replica on ${far}, no neighbour of ${first}`));
     };
     await this.#until(() => this.#atLeader(create), `stream ${name} is not created`);
     await this.#until(() => this.#append(id), `stream ${id} accepts no append`);

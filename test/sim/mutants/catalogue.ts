@@ -14,6 +14,12 @@ export const catalogue: Mutants = {
       runs: { seeds: 10, says: /away from its writer/ },
     },
     {
+      broken: "a new stream's followers are any nodes",
+      rule: "follow-neighbours",
+      instead: "const stepCost = 0;",
+      runs: { seeds: 20, says: /no neighbour of/ },
+    },
+    {
       broken: "a starting node creates missing logs from an outdated catalogue",
       rule: "create-after-catch-up",
       instead: "",

@@ -140,7 +140,8 @@ export class PageClient {
     this.#servicesFor = (request) =>
       createClient((!options.transport && tokens?.wrap(reporting, request)) || reporting);
     this.services = this.#servicesFor();
-    this.#tails = isPage() ? new SharedTails(this.#servicesFor, tokens) : undefined;
+    const groupOf = (stream: string) => (routed instanceof ClusterTransport ? routed.tailGroupOf(stream) : "");
+    this.#tails = isPage() ? new SharedTails(this.#servicesFor, tokens, groupOf) : undefined;
   }
 
   /** Whether calls get through, judging by the latest one. */

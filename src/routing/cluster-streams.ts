@@ -39,6 +39,7 @@ import { ClusterForks } from "./cluster-forks.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
+import type { NearNodes } from "./near-nodes.ts";
 import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peers.ts";
 import { deletionPending, hasReason, nameNotFreeYet, notKnownYet } from "./rejections.ts";
 import type { RemoteView } from "./remote-view.ts";
@@ -59,6 +60,7 @@ export interface KnownStreams extends Streams<LocalStream> {
 
 export interface ClusterStreamsOptions extends Omit<RouteContext, "waits" | "leaders"> {
   readonly local: KnownStreams;
+  readonly near?: NearNodes;
   /** Whether an append creates a stream that doesn't exist. */
   readonly createOnAppend: boolean;
   /** False while this node is about to stop, or has a full disk. */
@@ -69,6 +71,7 @@ export interface ClusterStreamsOptions extends Omit<RouteContext, "waits" | "lea
 
 export class ClusterStreams implements Streams<ServedStream> {
   readonly forks: Forks<ServedStream>;
+  readonly near: NearNodes | undefined;
   readonly #local: KnownStreams;
   readonly #context: RouteContext;
   readonly #createOnAppend: boolean;
@@ -83,11 +86,13 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   constructor({
     local,
+    near,
     createOnAppend,
     canLead = () => true,
     allKnowWishes = () => false,
     ...options
   }: ClusterStreamsOptions) {
+    this.near = near;
     this.#local = local;
     this.#createOnAppend = createOnAppend;
     this.#canLead = canLead;

@@ -404,6 +404,10 @@ export interface Streams<S = Stream> {
   isStale?(): boolean;
   /** Checks the other nodes for a client that has called `address`. Absent on a standalone node. */
   contact?(address: string): Promise<ClusterContact> | undefined;
+  /** The nodes to which clients are referred: see `routing/near-nodes.ts`. Absent on a standalone node. */
+  readonly near?:
+    | { among(urls: readonly string[]): string[]; betterFor(id: number, readers: number): string[] }
+    | undefined;
   /** Absent settings get the defaults of the prefix or the node. Idempotent for equal settings. Throws `stream_exists`. */
   create(
     name: string,

@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
 import { appendBatch } from "../../src/client/append/append.ts";
+import { connect, text } from "../../src/client/index.ts";
 import { runCli } from "../support/cli.ts";
 import { startCluster } from "../support/cluster.ts";
 import type { ClusterNode } from "../support/cluster-node.ts";
@@ -35,6 +36,7 @@ for (const commit of isLong ? [thirdReleasedCommit, fourthReleasedCommit] : [fou
       await restart(node, program);
       await progress();
       await createThroughEach(cluster.urls);
+      await createSpread(cluster.urls);
     };
     await progress();
     for (const node of cluster.nodes) await change(node, cliCommand);
@@ -128,6 +130,20 @@ async function createThroughEach(urls: readonly string[]): Promise<void> {
     } finally {
       close();
     }
+  }
+}
+
+/** Writes and reads as a client that may not list the nodes. A new node names old ones as near, too. */
+async function createSpread(urls: readonly string[]): Promise<void> {
+  await using client = connect(urls, {
+    async *resolver() {
+      yield urls.map((url) => ({ url, isNear: true }));
+    },
+  });
+  for (let count = 0; count < 4; count++) {
+    const stream = client.stream(`new/${createdCount++}`, { codec: text });
+    await stream.append("first");
+    assert.equal((await stream.read({ linearizable: true }).next()).value?.value, "first");
   }
 }
 

@@ -4,6 +4,7 @@
  * - A failure that concerns one stream ends only its reader.
  * - A slow reader doesn't hold up the others: it leaves the call until it has processed its frames.
  * - Streams need separate calls unless one token covers them. If there are too many, the calls take turns.
+ * - In a large cluster, streams that are read at different nodes have separate calls too.
  * @module
  */
 import { Waker } from "../../base/waker.ts";
@@ -48,6 +49,7 @@ type ClientFor = (request: { stream: string }) => TailraceClient;
 
 export class SharedTails {
   readonly #clientFor: ClientFor;
+  readonly #groupOf: (stream: string) => string;
   readonly #tokens: Tokens | undefined;
   readonly #readers = new Set<Reader>();
   readonly #packer = new TailPacker();
@@ -56,7 +58,8 @@ export class SharedTails {
   #replaceable: Promise<unknown> = Promise.resolve();
   #isOutdated = false;
 
-  constructor(clientFor: ClientFor, tokens?: Tokens) {
+  constructor(clientFor: ClientFor, tokens?: Tokens, groupOf = (_stream: string): string => "") {
+    this.#groupOf = groupOf;
     this.#clientFor = clientFor;
     this.#tokens = tokens;
   }
@@ -135,14 +138,17 @@ export class SharedTails {
 
   /** For each call, for each of its streams, the readers. The first reader of a stream is the furthest behind. */
   #plan(readers: Reader[]): Reader[][][] {
-    const streams: Record<string, { stream: string; readers: Reader[] }> = {};
+    const streams: Record<string, { stream: string; group: string; readers: Reader[] }> = {};
     for (const reader of readers.sort((a, b) => a.position.next - b.position.next)) {
       const { stream, streamId } = reader.position;
       const key = `${streamId} ${stream}`;
-      streams[key] ??= { stream, readers: [] };
+      streams[key] ??= { stream, group: this.#groupOf(stream), readers: [] };
       streams[key].readers.push(reader);
     }
-    return this.#packer.pack(Object.values(streams)).map((call) => call.map(({ readers }) => readers));
+    const all = Object.values(streams);
+    return [...new Set(all.map(({ group }) => group))]
+      .flatMap((group) => this.#packer.pack(all.filter((each) => each.group === group)))
+      .map((call) => call.map(({ readers }) => readers));
   }
 
   /** Never rejects. */

@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError, createRouterTransport, type Transport } from "@connectrpc/connect";
 import { until, waitMaxMs } from "../../../test/support/until.ts";
+import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, LogService, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
@@ -34,6 +35,8 @@ class FakeCluster {
   /** Nodes that reject reads, and why. */
   readonly unreadable = new Map<string, Reason>();
   isObservable = true;
+  /** What nodes tell a client that may not list them. */
+  nearUrls: string[] = [];
   /** Whether the transport supports request streaming. */
   canStream = true;
   /** Whether the last read was linearizable. */
@@ -72,6 +75,12 @@ class FakeCluster {
           if (this.cutOff.has(id)) throw rejection(Code.Unavailable, { reason: Reason.NOT_READY });
           return { stream: { id: 1n }, created: true };
         },
+      });
+      services.service(AccessService, {
+        getCaller: () => ({
+          nearUrls: this.nearUrls,
+          permissions: this.isObservable ? [{ operation: "observe" }] : [],
+        }),
       });
       services.service(ClusterService, {
         getServers: () => this.#servers(id),
@@ -500,6 +509,36 @@ test("appends don't return to a node that is cut off from its cluster", async ()
   for (let count = 0; count < 3; count++) await tailrace.services.log.append({ stream: "s" });
   assert.deepEqual(cluster.taken(), ["a Append", "b Append", "b Append", "b Append"]);
   await tailrace.close();
+});
+
+/** Creates streams, and returns the nodes that were called for them. */
+async function creatorsOf(cluster: FakeCluster, { services }: ReturnType<typeof connect>): Promise<string> {
+  cluster.taken();
+  for (let at = 0; at < 20; at++) await services.streams.createStream({ name: `new/${at}/${Math.random()}` });
+  return [...new Set(cluster.taken().map(([node]) => node))].sort().join("");
+}
+
+test("a client that lists the nodes spreads new streams once it writes much", async () => {
+  const cluster = new FakeCluster();
+  const { tailrace } = await clientOf(cluster);
+  assert.equal(await creatorsOf(cluster, tailrace), "b");
+  for (let at = 0; at < 80; at++) await tailrace.services.log.append({ stream: `busy/${at % 8}` });
+  await until(async () => (await creatorsOf(cluster, tailrace)) === "abc");
+  await tailrace.close();
+});
+
+test("a client that may not list the nodes spreads over near ones, and calls only its own addresses", async () => {
+  const nearUrls = ["http://a", "http://b", "http://unknown"];
+  const cluster = Object.assign(new FakeCluster(), { isObservable: false, nearUrls, leader: "unknown" });
+  await using tailrace = connect(["http://a/", "http://b", "http://far"], { transport: cluster.transport });
+  await until(async () => (await creatorsOf(cluster, tailrace)) === "ab");
+  await tailrace.services.log.append({ stream: "s" });
+  assert.deepEqual([...cluster.asked], ["a", "b"]);
+  cluster.leader = "far";
+  await tailrace.services.log.append({ stream: "t" });
+  assert.equal(cluster.taken().pop(), "far Append");
+  cluster.dead.add("b");
+  assert.equal(await creatorsOf(cluster, tailrace), "a");
 });
 
 test("a stream is created at another address if the first node is cut off", async () => {

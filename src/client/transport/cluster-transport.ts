@@ -3,6 +3,8 @@
  * - The resolver discovers nodes while the client is making calls. A discovered address is used only after a check: a
  *   request that confirms that the expected node answers there. As long as no address is confirmed, calls go to the
  *   configured addresses, and the nodes there forward them.
+ * - A client that may not list the nodes, or that writes much, gives each stream a *home* by a hash of its name. A new
+ *   stream is led where it is created, so leaders are spread, and other clients find them without asking.
  * - A client reads its own appends, whichever node answers.
  * - A call is retried only if it is idempotent, if it never reached a node, or if it is an append that stored nothing.
  * - Calls leave a node that says that it is stale, or that is silent (see `silent-nodes.ts`), unless there is no better one.
@@ -18,6 +20,7 @@ import { Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import {
   Consistency,
   type ReadRequestSchema,
+  type ReadResponse,
   Routing,
   type TailRequest,
   type TailResponse,
@@ -34,7 +37,7 @@ import {
 } from "../common/errors.ts";
 import { pause, stallMinMs, unref } from "../common/retry.ts";
 import { isWorkerd, type SharedAbort } from "../common/sharing.ts";
-import type { PickedCall, Picker, ReachableNode } from "./picker.ts";
+import { nodeForKey, type PickedCall, type Picker, type ReachableNode } from "./picker.ts";
 import { checkMaxMs, type FoundNode, identityAt, isPage, type Resolver } from "./resolver.ts";
 import { SilentNodes, stoppedResponding } from "./silent-nodes.ts";
 
@@ -90,7 +93,16 @@ const staleMs = 12_000;
 const stayMinMs = 3_000;
 /** A tail with fresh streams leaves each node only once in this time for a stream that stays stale. */
 const leaveAgainMs = 300_000;
+/** A client that has made `busyAppends` appends to each of `busyStreams` streams spreads its further streams. */
+const busyAppends = 10;
+const busyStreams = 8;
+/** After a node has named better ones for a stream, the reads don't ask again for this long. */
+const betterMaxAgeMs = 60_000;
+/** With up to this many nodes, each one usually has all streams. */
+const usualCopies = 3;
 
+/** The calls that follow a stream's appends to its home, so that they see each other's effects. */
+const homeMethods = /^((Create|Get|Update|Trim|Close|Delete)Stream|KeepAlive|SetSnapshot|Fence)$/;
 /** The calls besides reads of records that may take effect twice. */
 const idempotentMethods =
   /^(Get|List|Check|Pause|Resume|(Create|Fork|Trim|Close)Stream|Set(Snapshot|Cursor|Defaults|Quota)|(Add|Remove)Voter)/;
@@ -138,6 +150,10 @@ class Node implements ReachableNode {
     return this.found !== undefined && this.isUp && this.latencyMs >= 0;
   }
 
+  get isGood(): boolean {
+    return this.isReachable && Date.now() >= this.avoidUntilMs;
+  }
+
   get isFresh(): boolean {
     return (this.isConfigured ? this.isUp : this.isReachable) && Date.now() >= this.staleUntilMs;
   }
@@ -149,7 +165,13 @@ interface KnownStream {
   leaderAtMs?: number;
   /** When this client's latest append to the stream was acknowledged. */
   appendedAtMs?: number;
-  reader?: Node;
+  appends?: number;
+  /** The node that took this client's creation, or its latest append. */
+  writer?: Node;
+  /** The nodes at which the stream is better read, as a node has named them. */
+  betterUrls?: readonly string[];
+  betterAtMs?: number;
+  reader?: Node | undefined;
   /** The value of `#recoveries` at the time that `reader` was picked to serve this stream's reads. */
   recoveries?: number;
   /** When a tail left each node, by URL, since the stream was last fresh. */
@@ -163,6 +185,9 @@ export class ClusterTransport implements Transport {
   /** Whether any call may have reached a node. */
   #hadContact = false;
   #calls = 0;
+  #busyStreams = 0;
+  /** Chooses this client's node among the near ones. */
+  #key: string | undefined;
   #openCalls = 0;
   #idleTimer: ReturnType<typeof setTimeout> | undefined;
   /** Ends the resolver and the checks. Undefined in Cloudflare Workers. */
@@ -224,6 +249,8 @@ export class ClusterTransport implements Transport {
           const response = await node.transport.unary(method, call.signal, timeoutMs, header, message, contextValues);
           this.#hadContact = true;
           staleness = this.#whyLeave(node, response.message);
+          const betterUrls = (response.message as Partial<ReadResponse>).betterNodes?.urls;
+          if (betterUrls) this.#setBetter(streamOf(input), betterUrls);
           return response;
         } catch (error) {
           throw dropped ?? error;
@@ -281,6 +308,11 @@ export class ClusterTransport implements Transport {
     return await open(this.#pick(call, new Set(), true).node, resumed(first, requests), {}, ended);
   };
 
+  /** Streams with the same result should share a tail. */
+  tailGroupOf(stream: string): string {
+    return this.#nodes.size > usualCopies ? this.#pick({ kind: "read", stream }, new Set(), true).node.url : "";
+  }
+
   /** Sends a call, and retries it on other nodes while that is safe. */
   async #send<Message, T>(
     method: string,
@@ -289,7 +321,8 @@ export class ClusterTransport implements Transport {
     send: (node: Node, input: Message) => Promise<T>,
   ): Promise<T> {
     const call = callOf(method, input);
-    const known = this.#known(call?.stream ?? "");
+    const stream = call?.stream ?? (homeMethods.test(method) ? streamOf(input) : "");
+    const known = this.#known(stream);
     let isAfterAppend = (method === "Read" || method === "GetSnapshot") && !isFresh(input) && isJustAppended(known);
     let isWithoutLeader = false;
     /** The latest error of a node that is not ready. It explains more than that another address is down. */
@@ -300,7 +333,10 @@ export class ClusterTransport implements Transport {
     let lost: unknown;
     const tried = new Set<Node>();
     for (let redirects = 0; ; ) {
-      const { node, isDirect } = this.#pick(call, tried, redirects < redirectsMax);
+      const home = !call && stream && this.#homeOf(stream, tried, /^(Keep|Close)/.test(method));
+      const { node, isDirect } = home
+        ? { node: home, isDirect: false }
+        : this.#pick(call, tried, redirects < redirectsMax);
       let message = input;
       if (isDirect) message = withFields(input, { routing: Routing.REFUSE });
       if (isAfterAppend)
@@ -308,9 +344,16 @@ export class ClusterTransport implements Transport {
           input,
           method === "Read" ? { consistency: Consistency.LINEARIZABLE } : { linearizable: true },
         );
+      if (method === "Read" && this.#nodes.size > 1 && Date.now() > (known.betterAtMs ?? 0) + betterMaxAgeMs)
+        message = withFields(message, { wantBetterNodes: true });
       try {
         const response = await send(node, message);
-        if (call?.kind === "append") known.appendedAtMs = Date.now();
+        if (call?.kind === "append" || method === "CreateStream") known.writer = node;
+        if (call?.kind === "append") {
+          known.appendedAtMs = Date.now();
+          known.appends = (known.appends ?? 0) + 1;
+          if (known.appends === busyAppends) this.#busyStreams += 1;
+        }
         if (isDirect) this.#setLeader(call?.stream ?? "", node.url);
         return response;
       } catch (error) {
@@ -355,29 +398,63 @@ export class ClusterTransport implements Transport {
     const { picker } = this.#options;
     if (picker !== "configured" && call !== undefined && nodes.length > 0 && mayRedirect) {
       const known = this.#known(call.stream);
-      const leader = nodes.find(({ url }) => url === known.leaderUrl);
       const isRead = call.kind === "read";
+      const isNear = nodes[0]?.found?.isNear;
+      // A leader in another region is not near, but its address may be a configured one.
+      if (isNear && !isRead)
+        nodes.push(
+          ...this.#untried(tried).filter((node) => node.url === known.leaderUrl && !node.found && node.isFresh),
+        );
+      const leader = nodes.find(({ url }) => url === known.leaderUrl);
       const { reader, recoveries } = known;
       const keepsReader = isRead && reader !== undefined && recoveries === this.#recoveries && nodes.includes(reader);
       if (keepsReader) return { node: reader, isDirect: false };
-      const choice = picker({ ...call, leader }, nodes);
+      const better = known.betterUrls?.flatMap((url) => nodes.filter((node) => node.url === url))[0];
+      const copy = isRead ? (better ?? (isNear ? this.#homeOf(call.stream, tried) : undefined)) : undefined;
+      const choice = picker({ ...call, leader, copy }, nodes);
       const picked = nodes.find((node) => node === choice);
       if (isRead && picked) Object.assign(known, { reader: picked, recoveries: this.#recoveries });
       if (picked) return { node: picked, isDirect: picked === leader && !isRead };
       const isLeaderUnknown = Date.now() - (known.leaderAtMs ?? 0) > leaderMaxAgeMs;
       // A new stream is led where it was created, which is usually this node.
-      if (!isRead && isLeaderUnknown && nodes[0]) return { node: nodes[0], isDirect: true };
+      const likely = !isRead && isLeaderUnknown && (this.#homeOf(call.stream, tried) ?? nodes[0]);
+      // A browser would log a redirect as an error.
+      if (likely)
+        return isNear && isPage() ? { node: better ?? likely, isDirect: false } : { node: likely, isDirect: true };
     }
     return { node: this.#anyNode(tried), isDirect: false };
   }
 
-  /** The node for calls that any node can serve: preferably the first configured address that is up. */
+  /**
+   * The node that leads a stream, or would if this client created it. Undefined if the client doesn't spread its
+   * streams, unless the call `needsLeader` and that is known.
+   */
+  #homeOf(stream: string, tried: ReadonlySet<Node>, needsLeader = false): Node | undefined {
+    if (this.#options.picker === "configured") return undefined;
+    const nodes = this.#untried(tried).filter((node) => node.isGood);
+    const { leaderUrl, writer } = this.#known(stream);
+    const leader = nodes.find(({ url }) => url === leaderUrl);
+    if (!nodes[0]?.found?.isNear && this.#busyStreams < busyStreams) return needsLeader ? leader : undefined;
+    const local = nodes.filter(({ region }) => region === nodes[0]?.region);
+    return leader ?? nodes.find((node) => node === writer) ?? nodeForKey(stream, local);
+  }
+
+  /** The node for calls that any node can serve: preferably the first configured address that is up, or a near one. */
   #anyNode(tried: ReadonlySet<Node> = new Set()): Node {
     const nodes = this.#untried(tried);
     const anyNode =
       nodes.find(({ isConfigured, isUp }) => isConfigured && isUp) ??
       nodes.find(({ isReachable }) => isReachable) ??
       nodes.find(({ isConfigured }) => isConfigured);
+    if (anyNode?.found?.isNear && this.#options.picker !== "configured") {
+      this.#key ??= `${Math.random()}`;
+      return (
+        nodeForKey(
+          this.#key,
+          nodes.filter((node) => node.isGood),
+        ) ?? anyNode
+      );
+    }
     return anyNode ?? ([...this.#nodes.values()][0] as Node);
   }
 
@@ -466,6 +543,11 @@ export class ClusterTransport implements Transport {
     Object.assign(this.#known(stream), { leaderUrl: trimmed(leaderUrl), leaderAtMs: Date.now() });
   }
 
+  #setBetter(stream: string, betterUrls: readonly string[]): void {
+    const known = Object.assign(this.#known(stream), { betterUrls, betterAtMs: Date.now() });
+    if (betterUrls.some((url) => this.#nodes.get(url)?.isReachable)) known.reader = undefined;
+  }
+
   #add(address: string, isConfigured: boolean): Node {
     const url = trimmed(address);
     const node = new Node(url, this.#options.transportOf(url), isConfigured);
@@ -532,7 +614,7 @@ export class ClusterTransport implements Transport {
     const onDiscovered = isWorkerd ? () => {} : this.#onDiscovered;
     this.#resolveAtMs = Date.now() + resolveSoonMs;
     try {
-      for await (const nodes of this.#options.resolver(anyNode.client, signal)) {
+      for await (const nodes of this.#options.resolver(anyNode.client, signal, this.#options.addresses.map(trimmed))) {
         this.#resolveAtMs = Date.now() + resolveAgainMs;
         this.#mayBeCluster ||= nodes.length !== 1;
         void this.#updateNodes(nodes)
@@ -553,9 +635,10 @@ export class ClusterTransport implements Transport {
   async #updateNodes(found: readonly FoundNode[]): Promise<void> {
     const listed = new Map(found.slice(0, nodesMax).map((node) => [trimmed(node.url), node]));
     for (const [url, node] of this.#nodes) {
-      if (node.found === undefined || listed.has(url)) {
+      if (node.found === undefined || node.found.isNear || listed.has(url)) {
         if (node.forgetAtMs) node.checkAtMs = node.forgetAtMs = 0;
         node.found = listed.get(url);
+        if (node.found?.isNear && node.isConfigured) node.latencyMs = 0;
         continue;
       }
       // Keep an unlisted node for a while: it may be restarting, or be partitioned from the node that sent the list. If
@@ -620,15 +703,15 @@ function isJustAppended({ appendedAtMs = 0 }: KnownStream): boolean {
 
 /** Describes the call for the `Picker`. Undefined if any node can serve the call equally well. */
 function callOf(method: string, input: unknown): Omit<PickedCall, "leader"> | undefined {
-  const {
-    name = "",
-    stream = "",
-    streams,
-  } = input as { name?: string; stream?: string; streams?: readonly { stream?: string }[] };
+  const stream = streamOf(input);
   if (method === "Append" || method === "AppendStream") return { kind: "append", stream };
-  if (method === "Read") return { kind: "read", stream };
-  if (method === "GetSnapshot") return { kind: "read", stream: name };
-  return method === "Tail" ? { kind: "read", stream: streams?.[0]?.stream ?? "" } : undefined;
+  return method === "Read" || method === "GetSnapshot" || method === "Tail" ? { kind: "read", stream } : undefined;
+}
+
+/** The first stream that a request names. */
+function streamOf(input: unknown): string {
+  const { name, stream, streams } = input as { name?: string; stream?: string; streams?: { stream?: string }[] };
+  return stream ?? name ?? streams?.[0]?.stream ?? "";
 }
 
 function isIdempotent(method: string, input: unknown): boolean {

@@ -18,12 +18,14 @@ export interface PickedCall {
   readonly stream: string;
   /** The leader of the stream, if it is known and can be reached. */
   readonly leader: ReachableNode | undefined;
+  /** For a read: a near node that probably has a copy of the stream, if one is known. */
+  readonly copy?: ReachableNode | undefined;
 }
 
 /**
  * Returns one of the nodes. If it returns undefined, the client uses a configured address, except that an append may
- * first look for the leader. The reads of a stream stay on the chosen node until that node fails, or another node
- * becomes reachable.
+ * first look for the leader. The reads of a stream stay on the chosen node until that node fails or names a better one,
+ * or another node becomes reachable.
  */
 export type Picker = (call: PickedCall, nodes: readonly ReachableNode[]) => ReachableNode | undefined;
 
@@ -31,13 +33,14 @@ export type Picker = (call: PickedCall, nodes: readonly ReachableNode[]) => Reac
 const latencySlackMs = 5;
 
 /**
- * Sends appends to the leader and reads to the client's region. There it prefers followers, and among those the
- * fastest. From two random candidates, it picks the one with fewer open calls.
+ * Sends appends to the leader and reads to the client's region. There it prefers a known copy, then followers, and
+ * among those the fastest. From two random candidates, it picks the one with fewer open calls.
  * @param region The client's region. Default: the region of the fastest node.
  */
 export function nearest(region?: string): Picker {
-  return ({ kind, leader }, nodes) => {
+  return ({ kind, leader, copy }, nodes) => {
     if (kind === "append") return leader;
+    if (copy) return copy;
     const here = region ?? fastest(nodes)[0]?.region;
     const local = preferred(nodes, (node) => node.region === here);
     const near = fastest(preferred(local, (node) => node !== leader));
@@ -46,6 +49,25 @@ export function nearest(region?: string): Picker {
     const [one, other] = [near[first], near[second]];
     return one && other && other.openCalls < one.openCalls ? other : one;
   };
+}
+
+/**
+ * Rendezvous hashing: clients with the same nodes choose the same one for a key, in whatever order they have them. If a
+ * node is missing, only its own keys move.
+ */
+export function nodeForKey<Node extends { readonly url: string }>(
+  key: string,
+  nodes: readonly Node[],
+): Node | undefined {
+  const scores = nodes.map(({ url }) => {
+    let hash = 0;
+    for (const character of url + key) {
+      hash = Math.imul(hash ^ character.charCodeAt(0), 0x9e3779b1);
+      hash ^= hash >>> 15;
+    }
+    return hash;
+  });
+  return nodes[scores.indexOf(Math.max(...scores))];
 }
 
 /** The nodes that match, or all nodes if none does. */

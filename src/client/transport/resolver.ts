@@ -27,6 +27,8 @@ export interface FoundNode {
   readonly region?: string | undefined;
   /** Streams that the node leads. The list may be incomplete. */
   readonly leads?: readonly string[] | undefined;
+  /** The URL is a configured one, and a node has named it as near. The client uses it without a check. */
+  readonly isNear?: boolean | undefined;
 }
 
 /**
@@ -34,8 +36,13 @@ export interface FoundNode {
  * it again after a delay.
  * @param client A client of a reachable node.
  * @param signal Aborts when the client is closed or idle.
+ * @param addresses The configured addresses.
  */
-export type Resolver = (client: TailraceClient, signal: AbortSignal) => AsyncIterable<readonly FoundNode[]>;
+export type Resolver = (
+  client: TailraceClient,
+  signal: AbortSignal,
+  addresses?: string[],
+) => AsyncIterable<readonly FoundNode[]>;
 
 /**
  * Timeout of `GetServers`. A node that takes longer counts as dead, so the timeout must be long enough for a busy node.
@@ -47,10 +54,22 @@ export const checkMaxMs = 10_000;
  */
 const namesMax = 100;
 
-/** Asks a node for the list of the cluster's nodes, then watches that list for changes. */
-export const clusterNodes: Resolver = async function* (client, signal) {
-  if (await wouldBeDenied(client, signal, checkMaxMs)) return yield [];
-  const first = await client.cluster.getServers({ namesMax }, { signal, timeoutMs: checkMaxMs });
+/**
+ * Asks a node for the list of the cluster's nodes, then watches that list for changes. A caller that may not list them
+ * learns which of its own addresses are near that node.
+ */
+export const clusterNodes: Resolver = async function* (client, signal, addresses = []) {
+  const knownUrls = addresses.length > 1 ? addresses : [];
+  const ifDenied = () => nodesIfDenied(client, signal, checkMaxMs, knownUrls);
+  const first =
+    (isPage() && (await ifDenied())) ||
+    (await client.cluster.getServers({ namesMax }, { signal, timeoutMs: checkMaxMs }).catch(async (error) => {
+      const mayAsk = knownUrls.length > 0 && toRequestError(error, signal).kind === "refused";
+      const near = mayAsk && (await ifDenied());
+      if (!near) throw error;
+      return near;
+    }));
+  if (Array.isArray(first)) return yield first;
   yield nodesIn(first);
   // Don't watch in a browser: browsers allow only a few HTTP/1.1 connections per server, and the page's readers may
   // need them all.
@@ -77,7 +96,7 @@ export async function identityAt(
   timeoutMs: number,
 ): Promise<string | undefined> {
   try {
-    if (await wouldBeDenied(client, signal, timeoutMs)) return "";
+    if (isPage() && (await nodesIfDenied(client, signal, timeoutMs))) return "";
     const { cluster, servers } = await client.cluster.getServers({ namesMax: 1 }, { signal, timeoutMs });
     return identityOf(cluster?.id, servers.find(({ isSelf }) => isSelf)?.id);
   } catch (error) {
@@ -88,19 +107,24 @@ export async function identityAt(
   }
 }
 
-/** Whether a page may not list the nodes. It asks first, because browsers log each denied request as an error. */
-async function wouldBeDenied(
+/**
+ * The near nodes among `knownUrls`, if the caller may not list the nodes. A page asks this first, because browsers log
+ * each denied request as an error.
+ */
+async function nodesIfDenied(
   { access }: Partial<NodeClient>,
   signal: AbortSignal,
   timeoutMs: number,
-): Promise<boolean> {
-  if (!isPage() || access === undefined) return false;
+  knownUrls: string[] = [],
+): Promise<FoundNode[] | undefined> {
+  if (access === undefined) return undefined;
   try {
-    const { permissions } = await access.getCaller({}, { signal, timeoutMs });
-    return !permissions.some(({ operation }) => operation === "observe");
+    const { permissions, nearUrls } = await access.getCaller({ knownUrls }, { signal, timeoutMs });
+    if (permissions.some(({ operation }) => operation === "observe")) return undefined;
+    return nearUrls.filter((url) => knownUrls.includes(url)).map((url) => ({ url, isNear: true }));
   } catch (error) {
     // An older node, or a proxy that doesn't forward this call.
-    if (toRequestError(error, signal).code === Code.Unimplemented) return false;
+    if (toRequestError(error, signal).code === Code.Unimplemented) return undefined;
     throw error;
   }
 }

@@ -14,6 +14,7 @@ import { isOnlyVoter, upstreamOf } from "../../raft/group.ts";
 import { type NodeId, nodeOf } from "../../raft/types.ts";
 import { ClusterStreams } from "../../routing/cluster-streams.ts";
 import { Contacts } from "../../routing/contacts.ts";
+import { NearNodes } from "../../routing/near-nodes.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { foreignSeedsWords } from "../foreign-seeds.ts";
@@ -77,6 +78,7 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
   });
   disposal.defer("streams", () => contacts.stop());
   let readiness: ReadinessCheck | undefined;
+  const holders = (group: number) => holdersOf(group, streams, replicating);
   const routed = new ClusterStreams({
     local: streams,
     peers: forward,
@@ -89,7 +91,8 @@ export async function startRouting(replicating: Replicating, streams: LocalStrea
     allKnowWishes: () => current.isOnAllNodes("creation_wishes"),
     whyNoChanges: () => (isSoleVoter(replicating) ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
     leaderlessMs: () => readiness?.leaderlessMs ?? 0,
-    holders: (group) => holdersOf(group, streams, replicating),
+    holders,
+    near: new NearNodes(() => membership.members(), holders),
     members: () => membership.members().map(({ id }) => id),
     isAlive: (peer) => membership.isAlive(peer),
     onMembers: (listener) => membership.onChange(listener),

@@ -81,6 +81,11 @@ export class Feeds {
     return feed;
   }
 
+  /** The number of readers in a stream's common feed. */
+  readersOf(streamId: number): number {
+    return this.#all.get(`${streamId}`)?.readers.size ?? 0;
+  }
+
   #feedOf(key: string, stream: ServedStream): Feed {
     const known = this.#all.get(key);
     // After a recovery, another stream may have the id of a deleted one.

@@ -26,10 +26,13 @@ const contacts = {
 
 export async function getCaller(
   api: ApiContext,
-  { probedUrl }: GetCallerRequest,
+  { probedUrl, knownUrls }: GetCallerRequest,
   call: Call,
 ): Promise<GetCallerResponse> {
   const response = describeCaller(api, call);
+  const state = api.state();
+  if (state.kind === "serving" && response.permissions.length > 0)
+    response.nearUrls = state.streams.near?.among(knownUrls) ?? [];
   const checking = probedUrl === "" ? undefined : openStreams(api).contact?.(probedUrl);
   if (checking) response.clusterContact = contacts[await call.race(checking)];
   return response;

@@ -43,6 +43,8 @@ export interface ReadOutput {
   readonly lagMs: number | undefined;
   /** See `ServedStream.isStale`. */
   readonly isStale?: boolean;
+  /** Where the client should read from now on, if it has asked. Never empty. */
+  readonly betterUrls?: string[] | undefined;
   /** True if every later read with the same stream id, start and end returns the same records. */
   readonly isImmutable: boolean;
   /** Defined if the stream is closed, and `nextOffset` is its end. */
@@ -172,8 +174,9 @@ async function readOnce(
   const reader = { api, call, query };
   const { endOffset, startIndex, maxRecords, form } = query;
   const isStale = (!query.isLinearizable || query.waitMs > 0) && stream.isStale?.() === true;
-  // Another node's response would not say that this node is stale, and an older node withholds nothing.
-  const message = isStale || !seesWholeBatches(reader, stream) ? undefined : query.message;
+  const betterUrls = query.wantsBetterNodes && call.routing !== "forwarded" ? betterUrlsFor(api, stream) : undefined;
+  // Another node's response would say nothing about this node, and an older node withholds nothing.
+  const message = isStale || betterUrls || !seesWholeBatches(reader, stream) ? undefined : query.message;
   // Shared batches were read earlier, so the stream's state now says nothing about them.
   const [seenBefore, wasClosed] = shared ? [startOffset, false] : [stream.highWatermark, stream.closed];
   const found: ServedReadResult = shared
@@ -222,6 +225,7 @@ async function readOnce(
     shared,
     ...position,
     lagMs,
+    betterUrls,
     // A cache would keep the flag with the range.
     isStale: isStale && !isImmutable,
     isImmutable,
@@ -229,6 +233,12 @@ async function readOnce(
     keeping: stream.endMicros ? { ...settings, expiresAt: stream.endMicros } : settings,
     found: stream,
   };
+}
+
+function betterUrlsFor(api: ApiContext, { id }: ServedStream): string[] | undefined {
+  const state = api.state();
+  const urls = state.kind === "serving" ? state.streams.near?.betterFor(id, api.feeds.readersOf(id)) : undefined;
+  return urls?.length ? urls : undefined;
 }
 
 /** The offset after the last record. */

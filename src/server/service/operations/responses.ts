@@ -67,6 +67,7 @@ export function readResponse(result: ReadOutput): ReadResponse {
     lagMs: result.lagMs === undefined ? undefined : Math.min(Math.ceil(result.lagMs), uint32Max),
     ...closedFields(result.closeReason),
     stale: result.isStale || undefined,
+    betterNodes: result.betterUrls && { urls: result.betterUrls },
   });
 }
 

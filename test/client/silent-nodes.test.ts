@@ -88,6 +88,19 @@ test("slow calls share their probes, and stay if their node is fine or no other 
   await Promise.all(calls);
 });
 
+test("a client that has just left one node gives the next one longer", options, async () => {
+  const contacts = { a: CUT_OFF, b: GOOD, c: GOOD };
+  await using nodes = start(contacts);
+  const call = nodes.log.append({ stream: "s", producer });
+  await until(() => nodes.appends.length > 1);
+  contacts.b = CUT_OFF;
+  const sinceMs = performance.now();
+  await until(() => nodes.appends.length > 2);
+  assert.ok(performance.now() - sinceMs > 3_500);
+  nodes.appends[2]?.answer();
+  await call;
+});
+
 test("an overdue call is sent to a load balancer again while a node behind it is silent", options, async () => {
   await using nodes = start({ balancer: PEER_SILENT });
   const call = nodes.log.append({ stream: "s", producer });

@@ -1,7 +1,7 @@
 /**
  * Moves calls away from a node that is frozen or cut off from its cluster. Neither closes its connections.
  * - An overdue call starts an *inquiry*: a few small probes, which all calls to that node share.
- * - Calls move only if another node is fine while this one is not. So overload and elections move nothing.
+ * - Calls move only if another node is fine while this one is not. So an election or an even overload moves nothing.
  * - A unary call moves by a copy that races the first try, which may just be slow. A tail ends, and its reader resumes.
  * - A load balancer can't be left. While a node behind it is silent, overdue calls are sent to it again.
  * - Time is counted in ticks, so a stall of this process is no silence.
@@ -24,6 +24,9 @@ const lossyOverdueMs = 500;
 const lossyMs = 5_000;
 /** A probe's time before its node counts as silent. The node itself waits half a second for a silent peer. */
 const probeMinMs = 750;
+/** The same within `waryMs` of leaving another node. A second silent node is more likely overload, which moves add to. */
+const waryProbeMinMs = 4_000;
+const waryMs = 30_000;
 const inquiryMaxMs = 5_000;
 const probesMax = 4;
 const copiesMax = 8;
@@ -78,6 +81,7 @@ export class SilentNodes<Node extends ProbedNode> {
   readonly #options: SilentNodesOptions<Node>;
   readonly #waits = new Set<Wait<Node>>();
   readonly #states = new WeakMap<Node, NodeState>();
+  #left: { readonly node: Node; readonly atMs: number } | undefined;
   #timer: ReturnType<typeof setInterval> | undefined;
 
   constructor(options: SilentNodesOptions<Node>) {
@@ -249,6 +253,9 @@ export class SilentNodes<Node extends ProbedNode> {
       if (ticks++ < probesMax && !isOtherFine) void probe(target);
       await pause(tickMs, ended.signal, true);
       if (ended.signal.aborted || !(isCutOff ? isOtherFine : hasWaited)) continue;
+      const isWary = this.#left && this.#left.node !== node && Date.now() < this.#left.atMs + waryMs;
+      if (isWary && ticks * tickMs < waryProbeMinMs) continue;
+      this.#left = { node, atMs: Date.now() };
       this.#options.leave(node);
       for (const wait of waits()) wait.move();
       break;

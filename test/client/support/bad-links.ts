@@ -114,13 +114,19 @@ const cases: Record<string, Case> = {
     await direct.append("second");
     await until(() => seen.has("second"));
   },
-  async "a silent address is reported and left"({ link, streamAt, states }) {
+  async "the only address is reported if it is silent"({ link, stream, states }) {
+    link.isDown = true;
+    link.silence();
+    stream.append("second").catch(() => {});
+    await until(() => states.includes("offline"));
+  },
+  async "a silent address is left before any call fails"({ link, streamAt, states }) {
     const stream = streamAt(link.url, url);
     await stream.describe();
     link.isDown = true;
     link.silence();
     assert.equal((await stream.append("second")).offset, 1);
-    assert.deepEqual(states.slice(-2), ["offline", "online"]);
+    assert.deepEqual(states, ["online", "online"]);
   },
   async "a slow upload survives"({ link, stream, states }) {
     link.bytesPerS = slowBytesPerS;

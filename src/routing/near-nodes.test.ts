@@ -38,6 +38,7 @@ test("a reader is referred to near copies, unless its node has one", () => {
 });
 
 test("a crowd of readers is spread over the copies", () => {
-  const firsts = Array.from({ length: 100 }, () => seenFrom("a", ["a", "b"]).betterFor(1, crowdMinReaders)[0]);
+  const near = seenFrom("a", ["a", "b"]);
+  const firsts = Array.from({ length: 2 }, () => near.betterFor(1, crowdMinReaders)[0]);
   assert.deepEqual(new Set(firsts), new Set(["a", "b"]));
 });

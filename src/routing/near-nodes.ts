@@ -3,7 +3,6 @@
  * node for either.
  * @module
  */
-import { randomFraction } from "../host/random.ts";
 import type { Member } from "../model/member.ts";
 
 /** From this many waiting readers of a stream on, further ones are spread over its copies. */
@@ -12,6 +11,7 @@ export const crowdMinReaders = 16;
 export class NearNodes {
   readonly #members: () => readonly Member[];
   readonly #holders: (group: number) => readonly string[];
+  #referrals = 0;
 
   constructor(members: () => readonly Member[], holders: (group: number) => readonly string[]) {
     this.#members = members;
@@ -36,7 +36,7 @@ export class NearNodes {
         ? near
         : this.#holders(group).flatMap((node) => near.filter(({ id }) => id === node));
     if (readers < crowdMinReaders) return copies.some(({ isSelf }) => isSelf) ? [] : copies.map(urlOf);
-    const first = Math.floor(randomFraction() * copies.length);
+    const first = this.#referrals++ % copies.length;
     return [...copies.slice(first), ...copies.slice(0, first)].map(urlOf);
   }
 

@@ -3,12 +3,13 @@
  * clients' first address, and lasts to the end. Clients can't list the nodes, as in the guide.
  * @module
  */
+import { mkdtempSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { http2 } from "../src/client/http2.ts";
 import { connect } from "../src/client/index.ts";
 import { separateHosts, whyNoCuts } from "../test/cluster/support/hosts.ts";
 import { startCluster } from "../test/support/cluster.ts";
-import { askInNewChat } from "../test/support/guide-cluster.ts";
+import { askInNewChat, startGuideCluster } from "../test/support/guide-cluster.ts";
 import { hasNginx, runNginx } from "../test/support/nginx.ts";
 
 /** A load is a fault and any variants, joined by hyphens. */
@@ -30,7 +31,10 @@ async function measure(folder: string, words: ReadonlySet<string>): Promise<stri
   if (words.has("nginx") && !hasNginx) return "skipped: nginx is not installed";
   await using stack = new AsyncDisposableStack();
   const nodes = words.has("six") ? 6 : 3;
-  const cluster = stack.use(await startCluster({ nodes, ...(isCut && { network: separateHosts }) }));
+  // A cut needs separate hosts, to which clients send no token without TLS.
+  const options = { nodes, folder: mkdtempSync(`${folder}/cluster-`), limitsUsers: true };
+  const guide = isCut ? undefined : stack.use(await startGuideCluster(options));
+  const cluster = guide?.cluster ?? stack.use(await startCluster({ nodes, network: separateHosts }));
   let { urls } = cluster;
   if (words.has("nginx")) {
     const servers = urls.map((url) => `server ${new URL(url).host} max_fails=0;`).join(" ");
@@ -42,14 +46,17 @@ async function measure(folder: string, words: ReadonlySet<string>): Promise<stri
     stack.defer(() => proxy.close());
     urls = [proxy.url];
   }
-  const open = () => stack.use(connect(urls, { resolver: unlisted, ...(words.has("http2") && { http: http2() }) }));
-  const backend = open();
-  await askInNewChat({ backend, page: open(), user: "warm-up", tokens: 10 });
+  const open = (token: string | undefined) =>
+    stack.use(
+      connect(urls, { ...(token ? { token } : { resolver: unlisted }), ...(words.has("http2") && { http: http2() }) }),
+    );
+  const backend = open(guide?.backendToken);
+  await askInNewChat({ backend, page: backend, user: "warm-up", tokens: 10 });
   const faultAtMs = performance.now() + faultAfterMs;
   const pausesMs: number[] = [];
   const firstTokensMs: number[] = [];
   const chat = async (_: unknown, number: number) => {
-    const page = open();
+    const page = open(await guide?.tokenOf(`u${number}`));
     await sleep(number * staggerMs);
     while (performance.now() < faultAtMs + askingMs) {
       const { delaysMs, firstTokenMs } = await askInNewChat({ backend, page, user: `u${number}`, tokens });

@@ -89,7 +89,7 @@ test("slow calls share their probes, and stay if their node is fine or no other 
 });
 
 test("a client that has just left one node gives the next one longer", options, async () => {
-  const contacts = { a: CUT_OFF, b: GOOD, c: GOOD };
+  const contacts: Record<"a" | "b" | "c", ClusterContact> = { a: CUT_OFF, b: GOOD, c: GOOD };
   await using nodes = start(contacts);
   const call = nodes.log.append({ stream: "s", producer });
   await until(() => nodes.appends.length > 1);

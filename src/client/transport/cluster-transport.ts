@@ -616,7 +616,7 @@ export class ClusterTransport implements Transport {
     try {
       for await (const nodes of this.#options.resolver(anyNode.client, signal, this.#options.addresses.map(trimmed))) {
         this.#resolveAtMs = Date.now() + resolveAgainMs;
-        this.#mayBeCluster ||= nodes.length !== 1;
+        this.#mayBeCluster ||= nodes.length !== 1 || nodes[0]?.isNear === true;
         void this.#updateNodes(nodes)
           .catch(() => {})
           .then(onDiscovered);

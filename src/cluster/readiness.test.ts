@@ -421,3 +421,14 @@ test("a node logs the start and the end of an outage once, and nothing about an 
     ["Not ready, because the cluster has no leader", "The cluster has a leader again, after 30 s"],
   );
 });
+
+test("probes of a starting node share one check of its many streams", () => {
+  const streams = Array.from({ length: 1_000 }, (_, at) => stream(at + 1));
+  const node = new Node({ 0: { follows: "b" } }, streams);
+  const { reason } = node;
+  assert.match(reason ?? "", /catching up with 1000 streams/);
+  node.streams.length = 0;
+  assert.equal(node.reason, reason);
+  node.pass(1_000);
+  assert.equal(node.reason, undefined);
+});

@@ -63,6 +63,9 @@ const stallMaxMs = 30_000;
 const transferMaxMs = 600_000;
 /** Maximum number of streams listed in `reason`. */
 const namesMax = 3;
+/** While at least this many streams are behind, they are checked only once in `reuseMs`. */
+const reusedMinStreams = 500;
+const reuseMs = 1_000;
 
 export class ReadinessCheck {
   /** Resolves when the node is ready for the first time since startup. */
@@ -81,6 +84,7 @@ export class ReadinessCheck {
   #hasCaughtUp = false;
   /** The streams in which the node has yet to catch up. Undefined until it knows its streams. */
   #pending: readonly StoredStream[] | undefined;
+  #recent: { readonly behind: string; readonly untilMs: number } | undefined;
   /** When the cluster lost its leader, if that has made the node unready. */
   #outageSinceMs: number | undefined;
   readonly #timer: Timer;
@@ -110,8 +114,12 @@ export class ReadinessCheck {
       return isLed || isElecting ? undefined : noLeader;
     }
     if (!isLed) return noLeader;
+    if (this.#recent && nowMs < this.#recent.untilMs) return this.#recent.behind;
     const behind = this.#behind(nowMs - this.#lastProgressMs(nowMs));
-    if (behind !== undefined) return behind;
+    if (behind !== undefined) {
+      if ((this.#pending?.length ?? 0) >= reusedMinStreams) this.#recent = { behind, untilMs: nowMs + reuseMs };
+      return behind;
+    }
     this.#hasCaughtUp = true;
     this.#commits.clear();
     this.#missedEnds.clear();

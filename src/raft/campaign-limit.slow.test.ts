@@ -17,8 +17,6 @@ const groups = 1_000;
 /** Each of these groups has one replica that is up, and two on nodes that are down. */
 const groupsWithoutMajority = 2_400;
 const nodeIds = ["a", "b", "c"];
-/** The time that a node needs for one message. Requesting votes for all groups takes some seconds. */
-const messageMs = 0.5;
 /** Groups are opened within the time that recovery takes. */
 const openMaxMs = 500;
 const digest = new Uint8Array(32);
@@ -28,6 +26,8 @@ class World {
   readonly timeline = new Timeline();
   /** Each timer of a waiting group draws a random number. */
   draws = 0;
+  /** The time that a node needs for one message. Requesting votes for all groups takes some seconds. */
+  messageMs = 0.5;
   readonly #groups: number;
   readonly #random = new SimRandom(1);
   readonly #nodes = new Map<NodeId, RaftNode>();
@@ -102,7 +102,7 @@ class World {
   /** Delivers an input when the node has handled all earlier messages. */
   #deliver(to: NodeId, messages: number, input: Input): void {
     const { nowMs } = this.timeline;
-    const atMs = Math.max(nowMs, this.#busyUntilMs.get(to) ?? 0) + messages * messageMs;
+    const atMs = Math.max(nowMs, this.#busyUntilMs.get(to) ?? 0) + messages * this.messageMs;
     this.#busyUntilMs.set(to, atMs);
     this.timeline.at(atMs, () => this.#step(to, input));
   }
@@ -164,6 +164,13 @@ test("all groups get a leader on slow machines, because few of them campaign at 
 }, () => {
   const world = new World(lanSettings.campaigningMaxGroups, groups);
   world.runUntil(15_000);
+  assert.equal(world.led, groups);
+});
+
+test("fewer groups campaign at once if responses are late, and elected leaders stay", { timeout: 60_000 }, () => {
+  const world = new World(lanSettings.campaigningMaxGroups, groups);
+  world.messageMs = 1.5;
+  world.runUntil(40_000);
   assert.equal(world.led, groups);
 });
 

@@ -8,7 +8,7 @@ import { metaGroup } from "../model/stream-name.ts";
 import { isOnDemand, needLeader, unpark } from "./dormancy.ts";
 import type { RaftEvent } from "./effects.ts";
 import { fetchFrom, findLeader } from "./follower.ts";
-import { type Group, isLeaderOn, isMajority, upstreamOf } from "./group.ts";
+import { type Group, isCampaigning, isLeaderOn, isMajority, upstreamOf } from "./group.ts";
 import { becomeLeader } from "./leader.ts";
 import { rankHash } from "./rank-hash.ts";
 import { between, electionTimeout, emitEvent, type StepContext, save, sendCall } from "./step-context.ts";
@@ -23,8 +23,11 @@ type VoteResponse = Extract<RaftCall, { kind: "voted" }>;
  * stops blocking other groups' campaigns. Responses that arrive later are still valid.
  */
 const responseHeartbeats = 5;
-/** This share of `campaigningMaxGroups` is kept for groups whose leader a request waits for. */
-const neededShare = 0.25;
+/** The share of `campaigningMaxGroups` for idle groups. The rest is for those whose leader a request waits for. */
+const idleShare = 3 / 4;
+/** The same after a late response, for this many of the longest election timeouts. */
+const congestedIdleShare = 1 / 8;
+const congestedTimeouts = 10;
 /** Idle groups that wait for that limit try again one by one, at this interval. */
 const turnMs = 1;
 
@@ -60,8 +63,9 @@ export function tryCampaign(g: Group, context: StepContext): void {
   const { electionMinMs, campaigningMaxGroups } = context.settings;
   // rule needed-groups-campaign-first: otherwise a request would wait for the elections of thousands of idle streams
   const isNeeded = nowMs < g.neededUntilMs;
-  const reserved = isNeeded ? 0 : Math.floor(neededShare * campaigningMaxGroups);
-  if (g.group === metaGroup || context.campaignCount + reserved < campaigningMaxGroups) {
+  // rule late-votes-slow-campaigns: otherwise a slow node's queue would grow until every election times out
+  const share = nowMs < context.congestedUntilMs ? congestedIdleShare : idleShare;
+  if (g.group === metaGroup || context.campaignCount < (isNeeded ? 1 : share) * campaigningMaxGroups) {
     campaign(g, context);
     return;
   }
@@ -134,6 +138,9 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
   adoptTerm(g, response.term, context);
   const { role } = g;
   if (response.asked !== g.term) return;
+  if (role.kind === "prospective" && !isCampaigning(g)) {
+    context.congestedUntilMs = context.nowMs + congestedTimeouts * context.settings.electionMaxMs;
+  }
   if (response.granted) {
     if (response.pre && role.kind === "prospective" && mayCampaign(g)) {
       role.granted.add(response.from);

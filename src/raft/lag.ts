@@ -4,7 +4,15 @@
  * the replicas that fetch from it, and they count from the same time.
  * @module
  */
-import { type Group, isOnlyVoter, type PendingFetch, type Upstream, upstreamOf } from "./group.ts";
+import {
+  countsForQuorum,
+  type Group,
+  isMajority,
+  isOnlyVoter,
+  type PendingFetch,
+  type Upstream,
+  upstreamOf,
+} from "./group.ts";
 import { quorumContactAtMs } from "./quorum.ts";
 import { type StepContext, sendToFollower } from "./step-context.ts";
 import type { LeaderMessage, RaftSettings } from "./types.ts";
@@ -84,6 +92,8 @@ export function reportLag(g: Group, context: StepContext): boolean {
   for (const pending of g.pendingFetches.values()) {
     const sentMs = pending.lagsSinceMs;
     if (sinceMs === sentMs) continue;
+    // rule majority-needs-no-lag-report: otherwise a short stall would cost messages for each idle group, and cause the next
+    if (sentMs === undefined && completesMajority(g, pending)) continue;
     const isClose =
       sinceMs !== undefined && sentMs !== undefined && sinceMs < sentMs + lagToleranceMs(context.settings);
     if (isClose) continue;
@@ -91,6 +101,13 @@ export function reportLag(g: Group, context: StepContext): boolean {
     sendToFollower(g, context, pending.node, commitMessage(g, pending, context));
   }
   return sinceMs !== undefined;
+}
+
+/** No other leader can be elected without such a follower, so its own contact with this leader tells it its lag. */
+function completesMajority(g: Group, { replica }: PendingFetch): boolean {
+  const { role, log, self } = g;
+  if (role.kind !== "leader" || !log.votersAreCommitted) return false;
+  return isMajority(log.voters, (voter) => voter === self || (voter === replica && countsForQuorum(g, role, voter)));
 }
 
 export function commitMessage({ group, term, log }: Group, pending: PendingFetch, context: StepContext): LeaderMessage {

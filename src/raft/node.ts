@@ -44,6 +44,7 @@ export class RaftNode implements NodeContext {
   readonly isDormant: (group: number) => boolean;
   hasDormancy = false;
   lastTurnAtMs = 0;
+  congestedUntilMs = 0;
   observers: readonly NodeId[] = [];
   readonly upstreams = new UpstreamSessions(this);
   readonly followers = new FollowerSessions(this);

@@ -28,6 +28,8 @@ export interface StepContext {
   readonly campaignCount: number;
   /** When the last of the idle groups that wait for that limit tries again. */
   lastTurnAtMs: number;
+  /** Until this time, few idle groups campaign, because a response was late. */
+  congestedUntilMs: number;
   /** Whether groups may be dormant. */
   readonly hasDormancy: boolean;
   /** The other live nodes that observe every group. */

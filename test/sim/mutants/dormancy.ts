@@ -24,20 +24,6 @@ export const dormancy: Mutants = {
       fails: `${streams} > retention wakes`,
     },
 
-    // Idle groups that are awake.
-    {
-      broken: "a request waits for the elections of idle streams",
-      rule: "needed-groups-campaign-first",
-      instead: "const isNeeded = false;",
-      fails: `${campaigns} > streams with a request`,
-    },
-    {
-      broken: "all waiting campaigns try again several times a second",
-      rule: "idle-groups-take-turns",
-      instead: "",
-      fails: `${campaigns} > the work for waiting campaigns`,
-    },
-
     // Sleep.
     {
       broken: "a replica that wakes uses its fetch ids again",
@@ -176,6 +162,32 @@ export const dormancy: Mutants = {
       rule: "ready-after-sweep",
       instead: "",
       fails: "src/cluster/readiness.test.ts > a node with dormant streams",
+    },
+
+    // Idle groups that are awake.
+    {
+      broken: "a request waits for the elections of idle streams",
+      rule: "needed-groups-campaign-first",
+      instead: "const isNeeded = false;",
+      fails: `${campaigns} > streams with a request`,
+    },
+    {
+      broken: "all waiting campaigns try again several times a second",
+      rule: "idle-groups-take-turns",
+      instead: "",
+      fails: `${campaigns} > the work for waiting campaigns`,
+    },
+    {
+      broken: "a stall makes a leader report the lag of each idle group",
+      rule: "majority-needs-no-lag-report",
+      instead: "",
+      fails: `${campaigns} > fewer groups campaign`,
+    },
+    {
+      broken: "slow nodes start campaigns faster than they answer them",
+      rule: "late-votes-slow-campaigns",
+      instead: "const share = idleShare;",
+      fails: `${campaigns} > fewer groups campaign`,
     },
   ],
 };

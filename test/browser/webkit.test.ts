@@ -38,7 +38,7 @@ describe("WebKit", webkit.needs, () => {
   const run = (body: string) => tab.evaluate(`(async () => { ${body} })()`);
 
   before(async () => {
-    node = await startNode({ data: folder });
+    node = await startNode({ data: folder, args: ["--tail-heartbeat-ms", "20000"] });
     browser = await webkit.launch();
     await appendLines(node.url, "abc", "a", "b", "c");
     tab = await browser.open(`${node.url}/console/#/streams/abc`);
@@ -86,7 +86,7 @@ describe("WebKit", webkit.needs, () => {
     const frames = await run(`${holdChunksBack}
       const [stream, frames] = [tailrace.stream("burst", { codec }), []];
       await stream.create();
-      for await (const { frame } of tailrace.services.log.tail({ streams: [{ stream: "burst" }], heartbeatMs: 20000 })) {
+      for await (const { frame } of tailrace.services.log.tail({ streams: [{ stream: "burst" }] })) {
         const count = frames.push(frame.case);
         if (count === 1) for (const value of "abcdefgh") await stream.append(value);
         if (count === 1) await stream.describe();

@@ -314,8 +314,9 @@ test("every node gives the same error on every front: unauthenticated and denied
 
 test("all but the leader give the same error on every front: not_leader", options, () =>
   compareOnceProvoked("not_leader", async () => {
-    // A node without a copy learns the leader from a request that it forwards.
-    await compare(rpc("StreamService/KeepAlive", { name: "open" }), undefined);
+    // A node without a copy learns the leader from a request that it forwards. This duplicate stores nothing.
+    const duplicate = { stream: "open", records, producer: { ...producer, wantLastSequence: true } };
+    await Promise.allSettled(cluster.nodes.map((node) => callRpc(node, "LogService/Append", duplicate)));
     return allBut(await cluster.leaderOf("open"));
   }),
 );

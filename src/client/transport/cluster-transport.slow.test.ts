@@ -511,10 +511,12 @@ test("appends don't return to a node that is cut off from its cluster", async ()
   await tailrace.close();
 });
 
+let created = 0;
+
 /** Creates streams, and returns the nodes that were called for them. */
 async function creatorsOf(cluster: FakeCluster, { services }: ReturnType<typeof connect>): Promise<string> {
   cluster.taken();
-  for (let at = 0; at < 20; at++) await services.streams.createStream({ name: `new/${at}/${Math.random()}` });
+  for (let at = 0; at < 20; at++) await services.streams.createStream({ name: `new/${created++}` });
   return [...new Set(cluster.taken().map(([node]) => node))].sort().join("");
 }
 

@@ -489,6 +489,103 @@ test("a second Chat on the same transport drops no turn, and catches up when it 
   }
 });
 
+test("a second Chat from one loaded chat drops no turn, whether or not it is followed", slow, async (t) => {
+  using app = chatApp(tailrace);
+  const transport = app.transport();
+  await (await app.open()).sendMessage({ text: "1" });
+  const loaded = await transport.load("c");
+  const mount = () => new Chat({ ...loaded, messages: [...loaded.messages] });
+  for (const text of ["2", "3"]) await mount().sendMessage({ text });
+  const hasty = mount();
+  const end = transport.follow(hasty);
+  t.after(end);
+  await hasty.sendMessage({ text: "4" });
+  await untilShown(hasty, turns("1", "2", "3", "4"));
+  end();
+  const late = mount();
+  t.after(transport.follow(late));
+  await untilShown(late, turns("1", "2", "3", "4"));
+  late.messages = late.messages.slice(0, 2);
+  await late.sendMessage({ text: "5" });
+  assert.deepEqual(await app.stored(), turns("1", "5"));
+});
+
+test("without seed, a body with one message never replaces the history", slow, async () => {
+  using app = chatApp(tailrace, { seed: undefined });
+  const transport = app.transport();
+  for (const text of ["one", "two"]) await new Chat({ id: "c", transport }).sendMessage({ text });
+  assert.deepEqual(await app.stored(), turns("one", "two"));
+});
+
+test("a question that is sent again after a failed edit drops no turn", slow, async () => {
+  using app = chatApp(tailrace);
+  let isOffline = false;
+  const fetch = (_, init) => (isOffline ? Promise.reject(new Error("offline")) : app.route(init));
+  const chat = await app.open({ follow: true, isNew: true, page: { fetch } });
+  for (const text of ["1", "2", "3"]) await chat.sendMessage({ text });
+  isOffline = true;
+  await chat.sendMessage({ text: "edited", messageId: chat.messages[2].id });
+  await chat.sendMessage({ text: "4" });
+  isOffline = false;
+  await chat.sendMessage();
+  assert.deepEqual(await app.stored(), turns("1", "2", "3", "4"));
+});
+
+test("a continuation without a decision is rejected, and the approval stays open", slow, async () => {
+  using app = chatApp(tailrace);
+  const chat = await app.open({ isNew: true, follow: true });
+  await chat.sendMessage({ text: "pay" });
+  await chat.sendMessage();
+  assert.deepEqual([/waits for approval/.test(chat.error?.message), app.prompts.length], [true, 1]);
+  await approve(chat);
+  await untilShown(chat, ["pay", "[output-available]re result"]);
+});
+
+test("equal questions without an id are separate turns", slow, async () => {
+  using app = chatApp(tailrace);
+  for (const _ of [1, 2]) await (await app.post({ message: { ...said("user", "yes"), id: undefined } })).text();
+  assert.deepEqual(await app.stored(), turns("yes", "yes"));
+});
+
+test("the large chats that one user runs at once share a limit, which spares small ones", slow, async () => {
+  using app = chatApp(tailrace, { chatMaxBytes: 1.5e6 });
+  const ask = async (id: string, message = said("user", "slow")) => (await app.post({ id, message })).status;
+  for (const id of ["a", "b", "c"])
+    await ask(id, { ...said("user", "q"), parts: [photo(900_000), { type: "text", text: "q" }] });
+  await app.streams();
+  assert.deepEqual([await ask("a"), await ask("b"), await ask("c"), await ask("small")], [200, 200, 503, 200]);
+  for (const chatId of ["a", "b", "small"]) await deleteChat({ ...app.place, chatId });
+  await app.streams();
+  assert.equal(await ask("c", said("user", "again")), 200);
+  await app.streams();
+});
+
+test("a chat that is deleted while it moves into a store stays deleted", { ...slow, ...needsPostgres }, async () => {
+  using app = chatApp(tailrace);
+  await (await app.open()).sendMessage({ text: "one" });
+  await app.streams();
+  const place = { ...app.place, store: database };
+  const append = (...call) => deleteChat(place).then(() => database.append(...call));
+  await assert.rejects(readChat({ ...place, store: { ...database, append } }), { reason: "gone" });
+  assert.deepEqual((await database.list(app.prefix, { limit: 1 })).chats, []);
+});
+
+test("a turn whose commit was not acknowledged has a failed answer", { ...slow, ...needsPostgres }, async (t) => {
+  const append = t.mock.fn((...call) => database.append(...call));
+  append.mock.mockImplementationOnce((...call) =>
+    database.append(...call).then(() => Promise.reject(new Error("reset"))),
+  );
+  using app = chatApp(tailrace, { store: { ...database, append } });
+  const chat = await app.open({ isNew: true });
+  await chat.sendMessage({ text: "q" });
+  assert.equal(chat.error?.reason, "unavailable");
+  await app.streams();
+  await chat.sendMessage();
+  assert.equal(chat.error?.reason, "failed");
+  await chat.regenerate();
+  assert.deepEqual(await app.stored(), turns("q"));
+});
+
 test("transient data reaches the tab that asked, and is not stored", slow, async () => {
   using app = chatApp(tailrace, { answer: () => streamOf([{ type: "data-note", data: "once", transient: true }]) });
   const notes: unknown[] = [];

@@ -5,6 +5,7 @@
  * @module
  */
 import type { UIMessage } from "ai";
+import { busy, type Holding } from "./admission.ts";
 import type { AnswerWriter } from "./answer-writer.ts";
 import { ChatError, tooLarge } from "./chat-error.ts";
 import type { ChatLog } from "./chat-log.ts";
@@ -17,6 +18,8 @@ import { bytesOf } from "./values.ts";
 
 export interface TurnOptions {
   readonly writer: AnswerWriter;
+  /** Counts the chat, which stays in memory while the model runs. */
+  readonly prompt: Holding;
   /** An old page reads only the answer that its key names, and loads only the old format. */
   readonly isOldPage: boolean;
   readonly hasHistory: boolean;
@@ -30,9 +33,11 @@ export interface AddedTurn extends Pick<Turn, "answerId" | "tab"> {
 }
 
 const shortTurnBytes = 1_000;
+/** In units of `chatMaxBytes`. A stopped model may still run when the next question for its chat arrives. */
+const promptsPerUserMax = 2;
 
 export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOptions): Promise<AddedTurn> {
-  const { writer, isOldPage, hasHistory, seed } = options;
+  const { writer, prompt, isOldPage, hasHistory, seed } = options;
   const { chatId, store, chatMaxBytes = defaultChatMaxBytes } = chat.options;
   const { answerId } = writer;
   const { hash, sent, continues } = request;
@@ -68,6 +73,9 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
     const change = changeOf(state, request, context);
     const turn: Entry = { chatId, answerId, title: state.title, type: "turn", hash, tab, ...change };
     checkSize(log, turn);
+    const promptsMaxBytes = promptsPerUserMax * chatMaxBytes;
+    if (!prompt.grow(log.bytes, promptsMaxBytes))
+      throw busy(`The running chats of one user have ${promptsMaxBytes} bytes`);
     const staysOld = isOldPage && !store && (isNew || state.old !== undefined);
     const previous = unmovedTurn(log.state)?.answerId;
     if (previous !== undefined && isRunning) return await chat.stop(previous).then(() => false as const);

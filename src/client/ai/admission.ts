@@ -25,9 +25,9 @@ const requestsPerChatMax = 128;
 const waitMaxMs = 30_000;
 const placeLifetimeMs = 10_000;
 const pollIntervalMs = 10;
-/** Stops and plain questions pass beside any upload. */
-const uncountedBodyMaxBytes = 64 << 10;
-const uploadLifetimeMs = 5 * 60_000;
+/** Stops and plain questions pass beside any upload, and plain chats beside any running answer. */
+const uncountedMaxBytes = { body: 64 << 10, prompt: 1 << 20 };
+const holdingLifetimeMs = 5 * 60_000;
 
 /** In order of arrival. */
 const queues = new Map<string, Set<Place>>();
@@ -60,33 +60,35 @@ export async function admitted<Result>(chat: string, work: (hold: Hold) => Promi
   }
 }
 
-/** A request's body. All bodies of one user share a limit, so that parallel uploads don't multiply it. */
-export class Upload {
-  static readonly #large = new Set<Upload>();
+/** Bytes that one user's request holds for a while. They share a limit, so that parallel requests don't multiply it. */
+export class Holding {
+  static readonly #large = new Set<Holding>();
+  readonly #kind: keyof typeof uncountedMaxBytes;
   readonly #user: string;
   bytes = 0;
   #expiresAtMs = 0;
 
-  constructor(user: string) {
+  constructor(kind: keyof typeof uncountedMaxBytes, user: string) {
+    this.#kind = kind;
     this.#user = user;
   }
 
-  /** Counts the body's size so far. Returns whether the user is still within the limit. */
+  /** Counts the size so far. Returns whether the user's holdings of this kind are still within the limit. */
   grow(bytes: number, maxBytes: number): boolean {
     this.bytes = bytes;
-    if (bytes <= uncountedBodyMaxBytes) return true;
-    this.#expiresAtMs = Date.now() + uploadLifetimeMs;
+    if (bytes <= uncountedMaxBytes[this.#kind]) return true;
+    this.#expiresAtMs = Date.now() + holdingLifetimeMs;
     let total = 0;
-    for (const upload of Upload.#large.add(this)) {
-      if (upload.#expiresAtMs < Date.now()) upload.end();
-      else if (upload.#user === this.#user) total += upload.bytes;
+    for (const other of Holding.#large.add(this)) {
+      if (other.#expiresAtMs < Date.now()) other.end();
+      else if (other.#user === this.#user && other.#kind === this.#kind) total += other.bytes;
     }
     if (total > maxBytes) this.end();
     return total <= maxBytes;
   }
 
   end(): void {
-    Upload.#large.delete(this);
+    Holding.#large.delete(this);
   }
 }
 

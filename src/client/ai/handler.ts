@@ -7,7 +7,7 @@ import { hashOf, readableOf } from "../common/adapters.ts";
 import { readBody } from "../common/request-body.ts";
 import { either, pause } from "../common/retry.ts";
 import { type AddedTurn, addTurn } from "./add-turn.ts";
-import { busy, Upload } from "./admission.ts";
+import { busy, Holding } from "./admission.ts";
 import { AnswerWriter, type Chunks, type WriterOptions } from "./answer-writer.ts";
 import { type ChatErrorReason, InvalidRequest, toChatError, tooLarge } from "./chat-error.ts";
 import { chatName } from "./names.ts";
@@ -71,7 +71,7 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
   }
   const key = request.headers.get(answerIdHeader) || undefined;
   let isOldPage = false;
-  const upload = new Upload(prefix);
+  const upload = new Holding("body", prefix);
   try {
     const body = await bodyOf(request, upload, chatMaxBytes);
     isOldPage = key !== undefined && body.chatIntent === undefined;
@@ -91,7 +91,7 @@ export async function handleChat<Message extends UIMessage = UIMessage>(
   }
 }
 
-async function bodyOf(request: Request, upload: Upload, chatMaxBytes: number): Promise<Body> {
+async function bodyOf(request: Request, upload: Holding, chatMaxBytes: number): Promise<Body> {
   const maxBytes = chatMaxBytes + bodyExtraBytes;
   const bytes = await readBody(request, (size) => upload.grow(size, maxBytes));
   if (upload.bytes > maxBytes) throw tooLarge(chatMaxBytes);
@@ -152,6 +152,7 @@ async function ask<Message extends UIMessage>(
   const answerId = isNamed ? (key ?? (await hashOf(JSON.stringify(body)))) : generateId();
   const writer = new AnswerWriter(chat, answerId, options);
   const request = await turnRequestOf(body, key);
+  const prompt = new Holding("prompt", options.prefix);
   const discard = async () => writer.isCreated && !isNamed && (await chat.discard(chat.answerName(answerId)));
 
   const add = async () => {
@@ -159,7 +160,13 @@ async function ask<Message extends UIMessage>(
     // The model gets the messages as they will be stored.
     const seed = async () => JSON.parse(JSON.stringify((options.seed && (await options.seed({ chatId, body }))) || []));
     try {
-      return await addTurn(chat, request, { writer, isOldPage, hasHistory, seed: isTrusted ? undefined : seed });
+      return await addTurn(chat, request, {
+        writer,
+        prompt,
+        isOldPage,
+        hasHistory,
+        seed: isTrusted ? undefined : seed,
+      });
     } finally {
       writer.release();
     }
@@ -182,13 +189,16 @@ async function ask<Message extends UIMessage>(
   };
 
   const cleanUp = async (error: unknown): Promise<undefined> => {
-    await discard();
+    const { reason } = toChatError(error);
+    // The turn may be stored although its append has failed. A retry then finds a failed answer.
+    const mayBeStored = reason === "unavailable" && writer.isCreated && !isNamed;
+    await (mayBeStored ? chat.close(chat.answerName(answerId), "failed").catch(chat.onError) : discard());
     // The streams that dead backends have left may be what fills the quota.
-    if (hasHistory && toChatError(error).reason === "quota") await chat.moveAnswer().catch(() => {});
+    if (hasHistory && reason === "quota") await chat.moveAnswer().catch(() => {});
   };
 
   const adding = add();
-  const work = adding.then(write, cleanUp);
+  const work = adding.then(write, cleanUp).finally(() => prompt.end());
   options.waitUntil?.(work);
   const turn = await adding;
   return openUntil(work, isOldPage ? undefined : { answerId: turn.answerId, tab: turn.tab, store: !!options.store });

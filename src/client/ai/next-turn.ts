@@ -16,6 +16,8 @@ import { isEqual } from "./values.ts";
 export interface TurnRequest extends Intent {
   /** All messages of the body. */
   readonly sent: readonly UIMessage[];
+  /** False for a body with only `message`, which says nothing about the history. */
+  readonly hasList: boolean;
   /** Absent in a continuation, and if the assistant speaks unasked. */
   readonly question: UIMessage | undefined;
   /** Whether the user has picked the message to edit or regenerate. */
@@ -49,10 +51,13 @@ export async function turnRequestOf(body: Body, key: string | undefined): Promis
   const results = calls.map((call) => [call.state, call.approval?.approved, call.output, call.errorText]);
   // Without `seen`, only the key tells a second regeneration from a retry.
   const occasion = seen === undefined ? [continued?.parts.length, body.trigger === "regenerate-message" && key] : seen;
-  const hash = (await hashOf(JSON.stringify([occasion, continues, question && given.at(-1), results]))).slice(0, 32);
+  const hasList = Boolean(body.messages);
+  // Without `seen`, a list or an id, nothing shows that an equal question is a retry. Its new id then tells them apart.
+  const asked = question && (seen === undefined && !hasList ? question : given.at(-1));
+  const hash = (await hashOf(JSON.stringify([occasion, continues, asked, results]))).slice(0, 32);
   // A body with one message can't mean anything but that message.
-  const namesMessage = typeof body.messageId === "string" || !body.messages;
-  return { seen, after, continues, tab, count, sent, question, namesMessage, hash };
+  const namesMessage = typeof body.messageId === "string" || !hasList;
+  return { seen, after, continues, tab, count, sent, hasList, question, namesMessage, hash };
 }
 
 /** The turn that an earlier try of this request has added. */
@@ -65,12 +70,13 @@ export function repeatedTurn({ turns }: ChatState, { seen, hash }: TurnRequest):
  * @throws {ChatError} with the reason `stale` or `gone`.
  */
 export function changeOf(state: ChatState, request: TurnRequest, context: TurnContext): Change {
-  const { sent, question, continues, count } = request;
+  const { sent, hasList, question, continues, count } = request;
   const { isTrusted } = context;
   if (question && !isTrusted) checkQuestion(question);
   const earlier = question ? sent.slice(0, -1) : sent;
   const isNew = state.turns.length === 0 || lacksHistory(state);
-  const isWhole = count === undefined ? isNew || sent[0]?.id === state.messages[0]?.id : sent.length >= count;
+  const isWhole =
+    count === undefined ? isNew || sent[0]?.id === state.messages[0]?.id : hasList && sent.length >= count;
   if (isNew) {
     if (request.seen && state.turns.length === 0 && !(isTrusted && isWhole)) throw new ChatError("gone");
     // No log shows whether the approved calls of these messages have run.
@@ -95,6 +101,10 @@ export function changeOf(state: ChatState, request: TurnRequest, context: TurnCo
   const history = mayRewrite ? rewritten(messages.slice(0, -1), sent.slice(0, -1), context) : undefined;
   const isDone = state.turns.at(-1)?.answer?.closeReason === "done";
   const results = resultsFor(last, theirs, { isDone, isTrusted });
+  // The SDK would reject the prompt, and the failed turn would make all other tabs stale.
+  if (!isTrusted && results.length === 0 && approvalsIn(last, "approval-requested").length > 0) {
+    throw new InvalidRequest("A tool call waits for approval. Approve or deny it, or ask a new question");
+  }
   return { history: history && [...history, continues], continues, results };
 }
 

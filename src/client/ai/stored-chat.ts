@@ -23,7 +23,7 @@ import { recordsInStream } from "./chat-stream.ts";
 import type { Answer, Entry } from "./entries.ts";
 import { answerName, answersPrefix, type ChatPlace, chatName, liveName } from "./names.ts";
 import { lacksHistory, type OldTurn, oldPageTab } from "./old-format.ts";
-import { type ChatStore, recordsInStore } from "./store.ts";
+import { type ChatStore, recordsInStore, throwStoreError } from "./store.ts";
 
 export interface ChatOptions {
   /** Needs `create`, `append`, `view` and `delete` on the prefix. */
@@ -212,7 +212,7 @@ export class StoredChat {
 
   /** Moves a chat that the store lacks out of the cluster. Returns whether the store may have changed. */
   async #moveToStore(target: ChatLog, hold: Hold): Promise<boolean> {
-    const { tailrace, chatId } = this.options;
+    const { tailrace, store, prefix, chatId } = this.options;
     const name = chatName(this.options);
     const source = recordsInStream(tailrace, name);
     let log = await this.#readOn(source, emptyLog, hold);
@@ -227,7 +227,9 @@ export class StoredChat {
     const created = (await tailrace.stream(name).describe())?.created;
     const entry = { chatId, answerId, title, type: "seed", messages } as const;
     if (!created || !(await appendEntry(this.records, target, entry, { messages, created }))) return true;
-    await this.discard(name);
+    // `deleteChat` deletes the stream first. If it has run meanwhile, the append has brought the chat back.
+    if (await tailrace.stream(name).describe()) await this.discard(name);
+    else await store?.delete({ owner: prefix, id: chatId }).catch(throwStoreError);
     for (const turn of log.state.turns.slice(-leftoversMax)) {
       if (!turn.answer) await this.discard(this.answerName(turn.answerId));
     }

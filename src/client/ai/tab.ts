@@ -61,6 +61,8 @@ export class Tab implements ChatTransport<UIMessage> {
   #followed: { readonly chat: FollowedChat; readonly wake: () => void } | undefined;
   /** The last turn and its end, as the messages show them. */
   #shown: string | undefined = versionOf(undefined);
+  /** Whether the chat may lack stored messages that the application has not removed. A question then drops none. */
+  #mayLackMessages = false;
   /** What `follow` has just read for the resume that it starts. */
   #handedOver: ChatState | ChatError | undefined;
 
@@ -147,8 +149,11 @@ export class Tab implements ChatTransport<UIMessage> {
     const followed = { chat, wake };
     this.#followed = followed;
     // An earlier `Chat` may have used this tab, so this one may not show what the tab has read.
-    if (this.#seen && !this.#loaded) this.#shown = undefined;
-    if (this.#reading && !this.#loaded) this.#reading.isResumed = false;
+    if (this.#seen && this.#shown !== versionOf(this.#loaded?.last)) {
+      this.#shown = undefined;
+      this.#mayLackMessages = true;
+    }
+    if (this.#reading) this.#reading.isResumed = false;
     signal.addEventListener("abort", () => {
       if (this.#followed === followed) this.#followed = undefined;
       wake();
@@ -201,6 +206,7 @@ export class Tab implements ChatTransport<UIMessage> {
       this.#draft = undefined;
       this.#shown = undefined;
       this.#failure = undefined;
+      this.#mayLackMessages = false;
       return asked;
     } catch (error) {
       const reason = error instanceof ChatError && error.reason;
@@ -217,12 +223,13 @@ export class Tab implements ChatTransport<UIMessage> {
     const { after, continues } = intentOf(messages, request);
     const last = messages.at(-1);
     // A failed edit has shortened the tab's messages. Another question must not complete that.
-    const followsFailure = this.#draft !== undefined && this.#draft.id !== last?.id;
+    this.#mayLackMessages ||= this.#draft !== undefined && this.#draft.id !== last?.id;
     // These may be the outdated messages of a second `Chat` with the same id and transport.
-    const mayBeOutdated = this.#seen !== undefined && !this.#loaded && !this.#followed;
+    const loadedSeen = this.#loaded && (this.#loaded.last?.answerId ?? null);
+    const mayBeOutdated = !this.#followed && this.#seen !== undefined && this.#seen !== loadedSeen;
     return {
       seen: this.#seen,
-      after: last?.role === "user" && (followsFailure || mayBeOutdated) ? undefined : after,
+      after: last?.role === "user" && (this.#mayLackMessages || mayBeOutdated) ? undefined : after,
       continues,
       tab: this.#id,
       count: messages.length,
@@ -267,6 +274,7 @@ export class Tab implements ChatTransport<UIMessage> {
     this.#draft = draft;
     this.#seen = turn?.answerId ?? this.#seen;
     this.#shown = versionOf(turn);
+    this.#mayLackMessages = false;
     return true;
   }
 

@@ -47,12 +47,12 @@ async function measureAll(folder: string, limitsUsers: boolean, { seconds, loads
   for (const name of Object.keys(floods).filter((each) => loads?.some((part) => each.includes(part)) ?? true)) {
     const before = await guide.total("tailrace_reelections_total");
     await using flood = await startFlood({ flood: name, urls: cluster.urls, token: await guide.tokenOf(greedyUser) });
-    await until(async () => Object.keys(await flood.statuses()).length > 0);
+    await until(async () => Object.keys((await flood.progress()).statuses).length > 0);
     await sleep(rampMs);
     const { tokenMs, readMs, text } = await measure(backend, page, seconds);
     const elections = (await guide.total("tailrace_reelections_total")) - before;
     const isMet = Math.max(tokenMs - alone.tokenMs, readMs - alone.readMs) <= addedMaxMs && elections === 0;
-    const statuses = JSON.stringify(await flood.statuses());
+    const statuses = JSON.stringify((await flood.progress()).statuses);
     console.log(`${name.padEnd(48)} ${text}  ${elections} elections  ${isMet ? "met" : "MISSED"}  ${statuses}`);
     if (!isMet) process.exitCode = 1;
   }

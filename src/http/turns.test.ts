@@ -163,3 +163,13 @@ test("a user's upload delays only its other bulk work", async () => {
   assert.deepEqual([small, large instanceof Promise], [undefined, true]);
   await large;
 });
+
+test("a user's large appends that arrive together wait for one rest each", async () => {
+  const { turns, take, step } = newThread();
+  await step("other", 0);
+  assert.equal(take("user", "bulk"), undefined);
+  turns.caused(takerOf("user"), 1 << 30, "bulk");
+  const second = take("user", "bulk");
+  assert.ok(second instanceof Promise);
+  await second;
+});

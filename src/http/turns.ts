@@ -125,7 +125,11 @@ export class Turns {
 
   /** Counts work on `bytes` that happens outside the client's turns, in the log or on other nodes. */
   caused({ clientName, isUser }: TurnTaker, bytes: number, lane: Lane = "calls"): void {
-    if (isUser) this.#bill(lane + clientName, bytes / estimateBytesPerMs, this.#clock.monotonicMs());
+    if (!isUser) return;
+    this.#bill(lane + clientName, bytes / estimateBytesPerMs, this.#clock.monotonicMs());
+    // Otherwise all its steps of this round would run, and pay for one rest together.
+    const account = this.#accounts[lane].get(clientName);
+    if (account?.isExact) account.restsUntilMs = this.#restEndMs(account);
   }
 
   /** Whether a client's next step may have to wait for more than one round. */
@@ -189,10 +193,14 @@ export class Turns {
     account.spentMs = 0;
     account.claimedMs = 0;
     account.isExact = isUser && isShared;
-    const restsUntilMs = isUser ? (this.#paidAtMs.get(lane + client) ?? 0) - userBurstMs / this.#userShare : 0;
+    const restsUntilMs = isUser ? this.#restEndMs(account) : 0;
     account.restsUntilMs = isShared ? restsUntilMs : 0;
     if (restsUntilMs > nowMs || this.#waiting.has(account)) this.clients.refresh(client, nowMs);
     this.#accounts[lane].set(client, account);
+  }
+
+  #restEndMs({ client, lane }: Account): number {
+    return (this.#paidAtMs.get(lane + client) ?? 0) - userBurstMs / this.#userShare;
   }
 
   #bill(key: string, usedMs: number, nowMs: number): void {

@@ -34,7 +34,6 @@ after(async () => {
 const variants = [
   "heartbeats of event streams",
   "cancelled event streams",
-  "event streams on missing names",
   "compressed requests with a large unknown field",
   "appends of large records",
 ];
@@ -57,7 +56,12 @@ for (const [name, { status = 200 }] of chosen) {
       total("tailrace_turn_waits_total"),
     ]);
     await using flood = await startFlood({ flood: name, urls: cluster.urls, token: await guide.tokenOf(greedyUser) });
-    await until(async () => status in (await flood.statuses()));
+    let progress = await flood.progress();
+    const isAtWork = async () => {
+      progress = await flood.progress();
+      return status in progress.statuses && (status !== 200 || progress.unserved.length === 0);
+    };
+    await until(isAtWork, () => JSON.stringify(progress));
     await askInNewChat({ backend, page, user, tokens: 30 });
     assert.equal(await total("tailrace_reelections_total"), elections);
     assert.ok((await total("tailrace_turn_waits_total")) > waits, "the flood was held back");

@@ -113,3 +113,10 @@ test("large and small requests of one call keep their order", { timeout }, async
     assert.match(JSON.stringify(await caller.call("LogService/AppendStream", requests)), /"nextOffset":"9009"/);
   }
 });
+
+test("a client's probe doesn't wait for its other calls", { timeout }, async (t) => {
+  const taken = t.mock.method(Turns.prototype, "take", () => undefined);
+  const response = await send("/tailrace.v1.AccessService/GetCaller", "json", '{"probedUrl":"http://a"}')();
+  assert.equal(response.status, 200);
+  assert.deepEqual(new Set(taken.mock.calls.map((call) => call.arguments[2])), new Set(["probes"]));
+});

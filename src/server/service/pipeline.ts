@@ -232,7 +232,7 @@ export class Pipeline {
       front.ended?.();
     };
     call.hadTurn = isSmall(channel);
-    const turn = call.hadTurn ? call.turn(0, isProbe(endpoint) ? "probes" : "calls") : undefined;
+    const turn = call.hadTurn ? call.turn() : undefined;
     if (turn !== undefined && endpoint.isQuiet) channel.whenClosed((isComplete) => isComplete || call.end("canceled"));
     (turn?.then(() => front.serve(call)) ?? front.serve(call)).then(end, async (error: unknown) => {
       const lastTurn = call.hadTurn ? undefined : this.#turnToFail(call);
@@ -255,7 +255,8 @@ export class Pipeline {
     call.isUser = caller !== undefined && this.#api.callers.isUser(caller.subject);
     const isByNode = channel.isForwarded && channel.header(forwardedCallerHeader) === undefined;
     call.usesStreams = isAboutStreams(endpoint) && !isByNode;
-    this.#api.turns.caused(call, requestCostBytes);
+    if (isProbe(endpoint)) call.lane = "probes";
+    this.#api.turns.caused(call, requestCostBytes, call.lane);
     if (endpoint.isAppend) call.fate = "nothing_written";
     return call;
   }

@@ -16,19 +16,26 @@ interface Target {
   readonly token: string;
 }
 
-/** The number of responses with each status. */
-type Statuses = Record<number, number>;
+interface Progress {
+  /** The number of responses with each status. */
+  readonly statuses: Record<number, number>;
+  /** The RPCs that were called, and have not succeeded yet. */
+  readonly unserved: readonly string[];
+}
+
+/** A Connect stream has the status 200 even if it fails. Its first envelope then has this flag. */
+const endOfStream = 2;
 
 /** Resolves when all loops have sent their first request. */
 export async function startFlood(target: Target) {
   const worker = new Worker(new URL(import.meta.url), { workerData: target });
   await once(worker, "message");
-  const ask = async (what: "count" | "stop"): Promise<Statuses> => {
+  const ask = async (what: "count" | "stop"): Promise<Progress> => {
     worker.postMessage(what);
     return (await once(worker, "message"))[0];
   };
   return {
-    statuses: () => ask("count"),
+    progress: () => ask("count"),
     async [Symbol.asyncDispose]() {
       await ask("stop");
       await worker.terminate();
@@ -40,16 +47,27 @@ function flood({ flood: name, urls, token }: Target): void {
   const { loops, prepare } = present(floods[name], "the flood exists");
   const requestsOf = prepare();
   const clients = urls.map((url) => new Http2Client(url, { clock: systemClock }));
-  const statuses: Statuses = {};
+  const statuses: Progress["statuses"] = {};
+  const isServed = new Map<string, boolean>();
   let isStopped = false;
-  const send = (client: Http2Client, { path, body, headers, cancelMs }: FloodRequest) =>
+  const send = (client: Http2Client, { path, body, headers, cancelMs, next }: FloodRequest) =>
     new Promise<unknown>((resolve) => {
+      if (path.startsWith("/tailrace.v1.") && !isServed.has(path)) isServed.set(path, false);
+      let isOk = false;
+      let isFirst = true;
+      let text = "";
       const reader = {
         onResponse(status: number) {
           statuses[status] = (statuses[status] ?? 0) + 1;
+          isOk = status === 200;
         },
-        onData: ({ length }: Uint8Array) => call.consumed(length),
-        onEnd: resolve,
+        onData(data: Uint8Array) {
+          if (isFirst && isOk && data[0] !== endOfStream && isServed.has(path)) isServed.set(path, true);
+          isFirst = false;
+          if (next) text += Buffer.from(data);
+          call.consumed(data.length);
+        },
+        onEnd: () => resolve(next && isOk && !isStopped ? send(client, next(JSON.parse(text))) : undefined),
         onFailure: () => setImmediate(resolve),
         onWritable() {},
       };
@@ -65,7 +83,8 @@ function flood({ flood: name, urls, token }: Target): void {
   parentPort?.on("message", (what) => {
     isStopped = what === "stop";
     if (isStopped) for (const client of clients) client.close();
-    parentPort?.postMessage(statuses);
+    const unserved = [...isServed.keys()].filter((path) => !isServed.get(path));
+    parentPort?.postMessage({ statuses, unserved } satisfies Progress);
   });
   parentPort?.postMessage("begun");
 }

@@ -17,6 +17,8 @@ export interface FloodRequest {
   readonly body?: Uint8Array;
   /** The call is cancelled after this time. */
   readonly cancelMs?: number;
+  /** Gives the request that follows a success, from its JSON response. */
+  readonly next?: (response: { nextOffset?: string; accessToken?: { id: string } }) => FloodRequest;
 }
 
 export interface Flood {
@@ -150,16 +152,24 @@ export const floods: Readonly<Record<string, Flood>> = {
   }),
   "fences and trims": each(["Fence", "TrimStream"], 600, (loop) => [
     unary("LogService/Fence", { stream: listed(loop) }),
-    unary("StreamService/TrimStream", { name: listed(loop), logStart: 1 }),
+    {
+      ...smallAppend(listed(loop)),
+      next: ({ nextOffset }) => unary("StreamService/TrimStream", { name: listed(loop), logStart: nextOffset }),
+    },
   ]),
   "keep-alives": each(["KeepAlive"], 900, (loop) => [
     unary("StreamService/KeepAlive", { name: listed(loop), waitMs: 1 }),
   ]),
   "access tokens": same(["CreateToken", "ListTokens", "RevokeToken", "GetCaller"], 300, () => [
-    unary("AccessService/CreateToken", { allow: ["view"], streams: times(20, listed) }),
+    {
+      ...unary("AccessService/CreateToken", { allow: ["view"], streams: times(20, listed) }),
+      next: ({ accessToken }) => unary("AccessService/RevokeToken", { id: accessToken?.id }),
+    },
     unary("AccessService/ListTokens", {}),
-    unary("AccessService/RevokeToken", { id: "0".repeat(16) }),
-    unary("AccessService/GetCaller", {}),
+    unary("AccessService/GetCaller", {
+      probedUrl: "http://balancer",
+      knownUrls: times(500, (at) => `http://node${at}`),
+    }),
   ]),
   "usage and lists of consumers": same(["GetQuotaUsage", "ListCursors", "ListGroups", "ListSubscriptions"], 900, () => [
     unary("StreamService/GetQuotaUsage", { prefix: home }),

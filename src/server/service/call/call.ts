@@ -66,6 +66,8 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
   isUser = false;
   usesStreams = false;
   isFinishing = false;
+  /** The lane of its small steps. */
+  lane: Lane = "calls";
   readonly #guard: Guard | undefined;
   readonly #turns: Turns | undefined;
   #routing: Routing;
@@ -240,7 +242,10 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
    * wait, the call is authorized again, and fails if it has ended.
    * @param lane By default, only users have two lanes for requests, so that the requests of other clients keep their order.
    */
-  turn(bytes = 0, lane: Lane = this.isUser ? laneOf(bytes) : "calls"): Promise<void> | undefined {
+  turn(
+    bytes = 0,
+    lane: Lane = this.isUser && laneOf(bytes) === "bulk" ? "bulk" : this.lane,
+  ): Promise<void> | undefined {
     return this.#turns?.take(this, bytes, lane)?.then(() => {
       if (this.#ended !== undefined) throw this.#ended;
       if (!this.isFollowed) this.authorize();
@@ -282,7 +287,7 @@ export class Call<C extends Channel = Channel> implements Requester, TurnTaker {
   }
 
   #inTurn<T>(step: (outcome: T) => void): (outcome: T) => unknown {
-    return (outcome) => this.#turns?.take(this)?.then(() => step(outcome)) ?? step(outcome);
+    return (outcome) => this.#turns?.take(this, 0, this.lane)?.then(() => step(outcome)) ?? step(outcome);
   }
 
   get #onlyReads(): boolean {

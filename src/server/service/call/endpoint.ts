@@ -37,9 +37,9 @@ export function isAboutStreams({ needs }: Endpoint): boolean {
   return needs.of === "request" || needs.of === "response" || needs.of === "parts" || needs.of === "subscription";
 }
 
-/** True for health checks, and the other endpoints that need no credential. */
+/** True for health checks, and the other endpoints that need no credential. Clients find silent nodes with one of those. */
 export function isProbe({ needs }: Endpoint): boolean {
-  return needs.of === "nothing" || needs.of === "address";
+  return needs.of === "nothing" || needs.of === "address" || needs.of === "identity";
 }
 
 /** The permission's name in the audit log, which has one name for all reads and one for all appends. Empty for none. */

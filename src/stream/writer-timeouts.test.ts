@@ -111,6 +111,13 @@ test("a peer that is behind postpones the close, but not for ever", async () => 
   await closesAfter(1_500 + excusedMaxMs + writerGraceMs);
 });
 
+test("short backlogs postpone the close only by their own time", async () => {
+  let ticks = 0;
+  const backlog = { ownMs: () => (++ticks % 5 === 0 ? 500 : 0), isAtPeer: () => false };
+  const { streams, closesAfter } = await start(undefined, { backlog });
+  await closesAfter(24_800, await streams.getForAppend("long", undefined, undefined, { writerTimeoutS: 20 }));
+});
+
 test("repeated stalls don't restart a long timeout", async () => {
   const { streams, skew, pass, closesAfter } = await start();
   const stream = await streams.getForAppend("long", undefined, undefined, { writerTimeoutS: 60 });

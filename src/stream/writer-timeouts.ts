@@ -43,6 +43,8 @@ interface Watch {
   silentMs: number;
   /** The time since the last sign that a backlog has kept from counting. */
   excusedMs: number;
+  /** The part of it since the last tick that has counted. */
+  backlogMs: number;
   /** The value of `silentMs` at the last confirmation of the leader. */
   confirmedMs: number;
   /** The writer was heard since the last tick. */
@@ -121,6 +123,7 @@ export class WriterTimeouts {
         term: undefined,
         silentMs: 0,
         excusedMs: 0,
+        backlogMs: 0,
         confirmedMs: 0,
         hasSign: true,
         pending: 0,
@@ -180,12 +183,14 @@ export class WriterTimeouts {
     if (!this.#acceptsCalls()) this.#afterOutage(watch);
     else if (watch.hasSign) {
       watch.hasSign = false;
-      watch.silentMs = watch.confirmedMs = watch.excusedMs = 0;
+      watch.silentMs = watch.confirmedMs = watch.excusedMs = watch.backlogMs = 0;
     } else if (this.#isExcused(log, watch)) {
       watch.excusedMs += elapsedMs;
+      watch.backlogMs += elapsedMs;
       // Keep-alives that have timed out in a long backlog are repeated only after a pause.
-      if (watch.excusedMs >= stallMinMs) this.#afterOutage(watch);
+      if (watch.backlogMs >= stallMinMs) this.#afterOutage(watch);
     } else if (watch.pending === 0) {
+      watch.backlogMs = 0;
       watch.silentMs += Math.min(elapsedMs, 2 * tickMs);
       const confirmMs = Math.min(timeoutMsOf(log) / 2, confirmMaxMs);
       if (this.#isDue(log, watch) || watch.silentMs >= watch.confirmedMs + confirmMs) void this.#check(log, watch);

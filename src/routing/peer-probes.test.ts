@@ -17,7 +17,8 @@ function start(delaysMs: Record<string, number | "silent" | undefined>) {
   const probes = new PeerProbes({
     clock,
     apiUrl: () => "own",
-    peers: () => Object.keys(delaysMs).map((id) => ({ id, mayBeUp: true })),
+    peers: () =>
+      Object.keys(delaysMs).map((id) => ({ id, mayBeUp: id !== "dead", isVoter: !id.startsWith("observer") })),
     ping(node) {
       pinged.push(node);
       const delayMs = delaysMs[node];
@@ -50,6 +51,28 @@ test("one ping of each peer tells all callers whether the node is cut off, or a 
     await pass(1_000);
     assert.deepEqual(pinged, ["a", "b"]);
     assert.deepEqual([...(await contacts), probes.isAnyBehind()], expected);
+  }
+});
+
+test("only voters decide whether a node is cut off", async () => {
+  for (const [voters, observers, expected] of [
+    [0, "silent", ["good", "peer_silent"]],
+    ["silent", 0, ["cut_off", "cut_off"]],
+  ] as const) {
+    const { probes, pass } = start({ a: voters, observer1: observers, observer2: observers });
+    const contacts = Promise.all([probes.contact("own"), probes.contact("balancer")]);
+    await pass(1_000);
+    assert.deepEqual(await contacts, expected);
+  }
+});
+
+test("a dead host makes the clients of a load balancer repeat their calls only for a minute", async () => {
+  const { probes, pass } = start({ a: 0, dead: "silent" });
+  for (const expected of ["peer_silent", "good"]) {
+    const contact = probes.contact("balancer");
+    await pass(1_000);
+    assert.equal(await contact, expected);
+    await pass(60_000);
   }
 });
 

@@ -4,6 +4,7 @@
  * Nodes are pinged only on demand, and all callers share the pings.
  * @module
  */
+import { present } from "../base/assert.ts";
 import { every } from "../base/every.ts";
 import { settlesWithin } from "../base/sleep.ts";
 import type { Clock, Timer } from "../host/clock.ts";
@@ -19,13 +20,15 @@ const responseMaxMs = 500;
 const rereadMs = 50;
 const pingGapMs = 250;
 const stateMaxAgeMs = 2_000;
+/** A load balancer is expected to drop a dead node within this time. Gossip remembers it for a day. */
+const balancedMaxMs = 60_000;
 
 export interface PeerProbesOptions {
   readonly clock: Clock;
   /** Resolves within a few seconds: with the standing delay of the node's event loop, or undefined without a response. */
   readonly ping: (node: string) => Promise<number | undefined>;
   /** The other members. `mayBeUp` is false once gossip has given up on one. */
-  readonly peers: () => readonly { readonly id: string; readonly mayBeUp: boolean }[];
+  readonly peers: () => readonly { readonly id: string; readonly mayBeUp: boolean; readonly isVoter: boolean }[];
   /** The URL of this node's own API port. */
   readonly apiUrl: () => string | undefined;
 }
@@ -37,6 +40,8 @@ interface Probe {
   /** Infinite while a ping is open. */
   endedAtMs: number;
   roundTripMs?: number;
+  /** When a client first asked while gossip had given up on the node. */
+  deadSinceMs?: number | undefined;
 }
 
 export class PeerProbes {
@@ -50,23 +55,31 @@ export class PeerProbes {
 
   /** @param address The URL that a client has called. If it is not this node's own, it may lead to other nodes too. */
   async contact(address: string): Promise<ClusterContact> {
-    const { peers, apiUrl } = this.#options;
-    const isOwn = address === apiUrl();
-    const checks = peers().map(({ id }) => this.#check(id));
-    const states: (PeerState | undefined)[] = [];
-    const respondingCount = () => states.filter((state) => state === "responds" || state === "behind").length;
+    const isOwn = address === this.#options.apiUrl()?.replace(/\/+$/, "");
+    const peers = this.#options.peers().filter(({ isVoter }) => isVoter || !isOwn);
+    const voters = peers.filter(({ isVoter }) => isVoter).length;
+    let [responding, silent, isAnySilent] = [0, 0, false];
     await new Promise((resolve) => {
-      const count = (state: PeerState | undefined) => {
-        states.push(state);
+      const count = async ({ id, isVoter, mayBeUp }: (typeof peers)[number]) => {
+        const state = await this.#check(id);
+        const mayGetCalls = this.#mayGetCalls(id, mayBeUp);
+        isAnySilent ||= state === "silent" && mayGetCalls;
+        if (isVoter && state === "silent") silent += 1;
+        if (isVoter && (state === "responds" || state === "behind")) responding += 1;
         // The other peers can't change the result.
-        if (isOwn && 2 * respondingCount() >= checks.length) resolve(undefined);
+        if (isOwn && 2 * responding >= voters) resolve(undefined);
       };
-      void Promise.all(checks.map((check) => check.then(count))).then(resolve);
+      void Promise.all(peers.map(count)).then(resolve);
     });
-    const silent = states.filter((state) => state === "silent").length;
-    const responding = respondingCount();
-    if (silent > responding || (responding === 0 && states.length > 0)) return "cut_off";
-    return silent > 0 && !isOwn ? "peer_silent" : "good";
+    if (silent > responding || (responding === 0 && voters > 0)) return "cut_off";
+    return isAnySilent && !isOwn ? "peer_silent" : "good";
+  }
+
+  #mayGetCalls(node: string, mayBeUp: boolean): boolean {
+    const nowMs = this.#options.clock.monotonicMs();
+    const probe = present(this.#probes.get(node), "the node was checked");
+    probe.deadSinceMs = mayBeUp ? undefined : (probe.deadSinceMs ?? nowMs);
+    return nowMs < (probe.deadSinceMs ?? nowMs) + balancedMaxMs;
   }
 
   /** Whether calls for this node may be waiting in another one. Starts the pings, so call it repeatedly. */
@@ -125,6 +138,7 @@ export class PeerProbes {
       if (delayMs === undefined) probe.state = tookMs < responseMaxMs ? "down" : "silent";
       else {
         probe.state = delayMs >= behindMinMs ? "behind" : "responds";
+        probe.deadSinceMs = undefined;
         probe.roundTripMs = Math.min(probe.roundTripMs ?? responseMaxMs, tookMs);
       }
     };

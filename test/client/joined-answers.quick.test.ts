@@ -109,6 +109,14 @@ test("each value is stored once if a proxy rejects the request, or loses its res
   }
 });
 
+test("plain appends are never joined", { timeout }, async () => {
+  await using client = connect(url);
+  const before = await joinedCount();
+  const streams = [0, 1, 2].map(() => client.stream(`s${streamCount++}`, { codec: text }));
+  for (const value of "abc") await Promise.all(streams.map((stream) => stream.append(value)));
+  assert.equal(await joinedCount(), before);
+});
+
 test("the answers of handleChat are joined", { timeout }, async () => {
   await using client = connect(url);
   const before = await joinedCount();

@@ -14,7 +14,8 @@ const { GOOD, CUT_OFF, PEER_SILENT } = ClusterContact;
 /** Appends wait until the test answers them. @param contacts By node. A frozen node answers no probe. */
 function start(contacts: Record<string, ClusterContact | "frozen">) {
   const probed: string[] = [];
-  const appends: { node: string; request: AppendRequest; signal: AbortSignal; answer: () => void }[] = [];
+  const appends: { node: string; request: AppendRequest; signal: AbortSignal; answer: () => void; fail: () => void }[] =
+    [];
   const hang = (signal: AbortSignal) =>
     new Promise<never>((_, reject) =>
       signal.addEventListener("abort", () => reject(new ConnectError("aborted", Code.Canceled))),
@@ -31,7 +32,10 @@ function start(contacts: Record<string, ClusterContact | "frozen">) {
       });
       router.service(LogService, {
         append: (request, { signal }) =>
-          new Promise((resolve) => appends.push({ node, request, signal, answer: () => resolve({ nextOffset: 1n }) })),
+          new Promise((resolve, reject) => {
+            const fail = () => reject(new ConnectError("reset", Code.Internal));
+            appends.push({ node, request, signal, answer: () => resolve({ nextOffset: 1n }), fail });
+          }),
         async *tail({ streams }, { signal }) {
           yield { frame: { case: "heartbeat", value: { live: streams[0]?.stream === "live" } } };
           await hang(signal);
@@ -71,6 +75,29 @@ test("a live tail leaves a node that is cut off, and an idle one sends no probe"
   assert.deepEqual(idle.probed, []);
   stop.abort();
   await stopped;
+});
+
+test("a live tail whose writer pauses is checked three times, and then like an idle one", options, async () => {
+  await using nodes = start({ a: GOOD, b: GOOD });
+  const stop = new AbortController();
+  const stopped = assert.rejects(nodes.tail("live", stop.signal));
+  await until(() => nodes.probed.length >= 3);
+  // This client counts the same ticks, and takes two seconds to leave its node.
+  await using timer = start({ a: "frozen", b: GOOD });
+  await assert.rejects(timer.tail("live"));
+  assert.equal(nodes.probed.length, 3);
+  stop.abort();
+  await stopped;
+});
+
+test("a call whose copy has failed gets another", options, async () => {
+  await using nodes = start({ a: "frozen", b: GOOD, c: GOOD });
+  const call = nodes.log.append({ stream: "s", producer });
+  await until(() => nodes.appends.length > 1);
+  nodes.appends[1]?.fail();
+  await until(() => nodes.appends.length > 2);
+  nodes.appends[2]?.answer();
+  await call;
 });
 
 test("slow calls share their probes, and stay if their node is fine or no other is", options, async () => {

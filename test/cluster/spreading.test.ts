@@ -3,17 +3,19 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
+import { create } from "@bufbuild/protobuf";
 import type { Transport } from "@connectrpc/connect";
 import { once } from "../../src/client/common/client.ts";
 import { connect, signToken, text } from "../../src/client/index.ts";
 import { createFetchTransport } from "../../src/client/transport/fetch-transport.ts";
 import { Tokens } from "../../src/client/transport/tokens.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { eventually } from "../support/eventually.ts";
 import { type GuideCluster, startGuideCluster } from "../support/guide-cluster.ts";
 import { until } from "../support/until.ts";
 
 const timeout = 180_000;
-/** With one copy, a stream's leader can't change, and only that node serves it without a detour. */
+/** With one copy, a stream has no elections, and only that node serves it without a detour. */
 const settings = { codec: text, replicationFactor: 1, writerTimeoutMs: 600_000 };
 let guide: GuideCluster;
 after(() => guide[Symbol.asyncDispose]());
@@ -33,6 +35,18 @@ async function recorded(urls: readonly string[], token: string) {
     const node = createFetchTransport({ baseUrl, tokens: new Tokens(token) });
     return {
       async unary(...call) {
+        // A node that stalls would fail its probe, and the client would avoid it for a minute.
+        if (Reflect.get(call[4], "probedUrl")) {
+          const [method, header] = [call[0], new Headers()];
+          return {
+            stream: false,
+            service: method.parent,
+            method,
+            header,
+            trailer: header,
+            message: create(method.output),
+          };
+        }
         last.set(`${call[0].name} ${Reflect.get(call[4], "stream") ?? Reflect.get(call[4], "name")}`, baseUrl);
         const response = await node.unary(...call);
         const { nearUrls } = response.message as { nearUrls?: string[] };
@@ -82,21 +96,26 @@ test("one backend spreads its streams, and its calls and a page's tails reach th
   await using backend = await recorded(urls, token);
   await using other = connect(guide.cluster.node(0).url, { token: guide.backendToken });
   const leaders = new Map<string, string>();
-  for (let at = 0; at < 4 || new Set(leaders.values()).size < 4; at++) {
-    assert.ok(at < 80, "some node leads no stream");
-    const name = `answers/${at}`;
-    // The first streams are not where their names suggest.
-    await (at < 4 ? other : backend.client).stream(name, settings).create();
-    leaders.set(name, await leaderOf(name));
-    await backend.client.stream(name, settings).append("token");
-    await backend.client.services.streams.keepAlive({ name });
-  }
-  const names = [...leaders.keys()];
   const calledAt = (last: Map<string, string>, method: string) =>
-    new Map(names.map((name) => [name, last.get(`${method} ${name}`)]));
-  assert.deepEqual(calledAt(backend.last, "Append"), leaders);
-  assert.deepEqual(calledAt(backend.last, "KeepAlive"), leaders);
-  assert.ok(new Set([...calledAt(backend.last, "CreateStream").values()].filter(Boolean)).size > 1);
+    new Map([...leaders.keys()].map((name) => [name, last.get(`${method} ${name}`)]));
+  let created = 0;
+  // A new leader of the cluster spreads the existing streams.
+  await eventually(async () => {
+    leaders.clear();
+    for (let at = 0; at < 4 || new Set(leaders.values()).size < 4; at++) {
+      assert.ok(at < 80, "some node leads no stream");
+      const name = `answers/${created++}`;
+      // The first streams are not where their names suggest.
+      await (at < 4 ? other : backend.client).stream(name, settings).create();
+      leaders.set(name, await leaderOf(name));
+      await backend.client.stream(name, settings).append("token");
+      await backend.client.services.streams.keepAlive({ name });
+    }
+    assert.deepEqual(calledAt(backend.last, "Append"), leaders);
+    assert.deepEqual(calledAt(backend.last, "KeepAlive"), leaders);
+    assert.ok(new Set([...calledAt(backend.last, "CreateStream").values()].filter(Boolean)).size > 1);
+  });
+  const names = [...leaders.keys()];
 
   Object.defineProperty(globalThis.navigator, "onLine", { value: true, configurable: true });
   t.after(() => Reflect.deleteProperty(globalThis.navigator, "onLine"));
@@ -116,4 +135,20 @@ test("one backend spreads its streams, and its calls and a page's tails reach th
   for (const name of names) await backend.client.services.streams.closeStream({ name });
   assert.deepEqual(calledAt(backend.last, "CloseStream"), leaders);
   await Promise.all(reading);
+});
+
+test("a reader is referred only to nodes that it knows", { timeout }, async () => {
+  const { urls } = guide.cluster;
+  const stream = "users/alice/notes";
+  await guide.backend.stream(stream, { codec: text }).append("note");
+  const token = await guide.tokenOf("alice");
+  await eventually(async () => {
+    const referred: string[] = [];
+    for (const url of urls) {
+      await using page = connect(url, { token, picker: "configured", async *resolver() {} });
+      assert.equal((await page.services.log.read({ stream, knownUrls: [url] })).betterNodes, undefined);
+      referred.push(...((await page.services.log.read({ stream, knownUrls: [...urls] })).betterNodes?.urls ?? []));
+    }
+    assert.equal(referred.length, 3);
+  });
 });

@@ -345,7 +345,7 @@ export class ClusterTransport implements Transport {
           method === "Read" ? { consistency: Consistency.LINEARIZABLE } : { linearizable: true },
         );
       if (method === "Read" && this.#nodes.size > 1 && Date.now() > (known.betterAtMs ?? 0) + betterMaxAgeMs)
-        message = withFields(message, { wantBetterNodes: true });
+        message = withFields(message, { knownUrls: [...this.#nodes.keys()] });
       try {
         const response = await send(node, message);
         if (call?.kind === "append" || method === "CreateStream") known.writer = node;

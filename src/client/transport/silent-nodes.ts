@@ -38,6 +38,8 @@ const uploadBytesPerTick = 16 << 10;
 const heartbeatMs = 5_500;
 /** A tail with this many batches since its last heartbeat is worth one inquiry when they stop. */
 const busyMinBatches = 10;
+/** After this many inquiries without a batch in between, a tail counts as idle. Its writer may be running a tool. */
+const quietInquiriesMax = 3;
 
 /** The calls besides a producer's appends that may run twice at once, and mean the same on each node. */
 const movable = /^(Read|Get(Stream|Snapshot|QuotaUsage)|ListStreams|KeepAlive|(Create|Close)Stream)$/;
@@ -105,6 +107,7 @@ export class SilentNodes<Node extends ProbedNode> {
     const aborts: ((() => void) | undefined)[] = [];
     let inquiries = 0;
     let wait: Wait<Node>;
+    let firstNode: Node | undefined;
     return new Promise<T>((resolve, reject) => {
       const move = () => {
         const copies = aborts.length;
@@ -116,6 +119,7 @@ export class SilentNodes<Node extends ProbedNode> {
         send(copies ? aged(input, beginMs - sentAtMs || 1) : input, (node, abort) => {
           aborts[copies] = abort;
           state = this.#stateOf(node);
+          if (copies === 0) firstNode = node;
           wait.node = node;
           wait.lateMs = -dueMs;
         }).then(
@@ -127,8 +131,13 @@ export class SilentNodes<Node extends ProbedNode> {
           },
           (error) => {
             aborts[copies] = undefined;
-            if (copies && isWorthIgnoring(toRequestError(error))) return;
-            reject(producer && aborts.length > 1 ? afterCopy(error) : error);
+            if (copies === 0 || !isWorthIgnoring(toRequestError(error))) {
+              reject(producer && aborts.length > 1 ? afterCopy(error) : error);
+            } else if (copies === aborts.length - 1 && firstNode) {
+              // The call waits for its first try again, and so gets another copy after another inquiry.
+              wait.node = firstNode;
+              wait.lateMs = 0;
+            }
           },
         );
       };
@@ -149,10 +158,11 @@ export class SilentNodes<Node extends ProbedNode> {
     /** The streams whose writers are at work. */
     const live = new Set<number | undefined>();
     const state = this.#stateOf(node);
+    let inquiries = 0;
     const wait: Wait<Node> = this.#add({
       node,
       lateMs: -lossyOverdueMs * (2 ** Math.max(state.unopenedTails - 2, 0) - 1),
-      extraMs: () => (live.size > 0 ? 0 : heartbeatMs),
+      extraMs: () => (++inquiries < quietInquiriesMax && live.size > 0 ? 0 : heartbeatMs),
       move() {
         if (!wait.lossyMaxMs) state.unopenedTails += 1;
         stop();
@@ -173,8 +183,10 @@ export class SilentNodes<Node extends ProbedNode> {
         resume();
         for await (const message of response.message) {
           const { stream, frame }: Partial<TailResponse> = message;
-          if (frame?.case === "batch") batches += 1;
-          else if (frame?.case === "heartbeat" && frame.value.live) live.add(stream);
+          if (frame?.case === "batch") {
+            batches += 1;
+            inquiries = 0;
+          } else if (frame?.case === "heartbeat" && frame.value.live) live.add(stream);
           else {
             live.delete(stream);
             batches = 0;
@@ -185,7 +197,8 @@ export class SilentNodes<Node extends ProbedNode> {
           // The reader may take any time.
           stop();
           yield message;
-          resume().lateMs = live.size > 0 || batches >= busyMinBatches ? 0 : -heartbeatMs;
+          const expectsBatch = inquiries < quietInquiriesMax && (live.size > 0 || batches >= busyMinBatches);
+          resume().lateMs = expectsBatch ? 0 : -heartbeatMs;
         }
       } finally {
         stop();

@@ -119,7 +119,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
       membership
         .members()
         .filter(({ isSelf, state }) => !isSelf && state !== "left")
-        .map(({ id, state }) => ({ id, mayBeUp: state !== "dead" })),
+        .map(({ id, state, role }) => ({ id, mayBeUp: state !== "dead", isVoter: role === "voter" })),
     apiUrl: () => membership.members().find(({ isSelf }) => isSelf)?.apiUrl,
   });
   const replicating = { ...joined, probes, driver, sessions: network.sessions, logs, watch, streamGuard, isFull };

@@ -30,9 +30,9 @@ export async function getCaller(
   call: Call,
 ): Promise<GetCallerResponse> {
   const response = describeCaller(api, call);
+  if (response.permissions.length === 0) return response;
   const state = api.state();
-  if (state.kind === "serving" && response.permissions.length > 0)
-    response.nearUrls = state.streams.near?.among(knownUrls) ?? [];
+  if (state.kind === "serving") response.nearUrls = state.streams.near?.among(knownUrls) ?? [];
   const checking = probedUrl === "" ? undefined : openStreams(api).contact?.(probedUrl);
   if (checking) response.clusterContact = contacts[await call.race(checking)];
   return response;

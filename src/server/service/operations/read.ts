@@ -174,7 +174,7 @@ async function readOnce(
   const reader = { api, call, query };
   const { endOffset, startIndex, maxRecords, form } = query;
   const isStale = (!query.isLinearizable || query.waitMs > 0) && stream.isStale?.() === true;
-  const betterUrls = query.wantsBetterNodes && call.routing !== "forwarded" ? betterUrlsFor(api, stream) : undefined;
+  const betterUrls = call.routing === "forwarded" ? undefined : betterUrlsFor(api, stream, query);
   // Another node's response would say nothing about this node, and an older node withholds nothing.
   const message = isStale || betterUrls || !seesWholeBatches(reader, stream) ? undefined : query.message;
   // Shared batches were read earlier, so the stream's state now says nothing about them.
@@ -235,9 +235,12 @@ async function readOnce(
   };
 }
 
-function betterUrlsFor(api: ApiContext, { id }: ServedStream): string[] | undefined {
+/** A caller without `observe` must not learn other URLs than it knows. */
+function betterUrlsFor(api: ApiContext, { id }: ServedStream, { knownUrls }: ReadQuery): string[] | undefined {
+  if (!knownUrls?.length) return undefined;
   const state = api.state();
-  const urls = state.kind === "serving" ? state.streams.near?.betterFor(id, api.feeds.readersOf(id)) : undefined;
+  const near = state.kind === "serving" ? state.streams.near : undefined;
+  const urls = near?.betterFor(id, api.feeds.readersOf(id)).filter((url) => knownUrls.includes(url));
   return urls?.length ? urls : undefined;
 }
 

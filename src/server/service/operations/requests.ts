@@ -76,7 +76,8 @@ export interface ReadQuery {
   readonly startIndex?: number | undefined;
   /** The digest to check at the start. Empty if the caller only wants to learn the digest. */
   readonly previousDigest?: Uint8Array | undefined;
-  readonly wantsBetterNodes?: boolean;
+  /** The nodes to which the client may be referred. */
+  readonly knownUrls?: readonly string[];
   /** Set if the caller needs a serialized ReadResponse. A response from another node is then returned unchanged. */
   readonly message?: ReadRequest;
 }
@@ -207,7 +208,7 @@ export function readQuery(request: ReadRequest, limits: Limits, sending: ReadQue
     atLeastOffset: optionalPosition(request.atLeastOffset, "at_least_offset"),
     startIndex: optionalPosition(request.startIndex, "start_index"),
     previousDigest: previousDigestOf(request.previousDigest, start.at === "offset", "previous_digest"),
-    wantsBetterNodes: request.wantBetterNodes,
+    knownUrls: request.knownUrls,
   };
 }
 

@@ -128,6 +128,22 @@ test("a client that has just left one node gives the next one longer", options, 
   await call;
 });
 
+test("a client leaves a second node sooner if the first has recovered", options, async () => {
+  const secondMove = async (a: ClusterContact) => {
+    const contacts: Record<"a" | "b" | "c", ClusterContact> = { a: CUT_OFF, b: GOOD, c: GOOD };
+    await using nodes = start(contacts);
+    const call = nodes.log.append({ stream: "s", producer });
+    await until(() => nodes.appends.length > 1);
+    Object.assign(contacts, { a, b: CUT_OFF });
+    await until(() => nodes.appends.length > 2);
+    nodes.appends[2]?.answer();
+    await call;
+    return performance.now();
+  };
+  const [wary = 0, recovered = 0] = await Promise.all([CUT_OFF, GOOD].map(secondMove));
+  assert.ok(recovered < wary - 1_000, `${recovered} and ${wary}`);
+});
+
 test("an overdue call is sent to a load balancer again while a node behind it is silent", options, async () => {
   await using nodes = start({ balancer: PEER_SILENT });
   const call = nodes.log.append({ stream: "s", producer });

@@ -27,6 +27,8 @@ const probeMinMs = 750;
 /** The same within `waryMs` of leaving another node. A second silent node is more likely overload, which moves add to. */
 const waryProbeMinMs = 4_000;
 const waryMs = 30_000;
+/** The same if that other node answers a probe promptly again. */
+const recoveredProbeMinMs = 1_500;
 const inquiryMaxMs = 5_000;
 const probesMax = 4;
 const copiesMax = 8;
@@ -250,24 +252,29 @@ export class SilentNodes<Node extends ProbedNode> {
     let isOtherFine = false;
     const probe = async (target: Node) => {
       const contact = await contactOf(target, ended.signal);
-      const isFine = contact !== undefined && contact !== ClusterContact.CUT_OFF;
-      if (target !== node) isOtherFine ||= isFine;
-      else if (!isFine) isCutOff ||= contact !== undefined;
+      if (target !== node) isOtherFine ||= isFine(contact);
+      else if (!isFine(contact)) isCutOff ||= contact !== undefined;
       else {
         state.lossyUntilMs = contact === ClusterContact.PEER_SILENT ? Date.now() + lossyMs : 0;
         ended.abort();
       }
     };
+    let ticks = 0;
+    let silentMinMs = 0;
+    if (this.#left && this.#left.node !== node && Date.now() < this.#left.atMs + waryMs) {
+      silentMinMs = waryProbeMinMs;
+      void contactOf(this.#left.node, ended.signal).then((contact) => {
+        if (isFine(contact) && ticks * tickMs <= probeMinMs) silentMinMs = recoveredProbeMinMs;
+      });
+    }
     state.isInquiring = true;
-    for (let ticks = 0; ticks * tickMs < inquiryMaxMs && !ended.signal.aborted && waits().length > 0; ) {
+    while (ticks * tickMs < inquiryMaxMs && !ended.signal.aborted && waits().length > 0) {
       // The node gets one more tick, in case both have waited for the same thing.
       const hasWaited = isOtherFine && (ticks + 1) * tickMs >= Math.max(probeMinMs, usualFactor * state.usualMs);
       const target = (ticks && others[(ticks - 1) % others.length]) || node;
       if (ticks++ < probesMax && !isOtherFine) void probe(target);
       await pause(tickMs, ended.signal, true);
-      if (ended.signal.aborted || !(isCutOff ? isOtherFine : hasWaited)) continue;
-      const isWary = this.#left && this.#left.node !== node && Date.now() < this.#left.atMs + waryMs;
-      if (isWary && ticks * tickMs < waryProbeMinMs) continue;
+      if (ended.signal.aborted || !(isCutOff ? isOtherFine : hasWaited) || ticks * tickMs < silentMinMs) continue;
       this.#left = { node, atMs: Date.now() };
       this.#options.leave(node);
       for (const wait of waits()) wait.move();
@@ -286,6 +293,10 @@ function contactOf({ client, url }: ProbedNode, signal: AbortSignal): Promise<Cl
     ({ clusterContact = ClusterContact.UNSPECIFIED }) => clusterContact,
     (error) => (toRequestError(error).isPassing ? undefined : ClusterContact.UNSPECIFIED),
   );
+}
+
+function isFine(contact: ClusterContact | undefined): boolean {
+  return contact !== undefined && contact !== ClusterContact.CUT_OFF;
 }
 
 /** The reason with which a call to a silent node is aborted. */

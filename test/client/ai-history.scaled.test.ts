@@ -554,6 +554,7 @@ test("the large chats that one user runs at once share a limit, which spares sma
     await ask(id, { ...said("user", "q"), parts: [photo(900_000), { type: "text", text: "q" }] });
   await app.streams();
   assert.deepEqual([await ask("a"), await ask("b"), await ask("c"), await ask("small")], [200, 200, 503, 200]);
+  assert.match(app.errors[0]?.message, /at once may have 3 MiB/);
   for (const chatId of ["a", "b", "small"]) await deleteChat({ ...app.place, chatId });
   await app.streams();
   assert.equal(await ask("c", said("user", "again")), 200);

@@ -5,7 +5,7 @@
  * @module
  */
 import type { UIMessage } from "ai";
-import { busy, type Holding } from "./admission.ts";
+import type { Holding } from "./admission.ts";
 import type { AnswerWriter } from "./answer-writer.ts";
 import { ChatError, tooLarge } from "./chat-error.ts";
 import type { ChatLog } from "./chat-log.ts";
@@ -74,8 +74,11 @@ export function addTurn(chat: StoredChat, request: TurnRequest, options: TurnOpt
     const turn: Entry = { chatId, answerId, title: state.title, type: "turn", hash, tab, ...change };
     checkSize(log, turn);
     const promptsMaxBytes = promptsPerUserMax * chatMaxBytes;
-    if (!prompt.grow(log.bytes, promptsMaxBytes))
-      throw busy(`The running chats of one user have ${promptsMaxBytes} bytes`);
+    if (!prompt.grow(log.bytes, promptsMaxBytes)) {
+      const limit = `${Math.round(promptsMaxBytes / 2 ** 20)} MiB`;
+      const message = `The chats that you run at once may have ${limit} together. Try again when one has ended.`;
+      throw new ChatError("unavailable", { message });
+    }
     const staysOld = isOldPage && !store && (isNew || state.old !== undefined);
     const previous = unmovedTurn(log.state)?.answerId;
     if (previous !== undefined && isRunning) return await chat.stop(previous).then(() => false as const);

@@ -15,6 +15,9 @@ export interface Measurement {
 
 export type Unit = "/s" | "MB/s" | "ms" | "µs" | "MB" | "kB" | "%" | "";
 
+/** The name of the side that runs the last release. */
+export const previousRelease = "previous release";
+
 export interface Side {
   readonly name: string;
   /** One figure for each round. */

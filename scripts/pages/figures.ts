@@ -6,35 +6,32 @@ import {
   formatMedian,
   formatSide,
   type Measurement,
+  previousRelease,
   type Report,
   type Reports,
-  ratioOf,
 } from "../../bench/peers/report.ts";
 import { present } from "../../src/base/assert.ts";
 import { type Parts, table } from "./markdown.ts";
 
-/** The work of each group that the README shows, in its order. */
-const headlineWork: Readonly<Record<string, readonly string[]>> = {
-  answers: [
-    "three nodes: most answers at once with a 99th percentile below 250 ms",
-    "three nodes, 100 answers: CPU for each record",
-    "three nodes, 100 answers: delay, median",
-    "three nodes, 100 answers: delay, 99th percentile",
-    "three nodes, 32 short lives: CPU for a stream's life",
-    "one node, 500 answers: delay, 99th percentile",
-  ].map((work) => `${work}, by Durable Streams`),
-  small: ["append 100 B, gRPC, 64 in flight"],
-  "three-nodes": ["append 100 B, three nodes, at the leader"],
-  bulk: ["append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight", "read 100 KB, 16 in flight"],
-  web: ["append 256 B, HTTP/1.1, 64 connections, by Durable Streams"],
-};
+/** The README's rows: a group, its work, and the words for a reader who is new to the benchmarks. */
+const headlines = [
+  ["chats", "3 nodes, most chats at once with 99 % of tokens within 250 ms", "AI chats at once, on three nodes"],
+  ["chats", "3 nodes, 30 chats: from the model to the page, median", "a token's delay from model to page, at 30 chats"],
+  [
+    "answers",
+    "three nodes: most answers at once with a 99th percentile below 250 ms, by Durable Streams",
+    "live streams of 10 records a second, on three nodes",
+  ],
+  ["small", "append 100 B, gRPC, 64 in flight", "appends of 100 B, on one node"],
+  ["bulk", "append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight", "appends of 100 KB, on one node"],
+] as const;
 
+/** Beside other systems, but not beside earlier releases. */
 export function headlinesOf(reports: Reports): Measurement[] {
-  return Object.entries(headlineWork).flatMap(([group, works]) => {
-    const measurements = reports[group]?.measurements;
-    if (!measurements) return [];
-    const measured = (work: string) => measurements.find((each) => each.work === work);
-    return works.map((work) => present(measured(work), `the benchmark has measured "${work}"`));
+  return headlines.map(([group, work, words]) => {
+    const found = reports[group]?.measurements.find((each) => each.work === work);
+    const measurement = present(found, `the benchmark has measured "${work}"`);
+    return { ...measurement, work: words, sides: measurement.sides.filter(({ name }) => name !== previousRelease) };
   });
 }
 
@@ -51,8 +48,8 @@ export function figureParts(reports: Reports): Parts {
 }
 
 /** The counts of messages, timers and the like. They concern developers, so they aren't in the manual. */
-export function stepsOf(reports: Reports): string {
-  const report = present(reports["answers"], "the benchmark has measured answers");
+export function stepsOf(reports: Reports, group: string): string {
+  const report = present(reports[group], `the benchmark has measured ${group}`);
   return groupOf({ ...report, measurements: report.measurements.filter(countsSteps) });
 }
 
@@ -104,10 +101,10 @@ export function runsOf(reports: Reports): string {
 }
 
 export function headlineParts(reports: Reports): Parts {
-  const rows = headlinesOf(reports).map((measurement) => {
-    const { work, unit, sides } = measurement;
-    const ratios = sides.slice(1).map((other) => `${ratioOf(measurement, other).toPrecision(2)} × ${other.name}`);
-    return [isLowerBetter(unit) ? `${work} (lower is better)` : work, formatMedian(sides[0], unit), ratios.join(", ")];
-  });
+  const rows = headlinesOf(reports).map(({ work, unit, sides: [ours, ...others] }) => [
+    work,
+    formatMedian(ours, unit),
+    others.map((other) => `${other.name}: ${formatMedian(other, unit)}`).join("; "),
+  ]);
   return { "headline figures": table(["work", "tailrace", "in the same run"], rows) };
 }

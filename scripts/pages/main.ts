@@ -26,7 +26,11 @@ for (const [page, parts] of Object.entries({
   "docs/reference/settings.md": settingParts(),
   "docs/reference/metrics.md": metricParts(),
   "docs/reference/performance.md": figureParts(reports),
-  "bench/README.md": { runs: runsOf(reports), steps: stepsOf(reports) },
+  "bench/README.md": {
+    runs: runsOf(reports),
+    steps: stepsOf(reports, "answers"),
+    "steps of chats": stepsOf(reports, "chats"),
+  },
   "README.md": headlineParts(reports),
 })) {
   write(page, withParts(page, read(page), parts));

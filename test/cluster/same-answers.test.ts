@@ -214,6 +214,11 @@ let cluster: Cluster;
 let nodes: { readonly id: string; readonly url: string; readonly callers: Caller[] }[] = [];
 let openId = "";
 let corruptId = 0;
+// Hooks run in order, and the nodes must stop before their volume is unmounted.
+after(async () => {
+  for (const { callers } of nodes) for (const caller of callers) caller.close();
+  await cluster.close();
+});
 const keys = temporaryFolder();
 const volume = SmallVolume.mount(256 << 20);
 const call = (name: string, message: JsonObject) => callRpc(cluster.node(0), name, message);
@@ -239,10 +244,6 @@ before(async () => {
     for (const stream of names)
       await callRpc(node, "LogService/Read", { stream, consistency: "CONSISTENCY_LINEARIZABLE" });
 }, options);
-after(async () => {
-  for (const { callers } of nodes) for (const caller of callers) caller.close();
-  await cluster.close();
-});
 
 test("each reason is compared on each front, unless that front can't give it", () => {
   const all: Record<string, readonly Request[]> = { ...rejected, ...provoked };

@@ -17,7 +17,8 @@ export const smallLog: LogOptions = { journalFileBytes: 4 << 20, journalFiles: 4
 /** A new folder that is removed when the tests of the file are done. */
 export function temporaryFolder(): string {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-test-"));
-  after(() => fs.rmSync(folder, { recursive: true, force: true }));
+  // A node that a later hook stops may still create files.
+  after(() => fs.rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
   return folder;
 }
 

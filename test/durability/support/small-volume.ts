@@ -61,7 +61,8 @@ export class SmallVolume {
       isMounted = false;
       // Unmount lazily: a process left by a failed test may still have files open.
       execFileSync("umount", ["-l", folder], { stdio: "ignore" });
-      fs.rmdirSync(folder);
+      // Such a process may also have created files at the mount point since.
+      fs.rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
     };
     after(unmount);
     process.once("exit", unmount);

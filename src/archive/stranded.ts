@@ -7,6 +7,7 @@ import { createHash } from "node:crypto";
 import { counted, formatBytes } from "../base/units.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../wire/checkpoint.ts";
+import { ArchiveError } from "./archive-error.ts";
 import { readNote, writeNote } from "./notes.ts";
 import { archiveFolder, readObject } from "./objects.ts";
 import { type Piece, pieceOf, piecesFolder, startDigestDigits, validBatches } from "./pieces.ts";
@@ -144,12 +145,20 @@ export function streamOfNote(key: string): number | undefined {
   return id === undefined ? undefined : Number(id);
 }
 
-export function readStrandedNote(store: Store, key: string): Promise<StrandedNote | undefined> {
-  return readNote(
-    store,
-    key,
-    "Copy the folder of that stream, because the note protects objects there, and then remove the note",
-  );
+/**
+ * Reads a note that a listing has named.
+ * @returns undefined if another survey has removed it since.
+ * @throws {ArchiveError} if the store still lists it. Without the note, the objects that it protects could be deleted.
+ */
+export async function readStrandedNote(store: Store, key: string): Promise<StrandedNote | undefined> {
+  const hint = "Copy the folder of that stream, because the note protects objects there, and then remove the note";
+  const note = await readNote<StrandedNote>(store, key, hint);
+  if (note !== undefined) return note;
+  for await (const page of store.scan(`${archiveFolder}${streamOfNote(key)}/`)) {
+    if (page.some((object) => object.key === key))
+      throw new ArchiveError({ why: `${store.name} lists ${key}, but doesn't return it`, hint: "Try again" });
+  }
+  return undefined;
 }
 
 export async function writeStrandedNotes(store: Store, streamId: number, all: StrandedNote): Promise<void> {

@@ -187,8 +187,7 @@ export class Survey {
     const [noted, accepted] = [new Set<string>(), new Set<string>()];
     for (const noteKey of notes) {
       const note = await readStrandedNote(store, noteKey);
-      if (note === undefined)
-        throw new ArchiveError({ why: `${store.name} lists ${noteKey}, but doesn't return it`, hint: "Try again" });
+      if (note === undefined) continue;
       for (const key of note.keys) noted.add(key);
       for (const key of note.discardedBy === ownership.self.clusterId ? note.keys : []) accepted.add(key);
     }

@@ -19,7 +19,10 @@ export interface ChangingProxy {
   readonly http1Url: string;
   /** Speaks HTTP/2 without TLS. */
   readonly http2Url: string;
-  /** Changes only the next response. `change` may call this again for the one after it. */
+  /**
+   * Changes only the next response of `LogService`: a client's discovery and probes run beside its calls. `change` may
+   * call this again for the one after it.
+   */
   changeNext(change: (answer: Answer) => Answer): void;
   close(): Promise<void>;
 }
@@ -29,6 +32,7 @@ export async function startChangingProxy(upstreamUrl: string): Promise<ChangingP
   let change: ((answer: Answer) => Answer) | undefined;
   const answerTo = async (method: string, path: string, headers: Headers, body: Uint8Array) => {
     const answer = await forward(upstream, { ...headers, ":method": method, ":path": path }, body);
+    if (!path.includes(".LogService/")) return answer;
     const changeThis = change;
     change = undefined;
     return changeThis?.(answer) ?? answer;

@@ -190,6 +190,7 @@ export class Catalogue {
     if (before) {
       this.#entries.remove(before);
       this.#count(before, -1);
+      if (entry.nodes !== before.nodes || entry.soleVoter !== before.soleVoter) this.placement.movesVersion += 1;
     } else {
       this.#idsByName.set(stream.creation.name, stream.id);
       if (!stream.hasInitialFactor) this.placement.mark(stream.id);

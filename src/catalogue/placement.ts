@@ -20,6 +20,8 @@ export class PlacementIndex {
   marksVersion = 0;
   /** Increases whenever a stream is created, placed or deleted. */
   version = 0;
+  /** Increases whenever an existing stream gets other nodes, or another sole voter. */
+  movesVersion = 0;
 
   /** Adds a stream to the totals, or takes it out. */
   count(stream: StoredStream, sign: 1 | -1): void {

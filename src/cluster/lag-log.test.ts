@@ -12,7 +12,8 @@ test("a full node doesn't claim to have caught up when its replica falls asleep"
   const write = (...args: unknown[]) => void lines.push(String(args.at(-1)));
   const logger = { warn: write, info: write };
   const clock = new ManualClock();
-  new LagLog({ groups: () => groups, describe: () => "orders", isFull: () => isFull, clock, logger });
+  const core = { group: () => groups[0], watchGroups: () => new Set([1]) };
+  new LagLog({ core, describe: () => "orders", isFull: () => isFull, clock, logger });
   await clock.pass(10_000);
   groups = [];
   await clock.pass(10_000);

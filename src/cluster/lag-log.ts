@@ -6,11 +6,11 @@
 import type { Logger } from "pino";
 import { every } from "../base/every.ts";
 import type { Clock, Timer } from "../host/clock.ts";
-import { type Group, upstreamOf } from "../raft/group.ts";
+import { upstreamOf } from "../raft/group.ts";
+import type { RaftNode } from "../raft/node.ts";
 
 export interface LagLogOptions {
-  /** The local replicas. */
-  readonly groups: () => Iterable<Group>;
+  readonly core: Pick<RaftNode, "group" | "watchGroups">;
   /** Describes a stream, given its id. */
   readonly describe: (streamId: number) => string;
   /** The replicas of a full node stop fetching, and so no longer know that they are behind. */
@@ -31,9 +31,12 @@ export class LagLog {
   #warnedAtMs: number | undefined;
   /** The streams that the warnings were about. */
   readonly #behind = new Set<number>();
+  /** The groups that have changed since the last check, or lagged then. */
+  readonly #unchecked: Set<number>;
 
   constructor(options: LagLogOptions) {
     this.#options = options;
+    this.#unchecked = options.core.watchGroups();
     this.#timer = every(options.clock, checkIntervalMs, () => this.#check());
   }
 
@@ -42,13 +45,16 @@ export class LagLog {
   }
 
   #check(): void {
-    const { groups, describe, isFull, clock, logger } = this.#options;
+    const { core, describe, isFull, clock, logger } = this.#options;
     const nowMs = clock.monotonicMs();
     const wasBehind = new Set(this.#behind);
     this.#behind.clear();
     let worst: { readonly streamId: number; readonly from: string; readonly batches: number } | undefined;
-    for (const g of groups()) {
-      const upstream = upstreamOf(g);
+    for (const group of this.#unchecked) {
+      const g = core.group(group);
+      const upstream = g && upstreamOf(g);
+      if (!upstream?.behind && !wasBehind.has(group)) this.#unchecked.delete(group);
+      if (!g) continue;
       // A replica that has lost its upstream has not caught up.
       if (wasBehind.has(g.group) && g.role.kind !== "leader" && !upstream?.isAccepted) this.#behind.add(g.group);
       if (!upstream?.behind) continue;

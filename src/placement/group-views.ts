@@ -88,9 +88,9 @@ export class GroupViews {
     this.#led.get(group)?.triedAtMs.set(to, nowMs);
   }
 
-  /** Forgets the groups that are no longer awake on this node. */
-  keep(isHere: (group: number) => boolean): void {
-    for (const group of this.#led.keys()) if (!isHere(group)) this.#led.delete(group);
+  /** Called when a group is no longer awake on this node. */
+  forget(group: number): void {
+    this.#led.delete(group);
   }
 
   #followers(

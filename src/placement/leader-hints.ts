@@ -38,8 +38,8 @@ export class LeaderHints {
     return node === undefined ? undefined : { kind: "hint", from: replicaId(node, "", 0) };
   }
 
-  /** Forgets groups that are no longer on this node. */
-  keep(isHere: (group: number) => boolean): void {
-    for (const group of this.#given.keys()) if (!isHere(group)) this.#given.delete(group);
+  /** Called when a group is no longer awake on this node. */
+  forget(group: number): void {
+    this.#given.delete(group);
   }
 }

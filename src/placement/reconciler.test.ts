@@ -5,6 +5,7 @@ import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { group, ReplicaNode } from "../../test/support/replica-node.ts";
+import { until } from "../../test/support/until.ts";
 import { AssertionError } from "../base/assert.ts";
 import { systemHash } from "../host/hash.ts";
 import type { GroupInput } from "../raft/inputs.ts";
@@ -35,7 +36,7 @@ const never = () => Promise.reject(new Error("no test asks for it"));
 const coreOf = (groups: ReadonlyMap<number, object>) => ({
   group: (id: number) => groups.get(id),
   groups: () => groups.values(),
-  groupCount: groups.size,
+  watchGroups: () => new Set(groups.keys()),
 });
 
 describe("Reconciler", () => {
@@ -157,6 +158,58 @@ describe("a replica of a stream that was moved away", () => {
     assert.deepEqual([leaving, left], [false, []]);
     end();
   });
+});
+
+test("rounds skip an idle group that is in place, until it is stepped or moved", async () => {
+  const node = await ReplicaNode.make(() => ({}));
+  await node.followsSecond(1);
+  const clock = new ManualClock();
+  const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
+  const nodes = node.driver.group(group).voters.map(nodeOf);
+  const catalogue = catalogueOf([{ id: group, nodes, creation, createdMicros: 0, isDeleting: false }]);
+  const reconciler = new Reconciler({
+    driver: node.driver,
+    clock,
+    logger: pino({ enabled: false }),
+    isObserver: false,
+    hasSeeds: true,
+    votersWanted: 3,
+    streams: {
+      catalogue,
+      meta: { append: never },
+      delete: never,
+      reconcile: async () => {},
+      caughtUp: never,
+      byId: () => undefined,
+    },
+    membership: { members: () => [], onChange: () => () => {} },
+    settingsOf: never,
+    canLead: never,
+    replaced: () => {},
+  });
+  const entryOf = catalogue.stream.bind(catalogue);
+  const visitsInFourRounds = async () => {
+    let visits = 0;
+    catalogue.stream = (id) => {
+      visits += 1;
+      return entryOf(id);
+    };
+    await clock.pass(2_000);
+    return visits;
+  };
+  assert.deepEqual([await visitsInFourRounds(), await visitsInFourRounds()], [1, 0]);
+  node.receives({ kind: "following", group, term: 1, id: node.lastFetch, commit: 1 });
+  await until(async () => (await visitsInFourRounds()) === 1);
+  assert.equal(await visitsInFourRounds(), 0);
+  catalogue.add({
+    index: catalogue.end,
+    micros: 1,
+    change: { kind: "placed", placements: [{ id: group, nodes: ["9"] }] },
+  });
+  catalogue.commit(catalogue.end + 1);
+  assert.ok((await visitsInFourRounds()) >= 4);
+  reconciler.stop();
+  node.driver.stop();
 });
 
 test("a replica becomes the sole voter only after the catalogue has caught up, because the decision may be outdated", async () => {

@@ -1,5 +1,6 @@
 /**
- * Brings this node's groups in line with the catalogue. A round visits only those that are awake (see `sweep.ts`). It:
+ * Brings this node's groups in line with the catalogue. A round visits only those that are awake (see `sweep.ts`), and
+ * have changed since it last found them in place. It:
  * - changes the voters and leaders of the groups that it leads, one step for each group (`next-step.ts`);
  * - tells replicas without a leader which node to ask (`leader-hints.ts`);
  * - deletes the logs of streams that have moved away (`moved-away.ts`);
@@ -12,6 +13,7 @@
 import type { Logger } from "pino";
 import { isBug } from "../base/assert.ts";
 import { every } from "../base/every.ts";
+import type { CatalogueView } from "../catalogue/catalogue.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { DiskError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
@@ -52,7 +54,7 @@ export interface ReconcilerOptions extends MetaLeaderOptions {
 
 const intervalMs = 500;
 /**
- * With thousands of groups, the pause after a round grows by this much for each, to keep an idle node idle. It doesn't
+ * With thousands of groups to visit, the pause after a round grows by this much for each, to keep an idle node idle. It doesn't
  * depend on the round's duration, which includes any time that the process spent without a CPU.
  */
 const pausePerStreamMs = 0.25;
@@ -70,6 +72,10 @@ export class Reconciler {
   readonly #views: GroupViews;
   readonly #evenVoters: EvenVotersWarning;
   readonly #metaLeader: MetaLeader;
+  /** The groups that the next round visits. */
+  readonly #unchecked: Set<number>;
+  /** The placements with which the other groups were compared. */
+  #compared: { readonly catalogue: CatalogueView; readonly movesVersion: number } | undefined;
   /** Groups with a step under way. */
   readonly #busy = new Set<number>();
   /** Groups whose next step waits because `stepsMax` are under way, oldest first. */
@@ -93,7 +99,8 @@ export class Reconciler {
     this.#views = new GroupViews(options.driver.options.settings.catchUpMaxBatches);
     this.#evenVoters = new EvenVotersWarning(options.logger);
     this.#metaLeader = new MetaLeader(options, (what, error) => this.#failed(what, error));
-    const pauseMs = () => Math.max(intervalMs, pausePerStreamMs * options.driver.core.groupCount);
+    this.#unchecked = options.driver.core.watchGroups();
+    const pauseMs = () => Math.max(intervalMs, pausePerStreamMs * this.#unchecked.size);
     this.#timer = every(options.clock, pauseMs, () => this.#round());
   }
 
@@ -149,19 +156,38 @@ export class Reconciler {
       const placement = metaPlacement(this.#metaView(meta, members));
       this.#reconcile(meta, { placement, deleting: false, alive });
     }
-    for (const g of [...driver.core.groups()]) {
-      const stored = streams.catalogue.stream(g.group);
-      if (!stored || this.#isInPlace(g, stored) || this.#recoverIfChosen(g, stored) || this.#discardIfLost(g, stored))
-        continue;
+    this.#noticeMoves();
+    for (const group of [...this.#unchecked]) this.#visit(group, alive);
+    for (const group of this.#away.keys()) if (!driver.group(group)) this.#away.delete(group);
+    streams.reconcile().catch((error: unknown) => this.#failed("creating and removing logs", error));
+  }
+
+  #noticeMoves(): void {
+    const { driver, streams } = this.#options;
+    const { catalogue } = streams;
+    const { movesVersion } = catalogue.placement;
+    if (catalogue === this.#compared?.catalogue && movesVersion === this.#compared.movesVersion) return;
+    this.#compared = { catalogue, movesVersion };
+    // rule visit-after-move: an idle group would stay on its old nodes until its next append
+    for (const { group } of driver.core.groups()) this.#unchecked.add(group);
+  }
+
+  #visit(group: number, alive: Wanted["alive"]): void {
+    const { driver, streams } = this.#options;
+    const g = driver.core.group(group);
+    if (!g) {
+      this.#unchecked.delete(group);
+      this.#views.forget(group);
+      this.#hints.forget(group);
+      return;
+    }
+    const stored = streams.catalogue.stream(group);
+    if (!stored) return;
+    if (this.#isInPlace(g, stored)) this.#unchecked.delete(group);
+    else if (!this.#recoverIfChosen(g, stored) && !this.#discardIfLost(g, stored)) {
       this.#reconcile(g, { placement: nodesOf(stored, driver), deleting: stored.isDeleting, alive });
       if (!stored.isDeleting) this.#removeIfMoved(g, stored);
     }
-    const isHere = (group: number) => driver.group(group) !== undefined;
-    const isAwake = (group: number) => driver.core.group(group) !== undefined;
-    this.#views.keep(isAwake);
-    this.#hints.keep(isAwake);
-    for (const group of this.#away.keys()) if (!isHere(group)) this.#away.delete(group);
-    streams.reconcile().catch((error: unknown) => this.#failed("creating and removing logs", error));
   }
 
   /** A cheap check that nearly all groups pass: the voters and the leader are those of the placement. */

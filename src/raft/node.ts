@@ -55,6 +55,7 @@ export class RaftNode implements NodeContext {
   readonly #campaigning = new Set<number>();
   /** Groups whose lag may have changed since they last reported it. */
   readonly #mayLag = new Set<number>();
+  readonly #watchers: Set<number>[] = [];
   readonly #calls = new Map<NodeId, RaftCall[]>();
   readonly #earlyCalls = new EarlyCalls();
   #effects: Effect[] = [];
@@ -84,6 +85,16 @@ export class RaftNode implements NodeContext {
   /** The states of all groups. Callers must not change them. */
   groups(): Iterable<Group> {
     return this.#groups.values();
+  }
+
+  /**
+   * Returns a set of all open groups, to which each group is added again when it is opened, stepped or closed. The caller
+   * deletes those that need no further visit, so that its rounds cost nothing for idle groups.
+   */
+  watchGroups(): Set<number> {
+    const changed = new Set(this.#groups.keys());
+    this.#watchers.push(changed);
+    return changed;
   }
 
   /** The number of groups that are open, and so awake. */
@@ -247,6 +258,7 @@ export class RaftNode implements NodeContext {
       stepTime(group, this);
     }
     trackLeader(group, this);
+    for (const changed of this.#watchers) changed.add(group.group);
     this.#deadlines.set(group.group, deadlineOf(group, this.settings.electionMaxMs));
     if (group.role.kind === "leader" && group.role.reads.length > 0) this.readers.add(group.group);
     else this.readers.delete(group.group);
@@ -301,6 +313,7 @@ export class RaftNode implements NodeContext {
     if (!found) return;
     stop(found, why, this);
     this.#groups.delete(group);
+    for (const changed of this.#watchers) changed.add(group);
     this.readers.delete(group);
     this.#campaigning.delete(group);
     this.#deadlines.set(group, Number.POSITIVE_INFINITY);

@@ -93,7 +93,7 @@ export async function startReplication(joined: Joined): Promise<Replicating> {
   });
   disposal.defer("peers", () => driver.stop());
   const isFull = () => driver.options.folder.noSpace !== undefined;
-  const lagLog = new LagLog({ groups: () => driver.core.groups(), describe, isFull, clock: systemClock, logger });
+  const lagLog = new LagLog({ core: driver.core, describe, isFull, clock: systemClock, logger });
   disposal.defer("streams", () => lagLog.stop());
   const voters = () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf);
   const otherVoters = () => voters().filter((voter) => voter !== node);

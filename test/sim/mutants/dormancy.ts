@@ -114,6 +114,13 @@ export const dormancy: Mutants = {
       fails: `${replica} > a current replica stays current`,
     },
 
+    {
+      broken: "the reconciler doesn't notice that an idle group was moved",
+      rule: "visit-after-move",
+      instead: "",
+      fails: "src/placement/reconciler.test.ts > rounds skip an idle group",
+    },
+
     // The comparison and the queue.
     {
       broken: "nodes do not compare their logs",

@@ -2,7 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
+import { joinable } from "../../src/client/append/joined-appends.ts";
+import { pause } from "../../src/client/common/retry.ts";
 import { connect } from "../../src/client/index.ts";
+import { detourKey } from "../../src/client/transport/detour.ts";
 import { AccessService, ClusterContact } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { type AppendRequest, LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { until } from "../support/until.ts";
@@ -12,7 +15,7 @@ const producer = { id: new Uint8Array(16).fill(1) };
 const { GOOD, CUT_OFF, PEER_SILENT } = ClusterContact;
 
 /** Appends wait until the test answers them. @param contacts By node. A frozen node answers no probe. */
-function start(contacts: Record<string, ClusterContact | "frozen">) {
+function start(contacts: Record<string, ClusterContact | "frozen">, lostProbes = 0) {
   const probed: string[] = [];
   const appends: { node: string; request: AppendRequest; signal: AbortSignal; answer: () => void; fail: () => void }[] =
     [];
@@ -27,7 +30,7 @@ function start(contacts: Record<string, ClusterContact | "frozen">) {
         getCaller(_, { signal }) {
           probed.push(node);
           const clusterContact = contacts[node];
-          return clusterContact === "frozen" ? hang(signal) : { clusterContact };
+          return clusterContact === "frozen" || probed.length <= lostProbes ? hang(signal) : { clusterContact };
         },
       });
       router.service(LogService, {
@@ -144,10 +147,41 @@ test("a client leaves a second node sooner if the first has recovered", options,
   assert.ok(recovered < wary - 1_000, `${recovered} and ${wary}`);
 });
 
+test("a client keeps probing a load balancer that gives its first probes to the silent node", options, async () => {
+  await using late = start({ balancer: PEER_SILENT }, 5);
+  // This client counts the same ticks. Its first inquiry ends after six seconds, and the second one succeeds.
+  await using timer = start({ balancer: PEER_SILENT }, 8);
+  const calls = [late, timer].map(({ log }) => log.append({ stream: "s", producer }));
+  await until(() => late.appends.length > 1);
+  assert.ok(timer.probed.length <= 8 && timer.appends.length === 1);
+  for (const { appends } of [late, timer]) appends[0]?.answer();
+  await Promise.all(calls);
+});
+
 test("an overdue call is sent to a load balancer again while a node behind it is silent", options, async () => {
   await using nodes = start({ balancer: PEER_SILENT });
   const call = nodes.log.append({ stream: "s", producer });
   await until(() => nodes.appends.length > 1);
   for (const { answer } of nodes.appends.slice(1)) answer();
   await call;
+});
+
+test("joined appends outlast a slow upload and slow results, but not silence", options, async () => {
+  const outcomes = async (bytes: number, pausesMs: readonly number[]) => {
+    async function* results(signal: AbortSignal) {
+      for (const [append, pauseMs] of pausesMs.entries()) {
+        await pause(pauseMs, signal);
+        signal.throwIfAborted();
+        yield { results: [{ append, appended: {} }] };
+      }
+    }
+    const node = { stream: async (_: unknown, signal: AbortSignal) => ({ message: results(signal) }) };
+    const join = joinable().get(detourKey);
+    const appends = pausesMs.map(() => join({ node, input: { batch: new Uint8Array(bytes) } }));
+    return (await Promise.allSettled(appends)).map(({ status }) => status).join();
+  };
+  assert.deepEqual(
+    await Promise.all([outcomes(20_000, [7_000, 0]), outcomes(10, [3_500, 3_500]), outcomes(10, [0, 30_000])]),
+    ["fulfilled,fulfilled", "fulfilled,fulfilled", "fulfilled,rejected"],
+  );
 });

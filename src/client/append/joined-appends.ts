@@ -21,8 +21,10 @@ import { failureOf, isRenewable } from "../transport/fetch-transport.ts";
 /** With the longest names, a request stays below the node's limit. */
 const requestMaxAppends = 150;
 const requestMaxBytes = 48 << 10;
-/** An append without a result is then retried by itself, which gets past a dead connection. */
+/** After this time without any result, the appends are retried by themselves, which gets past a dead connection. */
 const overdueMs = 6_000;
+/** The first result gets longer by the time of an upload at 32 kbit/s. */
+const slowBytesPerMs = 4;
 /** An older node lacks the RPC, and a proxy may not forward it. For this long, their appends travel one by one. */
 const separateMs = 10_000;
 
@@ -82,7 +84,9 @@ async function send(destination: Destination, { node, context }: RoutedCall, all
     return () => signal?.removeEventListener("abort", leave);
   });
   const missing = () => marked(new ConnectError("the append got no result", Code.Unavailable), { isNodeUp: true });
-  const timer = setTimeout(() => ended.abort(missing()), overdueMs);
+  const giveUpAfter = (ms: number) => setTimeout(() => ended.abort(missing()), ms);
+  const bytes = appends.reduce((sum, { call }) => sum + (call.input as AppendRequest).batch.length, 0);
+  let timer = giveUpAfter(overdueMs + bytes / slowBytesPerMs);
   try {
     const request = once({ appends: appends.map(({ call }) => call.input) });
     const response = await node.stream(
@@ -94,6 +98,8 @@ async function send(destination: Destination, { node, context }: RoutedCall, all
       context,
     );
     for await (const { results } of response.message) {
+      clearTimeout(timer);
+      timer = giveUpAfter(overdueMs);
       for (const result of results) {
         const append = appends[result.append];
         if (append === undefined || !unanswered.delete(append)) continue;

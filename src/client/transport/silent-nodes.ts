@@ -30,7 +30,9 @@ const waryMs = 30_000;
 /** The same if that other node answers a probe promptly again. */
 const recoveredProbeMinMs = 1_500;
 const inquiryMaxMs = 5_000;
-const probesMax = 4;
+/** The probes in each tick of an inquiry. A load balancer that takes turns can't give both of a pair to one node. */
+const probesByTick = [1, 1, 2, 0, 0, 0, 2, 0, 0, 0, 2];
+const openProbesMax = 4;
 const copiesMax = 8;
 /** A browser has only six connections to an address. */
 const openCopiesMax = 2;
@@ -250,8 +252,14 @@ export class SilentNodes<Node extends ProbedNode> {
     const ended = new AbortController();
     let isCutOff = false;
     let isOtherFine = false;
-    const probe = async (target: Node) => {
-      const contact = await contactOf(target, ended.signal);
+    const probes: AbortController[] = [];
+    const probe = async () => {
+      const target = (probes.length && others[(probes.length - 1) % others.length]) || node;
+      const own = new AbortController();
+      // The first probe stays open, for a slow link.
+      if (probes.push(own) > openProbesMax) probes.at(-openProbesMax)?.abort();
+      const contact = await contactOf(target, own.signal);
+      if (own.signal.aborted || ended.signal.aborted) return;
       if (target !== node) isOtherFine ||= isFine(contact);
       else if (!isFine(contact)) isCutOff ||= contact !== undefined;
       else {
@@ -271,8 +279,7 @@ export class SilentNodes<Node extends ProbedNode> {
     while (ticks * tickMs < inquiryMaxMs && !ended.signal.aborted && waits().length > 0) {
       // The node gets one more tick, in case both have waited for the same thing.
       const hasWaited = isOtherFine && (ticks + 1) * tickMs >= Math.max(probeMinMs, usualFactor * state.usualMs);
-      const target = (ticks && others[(ticks - 1) % others.length]) || node;
-      if (ticks++ < probesMax && !isOtherFine) void probe(target);
+      for (let count = probesByTick[ticks++] ?? 0; count > 0 && !isOtherFine; count--) void probe();
       await pause(tickMs, ended.signal, true);
       if (ended.signal.aborted || !(isCutOff ? isOtherFine : hasWaited) || ticks * tickMs < silentMinMs) continue;
       this.#left = { node, atMs: Date.now() };
@@ -280,7 +287,7 @@ export class SilentNodes<Node extends ProbedNode> {
       for (const wait of waits()) wait.move();
       break;
     }
-    ended.abort();
+    for (const request of [ended, ...probes]) request.abort();
     state.isInquiring = false;
     if (Date.now() < state.lossyUntilMs) return;
     for (const wait of waits()) if (wait.lateMs >= overdueMs) wait.lateMs = -wait.extraMs();
